@@ -1,4 +1,4 @@
-//! The gRPC services of the client port, on top of the HTTP library's HTTP/2 streams.
+//! The gRPC services of the client port, on top of HTTP/2 streams.
 //!
 //! ```text
 //! request -> service -> table -> receive -> admission -> call.accept -> kv, maintenance, cluster, snapshot, .. -> reply
@@ -13,7 +13,7 @@
 //!
 //! - The bytes of a request go to the log as the client sent them; decoding borrows from them.
 //! - A response is encoded once, behind its prefix, into one buffer of exactly its length.
-//! - Between the HTTP library and a handler there is no boxed body, no stream of messages and no router.
+//! - Between the connection and a handler there is no boxed body, no stream of messages and no router.
 //!
 //! Requests are checked in etcd's order: the message itself, a member without a vote, the client's version, a required
 //! leader, then the rules of the request.

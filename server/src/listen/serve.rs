@@ -1,30 +1,20 @@
 //! Accepts client connections and drives them.
 
-use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::task::Poll;
 use std::time::Duration;
 
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use kvorum_consensus::RepeatLimit;
-use kvorum_tls::{Refusal, Tls};
+use kvorum_http2::Settings;
+use kvorum_tls::{Refusal, Tls, is_tls};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, warn};
 
-use super::guard::{ConnectionState, GuardedSocket};
-use super::request::{Answer, answer};
-use super::streams::{NewStreams, Streams};
-use super::{
-    CANCELLED_REQUESTS_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKE_TIME_MAX, HEADER_BYTES_MAX,
-    HTTP1_IDLE_TIME_MAX, REFUSED_STREAMS_MAX, STREAM_WINDOW_BYTES, TLS_HANDSHAKES_MAX,
-};
+use super::opening::Opening;
+use super::request::Answer;
+use super::{HANDSHAKE_TIME_MAX, TLS_HANDSHAKES_MAX, http1, http2};
 use crate::auth::Caller;
 use crate::clock;
 use crate::config::KeepAlive;
@@ -168,7 +158,7 @@ impl<S: Answer> ClientPort<S> {
         }
     }
 
-    async fn drive(self: Arc<Self>, socket: Socket, _place: OwnedSemaphorePermit) {
+    async fn drive(self: Arc<Self>, mut socket: Socket, _place: OwnedSemaphorePermit) {
         if let Err(error) = socket.set_nodelay() {
             debug!(%error, "client connection lost before its first byte");
             return;
@@ -177,83 +167,42 @@ impl<S: Answer> ClientPort<S> {
         let certificate = socket.peer_certificate().map(AsRef::as_ref);
         let caller = Caller::new(from, certificate, matches!(socket, Socket::Tls(_)));
         let service = self.service.on_connection(&caller);
-        let state = Arc::<ConnectionState>::default();
-        let ping_interval_min = self.limits.keep_alive.client_interval_min;
-        let io = TokioIo::new(GuardedSocket::new(socket, state.clone(), ping_interval_min));
-        let service = service_fn(|request| answer(service.clone(), state.clone(), request));
-        let new_streams = NewStreams::default();
-        let protocol = protocol(new_streams.clone(), &self.limits);
-        let mut streams = Streams::new(new_streams);
-        let mut connection = pin!(protocol.serve_connection(io, service));
-        let mut handshake_deadline = pin!(sleep(HANDSHAKE_TIME_MAX));
         let mut closing = self.closing.clone();
-        let (mut has_begun, mut is_closing) = (false, false);
-        loop {
-            tokio::select! {
-                ended = poll_fn(|cx| loop {
-                    // Requests first: their responses are sent with the connection's next write.
-                    streams.poll_ready(cx);
-                    state.begin_turn();
-                    if let Poll::Ready(ended) = connection.as_mut().poll(cx) {
-                        return Poll::Ready(ended);
-                    }
-                    if state.is_turn_over() {
-                        // There may be more to read. First let the requests process the data read so far, so that
-                        // little of it is buffered.
-                        cx.waker().wake_by_ref();
-                        return Poll::Pending;
-                    }
-                    if !streams.have_begun() {
-                        return Poll::Pending;
-                    }
-                }) => {
-                    if let Err(error) = ended {
-                        debug!(%error, "client connection ended");
-                    }
-                    if state.speaks_tls.load(Ordering::Relaxed) {
-                        self.log_tls_on_plain(from);
-                    }
-                    return;
-                }
-                () = &mut handshake_deadline, if !has_begun => {
-                    has_begun = state.has_begun.load(Ordering::Relaxed);
-                    if !has_begun {
-                        debug!("client connection closed: nothing valid received within the handshake timeout");
-                        return;
-                    }
-                }
-                () = closed(&mut closing), if !is_closing => {
-                    is_closing = true;
-                    connection.as_mut().graceful_shutdown();
-                }
+        let handshake_end = Instant::now() + HANDSHAKE_TIME_MAX;
+        let opening = tokio::select! {
+            opening = timeout_at(handshake_end, Opening::read(&mut socket)) => opening,
+            () = closed(&mut closing) => return,
+        };
+        let closing = closed(&mut closing);
+        match opening {
+            Ok(Ok(Opening::Http2)) => {
+                let time_left = handshake_end.saturating_duration_since(Instant::now());
+                http2::serve(socket, service, self.limits.http2(time_left), closing).await;
             }
+            Ok(Ok(Opening::Other(bytes))) => {
+                if is_tls(&bytes) {
+                    self.log_tls_on_plain(from);
+                }
+                // Boxed, to keep the tasks of other connections small.
+                Box::pin(http1::serve(socket, bytes, service, closing)).await;
+            }
+            Ok(Err(error)) => debug!(%error, "client connection lost before its first request"),
+            Err(_) => debug!(
+                "client connection closed: nothing valid received within the handshake timeout"
+            ),
         }
     }
 }
 
-fn protocol(streams: NewStreams, limits: &ClientPortLimits) -> auto::Builder<NewStreams> {
-    let max_concurrent_streams = limits.max_concurrent_streams;
-    let (interval, timeout) = limits.keep_alive.pings.unzip();
-    let mut protocol = auto::Builder::new(streams);
-    protocol
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HTTP1_IDLE_TIME_MAX)
-        .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(interval)
-        .keep_alive_timeout(timeout.unwrap_or_default())
-        .auto_date_header(false)
-        .max_pending_accept_reset_streams(CANCELLED_REQUESTS_MAX)
-        .max_local_error_reset_streams(REFUSED_STREAMS_MAX)
-        .max_header_list_size(HEADER_BYTES_MAX)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        // Without this call the library's default of 200 would apply.
-        .max_concurrent_streams(
-            (max_concurrent_streams != u32::MAX).then_some(max_concurrent_streams),
-        );
-    protocol
+impl ClientPortLimits {
+    fn http2(&self, handshake_time_max: Duration) -> Settings {
+        Settings {
+            streams_max: Some(self.max_concurrent_streams).filter(|count| *count != u32::MAX),
+            handshake_time_max,
+            client_ping_interval_min: self.keep_alive.client_interval_min,
+            pings: self.keep_alive.pings,
+        }
+    }
 }
 
 /// Waits until the port is closing, or the member is gone.

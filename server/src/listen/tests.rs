@@ -9,14 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Frame;
-use hyper::body::Incoming;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::request::Answer;
+use super::request::{Answer, Incoming};
 use super::{ClientPort, ClientPortLimits};
 use crate::config::{Address, KeepAlive};
 use crate::socket::{BoundListener, Listener};
@@ -139,26 +138,26 @@ impl Raw {
     }
 }
 
-/// The HTTP library alone would reset the request.
 #[tokio::test]
 async fn a_request_whose_path_has_a_space_is_answered() {
     let port = port(10);
     Raw::ask(&port, &[(b"/a b", b"")]).await.receives(b"/a~b").await;
 }
 
-/// The HTTP library alone would close the connection.
 #[tokio::test]
 async fn a_request_with_invalid_metadata_costs_the_others_nothing() {
     let port = port(10);
-    // `token`, whose value ends with a newline, and `X-A`.
-    let invalid = b"\0\x05token\x02a\n\0\x03X-A\x01b";
-    let mut connection = Raw::ask(&port, &[(b"/wait", b""), (b"/invalid", invalid)]).await;
+    // A value that ends with a newline is repaired. A name with capitals resets its stream, the fifth, as in etcd.
+    let requests: [(&[u8], &[u8]); 3] =
+        [(b"/wait", b""), (b"/invalid", b"\0\x05token\x02a\n"), (b"/", b"\0\x03X-A\x01b")];
+    let mut connection = Raw::ask(&port, &requests).await;
+    connection.receives(b"\0\0\x04\x03\0\0\0\0\x05\0\0\0\x01").await;
     connection.receives(b"/invalid").await;
     port.let_go.notify_one();
     connection.receives(b"/wait").await;
 }
 
-/// Regression: the library counts the requests that it resets for as long as the connection lives, and 4096 ended it.
+/// Regression: a limit on the requests that are reset in the life of a connection ended it after 4096.
 #[tokio::test]
 async fn a_connection_outlives_thousands_of_refused_requests() {
     let port = port(10);

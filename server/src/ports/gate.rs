@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use http::{Request, Response};
-use hyper::body::Incoming;
 use tokio::sync::{Semaphore, SetOnce};
 
 use crate::auth::Caller;
 use crate::grpc::ReplyBody;
 use crate::http as plain;
-use crate::listen::Answer;
+use crate::listen::{Answer, Incoming};
 use crate::progress::StartProgress;
 
 /// Maximum number of requests that wait for the member to open.

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use http::{Request, Response};
-use hyper::body::Incoming;
 
 use crate::grpc::{Context, ReplyBody};
 use crate::http as plain;
-use crate::listen::Answer;
+use crate::listen::{Answer, Incoming};
 
 /// The service of the metrics port: `/metrics` and health, nothing else.
 #[derive(Clone)]

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, Version};
-use hyper::body::Incoming;
 use kvorum_metrics::Counter;
 
 use crate::auth::Caller;
 use crate::config::GatewayOptions;
 use crate::grpc::{GrpcService, ReplyBody};
 use crate::http as plain;
-use crate::listen::Answer;
+use crate::listen::{Answer, Incoming};
 
 /// The protocols of a port.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -2,7 +2,7 @@
 
 use crate::targets::{
     backup, block, checkpoint, config, damage, entry, gateway_json, heap_profile, heap_settings,
-    http_path, key_value, member_dir, membership, peer_answers, peer_call, peer_message,
+    http_path, http2, key_value, member_dir, membership, peer_answers, peer_call, peer_message,
     peer_stream, request, request_body, store, text, wal,
 };
 
@@ -37,7 +37,7 @@ const fn target(
 }
 
 /// Every target.
-pub const TARGETS: [Target; 22] = [
+pub const TARGETS: [Target; 23] = [
     target("wal", wal::wal, wal::seeds, 4 * MIB, 4),
     target("damage", damage::damage, damage::seeds, 8 * MIB, 4),
     target("block", block::block, block::seeds, 8 * MIB, 4),
@@ -59,6 +59,7 @@ pub const TARGETS: [Target; 22] = [
     target("peer_stream", peer_stream::peer_stream, peer_stream::seeds, 2 * PEER_MESSAGE_BYTES, 1),
     target("request", request::request, request::seeds, 8 * MIB, 2),
     target("request_body", request_body::request_body, request_body::seeds, MIB, 1),
+    target("http2", http2::http2, http2::seeds, 4 * MIB, 2),
     target("http_path", http_path::http_path, http_path::seeds, MIB, 1),
     target("gateway_json", gateway_json::gateway_json, gateway_json::seeds, 8 * MIB, 2),
     target("key_value", key_value::key_value, key_value::seeds, MIB, 1),

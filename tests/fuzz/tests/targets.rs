@@ -195,6 +195,7 @@ drive_each![
     peer_stream,
     request,
     request_body,
+    http2,
     http_path,
     gateway_json,
     key_value,

@@ -81,6 +81,7 @@ const CLIENT: &[&str] = &[
 const TESTING: &[&str] = &[
     "flate2",
     "goldenscript",
+    "h2",
     "loom",
     "peak_alloc",
     "proc-macro2",
@@ -99,7 +100,7 @@ const TESTING: &[&str] = &[
 ];
 
 /// Every package of the workspace, lowest first.
-const PACKAGES: [Package; 25] = [
+const PACKAGES: [Package; 26] = [
     Package { folder: "crates/types", workspace: &[], layers: &[CORE] },
     Package { folder: "crates/random", workspace: &[], layers: &[] },
     Package {
@@ -115,6 +116,11 @@ const PACKAGES: [Package; 25] = [
         layers: &[CORE, &["arc-swap", "prometheus-client"]],
     },
     Package { folder: "crates/tls", workspace: &[], layers: &[CORE, RUNTIME, TLS, &["arc-swap"]] },
+    Package {
+        folder: "crates/http2",
+        workspace: &[],
+        layers: &[CORE, &["http", "http-body", "tokio"]],
+    },
     Package {
         folder: "crates/disk",
         workspace: &["random", "types"],
@@ -162,6 +168,7 @@ const PACKAGES: [Package; 25] = [
             "disk",
             "etcd-data",
             "heap",
+            "http2",
             "lease",
             "machine",
             "metrics",
@@ -194,6 +201,7 @@ const PACKAGES: [Package; 25] = [
             "consensus",
             "disk",
             "heap",
+            "http2",
             "machine",
             "mvcc",
             "proto",
@@ -203,7 +211,7 @@ const PACKAGES: [Package; 25] = [
             "wal",
         ],
         // base64 is needed because the fuzz targets include a source file of `kvorumctl`.
-        layers: &[CORE, RUNTIME, PROTOBUF, TESTING, &["base64", "sha2"]],
+        layers: &[CORE, RUNTIME, PROTOBUF, TESTING, &["base64", "http", "http-body", "sha2"]],
     },
     Package { folder: "tests/judges", workspace: &["proto", "types"], layers: &[CORE, &["prost"]] },
     Package {

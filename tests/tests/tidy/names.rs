@@ -35,7 +35,7 @@ const SLED: &str = "crates/mvcc/src/backend/sled.rs";
 const CONSENSUS: &str = "crates/consensus";
 
 /// Files that parse bytes from a disk or a network. Add a file that starts to do so.
-const PARSING_FILES: [&str; 73] = [
+const PARSING_FILES: [&str; 80] = [
     "client/src/bin/kvorumctl/metrics/fetch.rs",
     "client/src/bin/kvorumctl/metrics/page.rs",
     "client/src/mirror/record.rs",
@@ -60,6 +60,14 @@ const PARSING_FILES: [&str; 73] = [
     "crates/etcd-data/src/users.rs",
     "crates/heap/src/profile/dump.rs",
     "crates/heap/src/settings.rs",
+    "crates/http2/src/control.rs",
+    "crates/http2/src/frame.rs",
+    "crates/http2/src/head.rs",
+    "crates/http2/src/hpack/decoder.rs",
+    "crates/http2/src/hpack/field.rs",
+    "crates/http2/src/hpack/table.rs",
+    "crates/http2/src/inbound.rs",
+    "crates/http2/src/receive.rs",
     "crates/lease/src/chunk.rs",
     "crates/machine/src/checkpoint/backup.rs",
     "crates/machine/src/checkpoint/base.rs",
@@ -108,7 +116,6 @@ const PARSING_FILES: [&str; 73] = [
     "server/src/http/gateway/syntax.rs",
     "server/src/http/gateway/token.rs",
     "server/src/http/gateway/values.rs",
-    "server/src/listen/pings.rs",
 ];
 
 /// Checks all rules of this module.

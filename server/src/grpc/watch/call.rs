@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use http::HeaderMap;
 use http_body::Body;
+use kvorum_http2::StreamReset;
 use kvorum_proto::errors::EtcdError;
 use kvorum_watch::{Ended, TooManyStreams};
 use tokio::sync::OwnedSemaphorePermit;
@@ -25,7 +26,6 @@ use super::request_task::RequestTask;
 use super::shared::{Shared, Wakers};
 use super::{CHUNK_BYTES_MAX, response};
 use crate::errors::CallError;
-use crate::listen::StreamReset;
 
 /// Starts a call.
 pub(in super::super) fn watch<B>(

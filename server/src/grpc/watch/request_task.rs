@@ -1,7 +1,7 @@
 //! The request side of a Watch call, which also handles the end of the call: everything that must continue while the
 //! client does not read.
 //!
-//! The HTTP library polls a response only when the client has room for it. So requests are read by a separate task: a
+//! A response is polled only while the client has room for it. So requests are read by a separate task: a
 //! client that cancels watchers, or loses its leader or its deadline, frees the resources of its call even if it never
 //! reads again.
 
@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http_body::Body;
+use kvorum_http2::StreamReset;
 use kvorum_proto::errors::EtcdError;
 use tokio::time::sleep;
 
@@ -24,7 +25,6 @@ use super::super::requests::Requests;
 use super::request;
 use super::shared::Shared;
 use crate::errors::CallError;
-use crate::listen::StreamReset;
 
 /// Maximum number of requests read before other tasks run.
 const REQUESTS_PER_TURN_MAX: usize = 256;

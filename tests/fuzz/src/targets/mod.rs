@@ -9,6 +9,7 @@ pub mod entry;
 pub mod gateway_json;
 pub mod heap_profile;
 pub mod heap_settings;
+pub mod http2;
 pub mod http_path;
 pub mod key_value;
 pub mod member_dir;

@@ -68,32 +68,60 @@ const fn bytes() -> [u8; 256] {
     bytes
 }
 
+/// For each value of the next eight bits, the byte whose code they begin with and the length of that code. The length is 0
+/// if the code is longer.
+const SHORT_CODES: [(u8, u8); 256] = short_codes();
+
+const fn short_codes() -> [(u8, u8); 256] {
+    let mut short = [(0, 0); 256];
+    let (mut next, mut place) = (0, 0);
+    while CODE_BITS[BYTES[place] as usize] <= 8 {
+        let (byte, bits) = (BYTES[place], CODE_BITS[BYTES[place] as usize]);
+        let end = next + (1 << (8 - bits));
+        while next < end {
+            short[next] = (byte, bits);
+            next += 1;
+        }
+        place += 1;
+    }
+    short
+}
+
 /// Decodes a string; `None` if it is invalid.
 pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let mut decoded = Vec::with_capacity(coded.len() * 8 / 5);
-    let (mut code, mut bits) = (0_u32, 0_usize);
-    for place in 0..coded.len() * 8 {
-        let bit = coded.get(place / 8)? >> (7 - place % 8) & 1;
-        (code, bits) = (code << 1 | u32::from(bit), bits + 1);
-        let Codes { first, count, offset } = *CODES.get(bits)?;
-        if let Some(nth) = code.checked_sub(first).filter(|nth| *nth < count) {
-            decoded.push(*BYTES.get(offset + nth as usize)?);
-            (code, bits) = (0, 0);
+    let mut coded = coded.iter();
+    // The next `bits` bits, at the top of `window`.
+    let (mut window, mut bits) = (0_u64, 0);
+    loop {
+        while bits <= 56
+            && let Some(byte) = coded.next()
+        {
+            window |= u64::from(*byte) << (56 - bits);
+            bits += 8;
         }
+        // The last byte is padded with ones, which are no byte's code.
+        if bits < 8 && window.leading_ones() == bits {
+            return Some(decoded);
+        }
+        let (byte, length) = first_code(window)?;
+        bits = bits.checked_sub(length)?;
+        window <<= length;
+        decoded.push(byte);
     }
-    // The last byte is padded with ones, which are a prefix of no byte's code.
-    let is_padding = bits < 8 && code == (1 << bits) - 1;
-    is_padding.then_some(decoded)
 }
 
-/// Number of ones at the start of the code of each control character. Texts without these rarely have as many in a row.
-const CONTROL_ONES: u32 = 10;
-
-/// False if a string has no control characters. Most strings need not be decoded to find that out.
-pub(super) fn may_have_controls(coded: &[u8]) -> bool {
-    // Where that many ones in a row reach into three bytes, all but one of them are in two.
-    let ones = |(one, next): (&u8, &u8)| one.trailing_ones() + next.leading_ones();
-    coded.iter().zip(coded.iter().skip(1)).any(|pair| ones(pair) >= CONTROL_ONES - 1)
+/// The byte whose code is at the top of `window`, and the length of that code.
+fn first_code(window: u64) -> Option<(u8, u32)> {
+    let [top, ..] = window.to_be_bytes();
+    if let (byte, length @ 1..) = *SHORT_CODES.get(usize::from(top))? {
+        return Some((byte, length.into()));
+    }
+    CODES.iter().zip(0_u32..).skip(9).find_map(|(codes, length)| {
+        let code = u32::try_from(window >> (64 - length)).ok()?;
+        let nth = code.checked_sub(codes.first).filter(|nth| *nth < codes.count)?;
+        Some((*BYTES.get(codes.offset + nth as usize)?, length))
+    })
 }
 
 #[cfg(test)]
@@ -117,18 +145,15 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_are_suspected_wherever_their_codes_begin() {
-        for byte in (0..=u8::MAX).filter(u8::is_ascii_control) {
-            // Codes of five to eight bits in front let it begin at every bit.
-            for before in ["", "a", "aa", "aaa", "aaaa", "aaaaa", "aaaaaa", "aaaaaaa"] {
-                let text = [before.as_bytes(), &[byte], b"0"].concat();
-                let coded = encode(&text);
-                assert_eq!(decode(&coded), Some(text));
-                assert!(may_have_controls(&coded), "{byte} after {before:?}");
+    fn every_byte_is_decoded_wherever_its_code_begins() {
+        for byte in 0..=u8::MAX {
+            // Codes of five bits in front let it begin at every bit.
+            for before in 0..8 {
+                for after in [&b""[..], b"0", b"\n\r"] {
+                    let text = [&vec![b'a'; before], &[byte][..], after].concat();
+                    assert_eq!(decode(&encode(&text)), Some(text));
+                }
             }
-        }
-        for text in ["4999999u", "application/grpc", "grpc-go/1.82.0", "3.7.4", "gzip", "true"] {
-            assert!(!may_have_controls(&encode(text.as_bytes())), "{text}");
         }
     }
 
@@ -153,5 +178,6 @@ mod tests {
     fn a_string_without_valid_padding_is_refused() {
         assert_eq!(decode(&[0x00]), None);
         assert_eq!(decode(&[0x64, 0x02, 0xff]), None, "more than a byte of filling");
+        assert_eq!(decode(&[0xff; 4]), None, "the code for the end of a string");
     }
 }

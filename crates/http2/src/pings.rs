@@ -1,0 +1,127 @@
+//! Pings in both directions: gRPC's limit for those of the client, and the server's own for a silent client.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::error::{ErrorCode, Violation};
+use crate::service::Settings;
+
+/// Minimum interval between pings of a client without open requests.
+const IDLE_INTERVAL_MIN: Duration = Duration::from_secs(2 * 60 * 60);
+
+/// Number of early pings that are tolerated.
+const STRIKES_MAX: u32 = 2;
+
+/// Counts the client's pings. One that comes too early is a strike; any response of the server clears the strikes.
+pub(crate) struct PingLimit {
+    /// Minimum interval between pings of a client with an open request.
+    interval_min: Duration,
+    last_ping: Option<Instant>,
+    strikes: u32,
+    has_responded: bool,
+}
+
+impl PingLimit {
+    pub(crate) fn new(interval_min: Duration) -> PingLimit {
+        PingLimit { interval_min, last_ping: None, strikes: 0, has_responded: false }
+    }
+
+    /// Notes that a HEADERS or DATA frame was sent.
+    pub(crate) fn note_response(&mut self) {
+        self.has_responded = true;
+    }
+
+    /// Counts a ping. gRPC's clients recognise the reason of the error, and ping less often afterwards.
+    pub(crate) fn count(&mut self, has_requests: bool, now: Instant) -> Result<(), Violation> {
+        let last = self.last_ping.replace(now);
+        let interval_min = if has_requests { self.interval_min } else { IDLE_INTERVAL_MIN };
+        if std::mem::take(&mut self.has_responded) {
+            self.strikes = 0;
+        } else if last.is_some_and(|last| now.duration_since(last) < interval_min) {
+            self.strikes += 1;
+        }
+        if self.strikes > STRIKES_MAX {
+            return Err(ErrorCode::EnhanceYourCalm.because("too_many_pings"));
+        }
+        Ok(())
+    }
+}
+
+/// Decides when a silent client is pinged, and when it is given up. Any data counts as the answer to a ping.
+pub(crate) struct Silence {
+    pings: Option<(Duration, Duration)>,
+    heard_at: Instant,
+    is_pinged: bool,
+}
+
+/// The next action for a silent client.
+pub(crate) enum Due {
+    /// Check again after this time.
+    Wait(Duration),
+    /// Send a ping, and check again after this time.
+    Ping(Duration),
+    Close,
+    /// The server never pings.
+    Never,
+}
+
+impl Silence {
+    pub(crate) fn new(settings: &Settings, now: Instant) -> Silence {
+        Silence { pings: settings.pings, heard_at: now, is_pinged: false }
+    }
+
+    pub(crate) fn note_data(&mut self, now: Instant) {
+        (self.heard_at, self.is_pinged) = (now, false);
+    }
+
+    pub(crate) fn check(&mut self, now: Instant) -> Due {
+        let Some((interval, timeout)) = self.pings else { return Due::Never };
+        if self.is_pinged {
+            return Due::Close;
+        }
+        match interval.saturating_sub(now.duration_since(self.heard_at)) {
+            Duration::ZERO => {
+                self.is_pinged = true;
+                Due::Ping(timeout)
+            }
+            left => Due::Wait(left),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL_MIN: Duration = Duration::from_secs(5);
+
+    /// The number of pings at this interval that are accepted, of 100.
+    fn accepted(interval: Duration, has_requests: bool, responds: bool) -> usize {
+        let (mut limit, mut now) = (PingLimit::new(INTERVAL_MIN), Instant::now());
+        let ping = |_: &usize| {
+            now += interval;
+            if responds {
+                limit.note_response();
+            }
+            limit.count(has_requests, now).is_ok()
+        };
+        (0..100).take_while(ping).count()
+    }
+
+    #[test]
+    fn the_third_early_ping_ends_the_connection() {
+        assert_eq!(accepted(INTERVAL_MIN - Duration::from_millis(1), true, false), 3);
+    }
+
+    #[test]
+    fn pings_at_the_minimum_interval_need_an_open_request() {
+        assert_eq!(accepted(INTERVAL_MIN, true, false), 100);
+        assert_eq!(accepted(INTERVAL_MIN, false, false), 3);
+    }
+
+    #[test]
+    fn a_response_clears_the_strikes() {
+        assert_eq!(accepted(Duration::ZERO, true, true), 100);
+    }
+}

@@ -1,0 +1,234 @@
+//! Runs the requests of a connection, and turns their responses into frames.
+//!
+//! A body is read one piece ahead, and no further: it is polled whenever all that it gave before is in the output. So a
+//! client that does not read never leaves a body in the middle of its work, where it may hold what other clients need.
+//! Responses take turns at the output and at the connection's window.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
+use http::{HeaderMap, Response, StatusCode};
+use http_body::Body;
+use tokio::task::coop::has_budget_remaining;
+
+use crate::OUTPUT_BYTES_MAX;
+use crate::error::ErrorCode;
+use crate::frame::{flag, kind};
+use crate::hpack::Encoder;
+use crate::output::Output;
+use crate::pings::PingLimit;
+use crate::reset::StreamReset;
+use crate::service::Service;
+use crate::session::Session;
+use crate::streams::{Phase, Slot, Stream};
+
+/// Maximum number of streams polled in one turn.
+const TURN_POLLS_MAX: usize = 1024;
+
+/// A response lets the others have their turn once it has sent this many bytes.
+const SHARE_BYTES: usize = 16 * 1024;
+
+/// The state of a stream after a poll.
+enum Polled {
+    /// It is woken when it can go on.
+    Pending,
+    AwaitsWindow,
+    AwaitsRoom,
+    /// The response is complete.
+    Ended,
+    /// Its [`StreamReset`] was used.
+    Cancelled,
+}
+
+/// The parts of a session that a response needs.
+struct Sender<'a> {
+    output: &'a mut Output,
+    encoder: &'a mut Encoder,
+    ping_limit: &'a mut PingLimit,
+    /// The connection's window.
+    window: &'a mut i64,
+    payload_bytes_max: usize,
+}
+
+impl<S: Service> Session<S> {
+    /// Polls the streams that can make progress. It stops early if the task has used up its share of the thread.
+    pub(crate) fn poll_streams(&mut self) {
+        for _ in 0..TURN_POLLS_MAX {
+            if !has_budget_remaining() {
+                break;
+            }
+            let Some(slot) = self.next_slot() else { break };
+            self.poll_slot(slot);
+        }
+        self.streams.shrink();
+    }
+
+    /// True if a stream can make progress, although nothing will wake it.
+    pub(crate) fn has_runnable(&self) -> bool {
+        let has_room = self.output.has_room();
+        !self.runnable.is_empty()
+            || has_room && !self.awaiting_room.is_empty()
+            || has_room && self.send_window > 0 && !self.awaiting_window.is_empty()
+    }
+
+    /// The slot to poll next. Those that have waited for a resource get it before any other.
+    fn next_slot(&mut self) -> Option<usize> {
+        if self.output.has_room() {
+            let had_no_window = (self.send_window > 0).then(|| self.awaiting_window.pop());
+            if let Some(slot) = had_no_window.flatten().or_else(|| self.awaiting_room.pop()) {
+                return Some(slot);
+            }
+        }
+        if self.runnable.is_empty() {
+            self.streams.woken.take(&mut self.runnable);
+        }
+        let slot = self.runnable.pop_front()?;
+        if let Some(woken) = self.streams.slot(slot) {
+            woken.waker.rearm();
+        }
+        Some(slot)
+    }
+
+    fn poll_slot(&mut self, slot: usize) {
+        let Some(Slot { waker, stream: Some(stream) }) = self.streams.slot(slot) else { return };
+        self.unstarted_count -= usize::from(stream.is_unstarted());
+        let mut sender = Sender {
+            output: &mut self.output,
+            encoder: &mut self.encoder,
+            ping_limit: &mut self.ping_limit,
+            window: &mut self.send_window,
+            payload_bytes_max: self.payload_bytes_max,
+        };
+        let poll = || poll_stream(&self.service, stream, waker.get(), &mut sender);
+        let polled = catch_unwind(AssertUnwindSafe(poll));
+        let (id, inbound) = (stream.id, &mut stream.inbound);
+        let freed_bytes = inbound.take_freed();
+        self.receive_window.free(freed_bytes, 0, &mut self.output);
+        if !inbound.is_ended {
+            inbound.window.free(freed_bytes, id, &mut self.output);
+        }
+        match polled {
+            Ok(Polled::Pending) => {}
+            Ok(Polled::AwaitsWindow) => self.awaiting_window.push(slot),
+            Ok(Polled::AwaitsRoom) => self.awaiting_room.push(slot),
+            Ok(Polled::Ended) if inbound.is_ended => self.close(id),
+            // The rest of the request is not needed (RFC 9113, section 8.1).
+            Ok(Polled::Ended) => self.reset(id, ErrorCode::NoError),
+            Ok(Polled::Cancelled) => self.reset(id, ErrorCode::Cancel),
+            Err(_) => {
+                self.service.note_panic();
+                self.reset(id, ErrorCode::Internal);
+            }
+        }
+    }
+}
+
+/// Takes a stream as far as it can go.
+fn poll_stream<S: Service>(
+    service: &S,
+    stream: &mut Stream<S>,
+    waker: &Waker,
+    sender: &mut Sender<'_>,
+) -> Polled {
+    if stream.reset.as_ref().is_some_and(StreamReset::is_reset) {
+        return Polled::Cancelled;
+    }
+    let mut cx = Context::from_waker(waker);
+    if let Phase::New(request) = &mut stream.phase
+        && let Some(request) = request.take()
+    {
+        let request = request.map(|()| stream.inbound.start(waker));
+        stream.phase = Phase::Handling(service.call(request));
+    }
+    if let Phase::Handling(handler) = &mut stream.phase {
+        let polled =
+            StreamReset::around(&mut stream.reset, waker, || Pin::new(handler).poll(&mut cx));
+        let Poll::Ready(response) = polled else { return Polled::Pending };
+        let Some(body) = sender.head(stream.id, response) else { return Polled::Ended };
+        stream.phase = Phase::Responding { body, data: Bytes::new() };
+    }
+    match &mut stream.phase {
+        Phase::Responding { body, data } => {
+            sender.body(stream.id, &mut stream.send_window, (body, data), &mut cx)
+        }
+        Phase::New(_) | Phase::Handling(_) => Polled::Pending,
+    }
+}
+
+impl Sender<'_> {
+    /// Sends the head of a response. Returns its body, unless that is empty.
+    fn head<B: Body>(&mut self, id: u32, response: Response<B>) -> Option<B> {
+        let (mut head, body) = response.into_parts();
+        if body.is_end_stream() {
+            self.fields(id, Some(head.status), &head.headers, flag::END_STREAM);
+            return None;
+        }
+        if let Some(bytes) = body.size_hint().exact() {
+            head.headers.entry(CONTENT_LENGTH).or_insert_with(|| bytes.into());
+        }
+        self.fields(id, Some(head.status), &head.headers, 0);
+        Some(body)
+    }
+
+    fn fields(&mut self, id: u32, status: Option<StatusCode>, fields: &HeaderMap, flags: u8) {
+        self.output.headers(flags, id, self.encoder.encode(status, fields));
+        self.ping_limit.note_response();
+    }
+
+    /// Sends `data` and then more of `body`, as far as there is room. Each piece of the body begins a frame.
+    fn body<B: Body<Data = Bytes> + Unpin>(
+        &mut self,
+        id: u32,
+        stream_window: &mut i64,
+        (body, data): (&mut B, &mut Bytes),
+        cx: &mut Context<'_>,
+    ) -> Polled {
+        let mut sent_bytes = 0;
+        loop {
+            if data.is_empty() {
+                // Releases the buffer of the piece that was sent.
+                *data = Bytes::new();
+                let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
+                    return Polled::Pending;
+                };
+                match frame.and_then(Result::ok).map(http_body::Frame::into_data) {
+                    Some(Ok(piece)) => *data = piece,
+                    Some(Err(frame)) => return self.end(id, frame.trailers_ref()),
+                    None => return self.end(id, None),
+                }
+                continue;
+            }
+            if *stream_window <= 0 {
+                return Polled::Pending;
+            }
+            if *self.window <= 0 {
+                return Polled::AwaitsWindow;
+            }
+            if !self.output.has_room() || sent_bytes >= SHARE_BYTES {
+                return Polled::AwaitsRoom;
+            }
+            let window = usize::try_from((*stream_window).min(*self.window)).unwrap_or(usize::MAX);
+            let length = data.len().min(window).min(self.payload_bytes_max).min(OUTPUT_BYTES_MAX);
+            let is_last = length == data.len() && body.is_end_stream();
+            self.output.data(if is_last { flag::END_STREAM } else { 0 }, id, data, length);
+            self.ping_limit.note_response();
+            sent_bytes += length;
+            *stream_window -= length as i64;
+            *self.window -= length as i64;
+            if is_last {
+                return Polled::Ended;
+            }
+        }
+    }
+
+    fn end(&mut self, id: u32, trailers: Option<&HeaderMap>) -> Polled {
+        match trailers {
+            Some(trailers) => self.fields(id, None, trailers, flag::END_STREAM),
+            None => self.output.frame(kind::DATA, flag::END_STREAM, id, &[]),
+        }
+        Polled::Ended
+    }
+}

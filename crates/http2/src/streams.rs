@@ -1,0 +1,115 @@
+//! The table of a connection's open streams.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use http::Request;
+
+use crate::inbound::Inbound;
+use crate::reset::StreamReset;
+use crate::service::Service;
+use crate::wakers::{SlotWaker, Woken};
+
+/// A connection without open streams keeps at most this many slots.
+const IDLE_SLOTS_MAX: usize = 128;
+
+/// An open stream: one request and its response.
+pub(crate) struct Stream<S: Service> {
+    pub(crate) id: u32,
+    pub(crate) phase: Phase<S>,
+    pub(crate) inbound: Inbound,
+    /// Bytes of the response that the client has room for. Negative after the client has lowered its windows.
+    pub(crate) send_window: i64,
+    pub(crate) reset: Option<StreamReset>,
+}
+
+impl<S: Service> Stream<S> {
+    pub(crate) fn is_unstarted(&self) -> bool {
+        matches!(self.phase, Phase::New(Some(_)))
+    }
+}
+
+/// The progress of a request.
+pub(crate) enum Phase<S: Service> {
+    /// The head has arrived. `None` while the request is being started.
+    New(Option<Request<()>>),
+    Handling(S::Future),
+    /// The head of the response is sent. `data` is taken from `body`, and not sent yet.
+    Responding {
+        body: S::Body,
+        data: Bytes,
+    },
+}
+
+/// A place in the table. It is used by one stream after the other.
+pub(crate) struct Slot<S: Service> {
+    pub(crate) waker: SlotWaker,
+    /// Boxed, so that the free slots of a past burst take little memory.
+    pub(crate) stream: Option<Box<Stream<S>>>,
+}
+
+/// The open streams, by id and by slot.
+///
+/// - Each slot is either in `slots_by_id` or in `free`.
+pub(crate) struct Streams<S: Service> {
+    slots: Vec<Slot<S>>,
+    slots_by_id: BTreeMap<u32, usize>,
+    free: Vec<usize>,
+    pub(crate) woken: Woken,
+}
+
+impl<S: Service> Streams<S> {
+    pub(crate) fn new() -> Streams<S> {
+        let woken = Woken::default();
+        Streams { slots: Vec::new(), slots_by_id: BTreeMap::new(), free: Vec::new(), woken }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.slots_by_id.len()
+    }
+
+    /// Adds a stream, and wakes it.
+    pub(crate) fn insert(&mut self, stream: Box<Stream<S>>) {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(Slot { waker: self.woken.waker(self.slots.len()), stream: None });
+            self.slots.len() - 1
+        });
+        let previous = self.slots_by_id.insert(stream.id, slot);
+        debug_assert!(previous.is_none(), "stream {} was opened twice", stream.id);
+        self.slots[slot].stream = Some(stream);
+        self.slots[slot].waker.get().wake_by_ref();
+    }
+
+    pub(crate) fn remove(&mut self, id: u32) -> Option<Box<Stream<S>>> {
+        let slot = self.slots_by_id.remove(&id)?;
+        self.free.push(slot);
+        self.slots[slot].stream.take()
+    }
+
+    /// An open stream with its waker.
+    pub(crate) fn find(&mut self, id: u32) -> Option<(&mut Stream<S>, &SlotWaker)> {
+        let Slot { waker, stream } = &mut self.slots[*self.slots_by_id.get(&id)?];
+        Some((stream.as_deref_mut()?, waker))
+    }
+
+    /// A slot that was woken. `None` if the table has shrunk since.
+    pub(crate) fn slot(&mut self, slot: usize) -> Option<&mut Slot<S>> {
+        self.slots.get_mut(slot)
+    }
+
+    /// All open streams with their wakers.
+    pub(crate) fn all(&mut self) -> impl Iterator<Item = (&mut Stream<S>, &SlotWaker)> {
+        self.slots
+            .iter_mut()
+            .filter_map(|Slot { waker, stream }| Some((stream.as_deref_mut()?, &*waker)))
+    }
+
+    /// Frees the slots of a burst of requests once it is over.
+    pub(crate) fn shrink(&mut self) {
+        if self.slots_by_id.is_empty() && self.slots.len() > IDLE_SLOTS_MAX {
+            self.slots.truncate(IDLE_SLOTS_MAX);
+            self.slots.shrink_to_fit();
+            self.free = (0..IDLE_SLOTS_MAX).rev().collect();
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Tests of whole connections, over pipes in memory. `make compat` also runs h2spec against a member.
+
+mod clients;
+mod flow;
+mod limits;
+mod raw;
+mod service;
