@@ -110,6 +110,7 @@ struct TestedFile {
     faults: DiskFaults,
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a default method would not reach the file")]
 impl DiskFile for TestedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, into)
@@ -134,5 +135,9 @@ impl DiskFile for TestedFile {
     fn sync_data(&self) -> io::Result<()> {
         self.faults.before_sync()?;
         self.file.sync_data()
+    }
+
+    fn start_writing(&self, offset: u64, bytes: u64) {
+        self.file.start_writing(offset, bytes);
     }
 }

@@ -94,6 +94,7 @@ struct ObservedFile {
     progress: Arc<StartProgress>,
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a default method would not reach the file")]
 impl DiskFile for ObservedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read_at(offset, into)?;
@@ -135,5 +136,59 @@ impl DiskFile for ObservedFile {
         let synced = self.file.sync_data();
         self.metrics.events.wal_sync.observe(begun.elapsed());
         synced
+    }
+
+    fn start_writing(&self, offset: u64, bytes: u64) {
+        self.file.start_writing(offset, bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{SyncSender, sync_channel};
+
+    use super::*;
+
+    /// A file that reports the calls of `start_writing`, and expects no others.
+    struct Reporting(SyncSender<(u64, u64)>);
+
+    impl DiskFile for Reporting {
+        fn read_at(&self, _: u64, _: &mut [u8]) -> io::Result<usize> {
+            unreachable!()
+        }
+
+        fn write_all_at(&self, _: u64, _: &[&[u8]]) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn allocate(&self, _: u64) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn truncate(&self, _: u64) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn len(&self) -> io::Result<u64> {
+            unreachable!()
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            unreachable!()
+        }
+
+        fn start_writing(&self, offset: u64, bytes: u64) {
+            self.0.send((offset, bytes)).unwrap();
+        }
+    }
+
+    /// Regression: the blocks of the store that a member opens at its start reached the disk 64 MiB at a time, and the
+    /// log's syncs waited for them.
+    #[test]
+    fn an_observed_file_starts_writing_when_it_is_told_to() {
+        let (calls, called) = sync_channel(1);
+        let (file, (metrics, _)) = (Box::new(Reporting(calls)), Metrics::new());
+        ObservedFile { file, is_log: false, metrics, progress: Arc::default() }.start_writing(1, 2);
+        assert_eq!(called.try_recv(), Ok((1, 2)));
     }
 }
