@@ -66,34 +66,35 @@ impl Writer {
 
     /// Puts a value at a revision.
     pub fn put(&mut self, revision: Revision, key: &[u8], value: &[u8], lease: i64) {
-        let old = self.tree.get(key).copied();
-        let (create, version) = match &old {
-            Some(old) if !old.is_tombstone() => (old.create, old.version + 1),
-            _ => (revision.main, 1),
-        };
+        let change = self.next_change();
+        let (old, head) = self.tree.update(key, |old| match old {
+            Some(old) if !old.is_tombstone() => {
+                Head::live(revision.main, old.create, old.version + 1, change)
+            }
+            _ => Head::live(revision.main, revision.main, 1, change),
+        });
         let fields = Fields {
             key,
-            create_revision: create,
+            create_revision: head.create,
             mod_revision: revision.main,
-            version,
+            version: head.version,
             value,
             lease,
         };
-        let head = Head::live(revision.main, create, version, self.next_change());
         self.record(revision, &fields, head, old);
     }
 
     /// Deletes a live key, which ends its generation.
     pub fn delete(&mut self, revision: Revision, key: &[u8]) {
-        let old = self.tree.get(key).copied();
-        let head = Head::tombstone(revision.main, self.next_change());
+        let tombstone = Head::tombstone(revision.main, self.next_change());
+        let (old, head) = self.tree.update(key, |_| tombstone);
         self.record(revision, &Fields::tombstone(key), head, old);
     }
 
+    /// Records a change that the tree already has.
     fn record(&mut self, revision: Revision, fields: &Fields<'_>, head: Head, old: Option<Head>) {
         let is_tombstone = head.is_tombstone();
         self.history.record(head.change(), is_tombstone, old.as_ref());
-        self.tree.set(fields.key, head, old.as_ref());
         let record = self.encode(fields);
         self.pending.push(TailChange { revision, is_tombstone, record });
     }

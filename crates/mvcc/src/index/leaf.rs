@@ -1,5 +1,7 @@
 //! The leaves of the B+tree.
 
+use std::sync::Arc;
+
 use super::Head;
 use super::packed::{Packed, SPARE, make_room, with_room};
 
@@ -11,7 +13,8 @@ const LEAF_KEY_BYTES_MAX: usize = 4 << 10;
 /// A sorted list of keys, each with its newest change.
 #[derive(Debug, Default)]
 pub(super) struct Leaf {
-    pub keys: Packed,
+    /// Shared with the copies of this leaf in which only heads have changed.
+    pub keys: Arc<Packed>,
     pub heads: Vec<Head>,
 }
 
@@ -43,7 +46,7 @@ impl Leaf {
         match self.keys.search(key) {
             Ok(place) => self.heads[place] = head,
             Err(place) => {
-                self.keys.insert(place, key);
+                Arc::make_mut(&mut self.keys).insert(place, key);
                 make_room(&mut self.heads, 1, SPARE);
                 self.heads.insert(place, head);
             }
@@ -52,7 +55,7 @@ impl Leaf {
 
     pub fn remove(&mut self, key: &[u8]) {
         if let Ok(place) = self.keys.search(key) {
-            self.keys.remove(place);
+            Arc::make_mut(&mut self.keys).remove(place);
             self.heads.remove(place);
         }
     }
@@ -67,13 +70,14 @@ impl Leaf {
 
     pub fn split_at(&mut self, place: usize) -> (Leaf, Vec<u8>) {
         let separator = separator(self.keys.get(place - 1), self.keys.get(place)).to_vec();
-        let upper = Leaf { keys: self.keys.split_off(place), heads: self.heads.split_off(place) };
+        let keys = Arc::new(Arc::make_mut(&mut self.keys).split_off(place));
+        let upper = Leaf { keys, heads: self.heads.split_off(place) };
         self.heads.shrink_to_fit();
         (upper, separator)
     }
 
     pub fn append(&mut self, other: &Leaf) {
-        self.keys.append(&other.keys);
+        Arc::make_mut(&mut self.keys).append(&other.keys);
         self.heads.extend_from_slice(&other.heads);
     }
 }

@@ -36,7 +36,8 @@ enum Node {
 /// The children in order. `separators[i]` is above all keys of child `i` and not above any key of child `i + 1`.
 #[derive(Clone, Debug)]
 struct Branch {
-    separators: Packed,
+    /// Shared with the copies of this branch that have as many children.
+    separators: Arc<Packed>,
     children: Vec<Child>,
 }
 
@@ -70,6 +71,35 @@ impl Tree {
                 Node::Branch(branch) => node = &branch.children[branch.place_of(key)].node,
             }
         }
+    }
+
+    /// Replaces the newest change of a key by the result of `replace`, and returns the old and the new one. For a key
+    /// that stays live this takes one descent.
+    pub fn update(
+        &mut self,
+        key: &[u8],
+        replace: impl FnOnce(Option<&Head>) -> Head,
+    ) -> (Option<Head>, Head) {
+        let mut node = Arc::make_mut(&mut self.root.node);
+        let found = loop {
+            match node {
+                Node::Leaf(leaf) => {
+                    break leaf.keys.search(key).ok().map(|place| &mut leaf.heads[place]);
+                }
+                Node::Branch(branch) => {
+                    let place = branch.place_of(key);
+                    node = Arc::make_mut(&mut branch.children[place].node);
+                }
+            }
+        };
+        let old = found.as_deref().copied();
+        let head = replace(old.as_ref());
+        match found {
+            Some(found) if found.live_count() == head.live_count() => *found = head,
+            // The counts on the path change, and a node may have to be split.
+            _ => self.set(key, head, old.as_ref()),
+        }
+        (old, head)
     }
 
     /// Sets the newest change of a key. `old` must be the current result of [`Tree::get`].
@@ -123,8 +153,7 @@ impl Tree {
 
     /// Adds a level above a full root.
     fn grow(&mut self, key: &[u8]) {
-        let mut branch =
-            Branch { separators: Packed::default(), children: vec![self.root.clone()] };
+        let mut branch = Branch { separators: Arc::default(), children: vec![self.root.clone()] };
         // Drop the other reference to the root node, so that the split need not copy it.
         self.root.node = Arc::new(Node::Leaf(Leaf::default()));
         branch.split_child(0, key);
@@ -273,6 +302,10 @@ impl Branch {
         }
     }
 
+    fn separators_mut(&mut self) -> &mut Packed {
+        Arc::make_mut(&mut self.separators)
+    }
+
     /// Splits a full child in two. `key` is the key about to be inserted.
     fn split_child(&mut self, place: usize, key: &[u8]) {
         let child = &mut self.children[place];
@@ -296,15 +329,15 @@ impl Branch {
     fn insert_upper(&mut self, place: usize, upper: Node, separator: &[u8]) {
         let live_count = upper.live_count();
         self.children[place].live_count -= live_count;
-        self.separators.insert(place, separator);
+        self.separators_mut().insert(place, separator);
         self.children.insert(place + 1, Child { node: Arc::new(upper), live_count });
     }
 
     fn split_at(&mut self, place: usize) -> (Branch, Vec<u8>) {
         let children = self.children.split_off(place);
-        let separators = self.separators.split_off(place);
+        let separators = Arc::new(self.separators_mut().split_off(place));
         let separator = self.separators.get(place - 1).to_vec();
-        self.separators.remove(place - 1);
+        self.separators_mut().remove(place - 1);
         (Branch { separators, children }, separator)
     }
 
@@ -313,7 +346,7 @@ impl Branch {
         let lower = if place + 1 < self.children.len() { place } else { place - 1 };
         let upper = self.children.remove(lower + 1);
         let separator = self.separators.get(lower).to_vec();
-        self.separators.remove(lower);
+        self.separators_mut().remove(lower);
         let child = &mut self.children[lower];
         child.live_count += upper.live_count;
         let split = match (Arc::make_mut(&mut child.node), upper.node.as_ref()) {
@@ -325,8 +358,9 @@ impl Branch {
                 })
             }
             (Node::Branch(lower), Node::Branch(upper)) => {
-                lower.separators.insert(lower.separators.len(), &separator);
-                lower.separators.append(&upper.separators);
+                let separators = lower.separators_mut();
+                separators.insert(separators.len(), &separator);
+                separators.append(&upper.separators);
                 lower.children.extend_from_slice(&upper.children);
                 (lower.children.len() >= BRANCH_CHILDREN_MAX).then(|| {
                     let (upper, separator) = lower.split_at(lower.children.len() / 2);
@@ -408,7 +442,7 @@ mod tests {
                     0 => Head::tombstone(main, step),
                     _ => Head::live(main, main, 1, step),
                 };
-                tree.set(&key, head, old.as_ref());
+                assert_eq!(tree.update(&key, |_| head), (old, head));
                 model.insert(key, head);
             }
             if step % 1500 == 0 {
