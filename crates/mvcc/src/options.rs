@@ -57,11 +57,33 @@ impl Default for Options {
 }
 
 impl Options {
+    /// True if the maintainer must be woken because the tail has grown from `before` to `after` bytes: it has its
+    /// first block, or a whole batch. In between, write-behind waits for a lull, which no publish announces.
+    pub(crate) fn is_tail_due(&self, before: u64, after: u64) -> bool {
+        let batch_bytes = self.batch_bytes.min(self.tail_bytes_max);
+        (before + 1..=after).contains(&(self.block_bytes as u64)) || after >= batch_bytes as u64
+    }
+
     pub(crate) fn pack_limits(&self) -> PackLimits {
         PackLimits {
             block_bytes: self.block_bytes,
             // A block with a single large record must not look sparse, or it would be joined with others.
             value_block_bytes: self.value_block_bytes.max(self.block_bytes / 2),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_maintainer_is_woken_for_the_first_block_and_for_a_batch() {
+        let options = Options { block_bytes: 10, batch_bytes: 50, ..Options::default() };
+        let due = |options: &Options| -> Vec<u64> {
+            (1..=8).map(|n| 7 * n).filter(|after| options.is_tail_due(after - 7, *after)).collect()
+        };
+        assert_eq!(due(&options), [14, 56]);
+        assert_eq!(due(&Options { tail_bytes_max: 40, ..options }), [14, 42, 49, 56]);
     }
 }

@@ -132,8 +132,8 @@ impl Store {
         });
         writer.reuse_pending(pending);
         let is_wanted = self.engine.writer.put_back(writer);
+        let is_due = self.engine.options.is_tail_due(base.tail.bytes(), state.tail.bytes());
         drop(base);
-        let is_due = state.tail.bytes() >= self.engine.options.block_bytes as u64;
         if is_due
             || was_compacted
             || is_wanted
