@@ -174,6 +174,7 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
     let (transport, addresses) =
         (Arc::new(Script(answers)), Arc::new(Addresses::new(None, BTreeMap::new())));
     NetworkFactory {
+        has_proposals: Arc::new(|| false),
         peers: Arc::new(Peers::new(transport, addresses, transfers.warnings.clone(), PATIENCE)),
         transfers,
         applier: ApplierHandle::new(Bell::default()),

@@ -1,5 +1,6 @@
 //! openraft's storage and network, on top of the write-ahead log, the state and the connections.
 
+mod commit_hold;
 mod log;
 mod network;
 mod state_machine;

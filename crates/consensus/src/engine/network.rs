@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
-use openraft::async_runtime::Select2;
+use openraft::async_runtime::{Select2, Select3};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{
@@ -27,6 +28,7 @@ use openraft::raft::{
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 
+use super::commit_hold::CommitHold;
 use crate::environment::{Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
 use crate::messages::{CodecError, LogId, Node, TypeConfig, Vote, codec};
 use crate::observe::{Direction, Heartbeat, SnapshotTransfer};
@@ -35,6 +37,9 @@ use crate::state::{ApplierHandle, SnapshotData, Transfers, snapshot_send};
 
 /// The most appends in flight to one follower.
 const APPENDS_MAX: usize = 64;
+
+/// Returns true while proposals wait to become this leader's next entry.
+pub(crate) type HasProposals = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Creates a [`Network`] for each peer and purpose that the engine asks for.
 pub(crate) struct NetworkFactory<T: Transport> {
@@ -45,6 +50,7 @@ pub(crate) struct NetworkFactory<T: Transport> {
     pub(crate) silence_max: Duration,
     /// The length from which on an entry is compressed, in bytes. None: entries are not compressed.
     pub(crate) compress_bytes_min: Option<usize>,
+    pub(crate) has_proposals: HasProposals,
 }
 
 /// The engine's connection to one peer, for either entries or heartbeats.
@@ -57,6 +63,7 @@ pub(crate) struct Network<T: Transport> {
     applier: ApplierHandle,
     silence_max: Duration,
     compress_bytes_min: Option<usize>,
+    has_proposals: HasProposals,
     /// The connection for entries, kept between streams. The mutex is never locked: it only makes this type `Sync`,
     /// which half of a pipe need not be.
     appends: Mutex<Option<AppendPipe<T::Tx>>>,
@@ -97,6 +104,7 @@ impl<T: Transport> NetworkFactory<T> {
             applier: self.applier.clone(),
             silence_max: self.silence_max,
             compress_bytes_min: self.compress_bytes_min,
+            has_proposals: self.has_proposals.clone(),
             appends: Mutex::new(None),
             next_id: 0,
         }
@@ -214,11 +222,12 @@ struct Pending {
 }
 
 /// One stream of appends to one follower.
-struct Session<'a, T: Transport, S> {
+struct Session<'a, R: Runtime, T: Transport, S> {
     network: &'a mut Network<T>,
     /// The engine's appends. None once the stream has ended.
     input: Option<S>,
     pending: VecDeque<Pending>,
+    commit_hold: CommitHold<R>,
 }
 
 type Appended<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
@@ -226,14 +235,16 @@ type Appended<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig
 enum Event<R: Runtime> {
     Append(Option<AppendEntriesRequest<TypeConfig<R>>>),
     Answer(Option<(u64, peer::AppendReply)>),
+    /// The held commit index has waited long enough.
+    CommitDue,
 }
 
-impl<T: Transport, S> Session<'_, T, S> {
+impl<R: Runtime, T: Transport, S> Session<'_, R, T, S>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin,
+{
     /// Sends the engine's appends and receives the peer's replies, until there is one result for the engine.
-    async fn next<R: Runtime>(&mut self) -> Option<Appended<R>>
-    where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin,
-    {
+    async fn next(&mut self) -> Option<Appended<R>> {
         loop {
             if self.input.is_none() && self.pending.is_empty() {
                 return None;
@@ -241,22 +252,28 @@ impl<T: Transport, S> Session<'_, T, S> {
             if self.is_left_behind() {
                 return Some(Err(self.fail(lost("the follower needs entries no longer kept"))));
             }
-            match self.event::<R>().await {
-                Ok(Event::Append(None)) => self.input = None,
+            let request = match self.event().await {
                 Ok(Event::Append(Some(request))) => {
-                    if let Err(error) = self.send(request).await {
-                        return Some(Err(self.fail(unreachable(&error))));
-                    }
+                    self.commit_hold.pass(request, &*self.network.has_proposals)
                 }
-                Ok(Event::Answer(Some((id, reply)))) => {
-                    if let Some(result) = self.answered(id, reply) {
-                        return Some(result);
-                    }
+                Ok(Event::Append(None)) => {
+                    self.input = None;
+                    self.commit_hold.release()
                 }
+                Ok(Event::CommitDue) => self.commit_hold.release(),
+                Ok(Event::Answer(Some((id, reply)))) => match self.answered(id, reply) {
+                    Some(result) => return Some(result),
+                    None => None,
+                },
                 Ok(Event::Answer(None)) => {
                     return Some(Err(self.fail(lost("the append connection was closed"))));
                 }
                 Err(error) => return Some(Err(self.fail(error))),
+            };
+            if let Some(request) = request
+                && let Err(error) = self.send(request).await
+            {
+                return Some(Err(self.fail(unreachable(&error))));
             }
         }
     }
@@ -268,10 +285,7 @@ impl<T: Transport, S> Session<'_, T, S> {
         next.is_some_and(|next| self.network.peer.is_left_behind(next))
     }
 
-    async fn event<R: Runtime>(&mut self) -> Result<Event<R>, RPCError<TypeConfig<R>>>
-    where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin,
-    {
+    async fn event(&mut self) -> Result<Event<R>, RPCError<TypeConfig<R>>> {
         let Some(pipe) = self.network.appends.get_mut() else {
             // No append was sent yet, so there is no reply to wait for.
             let request = match &mut self.input {
@@ -300,17 +314,15 @@ impl<T: Transport, S> Session<'_, T, S> {
             }
             R::timeout(self.network.silence_max, replies.next()).await
         };
-        match R::select2(Box::pin(answer), Box::pin(next)).await {
-            Select2::First(Ok(answer)) => Ok(Event::Answer(answer)),
-            Select2::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
-            Select2::Second(request) => Ok(Event::Append(request)),
+        match R::select3(pin!(answer), pin!(next), pin!(self.commit_hold.due())).await {
+            Select3::First(Ok(answer)) => Ok(Event::Answer(answer)),
+            Select3::First(Err(_)) => Err(lost("the peer did not answer an append in time")),
+            Select3::Second(request) => Ok(Event::Append(request)),
+            Select3::Third(()) => Ok(Event::CommitDue),
         }
     }
 
-    async fn send<R: Runtime>(
-        &mut self,
-        request: AppendEntriesRequest<TypeConfig<R>>,
-    ) -> io::Result<()> {
+    async fn send(&mut self, request: AppendEntriesRequest<TypeConfig<R>>) -> io::Result<()> {
         let closed = || io::Error::from(io::ErrorKind::NotConnected);
         // Taken out while sending: if this future is dropped halfway, the connection is closed with it.
         let mut pipe = self.network.appends.get_mut().take().ok_or_else(closed)?;
@@ -324,7 +336,7 @@ impl<T: Transport, S> Session<'_, T, S> {
         Ok(())
     }
 
-    fn answered<R: Runtime>(&mut self, id: u64, reply: peer::AppendReply) -> Option<Appended<R>> {
+    fn answered(&mut self, id: u64, reply: peer::AppendReply) -> Option<Appended<R>> {
         // The reply belongs to an append of an earlier stream, which nobody waits for any more.
         if self.pending.front().is_none_or(|pending| id < pending.id) {
             return None;
@@ -335,17 +347,21 @@ impl<T: Transport, S> Session<'_, T, S> {
         let result = append_result(reply, pending.prev, pending.last);
         if !matches!(result, Ok(Ok(_))) {
             // The engine begins a new stream, so the outstanding replies of this one are not needed.
-            self.input = None;
-            self.pending.clear();
+            self.end();
         }
         Some(result)
     }
 
-    fn fail<R: Runtime>(&mut self, error: RPCError<TypeConfig<R>>) -> RPCError<TypeConfig<R>> {
+    fn fail(&mut self, error: RPCError<TypeConfig<R>>) -> RPCError<TypeConfig<R>> {
         *self.network.appends.get_mut() = None;
-        self.input = None;
-        self.pending.clear();
+        self.end();
         error
+    }
+
+    fn end(&mut self) {
+        self.input = None;
+        self.commit_hold.release();
+        self.pending.clear();
     }
 }
 
@@ -360,10 +376,14 @@ impl<R: Runtime, T: Transport> NetStreamAppend<TypeConfig<R>> for Network<T> {
     {
         let stream: BoxStream<'s, Appended<R>> = match self.purpose {
             Purpose::Entries => {
-                let session =
-                    Session { network: self, input: Some(input), pending: VecDeque::new() };
+                let session = Session {
+                    network: self,
+                    input: Some(input),
+                    pending: VecDeque::new(),
+                    commit_hold: CommitHold::new(),
+                };
                 Box::pin(stream::unfold(session, async |mut session| {
-                    session.next::<R>().await.map(|result| (result, session))
+                    session.next().await.map(|result| (result, session))
                 }))
             }
             Purpose::Heartbeats => {

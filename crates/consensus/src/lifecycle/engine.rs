@@ -36,12 +36,14 @@ pub(super) async fn build_engine<E: Environment>(
     let (transport, addresses) = (start.transport.clone(), assembly.addresses.clone());
     let warnings = parts.transfers.warnings.clone();
     let peers = Arc::new(Peers::new(transport, addresses, warnings, connect_timeout));
+    let proposals = assembly.proposals.clone();
     let network = NetworkFactory {
         peers: peers.clone(),
         transfers: parts.transfers.clone(),
         applier: assembly.applier.clone(),
         silence_max: settings.election_timeout,
         compress_bytes_min: settings.append_compression_bytes,
+        has_proposals: Arc::new(move || proposals.has_work()),
     };
     let (log, voters) = (parts.log.clone(), assembly.voters.clone());
     let (applied, retention) = (applied_index(&assembly.reader), assembly.retention.clone());

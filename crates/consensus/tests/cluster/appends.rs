@@ -1,4 +1,7 @@
-//! Appends that arrive faster than the engine takes them.
+//! Appends that arrive faster than the engine takes them, and the commit index that they carry.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use kvorum_consensus::{Lane, PipeRx, PipeTx, Transport};
@@ -8,7 +11,7 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::harness::{Cluster, Node, Plan, body_of};
+use crate::harness::{Cluster, Node, Plan, body_of, eventually, put};
 
 /// The capacity of a pipe: all of these appends wait there before the member sees the first.
 const BURST: u64 = 64;
@@ -79,4 +82,41 @@ async fn appends_of_one_connection_never_overtake_each_other() {
         }
     }
     node.stop(&cluster.network).await;
+}
+
+/// The leader holds a commit index back for the next entry, which its applier keeps from being proposed.
+#[tokio::test]
+async fn a_commit_index_is_sent_although_the_next_entry_is_late() {
+    let cluster = Cluster::start(Plan::members(3)).await;
+    let leader = cluster.node(cluster.leader().await);
+    leader.put("key", "value").await.expect("a put");
+    let last_index = || leader.member.status().last_index.expect("it has a log");
+    let (first, sent_commit) = (last_index(), Arc::new(AtomicU64::new(0)));
+    let noted = sent_commit.clone();
+    cluster.network.set_filter(move |_, _, lane, message| {
+        if let (Lane::Append, Body::AppendRequest(append)) = (lane, body_of(message)) {
+            noted.fetch_max(append.leader_commit.map_or(0, |at| at.index), Ordering::SeqCst);
+        }
+        true
+    });
+    let followers = cluster.ids().into_iter().filter(|id| *id != leader.id);
+    followers.clone().for_each(|id| cluster.network.hold(id, leader.id));
+    leader.applier.hold();
+    // Two entries take both slots of the leader, and the third put waits.
+    let mut puts = Vec::new();
+    for entry_count in [1, 2, 2] {
+        let member = leader.member.clone();
+        puts.push(tokio::spawn(async move { put(&member, "key", "value").await }));
+        tokio::task::yield_now().await;
+        eventually("an entry", || last_index() == first + entry_count).await;
+    }
+    for id in followers {
+        cluster.network.release(id, leader.id).await;
+    }
+    eventually("the commit index", || sent_commit.load(Ordering::SeqCst) == first + 2).await;
+    leader.applier.release();
+    for put in puts {
+        put.await.expect("no panic").expect("a put");
+    }
+    cluster.stop().await;
 }

@@ -243,7 +243,7 @@ impl Queue {
         can
     }
 
-    fn has_work(&self) -> bool {
+    pub(super) fn has_work(&self) -> bool {
         self.to_send > 0
             || !self.waiting.is_empty()
             || !self.leaders.is_empty()
