@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::applier::ApplierHandle;
+use super::backup_pace::BackupPace;
 use super::checkpoints::{Transfers, pause_after};
 use super::min_rate::{MinRate, RateMeter, TooSlow};
 use crate::environment::{Clock, Runtime, spawn};
@@ -139,6 +140,7 @@ impl Backups {
 pub struct Backup {
     open: Arc<OpenBackup>,
     transfers: Transfers,
+    pace: BackupPace,
     revision: i64,
     bytes: u64,
 }
@@ -180,8 +182,8 @@ impl Backup {
         // The guard also ends the read if its future is dropped.
         let clock = &self.transfers.clock;
         let mut under_way = PendingRead { open: &self.open, clock, reached: 0 };
-        let read = self.transfers.run(move || backup.lock().read_at(offset, bytes_max)).await;
-        let read = read.map_err(|_| BackupError::Stopped)??;
+        let read = self.transfers.run(move || backup.lock().read_at(offset, bytes_max));
+        let read = self.pace.step(read).await.map_err(|_| BackupError::Stopped)??;
         under_way.reached = offset.saturating_add(read.len() as u64);
         Ok(read)
     }
@@ -308,6 +310,7 @@ pub(crate) async fn back_up<R: Runtime>(
 ) -> Result<Backup, BackupError> {
     let place = backups.slots.clone().try_acquire_owned();
     let place = place.map_err(|_| BackupError::TooManyRequests)?;
+    let pace = BackupPace::new::<R>(reader, (*backups.transfers.clock).clone());
     let beginning = async {
         let pin = backups.applier.pin().await.map_err(|_| BackupError::Stopped)?;
         match rules.format {
@@ -317,7 +320,7 @@ pub(crate) async fn back_up<R: Runtime>(
                 let bytes = reader.store().sizes().in_use_bytes.saturating_mul(2);
                 let reserved = backups.reserved.clone();
                 let reservation = SpaceReservation::new(bytes, rules.left_bytes, reserved);
-                write_for_etcd(backups, pin, reservation).await
+                write_for_etcd(backups, pin, reservation, &pace).await
             }
         }
     };
@@ -346,7 +349,7 @@ pub(crate) async fn back_up<R: Runtime>(
         let (transfers, reserved) = (backups.transfers.clone(), backups.reserved.clone());
         spawn::<R>(leave_store::<R>(Arc::downgrade(&open), transfers, rules, reserved));
     }
-    Ok(Backup { open, transfers: backups.transfers.clone(), revision, bytes })
+    Ok(Backup { open, transfers: backups.transfers.clone(), pace, revision, bytes })
 }
 
 /// Moves what the store still has to give to a file, once the client has taken long or the store needs its space.
@@ -414,6 +417,7 @@ async fn write_for_etcd(
     backups: &Backups,
     pin: Pin,
     mut reservation: SpaceReservation,
+    pace: &BackupPace,
 ) -> Result<machine::Backup, BackupError> {
     let checkpoints = backups.transfers.checkpoints.clone();
     let mut writer = checkpoints.etcd_backup_writer(pin);
@@ -429,7 +433,7 @@ async fn write_for_etcd(
             (written, reservation, writer)
         };
         let (written, reservation_after, writer_after) =
-            backups.transfers.run(step).await.map_err(|_| BackupError::Stopped)?;
+            pace.step(backups.transfers.run(step)).await.map_err(|_| BackupError::Stopped)?;
         match written? {
             Progress::Done(backup) => return Ok(backup),
             Progress::More { .. } => (reservation, writer) = (reservation_after, writer_after),

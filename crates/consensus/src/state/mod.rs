@@ -2,6 +2,7 @@
 
 mod applier;
 pub(crate) mod backup;
+mod backup_pace;
 pub(crate) mod checkpoints;
 mod counters;
 mod min_rate;

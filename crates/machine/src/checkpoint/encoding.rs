@@ -11,8 +11,9 @@ use super::format::{
 use super::metadata::BackupMetadata;
 use crate::pin::Pin;
 
-/// The least that a part has unless it is the last; a part may exceed it by one block.
-const PART_BYTES: usize = 1024 * 1024;
+/// The least that a part has unless it is the last; a part may exceed it by one block. Encoding one takes less than
+/// a millisecond, for which requests may have to wait if all cores are busy.
+const PART_BYTES: usize = 256 * 1024;
 
 /// A header with chunks, encoded part by part.
 pub(super) struct Encoding<C> {
@@ -53,7 +54,7 @@ impl<C: Iterator<Item = Result<Bytes, CheckpointError>>> Encoding<C> {
         if self.is_done {
             return Ok(None);
         }
-        let mut part = BytesMut::with_capacity(PART_BYTES + PART_BYTES / 8);
+        let mut part = BytesMut::with_capacity(PART_BYTES + PART_BYTES / 2);
         if self.encoded_bytes == 0 {
             part.extend_from_slice(&self.header.encode());
         }

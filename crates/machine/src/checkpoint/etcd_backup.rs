@@ -19,7 +19,7 @@ use crate::pin::Pin;
 use crate::state::State;
 
 /// The least that a step writes or reads unless it is the last.
-const STEP_BYTES: u64 = 1024 * 1024;
+const STEP_BYTES: u64 = 256 * 1024;
 
 impl Checkpoints {
     /// Starts to write a backup in etcd's format.

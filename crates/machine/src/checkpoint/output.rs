@@ -42,6 +42,8 @@ impl Output {
         written.map_err(CheckpointError::io(&self.path))?;
         let before = self.written_bytes;
         self.written_bytes += bytes.len() as u64;
+        // The disk gets each part at once, so that a sync of the log never finds megabytes in the queue.
+        self.file.start_writing(before, bytes.len() as u64);
         if self.written_bytes - self.synced_bytes >= SYNC_BYTES {
             self.sync().inspect_err(|_| self.written_bytes = before)?;
         }

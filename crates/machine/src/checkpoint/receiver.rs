@@ -47,6 +47,7 @@ impl CheckpointReceiver {
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
         let io = CheckpointError::io(&self.path);
         self.file.write_all_at(self.received_bytes, &[bytes]).map_err(&io)?;
+        self.file.start_writing(self.received_bytes, bytes.len() as u64);
         self.received_bytes += bytes.len() as u64;
         if self.received_bytes - self.synced_bytes >= SYNC_BYTES {
             self.file.sync_data().map_err(&io)?;

@@ -29,9 +29,11 @@ use crate::session::Session;
 const TICK: Duration = Duration::from_millis(100);
 const STYLE: &str = "{spinner} {bytes}/{total_bytes} {bar:40} {bytes_per_sec}, {eta} left";
 
-/// Most bytes of a backup between two syncs. One sync at the end would fill the disk's queue, and members on that disk could
-/// not write their logs meanwhile.
-const SYNC_BYTES: usize = 8 << 20;
+/// The disk gets a backup in pieces of this size. A burst would fill its queue, and members on that disk could not write
+/// their logs meanwhile.
+const WRITE_BYTES: u64 = 256 << 10;
+/// Most bytes of a backup between two syncs, so that a slow disk slows the backup down instead of queueing it.
+const SYNC_BYTES: u64 = 8 << 20;
 
 pub fn command() -> Command {
     // Scripts that call etcdctl hand the file to etcdutl.
@@ -254,7 +256,7 @@ fn is_of_etcd(first: &[u8]) -> bool {
 struct Part {
     file: File,
     path: PathBuf,
-    unsynced_bytes: usize,
+    written_bytes: u64,
     is_kept: bool,
 }
 
@@ -270,15 +272,20 @@ impl Part {
             let (path, why) = (path.display(), errno::text(&error));
             Failure::new(INTERRUPTED, format!("could not open {path} (open {path}: {why})"))
         })?;
-        Ok(Part { file, path, unsynced_bytes: 0, is_kept: false })
+        Ok(Part { file, path, written_bytes: 0, is_kept: false })
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)?;
-        self.unsynced_bytes += bytes.len();
-        if self.unsynced_bytes >= SYNC_BYTES {
+        let before = self.written_bytes;
+        self.written_bytes += bytes.len() as u64;
+        let passed = |step: u64| before / step < self.written_bytes / step;
+        if passed(SYNC_BYTES) {
             self.file.sync_data()?;
-            self.unsynced_bytes = 0;
+        } else if passed(WRITE_BYTES) {
+            // Linux starts to write the changed pages, and drops those that are written from its cache.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
         }
         Ok(())
     }
