@@ -131,6 +131,8 @@ mod watches;
 pub mod work_queue;
 
 pub use builder::ClientBuilder;
+#[doc(hidden)]
+pub use channel::JoinedWrites;
 pub use client::Client;
 pub use config::{Config, Credentials};
 pub use error::Error;

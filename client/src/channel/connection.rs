@@ -13,6 +13,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 
+use super::joined_writes::JoinedWrites;
 use super::keep_alive::{OpenCalls, keep_alive};
 use super::request::send;
 use super::response::ResponseBody;
@@ -69,7 +70,7 @@ impl Channel {
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_header_list_size(HEADER_BYTES_MAX)
-            .handshake(socket)
+            .handshake(JoinedWrites::new(socket))
             .await?;
         let ping_pong = connection.ping_pong();
         // If the connection breaks, this ends with an error, which the calls report too.

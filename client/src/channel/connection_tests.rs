@@ -108,6 +108,19 @@ impl AsyncWrite for CountedSocket {
         Pin::new(&mut self.0).poll_write(cx, bytes)
     }
 
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        Pin::new(&mut self.0).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_flush(cx)
     }
@@ -138,6 +151,24 @@ async fn a_request_of_one_message_is_one_write() {
     assert_eq!(server.until(DATA).await, (END_STREAM, b"message".to_vec()));
     assert_eq!(writes.load(Ordering::Relaxed), before + 1);
     response.abort();
+}
+
+#[tokio::test]
+async fn short_requests_share_a_write_and_a_longer_one_needs_only_one() {
+    const SHORT: &[u8] = &[7; 1000];
+    const LONGER: &[u8] = &[7; 5000];
+    let (mut channel, mut server, writes) = connect(None).await;
+    for messages in [&[SHORT; 10][..], &[LONGER]] {
+        let before = writes.load(Ordering::Relaxed);
+        let call = |message: &&'static [u8]| channel.call(request(&[message], true));
+        let mut calls = messages.iter().map(call).collect::<tokio::task::JoinSet<_>>();
+        for message in messages {
+            assert_eq!(server.until(DATA).await.1, *message);
+        }
+        assert_eq!(writes.load(Ordering::Relaxed), before + 1);
+        // A call that was dropped would be cancelled by a write of its own.
+        calls.detach_all();
+    }
 }
 
 #[tokio::test]

@@ -5,9 +5,11 @@
 //! of one message is one write of the socket, header and message together, where hyper makes two.
 
 mod connection;
+mod joined_writes;
 mod keep_alive;
 mod request;
 mod response;
 mod status;
 
 pub(crate) use connection::Channel;
+pub use joined_writes::JoinedWrites;

@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use h2::SendStream;
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use http::{HeaderMap, HeaderValue, Request, Uri, header};
-use kvorum_client::{Client, Error};
+use kvorum_client::{Client, Error, JoinedWrites};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
@@ -234,7 +234,7 @@ where
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .enable_push(false)
-        .handshake::<_, Bytes>(socket)
+        .handshake::<_, Bytes>(JoinedWrites::new(socket))
         .await?;
     // This ends with an error when the connection breaks. The calls on the connection report that error too.
     tokio::task::spawn_local(async move { drop(connection.await) });
