@@ -10,6 +10,7 @@ use kvorum_pool::BufferPool;
 use crate::audit::{AuditFile, AuditFileError, AuditLog};
 use crate::auth::{Authenticator, KeyError};
 use crate::builder::Builder;
+use crate::busy_poll::BusyPoll;
 use crate::certificates::MemberTls;
 use crate::clock;
 use crate::compaction_hashes::CompactionHashes;
@@ -55,6 +56,11 @@ pub(crate) async fn assemble(
     let (memory_limit, traffic) = memory.as_ref().map(limits).unwrap_or_default();
     let clock = builder.clock.clone().unwrap_or_else(clock::machine);
     let backup_rate = builder.backup_rate;
+    let busy_poll = builder
+        .operations
+        .busy_poll
+        .filter(|is_on| *is_on)
+        .and_then(|_| BusyPoll::for_this_machine());
     let traces = builder.operations.traces.clone();
     let slow_requests = Arc::new(SlowRequests::new(builder.operations.slow_requests));
     let authenticator = Arc::new(load_authenticator(&builder, &clock)?);
@@ -100,6 +106,7 @@ pub(crate) async fn assemble(
         slow_requests,
         tracer,
         compaction_hashes,
+        busy_poll,
     };
     Ok(Assembled { parts, watches, workers, memory_monitor })
 }

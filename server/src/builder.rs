@@ -268,6 +268,12 @@ impl Builder {
         self
     }
 
+    /// Keeps threads awake while a client sends one write right after the other, as the program `kvorum` does.
+    pub fn busy_poll(mut self) -> Builder {
+        self.operations.busy_poll = Some(true);
+        self
+    }
+
     /// Durations from which on a request is logged as slow.
     pub fn slow_requests(mut self, durations: SlowRequests) -> Builder {
         self.operations.slow_requests = durations;

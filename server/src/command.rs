@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use crate::builder::Builder;
 use crate::config::{
-    self, Command, Config, DrillSettings, FollowSettings, MemberOptions, ProcessOptions,
+    self, Command, Config, DrillSettings, FollowSettings, MemberOptions, ProcessOptions, Profile,
 };
 use crate::follow::Ended;
 use crate::process::{Signals, exit, failed, raise_descriptor_limit, removed};
@@ -236,7 +236,8 @@ async fn serve_beside<T>(
 }
 
 /// The member, which manages the allocator if this process uses ours.
-fn member(options: MemberOptions) -> Builder {
+fn member(mut options: MemberOptions) -> Builder {
+    options.operations.busy_poll.get_or_insert(options.profile == Profile::Standard);
     let member = Builder::from_options(options);
     match Heap::of_process() {
         Some(heap) => member.heap(heap),

@@ -37,6 +37,7 @@ mod attributes;
 mod audit;
 mod auth;
 mod builder;
+mod busy_poll;
 mod certificates;
 mod cluster;
 mod compaction_hashes;

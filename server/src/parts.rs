@@ -9,6 +9,7 @@ use kvorum_watch::Hub;
 use crate::CoreMember;
 use crate::audit::AuditLog;
 use crate::auth::Authenticator;
+use crate::busy_poll::BusyPoll;
 use crate::compaction_hashes::CompactionHashes;
 use crate::config::Config;
 use crate::corruption::ChecksDone;
@@ -59,6 +60,8 @@ pub(crate) struct Parts<M = CoreMember, H = Hub> {
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// Hashes of history at the last compactions.
     pub(crate) compaction_hashes: Arc<CompactionHashes>,
+    /// `None`: threads always sleep while they wait.
+    pub(crate) busy_poll: Option<Arc<BusyPoll>>,
 }
 
 impl Parts {
@@ -89,6 +92,7 @@ impl Parts {
             slow_requests,
             tracer,
             compaction_hashes,
+            busy_poll,
         } = self;
         Parts {
             member: guard_member(member),
@@ -111,6 +115,7 @@ impl Parts {
             slow_requests,
             tracer,
             compaction_hashes,
+            busy_poll,
         }
     }
 }

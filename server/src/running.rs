@@ -256,6 +256,13 @@ impl Running {
     fn spawn_background_tasks(&mut self, parts: &Parts) {
         let Parts { config, clock, space, transport, .. } = parts.clone();
         let member = || self.member.clone();
+        if let Some(busy_poll) = &parts.busy_poll {
+            self.peers.spawn(busy_poll.clone().keep_awake());
+            // Of several threads, one that sleeps watches the sockets, so another one would poll in vain.
+            if let (clients, 1) = self.ports.runtime() {
+                self.peers.spawn_on(busy_poll.clone().keep_awake(), &clients);
+            }
+        }
         self.peers.spawn(parts.compaction_hashes.clone().run(member()));
         self.peers.spawn(compactor::run(member(), clock, config.auto_compaction));
         self.peers.spawn(space::watch(member(), space, config.auto_disarm));

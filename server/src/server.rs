@@ -123,6 +123,7 @@ pub struct Server {
 ///     .traces(TraceOptions::default())
 ///     .keep_alive(pings)
 ///     .reuse_port()
+///     .busy_poll()
 ///     .discovery(SrvDiscovery::new("db.example.org"));
 /// ```
 ///
@@ -394,6 +395,7 @@ mod tests {
         let builder = Server::builder()
             .keep_alive(keep_alive)
             .reuse_port()
+            .busy_poll()
             .slow_requests(slow_requests)
             .discovery(records.clone())
             .traces(traces.clone());
@@ -404,6 +406,7 @@ mod tests {
             slow_requests,
             discovery: Some(records),
             traces: Some(traces),
+            busy_poll: Some(true),
         };
         assert_eq!(builder.operations, wanted);
     }

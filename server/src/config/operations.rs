@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::error::ConfigError;
 use super::flags::{SLOW_APPLY, SLOW_UNARY};
-use super::settings::Settings;
+use super::settings::{Settings, parse_switch};
 use super::time::parse_time;
 use super::traces::{self, TraceOptions};
 
@@ -22,6 +22,9 @@ pub struct Operations {
     pub discovery: Option<SrvDiscovery>,
     /// Traces for OpenTelemetry. `None`: nothing is traced.
     pub traces: Option<TraceOptions>,
+    /// Threads poll instead of sleeping while a client sends one write right after the other. `None`: they do in the
+    /// program `kvorum` with the standard profile, and nowhere else.
+    pub busy_poll: Option<bool>,
 }
 
 /// Pings on client connections.
@@ -93,6 +96,7 @@ pub(super) fn read(settings: &Settings) -> Result<Operations, ConfigError> {
         slow_requests,
         discovery: discovery(settings),
         traces: traces::read(settings)?,
+        busy_poll: settings.read("busy-poll", parse_switch)?,
     })
 }
 

@@ -246,6 +246,7 @@ fn flags_set_pings_slow_requests_and_ports() {
     let slow = set.slow_requests;
     assert_eq!((slow.apply, slow.call), (Duration::from_millis(1), Duration::from_millis(2)));
     assert_eq!(operations("--warning-unary-request-duration 0"), Operations::default());
+    assert_eq!(operations("--busy-poll=false").busy_poll, Some(false));
 }
 
 #[test]

@@ -75,6 +75,7 @@ impl Context {
         }
         let (events, since) = (&self.parts.metrics.events, Instant::now());
         let _pending = events.propose();
+        let _write = self.parts.busy_poll.as_ref().map(|busy_poll| busy_poll.begin_write(since));
         let outcome = match self.parts.tracer.as_ref().and_then(|_| traces::current()) {
             None => self.parts.member.0.propose_for(permit.sender(), kind, request).await,
             Some(trace) => Box::pin(self.propose_traced(&trace, permit, kind, request)).await,
