@@ -4,7 +4,7 @@ CARGO ?= cargo
 # Rounds of the kill test and of the power test; a few are part of the suite.
 N ?= 1000
 
-.PHONY: help check fmt-check clippy test doc deny fmt compat auth-matrix bench-peer kill-test power-test watch-faults watch-zero members outside planted snapshot-kills hash-lists migrations take-overs kubernetes readers churn watch-scale watch-long lease-scale full-disk defragment fuzz metrics-cost memory small ready-times soak scrapes allocations encode-cost client-cost console upgrade distance clean-peers
+.PHONY: help check fmt-check clippy test doc deny fmt compat auth-matrix bench-peer kill-test power-test watch-faults watch-zero members outside planted snapshot-kills hash-lists migrations take-overs kubernetes readers churn watch-scale watch-long lease-scale full-disk defragment fuzz metrics-cost memory small curve ready-times soak scrapes allocations encode-cost client-cost console upgrade distance clean-peers
 
 help: ## Lists the targets.
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -130,6 +130,10 @@ memory: ## What memory policies cost and give back: puts, 10 MB lists, a burst o
 small: ## What idle members take beside etcd, and a member of the small profile in 128 MB of memory, as root.
 	$(CARGO) build --release --workspace --bins
 	tests/bench/small
+
+curve: ## How restart, backup and catch-up grow with 1, 5 and 20 GB of data.
+	$(CARGO) build --release --workspace --bins
+	tests/bench/curve
 
 soak: MINUTES = 10
 soak: ## Everything at once on three members, with restarts; memory, files and p99 must level off (MINUTES=10).
