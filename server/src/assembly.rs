@@ -55,12 +55,7 @@ pub(crate) async fn assemble(
     let limits = |memory: &Memory| (memory.memory_limit().clone(), memory.traffic().clone());
     let (memory_limit, traffic) = memory.as_ref().map(limits).unwrap_or_default();
     let clock = builder.clock.clone().unwrap_or_else(clock::machine);
-    let backup_rate = builder.backup_rate;
-    let busy_poll = builder
-        .operations
-        .busy_poll
-        .filter(|is_on| *is_on)
-        .and_then(|_| BusyPoll::for_this_machine());
+    let (backup_rate, busy_poll) = (builder.backup_rate, BusyPoll::of(&builder.operations));
     let traces = builder.operations.traces.clone();
     let slow_requests = Arc::new(SlowRequests::new(builder.operations.slow_requests));
     let authenticator = Arc::new(load_authenticator(&builder, &clock)?);

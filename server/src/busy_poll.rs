@@ -21,6 +21,8 @@ use std::{fs, thread};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::config::Operations;
+
 /// The time for which threads poll after a write has begun or ended, and the longest write that counts as quick.
 const WINDOW: Duration = Duration::from_micros(1500);
 /// The longest time between the end of a write and the beginning of the next that counts as quick.
@@ -62,8 +64,11 @@ struct Writes {
 pub(crate) struct OpenWrite<'a>(&'a BusyPoll);
 
 impl BusyPoll {
-    /// `None` if this process has no CPU time to spare.
-    pub(crate) fn for_this_machine() -> Option<Arc<BusyPoll>> {
+    /// `None` if polling is off, or this process has no CPU time to spare.
+    pub(crate) fn of(operations: &Operations) -> Option<Arc<BusyPoll>> {
+        if operations.busy_poll != Some(true) {
+            return None;
+        }
         let [status, stat] = ["/proc/self/status", "/proc/stat"].map(fs::read_to_string);
         let usable_count = thread::available_parallelism().ok()?.get();
         let has_spare_cores = has_spare_cores(usable_count, &status.ok()?, &stat.ok()?);

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body::{Body, Frame};
 use kvorum_http2::{PREFACE, RequestBody, Service, Settings, serve};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 const SETTINGS: Settings = Settings {
@@ -64,6 +64,9 @@ async fn greet(mut socket: TcpStream) {
     let mut preface = [0; PREFACE.len()];
     if socket.read_exact(&mut preface).await.is_ok() && preface == *PREFACE {
         drop(serve(socket, Greeter, SETTINGS, pending()).await);
+    } else if socket.shutdown().await.is_ok() {
+        // Unread bytes would turn the close into a reset.
+        drop(tokio::io::copy(&mut socket, &mut tokio::io::sink()).await);
     }
 }
 

@@ -5,7 +5,7 @@ use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
@@ -13,7 +13,7 @@ use crate::error::ConnectionError;
 use crate::pings::{Due, Silence};
 use crate::service::{Service, Settings};
 use crate::session::{Session, Stage};
-use crate::{FAREWELL_TIME_MAX, TURN_BYTES_MAX};
+use crate::{FAREWELL_TIME_MAX, STREAM_WINDOW_BYTES, TURN_BYTES_MAX};
 
 /// Serves a connection whose [`PREFACE`](crate::PREFACE) has been read, until the client closes it.
 ///
@@ -49,7 +49,10 @@ pub async fn serve<T: AsyncRead + AsyncWrite + Unpin, S: Service>(
     };
     let farewell = async {
         poll_fn(|cx| output.poll_write(&mut socket, cx)).await?;
-        socket.shutdown().await
+        socket.shutdown().await?;
+        // Closing a socket with unread data resets the connection, and the client could lose the last frames.
+        let mut rest = (&mut socket).take(STREAM_WINDOW_BYTES.into());
+        tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
     // The client may be gone already.
     let _ = timeout(FAREWELL_TIME_MAX, farewell).await;

@@ -79,5 +79,5 @@ pub const OUTPUT_BYTES_MAX: usize = 256 * 1024;
 /// Nothing is read while this many bytes are queued for the socket. Bodies alone never queue as many.
 pub const BACKLOG_BYTES_MAX: usize = 4 * OUTPUT_BYTES_MAX;
 
-/// Time limit for sending the last frames of a connection that failed.
+/// Time limit for sending the last frames of a connection, and for the client to close its side then.
 const FAREWELL_TIME_MAX: Duration = Duration::from_secs(1);

@@ -151,6 +151,11 @@ async fn a_shutdown_serves_requests_that_were_on_their_way_and_no_later_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_is_answered_as_it_is_started_and_read_no_faster() {
+    // As a task, the client gets a turn after each turn of the server.
+    tokio::spawn(send_burst()).await.unwrap();
+}
+
+async fn send_burst() {
     let mut raw = Raw::open(SETTINGS).await;
     let (probe, request) =
         (raw.served.probe.clone(), |id| Frame::request(id, "/tiring", b"", END_STREAM));
@@ -183,4 +188,14 @@ async fn the_reset_of_an_old_stream_is_remembered_after_those_of_many_newer_ones
     raw.rest().await;
     let trailers = Frame::new(HEADERS, END_HEADERS | END_STREAM, 1, b"");
     assert_eq!(raw.exchange(&[trailers, empty(4001)]).await, [success(4001)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_client_sends_after_its_violation_is_read_for_a_while() {
+    let mut raw = Raw::open(SETTINGS).await;
+    let frames = raw.exchange(&[Frame::new(DATA, 0, 0, b"")]).await;
+    assert_eq!(frames.last().unwrap().kind, raw::GOAWAY);
+    raw.send(&[empty(1)]).await;
+    let ended = raw.served.task.await.unwrap();
+    assert!(matches!(ended, Err(ConnectionError::Violation(_))), "{ended:?}");
 }
