@@ -21,7 +21,7 @@ def member_status(etcdctl, member):
 
 def applied_index(etcdctl, member):
     """The index of the newest entry that `member` has applied."""
-    return member_status(etcdctl, member)["raftAppliedIndex"]
+    return member_status(etcdctl, member).get("raftAppliedIndex", 0)
 
 
 def has_applied(etcdctl, member, index):
