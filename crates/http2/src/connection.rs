@@ -13,7 +13,7 @@ use crate::error::ConnectionError;
 use crate::pings::{Due, Silence};
 use crate::service::{Service, Settings};
 use crate::session::{Session, Stage};
-use crate::{FAREWELL_TIME_MAX, STREAM_WINDOW_BYTES, TURN_BYTES_MAX};
+use crate::{CONNECTION_WINDOW_BYTES, FAREWELL_TIME_MAX, TURN_BYTES_MAX};
 
 /// Serves a connection whose [`PREFACE`](crate::PREFACE) has been read, until the client closes it.
 ///
@@ -51,7 +51,7 @@ pub async fn serve<T: AsyncRead + AsyncWrite + Unpin, S: Service>(
         poll_fn(|cx| output.poll_write(&mut socket, cx)).await?;
         socket.shutdown().await?;
         // Closing a socket with unread data resets the connection, and the client could lose the last frames.
-        let mut rest = (&mut socket).take(STREAM_WINDOW_BYTES.into());
+        let mut rest = (&mut socket).take(CONNECTION_WINDOW_BYTES.into());
         tokio::io::copy(&mut rest, &mut tokio::io::sink()).await
     };
     // The client may be gone already.

@@ -46,8 +46,9 @@ impl<S: Service> Session<S> {
     /// Applies a new setting for the window of new streams. Those of open streams change by as much (RFC 9113, section
     /// 6.9.2), so this is done once in a turn, however many settings it has brought.
     pub(crate) fn apply_initial_window(&mut self) -> Result<(), Violation> {
-        let window = self.next_initial_window.take().map_or(self.initial_send_window, i64::from);
-        let change = window - std::mem::replace(&mut self.initial_send_window, window);
+        let change = self.pending_window_change();
+        (self.initial_send_window, self.next_initial_window) =
+            (self.initial_send_window + change, None);
         if change == 0 {
             return Ok(());
         }
@@ -56,6 +57,10 @@ impl<S: Service> Session<S> {
             waker.get().wake_by_ref();
         }
         Ok(())
+    }
+
+    fn pending_window_change(&self) -> i64 {
+        self.next_initial_window.map_or(0, |window| i64::from(window) - self.initial_send_window)
     }
 
     pub(crate) fn receive_window_update(&mut self, frame: &Frame<'_>) -> Result<(), Violation> {
@@ -67,15 +72,17 @@ impl<S: Service> Session<S> {
             self.send_window = grown(self.send_window, change).ok_or(WINDOW_OVERFLOW)?;
             return Ok(());
         }
+        let pending_change = self.pending_window_change();
         let Some((stream, waker)) = self.streams.find(frame.stream) else { return Ok(()) };
-        match grown(stream.send_window, change) {
-            Some(_) if change == 0 => self.reset(frame.stream, ErrorCode::Protocol),
-            Some(window) => {
-                if std::mem::replace(&mut stream.send_window, window) <= 0 {
-                    waker.get().wake_by_ref();
-                }
+        if change == 0 {
+            self.reset(frame.stream, ErrorCode::Protocol);
+        } else if grown(stream.send_window + pending_change, change).is_none() {
+            self.reset(frame.stream, ErrorCode::FlowControl);
+        } else {
+            if stream.send_window <= 0 {
+                waker.get().wake_by_ref();
             }
-            None => self.reset(frame.stream, ErrorCode::FlowControl),
+            stream.send_window += change;
         }
         Ok(())
     }

@@ -25,6 +25,9 @@
 //! | requests that have not been started | those of one turn | nothing more is read |
 //! | output that the socket has not taken | [`OUTPUT_BYTES_MAX`] | response bodies wait |
 //! | the same, with frames that do not wait | [`BACKLOG_BYTES_MAX`] | nothing more is read |
+//! | response data that is not in the output | one piece for each stream | its body is not polled |
+//! | resets that are remembered | the last 1,024 | late trailers of an older stream end the connection |
+//! | time for the client to close after the last frame | one second | closed |
 //!
 //! There is no server push, and priorities are ignored.
 

@@ -74,11 +74,13 @@ impl<S: Service> Session<S> {
             || has_room && self.send_window > 0 && !self.awaiting_window.is_empty()
     }
 
-    /// The slot to poll next. Those that have waited for a resource get it before any other.
+    /// The slot to poll next. Those that have waited for a resource get it before any other. But new requests do not
+    /// wait for long responses, because nothing is read until they are started.
     fn next_slot(&mut self) -> Option<usize> {
         if self.output.has_room() {
             let had_no_window = (self.send_window > 0).then(|| self.awaiting_window.pop());
-            if let Some(slot) = had_no_window.flatten().or_else(|| self.awaiting_room.pop()) {
+            let had_no_room = || (self.unstarted_count == 0).then(|| self.awaiting_room.pop())?;
+            if let Some(slot) = had_no_window.flatten().or_else(had_no_room) {
                 return Some(slot);
             }
         }

@@ -81,7 +81,11 @@ async fn a_response_follows_its_window_also_below_zero() {
     assert_eq!(data_bytes(&raw.exchange(&to_minus_10).await, 1), 0);
     assert_eq!(data_bytes(&raw.exchange(&[Frame::window_update(1, 15)]).await, 1), 5);
     assert_eq!(data_bytes(&raw.exchange(&[Frame::initial_window(47)]).await, 1), 7);
-    assert_eq!(raw.served.probe.pieces.load(Ordering::SeqCst), 1, "the body is not read ahead");
+    assert_eq!(
+        raw.served.probe.pieces.load(Ordering::SeqCst),
+        1,
+        "the body is read only one piece ahead"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,8 +112,11 @@ async fn a_client_that_does_not_read_holds_little_and_an_endless_response_starve
     raw.send(&[Frame::request(3, "/echo", b"", 0), Frame::new(DATA, END_STREAM, 3, b"abc")]).await;
     settle().await;
     let mut bytes_before = 0;
-    while let Some(frame) = raw.next().await.filter(|frame| (frame.kind, frame.stream) != (DATA, 3))
-    {
+    loop {
+        let frame = raw.next().await.expect("the connection goes on");
+        if (frame.kind, frame.stream) == (DATA, 3) {
+            break;
+        }
         bytes_before += frame.payload.len();
         assert!(
             bytes_before <= queued_bytes_max + 2 * PAYLOAD_BYTES,
@@ -129,4 +136,14 @@ async fn a_body_is_polled_for_its_next_piece_although_the_client_does_not_read()
     raw.send(&[Frame::new(DATA, 0, 1, b"abc")]).await;
     settle().await;
     assert_eq!(raw.served.probe.piece_bytes_max.load(Ordering::SeqCst), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_window_that_is_lowered_and_raised_in_one_turn_does_not_overflow() {
+    let mut raw = Raw::open(SETTINGS).await;
+    let largest = (1 << 31) - 1;
+    raw.exchange(&[Frame::initial_window(largest), Frame::request(1, "/echo", b"", 0)]).await;
+    let data = Frame::new(DATA, 0, 1, b"abc");
+    let frames = raw.exchange(&[Frame::initial_window(0), Frame::window_update(1, 2), data]).await;
+    assert_eq!(data_bytes(&frames, 1), 2);
 }

@@ -195,7 +195,7 @@ async fn what_a_client_sends_after_its_violation_is_read_for_a_while() {
     let mut raw = Raw::open(SETTINGS).await;
     let frames = raw.exchange(&[Frame::new(DATA, 0, 0, b"")]).await;
     assert_eq!(frames.last().unwrap().kind, raw::GOAWAY);
-    raw.send(&[empty(1)]).await;
+    raw.socket.write_all(&vec![0; 16 * PIPE_BYTES]).await.unwrap();
     let ended = raw.served.task.await.unwrap();
     assert!(matches!(ended, Err(ConnectionError::Violation(_))), "{ended:?}");
 }
