@@ -131,9 +131,10 @@ small: ## What idle members take beside etcd, and a member of the small profile 
 	$(CARGO) build --release --workspace --bins
 	tests/bench/small
 
-curve: ## How restart, backup and catch-up grow with 1, 5 and 20 GB of data.
+curve: GIGABYTES = 1,5,10
+curve: ## How restart, backup and catch-up grow with the data (GIGABYTES=1,5,10).
 	$(CARGO) build --release --workspace --bins
-	tests/bench/curve
+	tests/bench/curve --gigabytes $(GIGABYTES)
 
 soak: MINUTES = 10
 soak: ## Everything at once on three members, with restarts; memory, files and p99 must level off (MINUTES=10).
