@@ -43,7 +43,7 @@ fn log_advice(error: &kvorum_wal::OpenError) -> &'static str {
         kvorum_wal::OpenError::Corrupt { .. } | kvorum_wal::OpenError::BadIdentity { .. } => {
             ". Acknowledged writes may be missing on this disk, so this member must not go on: check the disk, and \
              replace the member (`kvorumctl member remove`, an empty data directory, `kvorumctl member add`). If it is \
-             the only one, restore a backup"
+             the only one, restore a backup; `kvorum snapshot salvage DATA_DIR FILE` makes one of what is left"
         }
         kvorum_wal::OpenError::UnknownFormat { .. } => {
             ": start the member with the newer version that wrote it"

@@ -1,7 +1,6 @@
 //! Opens the machine at the start of a member: checks the store, and rebuilds it if it cannot be trusted.
 //!
-//! The store is a working copy. It is used unless one of these checks fails, and is otherwise deleted. The checks run
-//! in this order:
+//! The store is a working copy. It is used unless one of these checks fails. They run in this order:
 //!
 //! 1. The host was rebooted since the store was created: the store's data was written to the kernel, but never synced.
 //! 2. The store is missing, the backend cannot open it, or its blocks do not verify.
@@ -14,6 +13,9 @@
 //! The store is then rebuilt from the newest checkpoint that verifies, or from nothing if the log is complete. No part
 //! of a damaged checkpoint is used. The caller then applies the rest of the log, from [`Machine::applied`] on.
 //!
+//! A store is deleted only after its replacement has been verified. If there is no replacement, a store of an earlier
+//! boot is used after all, provided that it passes the other checks: they verify every block.
+//!
 //! Leases, users and roles are not part of the store. They are restored from the newest checkpoint that is not ahead of
 //! the store, and from the log entries between the two. The caller first passes those entries, given by
 //! [`Machine::leases_to_replay`], to [`Machine::replay_leases`]. There are none if nothing of it has changed since that
@@ -23,18 +25,18 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_disk::{Disk, OpenMode};
+use kvorum_disk::Disk;
 use kvorum_lease::Table;
 use kvorum_mvcc as mvcc;
 use kvorum_types::{LeaseId, Position};
 
-use crate::checkpoint::{CheckpointError, CheckpointInfo, Checkpoints};
+use crate::checkpoint::{Checkpoint, CheckpointError, CheckpointInfo, Checkpoints};
 use crate::install::{self, Restored};
 use crate::layout::Layout;
 use crate::leases::{Leases, MissingLeases};
 use crate::machine::Machine;
 use crate::state::{State, StateError};
-use crate::stores::{BackendKind, CurrentStore, StoreSetupError, Stores};
+use crate::stores::{BackendKind, Boot, CurrentStore, StoreSetupError, Stores};
 
 /// The range of entries in the log, by index.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -179,26 +181,48 @@ pub fn open(
     let mut stores = Stores::new(disk, layout, backend, options);
     let mut refused = Vec::new();
 
-    let trusted = match trusted_store(&mut stores, &checkpoints, log, &mut refused)? {
-        StoreCheck::Trusted(kept) => Some(*kept),
-        StoreCheck::Rejected(refusal) => {
-            refused.push(refusal);
-            None
-        }
-        StoreCheck::NoStore => None,
-    };
-    if trusted.is_none() {
-        stores.forget_current();
+    let mut found = keep_store(&mut stores, Boot::This, &checkpoints, log, &mut refused)?;
+    if found.is_none() {
+        found = rebuild(&mut stores, &checkpoints, log, &mut refused)?;
     }
-    stores.remove_others()?;
-    let (origin, opened, state, leases) = match trusted {
-        Some((opened, state, leases)) => (Origin::Store, opened, state, leases),
-        None => rebuild(&mut stores, &checkpoints, log, &mut refused)?,
+    if found.is_none() {
+        found = keep_store(&mut stores, Boot::Earlier, &checkpoints, log, &mut refused)?;
+    }
+    let Some((origin, opened, state, leases)) = found else {
+        let purged = log.purged.expect("a log that is not purged rebuilds the state by itself");
+        return Err(OpenError::NeedsSnapshot { purged, refused });
     };
     let mvcc::Opened { store, maintainer, .. } = opened;
     let machine = Machine::new(store, stores, state, leases);
     checkpoints.follow(machine.reader().applied_reader());
     Ok(Opened { machine, maintainer, checkpoints, origin, refused })
+}
+
+/// A state to start with, and its source.
+type FoundState = (Origin, mvcc::Opened, State, Leases);
+
+/// Goes on with the current store if it is of this boot and passes the checks, and deletes all other stores then.
+fn keep_store(
+    stores: &mut Stores,
+    boot: Boot,
+    checkpoints: &Checkpoints,
+    log: LogExtent,
+    refused: &mut Vec<RejectedState>,
+) -> Result<Option<FoundState>, OpenError> {
+    let (opened, state, leases) = match trusted_store(stores, boot, checkpoints, log, refused)? {
+        StoreCheck::Trusted(kept) => *kept,
+        StoreCheck::NoStore => return Ok(None),
+        StoreCheck::Rejected(refusal) => {
+            refused.push(refusal);
+            stores.forget_current();
+            return Ok(None);
+        }
+    };
+    if let Some(number) = stores.current_number().filter(|_| boot == Boot::Earlier) {
+        stores.name_current(number)?;
+    }
+    stores.remove_others()?;
+    Ok(Some((Origin::Store, opened, state, leases)))
 }
 
 /// The result of the checks on the current store.
@@ -211,11 +235,12 @@ enum StoreCheck {
 /// Opens the current store and runs the checks on it. A rejected store is closed again.
 fn trusted_store(
     stores: &mut Stores,
+    boot: Boot,
     checkpoints: &Checkpoints,
     log: LogExtent,
     refused: &mut Vec<RejectedState>,
 ) -> Result<StoreCheck, OpenError> {
-    let backend = match stores.open_current()? {
+    let backend = match stores.open_current(boot)? {
         CurrentStore::None => return Ok(StoreCheck::NoStore),
         CurrentStore::Missing => return Ok(StoreCheck::Rejected(RejectedState::StoreMissing)),
         CurrentStore::OtherBoot => return Ok(StoreCheck::Rejected(RejectedState::OtherBoot)),
@@ -314,13 +339,14 @@ fn check_extent(
     Ok((opened, state))
 }
 
-/// Creates a new store from the newest usable checkpoint, or an empty one, and makes it the current store.
+/// Creates a new store from the newest usable checkpoint, or an empty one, and makes it the current store. None if the
+/// log is purged and no checkpoint reaches it. The old stores are deleted first, because the disk may not hold two.
 fn rebuild(
     stores: &mut Stores,
     checkpoints: &Checkpoints,
     log: LogExtent,
     refused: &mut Vec<RejectedState>,
-) -> Result<(Origin, mvcc::Opened, State, Leases), OpenError> {
+) -> Result<Option<FoundState>, OpenError> {
     for info in checkpoints.newest_first() {
         if Some(info.position.index) < log.purged {
             break;
@@ -329,7 +355,7 @@ fn rebuild(
             Ok(restored) => {
                 let Restored { number, backend, opened, state, leases } = restored;
                 stores.switch_to(number, &backend)?;
-                return Ok((Origin::Checkpoint(info.position), opened, state, leases));
+                return Ok(Some((Origin::Checkpoint(info.position), opened, state, leases)));
             }
             Err(error) => {
                 refused.push(refusal_of(error)?);
@@ -337,21 +363,21 @@ fn rebuild(
             }
         }
     }
-    if let Some(purged) = log.purged {
-        let refused = std::mem::take(refused);
-        return Err(OpenError::NeedsSnapshot { purged, refused });
+    if log.purged.is_some() {
+        return Ok(None);
     }
+    stores.remove_others()?;
     let (number, backend) = stores.create()?;
     let opened =
         mvcc::create(backend.clone(), stores.options.clone()).map_err(StoreSetupError::Backend)?;
     stores.switch_to(number, &backend)?;
-    Ok((Origin::Nothing, opened, State::default(), Leases::default()))
+    Ok(Some((Origin::Nothing, opened, State::default(), Leases::default())))
 }
 
 fn restore_from(stores: &mut Stores, info: &CheckpointInfo) -> Result<Restored, StoreSetupError> {
-    let file = stores.disk.open(&info.path, OpenMode::Read);
-    let file = file.map_err(StoreSetupError::io(&info.path))?;
-    install::restore(stores, &*file, &info.path)
+    let checkpoint = Checkpoint::verify(&*stores.disk, &info.path)?;
+    stores.remove_others()?;
+    install::restore(stores, checkpoint.file(), &info.path)
 }
 
 /// Separates damage to one checkpoint, where another one may work, from errors that affect all of them.

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use kvorum_disk::{Disk, RemovedFiles, is_out_of_space};
 use kvorum_mvcc as mvcc;
 use kvorum_mvcc::{Backend, FileBackend, MemBackend, SledBackend};
@@ -130,6 +131,15 @@ impl StoreSetupError {
     }
 }
 
+/// The boot of the host in which a store was written.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Boot {
+    /// The running one: the kernel has everything that was written.
+    This,
+    /// An earlier one: writes that were not synced may be lost.
+    Earlier,
+}
+
 /// The result of opening the store that `CURRENT` names.
 pub(crate) enum CurrentStore {
     /// No store is named.
@@ -250,25 +260,61 @@ impl Stores {
         &self.kind
     }
 
-    /// Opens the store that `CURRENT` names, unless a reboot may have lost part of its data.
-    pub(crate) fn open_current(&mut self) -> Result<CurrentStore, StoreSetupError> {
-        if matches!(self.kind, BackendKind::Memory) {
-            return Ok(CurrentStore::None);
+    /// The newest index that any store has applied, by its meta value alone. A store that cannot be read has none.
+    pub(crate) fn newest_applied_index(&self) -> Result<Option<u64>, StoreSetupError> {
+        let dir = &self.layout.dir;
+        if !self.disk.exists(dir).map_err(StoreSetupError::io(dir))? {
+            return Ok(None);
         }
+        let applied_index = |number| mvcc::applied_index(&self.meta_of(number)?);
+        Ok(self.numbers()?.into_iter().filter_map(applied_index).max())
+    }
+
+    fn meta_of(&self, number: u64) -> Option<Bytes> {
+        if matches!(self.kind, BackendKind::Files) {
+            if !self.is_in_sled(number) {
+                return FileBackend::read_meta(&*self.disk, &self.layout.store(number)).ok()?;
+            }
+            self.current_file().ok()?.filter(|(_, is_this_boot)| *is_this_boot)?;
+        }
+        self.open(number).ok()?.meta().ok()?
+    }
+
+    /// True for a store of version 0.1.0. sled is not given files that a reboot may have left incomplete.
+    fn is_in_sled(&self, number: u64) -> bool {
+        SledBackend::is_in(&*self.disk, &self.layout.store(number)).unwrap_or(false)
+    }
+
+    /// The number of the store that `CURRENT` names, and true if it was created since the host booted.
+    fn current_file(&self) -> Result<Option<(u64, bool)>, StoreSetupError> {
         let path = self.layout.current();
         let io = StoreSetupError::io(&path);
         let Some(current) = Current::read(&*self.disk, &path).map_err(&io)? else {
+            return Ok(None);
+        };
+        Ok(Some((current.store, current.boot_id == self.disk.boot_id().map_err(&io)?)))
+    }
+
+    /// Opens the store that `CURRENT` names, if it is of the given boot.
+    pub(crate) fn open_current(&mut self, boot: Boot) -> Result<CurrentStore, StoreSetupError> {
+        if matches!(self.kind, BackendKind::Memory) {
+            return Ok(CurrentStore::None);
+        }
+        let Some((number, is_this_boot)) = self.current_file()? else {
             return Ok(CurrentStore::None);
         };
-        if current.boot_id != self.disk.boot_id().map_err(&io)? {
-            return Ok(CurrentStore::OtherBoot);
+        match (boot, is_this_boot) {
+            (Boot::This, true) => {}
+            (Boot::This, false) => return Ok(CurrentStore::OtherBoot),
+            (Boot::Earlier, false) if !self.is_in_sled(number) => {}
+            (Boot::Earlier, _) => return Ok(CurrentStore::None),
         }
-        if !self.numbers()?.contains(&current.store) {
+        if !self.numbers()?.contains(&number) {
             return Ok(CurrentStore::Missing);
         }
-        Ok(match self.open(current.store) {
+        Ok(match self.open(number) {
             Ok(backend) => {
-                self.current = Some(ReplacedStore::new(current.store, &backend));
+                self.current = Some(ReplacedStore::new(number, &backend));
                 CurrentStore::Open(backend)
             }
             Err(error) => CurrentStore::Unreadable(error),
@@ -299,14 +345,20 @@ impl Stores {
         number: u64,
         backend: &Arc<dyn Backend>,
     ) -> Result<(), StoreSetupError> {
-        if !matches!(self.kind, BackendKind::Memory) {
-            let path = self.layout.current();
-            let io = StoreSetupError::io(&path);
-            let current = Current { store: number, boot_id: self.disk.boot_id().map_err(&io)? };
-            current.write(&*self.disk, &path).map_err(&io)?;
-        }
+        self.name_current(number)?;
         self.left.held.lock().extend(self.current.replace(ReplacedStore::new(number, backend)));
         Ok(())
+    }
+
+    /// Writes `CURRENT`: this store is in use, and holds what this boot reads from it. Durable on return.
+    pub(crate) fn name_current(&self, number: u64) -> Result<(), StoreSetupError> {
+        if matches!(self.kind, BackendKind::Memory) {
+            return Ok(());
+        }
+        let path = self.layout.current();
+        let io = StoreSetupError::io(&path);
+        let current = Current { store: number, boot_id: self.disk.boot_id().map_err(&io)? };
+        current.write(&*self.disk, &path).map_err(&io)
     }
 
     /// Deletes every store but the current one and frees all of their disk space. Call it only while no other store is

@@ -77,7 +77,7 @@ pub use hub::CompactionObserver;
 pub use import::{HistoryPacker, changes_in};
 pub use maintainer::{Maintained, Maintainer, UnpausedMaintenance};
 pub use meta::REVISION_MAX;
-pub use open::{create, open};
+pub use open::{applied_index, create, open};
 pub use options::Options;
 pub use read::{KeyState, RangeOptions, RangeResult, Read};
 pub use record::Record;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::backend::{Backend, BlockKey};
 use crate::block::{Block, BlockInfo};
 use crate::engine::Engine;
@@ -48,6 +50,11 @@ pub fn open(backend: Arc<dyn Backend>, options: Options) -> Result<Opened, OpenE
     let mut opened = start(backend, options, meta, loader);
     opened.maintainer.set_lacks_room(lacks_room);
     Ok(opened)
+}
+
+/// The log index in a backend's meta value. None if the value is damaged, or if nothing was published.
+pub fn applied_index(meta: &Bytes) -> Option<u64> {
+    Some(StoredMeta::decode(meta).ok()?.published?.index)
 }
 
 /// Clears `backend` and creates a new store in it, at revision 1.

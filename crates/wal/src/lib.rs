@@ -36,8 +36,8 @@
 //!
 //! # Limits
 //!
-//! Checksums detect accidental damage, not forgery. Damage to the last batch after its sync looks like a torn tail:
-//! this log alone cannot tell the two apart, but the other members can.
+//! Checksums detect accidental damage, not forgery. Damage to the last batch after its sync looks like a torn tail,
+//! unless [`Writer::mark_stop`] has recorded that sync, or the caller of [`open_synced`] knows of it.
 
 mod encoder;
 mod entry;
@@ -62,6 +62,7 @@ mod sequence;
 mod space;
 mod state;
 mod stats;
+mod stop_mark;
 mod tail;
 mod terms;
 mod window;
@@ -79,7 +80,7 @@ pub use queue::Done;
 pub use read_request::Reply;
 pub use reader::{Reader, Served};
 pub use record::ENTRY_BYTES_MAX;
-pub use recovery::{Recovered, TornTail, Wal, open};
+pub use recovery::{Recovered, TornTail, Wal, open, open_synced};
 pub use room::{Reservation, Room};
 pub use state::Wake;
 pub use stats::WalStats;

@@ -7,7 +7,8 @@
 //! 2. **The end of the log, or a torn tail**: nothing after the place proves that it had been synced. The log is cut
 //!    there, even if valid records of the same batch follow.
 //! 3. **Corruption**: a valid record follows whose batch began after the place. Since a batch is written only after the
-//!    previous one is synced, everything before it had been synced. The log is refused.
+//!    previous one is synced, everything before it had been synced. Or the log reached further at a clean stop
+//!    (`stop_mark`). The log is refused.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,6 +26,7 @@ use crate::search::{SearchResult, search};
 use crate::segment::{
     self, FIRST_RECORD_OFFSET, FIRST_SEGMENT, HEADER_BYTES, REUSED_NAME, RawHeader, SegmentHeader,
 };
+use crate::stop_mark::{self, StopMark};
 use crate::window::Window;
 
 /// The content of a log and its end.
@@ -307,6 +309,16 @@ impl LogScanner<'_> {
         let behind = look().map_err(OpenError::io(&path))?;
         if behind.proof.is_some() {
             let what = describe_damage(stop.damage, true);
+            return Err(self.corrupt(stop.file.segment, stop.offset, what));
+        }
+        let mark = StopMark::read(self.disk, self.dir);
+        if let Some(mark) = mark.map_err(OpenError::io(&stop_mark::path(self.dir)))?
+            && (stop.file.segment, stop.offset) < (mark.segment, mark.offset)
+        {
+            let what = format!(
+                "{}, though the log was synced up to offset {} of segment {} at a clean stop",
+                stop.damage, mark.offset, mark.segment
+            );
             return Err(self.corrupt(stop.file.segment, stop.offset, what));
         }
         if self.log.replay.lacks_entries() {

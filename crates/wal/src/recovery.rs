@@ -14,6 +14,7 @@ use crate::reader::Reader;
 use crate::segment::{self, FIRST_SEGMENT, REUSED_NAME};
 use crate::segment_files::{Prepared, SegmentFiles};
 use crate::state::{Shared, State};
+use crate::stop_mark;
 use crate::writer::{Start, Writer};
 use crate::{OpenError, Options, Vote};
 
@@ -72,6 +73,19 @@ pub fn open(
     member: MemberId,
     options: Options,
 ) -> Result<Wal, OpenError> {
+    open_synced(disk, dir, cluster, member, options, None)
+}
+
+/// Opens a log as [`open`] does, if it reaches `synced_index`: an entry that the caller knows to have been synced. A log
+/// that ends before it is damaged, and is refused unchanged.
+pub fn open_synced(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    cluster: ClusterId,
+    member: MemberId,
+    options: Options,
+    synced_index: Option<u64>,
+) -> Result<Wal, OpenError> {
     disk.create_dir_all(dir).map_err(OpenError::io(dir))?;
     let identity = match identity::identity(&*disk, dir)? {
         Some(found) => {
@@ -85,6 +99,7 @@ pub fn open(
         }
     };
     let log_scan = log_scan(&*disk, dir, identity, OpenMode::Write, &mut |_, _| {})?;
+    check_end(dir, &log_scan, synced_index)?;
     let capacity = repair(&*disk, dir, &log_scan, &options)?;
     let incarnation = Incarnation(identity.incarnation.0 + 1);
     let identity = Identity { incarnation, ..identity };
@@ -110,6 +125,18 @@ fn check_owner(
     })
 }
 
+fn check_end(dir: &Path, log_scan: &LogScan, synced_index: Option<u64>) -> Result<(), OpenError> {
+    let next_index = log_scan.replay.log_state.next_index();
+    let Some(synced) = synced_index.filter(|synced| *synced >= next_index) else { return Ok(()) };
+    let segment = log_scan.newest.segment;
+    Err(OpenError::Corrupt {
+        segment,
+        path: segment::path(dir, segment),
+        offset: log_scan.end,
+        what: format!("the log ends before entry {next_index}, though entry {synced} was synced"),
+    })
+}
+
 /// Creates an empty log. The identity is written last, so that once it exists, a missing segment means data loss.
 fn create(
     disk: Arc<dyn Disk>,
@@ -124,6 +151,10 @@ fn create(
         }
         let path = segment::path(dir, segment);
         disk.remove(&path).map_err(OpenError::io(&path))?;
+    }
+    let mark = stop_mark::path(dir);
+    if disk.exists(&mark).map_err(OpenError::io(&mark))? {
+        disk.remove(&mark).map_err(OpenError::io(&mark))?;
     }
     let shared = Arc::new(Shared::new(options.clone(), State::default()));
     let segment_files = SegmentFiles::new(disk.clone(), dir, identity, shared, FIRST_SEGMENT);

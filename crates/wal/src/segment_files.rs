@@ -23,6 +23,7 @@ use crate::segment::{
     self, BLOCK_BYTES, FIRST_RECORD_OFFSET, HEADER_BYTES, REUSED_NAME, SegmentHeader,
 };
 use crate::state::Shared;
+use crate::stop_mark::StopMark;
 
 /// Files wait to be reused only while the disk has this part of its space available, as its divisor.
 const KEPT_SPACE_DIVISOR: u64 = 3;
@@ -71,6 +72,12 @@ pub struct Prepared {
 }
 
 impl SegmentFiles {
+    /// Writes the stop mark of this run.
+    pub fn mark_stop(&self, segment: u64, offset: u64, next_index: u64) -> io::Result<()> {
+        let incarnation = self.identity.incarnation;
+        StopMark { incarnation, segment, offset, next_index }.write(&*self.disk, &self.dir)
+    }
+
     /// Creates the files. The first new segment will have the number `next`.
     pub fn new(
         disk: Arc<dyn Disk>,

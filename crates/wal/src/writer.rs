@@ -149,6 +149,19 @@ impl Writer {
         Ok(Written { idle, ..Written::default() })
     }
 
+    /// Records durably how far the log is synced, so that damage to its last batch is refused at the next opening, and
+    /// not cut off as a torn tail. To be called when the member stops.
+    pub fn mark_stop(&self) -> io::Result<()> {
+        let active = self.active.file.segment;
+        let (segment, offset) = match (self.batch, self.offset) {
+            (0, _) => return Ok(()),
+            (_, FIRST_RECORD_OFFSET) => (active - 1, self.previous_end),
+            (_, offset) => (active, offset),
+        };
+        let next_index = self.shared.lock().durable_end;
+        self.segment_files.mark_stop(segment, offset, next_index)
+    }
+
     /// Makes sure that a unit of this length fits into the current segment, starting the next one if necessary. Returns
     /// `false` if the disk has no space for that.
     fn make_room(&mut self, unit_bytes: usize) -> io::Result<bool> {

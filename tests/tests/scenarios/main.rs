@@ -4,6 +4,7 @@ mod auth;
 mod backup;
 mod client;
 mod cluster;
+mod damage;
 mod deployments;
 mod first_light;
 mod gateway;

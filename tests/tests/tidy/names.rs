@@ -35,7 +35,7 @@ const SLED: &str = "crates/mvcc/src/backend/sled.rs";
 const CONSENSUS: &str = "crates/consensus";
 
 /// Files that parse bytes from a disk or a network. Add a file that starts to do so.
-const PARSING_FILES: [&str; 80] = [
+const PARSING_FILES: &[&str] = &[
     "client/src/bin/kvorumctl/metrics/fetch.rs",
     "client/src/bin/kvorumctl/metrics/page.rs",
     "client/src/mirror/record.rs",
@@ -105,6 +105,7 @@ const PARSING_FILES: [&str; 80] = [
     "crates/wal/src/record.rs",
     "crates/wal/src/search.rs",
     "crates/wal/src/segment.rs",
+    "crates/wal/src/stop_mark.rs",
     "crates/wal/src/window.rs",
     "server/src/auth/jwt.rs",
     "server/src/auth/simple.rs",

@@ -98,10 +98,16 @@ async fn fetch_from_any<E: Environment>(
 ) -> io::Result<Position> {
     let mut others = addresses.known();
     others.retain(|id| *id != start.settings.id);
-    let mut last_error = io::Error::other("there is no other member");
+    let mut last_error = io::Error::other(
+        "there is no other member. Restore a backup; `kvorum snapshot salvage DATA_DIR FILE` makes one of what is left",
+    );
     if others.is_empty() {
         return Err(last_error);
     }
+    tracing::warn!(
+        purged_index = purged,
+        "this member's state is lost: fetching a snapshot from another member, no action needed"
+    );
     for _ in 0..ROUNDS_MAX {
         for id in others.iter().copied() {
             match fetch_from::<E>(start, id, addresses, purged, transfers).await {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine as machine;
-use kvorum_machine::{LogExtent, OpenError, RejectedState};
+use kvorum_machine::{LogEvidence, LogExtent, OpenError, RejectedState};
 use kvorum_wal::{Log, Wal};
 
 use super::assembly::{Assembly, Bells, Parts, build_workers};
@@ -46,22 +46,8 @@ pub(crate) async fn start<E: Environment>(
     let stop = Arc::new(Stop::new(start.settings.id));
     let bells = Bells::default();
     let Start { settings, wal, transport, .. } = &start;
-    let Wal { log, writer, reader, recovered } = kvorum_wal::open(
-        start.disk.clone(),
-        &start.wal_dir,
-        settings.cluster,
-        settings.id,
-        wal.clone(),
-    )?;
+    let Wal { log, writer, reader, recovered } = open_log(&start)?;
     let incarnation = recovered.identity.incarnation;
-    if let Some(torn) = &recovered.torn {
-        tracing::warn!(
-            segment = torn.segment,
-            offset = torn.offset,
-            bytes = torn.bytes,
-            "the log ended in an incomplete write, as after a crash: removed that write, no action needed"
-        );
-    }
     transport.opened(incarnation);
 
     let mut startup = StartupWorkers::new::<E::Runtime>(writer, reader);
@@ -116,6 +102,28 @@ fn check(settings: &Settings) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Opens the log, or creates it. A log that lacks what the state has applied is refused, and nothing is changed.
+fn open_log<T>(start: &Start<T>) -> Result<Wal, StartError> {
+    let Start { disk, wal_dir, settings: Settings { cluster, id, .. }, .. } = start;
+    let evidence = LogEvidence::read(disk.clone(), &start.data_dir, start.backend.clone())?;
+    if evidence.has_state() && kvorum_wal::identity(&**disk, wal_dir)?.is_none() {
+        let what =
+            "there is no log here, though the data directory has a state (is --wal-dir right?)";
+        return Err(kvorum_wal::OpenError::BadIdentity { path: wal_dir.clone(), what }.into());
+    }
+    let (options, synced_index) = (start.wal.clone(), evidence.synced_index());
+    let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, *cluster, *id, options, synced_index)?;
+    if let Some(torn) = &wal.recovered.torn {
+        tracing::warn!(
+            segment = torn.segment,
+            offset = torn.offset,
+            bytes = torn.bytes,
+            "the log ended in an incomplete write, as after a crash: removed that write, no action needed"
+        );
+    }
+    Ok(wal)
+}
+
 async fn open_machine<E: Environment>(
     start: &Start<E::Transport>,
     log: &Log,
@@ -131,10 +139,6 @@ async fn open_machine<E: Environment>(
     let opened = match open() {
         Err(OpenError::NeedsSnapshot { purged, refused }) => {
             log_rejected(&refused);
-            tracing::warn!(
-                purged_index = purged,
-                "this member's state is lost: fetching a snapshot from another member, no action needed"
-            );
             rebuild::fetch::<E>(start, purged, log, stop, startup).await?;
             open()?
         }

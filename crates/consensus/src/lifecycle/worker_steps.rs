@@ -65,7 +65,11 @@ impl WorkerSteps {
         let (stop, log) = (self.stop.clone(), self.log.clone());
         Box::new(move || match writer.step() {
             Ok(written) if !written.idle => Step::Again,
-            Ok(_) if stop.are_workers_stopped() => Step::Stopped,
+            Ok(_) if stop.are_workers_stopped() => {
+                // Without the mark, on a full disk for example, the next start finds the log as after a crash.
+                let _ = writer.mark_stop();
+                Step::Stopped
+            }
             // The engine may wait for a vote that does not fit on the disk, and would never end.
             Ok(_) if log.is_full() && stop.is_stopped() => Step::Stopped,
             Ok(_) if log.is_full() => Step::Wait(Some(FULL_INTERVAL)),

@@ -105,7 +105,7 @@ async fn a_sole_member_without_a_valid_checkpoint_does_not_start() {
     let error = started.map(|node| node.id).expect_err("the beginning of the log is gone");
     assert!(matches!(error, StartError::NoSnapshot(_)), "{error}");
     let text = "the state is lost and no peer gave a snapshot of it: there is no other member";
-    assert_eq!(error.to_string(), text);
+    assert!(error.to_string().starts_with(text), "{error}");
 }
 
 /// A follower that was sent a snapshot and had no checkpoint before.

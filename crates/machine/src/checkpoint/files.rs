@@ -125,6 +125,22 @@ pub struct CheckpointInfo {
     pub bytes: u64,
 }
 
+/// The files of all checkpoints, damaged ones included, each with the index in its name; newest last. Changes nothing.
+pub(crate) fn checkpoint_files(
+    disk: &dyn Disk,
+    layout: &Layout,
+) -> Result<Vec<(u64, PathBuf)>, CheckpointError> {
+    let dir = layout.checkpoints();
+    if !disk.exists(&dir).map_err(CheckpointError::io(&dir))? {
+        return Ok(Vec::new());
+    }
+    let file = |name: &String| {
+        let index = name.strip_suffix(REFUSED_SUFFIX).unwrap_or(name).strip_suffix(SUFFIX)?;
+        Some((index.parse().ok()?, dir.join(name)))
+    };
+    Ok(disk.list(&dir).map_err(CheckpointError::io(&dir))?.iter().filter_map(file).collect())
+}
+
 impl Checkpoints {
     /// Lists the checkpoints in a member's directory and deletes files that a crash left incomplete. A file whose
     /// header does not verify is renamed with the suffix for damaged ones.

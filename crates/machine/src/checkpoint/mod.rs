@@ -44,6 +44,7 @@ pub use backup::{BackupCheck, BackupError, BackupFile, BackupSummary};
 pub use base::{BackupBase, BaseError, IncrementError};
 pub use chain::{BackupChain, BackupLabel};
 pub use etcd_backup::EtcdBackupWriter;
+pub(crate) use files::checkpoint_files;
 pub use files::{CheckpointInfo, Checkpoints};
 pub(crate) use format::Header;
 pub use format::{

@@ -71,7 +71,7 @@ impl std::fmt::Debug for Checkpoint {
 }
 
 impl Checkpoint {
-    pub(super) fn verify(disk: &dyn Disk, path: &Path) -> Result<Checkpoint, CheckpointError> {
+    pub(crate) fn verify(disk: &dyn Disk, path: &Path) -> Result<Checkpoint, CheckpointError> {
         let file = disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
         let (mut scanner, header, state) = Scanner::begin(&*file, path)?;
         scanner.leases()?;

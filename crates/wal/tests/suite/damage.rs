@@ -1,8 +1,11 @@
 //! Damages a log at every byte: checks which damage is cut off, which is refused, and that nothing cut off reappears.
 
 use std::path::Path;
+use std::sync::Arc;
 
-use crate::harness::{DIR, Harness, entries, entry, open_on, segment_path, small, vote};
+use crate::harness::{
+    CLUSTER, DIR, Harness, MEMBER, entries, entry, open_on, segment_path, small, vote,
+};
 use kvorum_disk::FaultyDisk;
 use kvorum_types::Position;
 use kvorum_wal::inspect::{self, Record};
@@ -108,6 +111,65 @@ fn check_cut(disk: &FaultyDisk, wanted: &[LogEntry], what: &str) {
     let wanted = [wanted, &[more]].concat();
     let harness = harness.reopen_after_power_loss();
     assert_eq!(harness.read_from(0), wanted, "{what}, and one more entry");
+}
+
+/// The log of [`log_of_four_batches`], opened again and stopped cleanly.
+fn stopped_log() -> (FaultyDisk, Vec<LogEntry>) {
+    let (disk, all) = log_of_four_batches();
+    let wal = open_on(&disk, small()).expect("the log is sound");
+    wal.writer.mark_stop().expect("no fault is planned");
+    disk.power_loss_taking_all();
+    (disk, all)
+}
+
+#[test]
+fn after_a_clean_stop_damage_at_any_byte_of_the_last_batch_is_refused() {
+    let (disk, _) = stopped_log();
+    let (records, path) = (records(&disk), segment_path(1));
+    let bytes = disk.contents(&path).expect("it is there");
+    let last = records.last().expect("there are records");
+    let first = records.iter().find(|record| record.batch == last.batch).expect("it has one");
+    for at in first.offset..last.end {
+        for (how, changed, damaged) in damages(&bytes, at as usize, last.end as usize) {
+            let disk = disk.fork();
+            disk.set_contents(&path, &damaged).expect("it is there");
+            let wanted = record_at(&records, 1, changed).offset;
+            let opened = open_on(&disk, small()).map(drop);
+            let is_refused =
+                matches!(opened, Err(OpenError::Corrupt { offset, .. }) if offset == wanted);
+            assert!(is_refused, "{how} at {at}: {opened:?}");
+            assert_eq!(disk.contents(&path).expect("it is there"), damaged, "{how} at {at}");
+        }
+    }
+}
+
+#[test]
+fn a_torn_tail_behind_an_earlier_clean_stop_is_cut() {
+    let (disk, all) = stopped_log();
+    let mut harness = Harness::on(disk.clone(), small());
+    harness.append_synced(vec![entry(1, all.len() as u64, b"later")]);
+    drop(harness);
+    let last = *records(&disk).last().expect("there are records");
+    disk.flip(&segment_path(last.segment), last.offset + 30, 1).expect("it is there");
+    check_cut(&disk, &all, "after a crash");
+}
+
+#[test]
+fn a_log_that_ends_before_an_entry_known_as_synced_is_refused_unchanged() {
+    let (disk, all) = log_of_four_batches();
+    let last_index = all.len() as u64 - 1;
+    let stored = records(&disk).into_iter().find(|record| record.index == Some(last_index));
+    let (path, offset) = (segment_path(1), stored.expect("it is there").offset);
+    disk.flip(&path, offset + 30, 1).expect("it is there");
+    let before = disk.contents(&path).expect("it is there");
+    let open = |synced_index| {
+        let (disk, dir) = (Arc::new(disk.clone()), Path::new(DIR));
+        kvorum_wal::open_synced(disk, dir, CLUSTER, MEMBER, small(), Some(synced_index)).map(drop)
+    };
+    let refused = open(last_index);
+    assert!(matches!(refused, Err(OpenError::Corrupt { offset: at, .. }) if at == offset));
+    assert_eq!(disk.contents(&path).expect("it is there"), before);
+    open(last_index - 1).expect("nothing shows that the last entry was synced");
 }
 
 #[test]

@@ -103,6 +103,13 @@ impl FileBackend {
         })
     }
 
+    /// Reads the meta value of the store in `dir` without opening the store. Changes nothing.
+    pub fn read_meta(disk: &dyn Disk, dir: &Path) -> Result<Option<Bytes>, BackendError> {
+        let file = disk.open(&dir.join(INDEX), OpenMode::Read);
+        let file = file.map_err(|error| failure("open the index", error))?;
+        Ok(Index::read(&*file)?.index.meta)
+    }
+
     /// Writes a change of the index, applies it in memory, and sets the places of removed blocks free as soon as no
     /// read uses them.
     fn change(&self, writer: &mut Writer, change: &IndexChange) -> io::Result<()> {

@@ -22,7 +22,39 @@ pub struct Index {
     pub meta: Option<Bytes>,
 }
 
+/// An index as it was read from its file.
+pub struct ReadIndex {
+    pub index: Index,
+    /// The end of the last complete record.
+    end: u64,
+    /// The number of the next record.
+    number: u64,
+    /// True if bytes follow that record.
+    has_rest: bool,
+}
+
 impl Index {
+    /// Reads an index up to the first record that is not complete.
+    pub fn read(file: &dyn DiskFile) -> Result<ReadIndex, BackendError> {
+        let failed = |error| failure("open the index", error);
+        let length = usize::try_from(file.len().map_err(failed)?).unwrap_or(usize::MAX);
+        let mut bytes = vec![0; length];
+        let read = file.read_at(0, &mut bytes).map_err(failed)?;
+        bytes.truncate(read);
+        if !bytes.starts_with(&header()) {
+            return Err(BackendError::corrupt("the index has no known header"));
+        }
+        let (mut index, mut end, mut number) = (Index::default(), HEADER_BYTES, 0);
+        while let Some(rest) = bytes.get(end..)
+            && let Some((change, length)) = IndexChange::decode(rest, number)
+        {
+            index.apply(&change);
+            end += length;
+            number += 1;
+        }
+        Ok(ReadIndex { index, end: end as u64, number, has_rest: end < read })
+    }
+
     /// Applies a change. Returns the places that it sets free.
     pub fn apply(&mut self, change: &IndexChange) -> Vec<Place> {
         let mut free = Vec::new();
@@ -69,23 +101,8 @@ impl IndexFile {
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<(IndexFile, Index), BackendError> {
         let failed = |error| failure("open the index", error);
         let file = disk.open(path, OpenMode::Write).map_err(failed)?;
-        let length = usize::try_from(file.len().map_err(failed)?).unwrap_or(usize::MAX);
-        let mut bytes = vec![0; length];
-        let read = file.read_at(0, &mut bytes).map_err(failed)?;
-        bytes.truncate(read);
-        if !bytes.starts_with(&header()) {
-            return Err(BackendError::corrupt("the index has no known header"));
-        }
-        let (mut index, mut end, mut number) = (Index::default(), HEADER_BYTES, 0);
-        while let Some(rest) = bytes.get(end..)
-            && let Some((change, length)) = IndexChange::decode(rest, number)
-        {
-            index.apply(&change);
-            end += length;
-            number += 1;
-        }
-        let end = end as u64;
-        if end < read as u64 {
+        let ReadIndex { index, end, number, has_rest } = Index::read(&*file)?;
+        if has_rest {
             // Otherwise the rest could follow a shorter record that is written next.
             file.truncate(end).map_err(failed)?;
         }

@@ -1,0 +1,4 @@
+//! Damage to the files of a single member: what a start refuses, what it keeps, and what `snapshot salvage` gets out.
+
+mod files;
+mod starts;
