@@ -57,6 +57,7 @@ pub fn run(
         Command::Snapshot(command) => snapshot_tool::run(&command, &[]),
         Command::SnapshotChain(chain) => snapshot_tool::run(&chain.command, &chain.others),
         Command::Drill(settings) => on_runtime(run_drill(settings)),
+        Command::Salvage(settings) => snapshot_tool::salvage(&settings),
         Command::Migrate(settings) => etcd_data::run(&settings),
         Command::Follower(request) => follow::ask(&request),
         Command::MigrateBack(settings) => on_runtime(follow::migrate_back(&settings)),

@@ -67,7 +67,7 @@ pub use self::errors::{
     FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
 pub use self::leases::TimeToLive;
-pub use self::lifecycle::{FoundError, Founding, found};
+pub use self::lifecycle::{FoundError, Founding, found, salvage};
 pub use self::member::Member;
 pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::messages::SnapshotTraffic;

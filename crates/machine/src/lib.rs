@@ -52,6 +52,7 @@ pub mod permission;
 mod pin;
 pub mod range;
 mod reader;
+pub mod salvage;
 mod state;
 mod stores;
 pub mod stream;

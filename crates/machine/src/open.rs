@@ -143,6 +143,22 @@ pub enum RejectedState {
     CheckpointBlocks(mvcc::RestoreError),
 }
 
+impl RejectedState {
+    /// Separates damage to one checkpoint, where another one may work, from errors that affect all of them.
+    pub(crate) fn of_checkpoint(error: StoreSetupError) -> Result<RejectedState, StoreSetupError> {
+        match error {
+            StoreSetupError::Checkpoint(error) if error.is_damage() => {
+                Ok(RejectedState::Checkpoint(error))
+            }
+            StoreSetupError::Restore(error @ mvcc::RestoreError::Invalid { .. }) => {
+                Ok(RejectedState::CheckpointBlocks(error))
+            }
+            StoreSetupError::UnknownLease { lease } => Ok(RejectedState::UnknownLease { lease }),
+            other => Err(other),
+        }
+    }
+}
+
 /// The reason the machine could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -358,7 +374,7 @@ fn rebuild(
                 return Ok(Some((Origin::Checkpoint(info.position), opened, state, leases)));
             }
             Err(error) => {
-                refused.push(refusal_of(error)?);
+                refused.push(RejectedState::of_checkpoint(error)?);
                 checkpoints.refuse(&info)?;
             }
         }
@@ -378,20 +394,6 @@ fn restore_from(stores: &mut Stores, info: &CheckpointInfo) -> Result<Restored, 
     let checkpoint = Checkpoint::verify(&*stores.disk, &info.path)?;
     stores.remove_others()?;
     install::restore(stores, checkpoint.file(), &info.path)
-}
-
-/// Separates damage to one checkpoint, where another one may work, from errors that affect all of them.
-fn refusal_of(error: StoreSetupError) -> Result<RejectedState, StoreSetupError> {
-    match error {
-        StoreSetupError::Checkpoint(error) if error.is_damage() => {
-            Ok(RejectedState::Checkpoint(error))
-        }
-        StoreSetupError::Restore(error @ mvcc::RestoreError::Invalid { .. }) => {
-            Ok(RejectedState::CheckpointBlocks(error))
-        }
-        StoreSetupError::UnknownLease { lease } => Ok(RejectedState::UnknownLease { lease }),
-        other => Err(other),
-    }
 }
 
 #[cfg(test)]

@@ -379,7 +379,7 @@ impl Stores {
         self.left.remove(number)
     }
 
-    fn open(&self, number: u64) -> Result<Arc<dyn Backend>, mvcc::BackendError> {
+    pub(crate) fn open(&self, number: u64) -> Result<Arc<dyn Backend>, mvcc::BackendError> {
         match &self.kind {
             BackendKind::Files => {
                 let (dir, disk) = (self.layout.store(number), self.disk.clone());
@@ -395,7 +395,7 @@ impl Stores {
         }
     }
 
-    fn numbers(&self) -> Result<Vec<u64>, StoreSetupError> {
+    pub(crate) fn numbers(&self) -> Result<Vec<u64>, StoreSetupError> {
         match &self.kind {
             BackendKind::Files => {
                 let dir = &self.layout.dir;

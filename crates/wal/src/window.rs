@@ -67,6 +67,11 @@ impl Window {
         Ok(self.held(offset))
     }
 
+    /// Frees the buffer. The next read fills it again.
+    pub fn release(&mut self) {
+        self.bytes = Vec::new();
+    }
+
     fn held(&self, offset: u64) -> &[u8] {
         let skip = offset.checked_sub(self.start).and_then(|skip| usize::try_from(skip).ok());
         skip.and_then(|skip| self.bytes.get(skip..)).unwrap_or_default()

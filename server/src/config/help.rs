@@ -22,6 +22,9 @@ Usage:
   kvorum snapshot drill FILE
     Prove that a backup can be restored, with a temporary member.
 
+  kvorum snapshot salvage DATA_DIR FILE
+    Write a backup of what is left of a member that does not start.
+
   kvorum migrate --from DIR|FILE|URL --data-dir NEW
     Convert the data of an etcd: a data directory, or a backup. Or follow an etcd that runs, and take over from it:
     see kvorum migrate --help.

@@ -84,7 +84,7 @@ pub use request_error::RequestError;
 pub use security::{PortSecurity, Security};
 pub(crate) use security::{check_security, check_urls};
 pub use snapshot::{
-    DrillSettings, RestoreSettings, SnapshotChain, SnapshotCommand, SnapshotOutput,
+    DrillSettings, RestoreSettings, SalvageSettings, SnapshotChain, SnapshotCommand, SnapshotOutput,
 };
 pub use traces::TraceOptions;
 pub use yaml::Fault;

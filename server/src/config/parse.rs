@@ -44,6 +44,7 @@ pub fn read(
             SnapshotRequest::Command(command) => Command::Snapshot(command),
             SnapshotRequest::Chain(chain) => Command::SnapshotChain(chain),
             SnapshotRequest::Drill(settings) => Command::Drill(settings),
+            SnapshotRequest::Salvage(settings) => Command::Salvage(settings),
         },
         Some("migrate") => match follow::parse(arguments)? {
             Migration::Convert(settings) => Command::Migrate(settings),

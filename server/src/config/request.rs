@@ -15,7 +15,7 @@ use super::operations::Operations;
 use super::profile::Profile;
 use super::security::Security;
 use super::settings::Remarks;
-use super::snapshot::{DrillSettings, SnapshotChain, SnapshotCommand};
+use super::snapshot::{DrillSettings, SalvageSettings, SnapshotChain, SnapshotCommand};
 
 /// Result of [`read`](super::read).
 #[derive(Clone, Debug)]
@@ -62,6 +62,8 @@ pub enum Command {
     MigrateBack(BackSettings),
     /// Print this text and exit with 0.
     Print(String),
+    /// Write a backup of what is left in a data directory.
+    Salvage(SalvageSettings),
 }
 
 /// Arguments of `kvorum migrate` with the URLs of a running etcd.

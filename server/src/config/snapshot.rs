@@ -14,6 +14,7 @@ usage: kvorum snapshot status FILE... [-w simple|json|table|fields]
                                [--initial-cluster-token TOKEN] [--initial-advertise-peer-urls URL,...]
                                [--skip-hash-check] [--bump-revision N --mark-compacted]
        kvorum snapshot drill FILE... [--skip-hash-check]
+       kvorum snapshot salvage DATA_DIR FILE [--wal-dir DIR]
 
 An increment needs the files that it continues: give them too, or keep them in its directory.";
 
@@ -91,11 +92,24 @@ pub struct DrillSettings {
     pub skip_hash_check: bool,
 }
 
+/// Arguments of `kvorum snapshot salvage`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct SalvageSettings {
+    /// The data directory of a stopped member.
+    pub data_dir: PathBuf,
+    /// The directory of its log, if that is not in the data directory.
+    pub wal_dir: Option<PathBuf>,
+    /// The backup file to write.
+    pub path: PathBuf,
+}
+
 /// A parsed command line of `kvorum snapshot`.
 pub(super) enum SnapshotRequest {
     Command(SnapshotCommand),
     Chain(SnapshotChain),
     Drill(DrillSettings),
+    Salvage(SalvageSettings),
 }
 
 pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotRequest, ConfigError> {
@@ -104,6 +118,7 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotRequest, ConfigErr
         Some("status") => status(arguments.collect())?,
         Some("restore") => restore(arguments.collect())?,
         Some("drill") => return drill(arguments.collect()).map(SnapshotRequest::Drill),
+        Some("salvage") => return salvage(arguments.collect()).map(SnapshotRequest::Salvage),
         Some(_) | None => return Err(ConfigError::Usage(USAGE)),
     };
     Ok(match others.is_empty() {
@@ -152,6 +167,21 @@ fn drill(arguments: Vec<String>) -> Result<DrillSettings, ConfigError> {
     match taken.rest.is_empty() && !is_other {
         true => Ok(DrillSettings { path, others, skip_hash_check }),
         false => Err(ConfigError::Usage(USAGE)),
+    }
+}
+
+fn salvage(arguments: Vec<String>) -> Result<SalvageSettings, ConfigError> {
+    let taken = Arguments::of(arguments)?;
+    let wal_dir = match &taken.rest[..] {
+        [] => None,
+        [flag, dir] if flag == "--wal-dir" => Some(dir.into()),
+        _ => return Err(ConfigError::Usage(USAGE)),
+    };
+    match &taken.files[..] {
+        [data_dir, path] if !taken.is_for_restore() && taken.output.is_none() => {
+            Ok(SalvageSettings { data_dir: data_dir.into(), wal_dir, path: path.into() })
+        }
+        _ => Err(ConfigError::Usage(USAGE)),
     }
 }
 
@@ -248,6 +278,7 @@ mod tests {
             SnapshotRequest::Command(command) => Ok(command),
             SnapshotRequest::Chain(chain) => panic!("{chain:?}"),
             SnapshotRequest::Drill(settings) => panic!("{settings:?}"),
+            SnapshotRequest::Salvage(settings) => panic!("{settings:?}"),
         }
     }
 

@@ -1,10 +1,11 @@
-//! `kvorum snapshot status|restore`: inspects and restores backups, without a running member.
+//! `kvorum snapshot status|restore|salvage`: inspects, restores and salvages backups, without a running member.
 //!
 //! Backups in etcd's format are recognised and taken too. A backup may consist of a full one and increments.
 
 mod files;
 mod progress;
 mod restore;
+mod salvage;
 mod status;
 
 use std::fs;
@@ -15,6 +16,7 @@ use std::process::ExitCode;
 pub(crate) use files::BackupFiles;
 pub(crate) use progress::Progress;
 pub(crate) use restore::run as restore;
+pub(crate) use salvage::run as salvage;
 pub(crate) use status::table;
 
 use crate::config::SnapshotCommand;

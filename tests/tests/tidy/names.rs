@@ -103,6 +103,7 @@ const PARSING_FILES: &[&str] = &[
     "crates/wal/src/log_scan.rs",
     "crates/wal/src/reader.rs",
     "crates/wal/src/record.rs",
+    "crates/wal/src/remains.rs",
     "crates/wal/src/search.rs",
     "crates/wal/src/segment.rs",
     "crates/wal/src/stop_mark.rs",

@@ -11,10 +11,12 @@ mod leadership_log;
 mod peer_list;
 mod rebuild;
 mod replay;
+mod salvage;
 mod start;
 mod startup_workers;
 mod tasks;
 pub(crate) mod worker_steps;
 
 pub use self::founding::{FoundError, Founding, found};
+pub use self::salvage::salvage;
 pub(crate) use self::start::{Started, start};

@@ -152,7 +152,7 @@ impl CheckpointError {
         }
     }
 
-    pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> CheckpointError {
+    pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> CheckpointError {
         let path = path.to_owned();
         move |source| CheckpointError::Io { path: path.clone(), source }
     }

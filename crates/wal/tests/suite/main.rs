@@ -9,6 +9,7 @@ mod model;
 mod no_room;
 mod real_disk;
 mod regressions;
+mod remains;
 mod reuse;
 mod room;
 mod scripts;
