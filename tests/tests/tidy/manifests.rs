@@ -153,7 +153,7 @@ const PACKAGES: [Package; 26] = [
     Package {
         folder: "crates/consensus",
         workspace: &["disk", "lease", "machine", "mvcc", "pool", "proto", "types", "wal"],
-        layers: &[CORE, RUNTIME, OPENRAFT, &["prost", "zstd"]],
+        layers: &[CORE, RUNTIME, OPENRAFT, &["prost", "rand", "zstd"]],
     },
     Package {
         folder: "crates/peer",

@@ -14,8 +14,8 @@ use openraft::async_runtime::Select2;
 
 pub use self::clock::Clock;
 pub use self::repeat_limit::RepeatLimit;
-pub(crate) use self::runtime::spawn;
 pub use self::runtime::{Runtime, TokioRuntime};
+pub(crate) use self::runtime::{random, spawn};
 pub use self::transport::{
     Lane, MESSAGE_BYTES_MAX, NewerRunSeen, PipeRx, PipeTx, Removed, Transport,
 };

@@ -13,6 +13,11 @@ use std::time::Duration;
 use openraft_rt::{Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioRuntime as Inner};
 
+/// A random number from the runtime, which a simulation seeds.
+pub(crate) fn random<R: Runtime>() -> u64 {
+    rand::Rng::next_u64(&mut R::thread_rng())
+}
+
 /// The engine's requirements for a runtime: tasks, timers, channels, randomness.
 pub use openraft_rt::AsyncRuntime as Runtime;
 

@@ -86,8 +86,8 @@ pub(super) struct Assembly {
 }
 
 impl Assembly {
-    pub(super) fn new<T>(
-        start: &Start<T>,
+    pub(super) fn new<E: Environment>(
+        start: &Start<E::Transport>,
         peer_list: PeerList,
         store_room: StoreRoom,
         parts: &Parts,
@@ -95,7 +95,7 @@ impl Assembly {
     ) -> Assembly {
         let settings = &start.settings;
         let clock = parts.transfers.clock.clone();
-        let proposals = Proposals::new(
+        let proposals = Proposals::new::<E::Runtime>(
             settings.id,
             parts.incarnation,
             settings.limits,

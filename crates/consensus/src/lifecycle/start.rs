@@ -71,7 +71,7 @@ pub(crate) async fn start<E: Environment>(
     startup.checkpointer = Some(checkpointer);
 
     let parts = Parts { stop, bells, log, incarnation, schedule, transfers, forced };
-    let member = Assembly::new(&start, peer_list, room, &parts, &machine);
+    let member = Assembly::new::<E>(&start, peer_list, room, &parts, &machine);
     let engine = build_engine::<E>(&start, &parts, &member, &machine, &mut startup).await?;
     let shared = member.build_contexts::<E>(start, &parts, engine);
     let workers = build_workers(&shared, &parts, startup, machine, maintainer, &member);

@@ -1,9 +1,12 @@
 //! A member whose disk was put back to an older copy stops, because it has forgotten votes and acknowledgements.
 
-use kvorum_consensus::FatalError;
+use std::collections::BTreeMap;
+
+use kvorum_consensus::{FatalError, Lane};
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Cluster, PATIENCE, Plan, eventually};
+use crate::harness::{Cluster, PATIENCE, Plan, body_of, eventually};
 
 /// Starts a member on an old copy of its disk, and waits until it stops for that reason.
 async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: kvorum_disk::FaultyDisk) {
@@ -69,6 +72,41 @@ async fn an_older_copy_is_found_out_although_one_member_is_silent() {
     let silent = cluster.third(leader, id);
     cluster.network.hold(id, silent);
     is_found_out(&mut cluster, id, copy).await;
+    cluster.stop().await;
+}
+
+/// All others were restarted since the copy was made, so nobody knows that it is old, and the member repeats a run.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_is_not_answered_with_the_outcome_of_a_forgotten_run() {
+    let mut cluster = Cluster::start(Plan::members(3)).await;
+    let leader = cluster.leader().await;
+    let id = cluster.other_than(leader).id;
+    cluster.node(id).put("key", "value").await.expect("a put");
+    let disk = cluster.take(id).stop(&cluster.network).await;
+    let copy = disk.fork();
+    cluster.restart(id, disk).await;
+    let forgotten = cluster.node(id).put("key", "forgotten").await.expect("a put");
+    cluster.agree().await;
+    let mut disks = BTreeMap::new();
+    for id in cluster.ids() {
+        disks.insert(id, cluster.take(id).stop(&cluster.network).await);
+    }
+    disks.remove(&id);
+    for (id, disk) in disks {
+        cluster.restart(id, disk).await;
+    }
+    cluster.leader().await;
+
+    // The member gets the entries of its forgotten run only after it has forwarded a new batch.
+    let mut has_forwarded = false;
+    cluster.network.set_filter(move |from, to, lane, message| {
+        has_forwarded |= from == id && matches!(body_of(message), Body::ForwardRequest(_));
+        has_forwarded || to != id || lane != Lane::Append
+    });
+    cluster.restart(id, copy).await;
+    cluster.leader().await;
+    let revision = cluster.node(id).put("key", "new").await.expect("a put");
+    assert_eq!(revision, forgotten + 1);
     cluster.stop().await;
 }
 

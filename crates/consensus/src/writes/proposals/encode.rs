@@ -37,7 +37,7 @@ pub struct BatchName {
     pub origin: MemberId,
     /// The run of that member.
     pub incarnation: Incarnation,
-    /// The number of the batch within that run.
+    /// The number of the batch. Each run counts on from a random one.
     pub sequence: u64,
 }
 

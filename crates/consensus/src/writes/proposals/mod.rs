@@ -37,7 +37,7 @@ use self::encode::{encode_sent, merge};
 use self::queue::{
     Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Queue, Request, Taken, Waiter,
 };
-use crate::environment::Clock;
+use crate::environment::{Clock, Runtime, random};
 use crate::errors::ProposeError;
 use crate::settings::Limits;
 use crate::writes::milestones::MilestoneRecorder;
@@ -108,7 +108,7 @@ impl Drop for Slot {
 }
 
 impl Proposals {
-    pub(crate) fn new(
+    pub(crate) fn new<R: Runtime>(
         me: MemberId,
         incarnation: Incarnation,
         limits: Limits,
@@ -116,7 +116,7 @@ impl Proposals {
         log: Log,
         clock: Arc<Clock>,
     ) -> Proposals {
-        let queue = Mutex::new(Queue::new(limits));
+        let queue = Mutex::new(Queue::new(limits, random::<R>()));
         let (wake, admission, level) = (Notify::new(), OnceLock::new(), AtomicU32::new(0));
         Proposals { me, incarnation, pool, log, clock, queue, wake, admission, level }
     }

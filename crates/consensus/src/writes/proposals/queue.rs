@@ -155,7 +155,11 @@ impl Answers {
 }
 
 impl Queue {
-    pub(super) fn new(limits: Limits) -> Queue {
+    /// A queue whose batches are numbered from a place that `random` chooses.
+    ///
+    /// An outcome finds its clients by the sequence of their batch. A disk that is put back to an older copy repeats an
+    /// incarnation, so the sequence alone must tell the batches of two runs apart.
+    pub(super) fn new(limits: Limits, random: u64) -> Queue {
         Queue {
             limits,
             requests: 0,
@@ -166,7 +170,8 @@ impl Queue {
             followers_bytes: 0,
             batches: BTreeMap::new(),
             to_send: 0,
-            sequence: 0,
+            // The upper half of the numbers is left for counting.
+            sequence: random >> 1,
             slots_taken: 0,
             not_before: None,
             leaderless: false,
@@ -570,7 +575,7 @@ mod tests {
     /// forward kept a CPU core busy until there was a new leader.
     #[test]
     fn a_queue_that_waits_for_a_leader_has_no_delay() {
-        let mut queue = Queue::new(Limits::default());
+        let mut queue = Queue::new(Limits::default(), 0);
         queue.not_before = Some(Duration::from_millis(10));
         queue.wait_for_leader();
         assert_eq!(queue.not_before, None);
