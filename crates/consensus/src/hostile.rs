@@ -175,7 +175,12 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
         (Arc::new(Script(answers)), Arc::new(Addresses::new(None, BTreeMap::new())));
     NetworkFactory {
         has_proposals: Arc::new(|| false),
-        peers: Arc::new(Peers::new(transport, addresses, transfers.warnings.clone(), PATIENCE)),
+        peers: Arc::new(Peers::new(
+            transport,
+            addresses,
+            transfers.warnings.clone(),
+            (transfers.clock.clone(), PATIENCE),
+        )),
         transfers,
         applier: ApplierHandle::new(Bell::default()),
         silence_max: PATIENCE,

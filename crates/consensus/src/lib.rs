@@ -9,7 +9,8 @@
 //!
 //! ```text
 //! member                  the interface for the server
-//! lifecycle  serve        start, recovery, and the tasks that connect all parts; requests from other members
+//! lifecycle               start, recovery, and the tasks that connect all parts
+//! offers     serve        connections for members that cannot connect to this one; requests from other members
 //! shared                  what all parts work with, in one place
 //! leases     members      keep-alives and expiry; changes of the members
 //! writes     reads        clients' writes, until openraft has them; linearizable reads, and catching up after a start
@@ -35,6 +36,7 @@ mod settings;
 mod status;
 
 mod lifecycle;
+mod offers;
 mod serve;
 mod shared;
 

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt, join, ready};
 use kvorum_proto::peer;
@@ -13,7 +14,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::coop::unconstrained;
 
 use crate::environment::{Environment, Lane, PipeRx, PipeTx, Rx, Tx};
-use crate::health::member_probe;
+use crate::health::{member_probe, peer_health};
 use crate::leases;
 use crate::members::reconfigure;
 use crate::messages::{CodecError, TypeConfig, codec};
@@ -42,7 +43,7 @@ pub(crate) async fn serve<E: Environment>(
             Lane::Append | Lane::Snapshot
                 if !shared.wait_until_admitted().await || shared.has_removed(from) => {}
             Lane::Append => serve_appends(&shared, from, tx, rx).await,
-            Lane::Control | Lane::Forward => serve_questions(&shared, from, tx, rx).await,
+            Lane::Control | Lane::Forward => serve_or_keep(&shared, from, tx, rx).await,
             Lane::Snapshot => serve_snapshots(&shared.snapshots, from, tx, rx).await,
             Lane::Hash => {}
         }
@@ -154,30 +155,56 @@ fn append_reply<E: Environment>(
     peer::AppendReply { outcome: Some(outcome) }
 }
 
+/// Serves the requests of a connection, or keeps it for requests of this member if the peer offers it for that.
+async fn serve_or_keep<E: Environment>(
+    shared: &Arc<Shared<E>>,
+    from: MemberId,
+    tx: Tx<E>,
+    mut rx: Rx<E>,
+) {
+    match next_question(shared, from, &mut rx).await {
+        Some((_, Body::ReverseOffer(_))) if peer_health::others(shared).contains(&from) => {
+            shared.peers.dialer.keep_offer(from, (tx, rx));
+        }
+        Some(first) => serve_questions(shared, from, first, tx, rx).await,
+        None => {}
+    }
+}
+
+/// The next request of a connection with its id; none if the connection has ended.
+async fn next_question<E: Environment>(
+    shared: &Shared<E>,
+    from: MemberId,
+    rx: &mut Rx<E>,
+) -> Option<(u64, Body)> {
+    let message = rx.receive().await.ok()??;
+    codec::decode(message).inspect_err(|error| warn_unreadable(shared, from, error)).ok()
+}
+
 async fn serve_questions<E: Environment>(
     shared: &Arc<Shared<E>>,
     from: MemberId,
+    first: (u64, Body),
     mut tx: Tx<E>,
     mut rx: Rx<E>,
 ) {
     let (answers_tx, mut answers) = mpsc::channel::<Option<(u64, Body)>>(QUESTIONS_MAX);
     let under_way = Arc::new(Semaphore::new(QUESTIONS_MAX));
     let (ending_tx, ending): (oneshot::Sender<()>, _) = oneshot::channel();
+    let connected_at = shared.leadership.now();
     let asking = async move {
-        while let Ok(Some(message)) = rx.receive().await {
-            let (id, question) = match codec::decode(message) {
-                Ok(question) => question,
-                Err(error) => return warn_unreadable(shared, from, &error),
-            };
+        let mut next = Some(first);
+        while let Some((id, question)) = next {
             // The semaphore is never closed, so this always gets a permit.
             let Ok(permit) = under_way.clone().acquire_owned().await else { return };
-            let (shared, answers) = (shared.clone(), answers_tx.clone());
+            let (member, answers) = (shared.clone(), answers_tx.clone());
             E::spawn(async move {
-                let answer = answer(&shared, from, question).await;
+                let answer = answer(&member, (from, connected_at), question).await;
                 // The send fails if the connection is gone, and then no answer is needed.
                 drop(answers.send(answer.map(|body| (id, body))).await);
                 drop(permit);
             });
+            next = next_question(shared, from, &mut rx).await;
         }
     };
     // A request that gets no answer ends the connection, so that the peer does not take silence for a refusal. Requests
@@ -203,12 +230,12 @@ async fn serve_questions<E: Environment>(
 
 async fn answer<E: Environment>(
     shared: &Arc<Shared<E>>,
-    from: MemberId,
+    (from, connected_at): (MemberId, Duration),
     question: Body,
 ) -> Option<Body> {
     match question {
         Body::ProbeRequest(request) => {
-            Some(Body::ProbeReply(member_probe::answer(shared, from, &request)))
+            Some(Body::ProbeReply(member_probe::answer(shared, (from, connected_at), &request)))
         }
         _ if !shared.wait_until_admitted().await => None,
         // The peer learns the reason when it connects again.

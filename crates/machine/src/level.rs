@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
 //! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the level in the small state, users and roles, transactions nested deeper than 48 |
+//! | 2 | 0.3.0 | the peer messages of reversed connections, and records of first starts; no command |
 //!
 //! The **level of the cluster** is part of the replicated state. It starts at 0 and is raised by the command
 //! RAISE_LEVEL, which is proposed when a command of a higher level is first needed and every member has announced
@@ -22,10 +23,10 @@ use kvorum_proto::wire::TxnRequest;
 use kvorum_proto::wire::request_op::Request;
 
 /// The newest level that this version supports.
-pub const LEVEL: u32 = 1;
+pub const LEVEL: u32 = 2;
 
 /// The first version that supports each level, starting with level 0.
-const FIRST_VERSIONS: [&str; LEVEL as usize + 1] = ["0.1.0", "0.2.0"];
+const FIRST_VERSIONS: [&str; LEVEL as usize + 1] = ["0.1.0", "0.2.0", "0.3.0"];
 
 /// The first version of kvorum that supports a level. For an unknown level this is the current version.
 pub fn first_version(level: u32) -> &'static str {
@@ -108,5 +109,6 @@ pub fn of_message(body: &Body) -> u32 {
         | Body::AdminReply(_)
         | Body::HashRequest(_)
         | Body::HashReply(_) => 0,
+        Body::ReverseOffer(_) | Body::ReverseOpen(_) => 2,
     }
 }

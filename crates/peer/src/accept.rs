@@ -114,11 +114,7 @@ async fn handle_connection<H: Host>(
         }
     };
     match caller {
-        Caller::Member { member, lane } => tokio::select! {
-            biased;
-            () = shared.host.serve(lane, member, tx, rx) => {}
-            () = shared.transport.cut_off(member) => {}
-        },
+        Caller::Member { member, lane } => shared.host.serve(lane, member, tx, rx).await,
         Caller::Joining => discovery::answer(&shared.host, tx, rx).await,
     }
 }
@@ -163,11 +159,10 @@ async fn shake_hands<H: Host>(
         CallerChecks { seen: &shared.seen, is_removed: &is_removed, has_started: &has_started };
     let (caller, slot) =
         handshake::answer(local, caller_checks, admit, &mut rx.frames, &mut tx.frames).await?;
-    let traffic = match caller {
-        Caller::Member { member, .. } => shared.transport.traffic_of(member),
-        Caller::Joining => TrafficOf::default(),
-    };
-    pipe::open(&mut tx, &mut rx, traffic);
+    match caller {
+        Caller::Member { member, .. } => shared.transport.open(member, &mut tx, &mut rx),
+        Caller::Joining => pipe::open(&mut tx, &mut rx, TrafficOf::default()),
+    }
     Ok((caller, slot, tx, rx))
 }
 

@@ -7,8 +7,7 @@ use tokio::sync::watch;
 
 /// The peers that a member is cut off from. Clones are the same set.
 ///
-/// - The member closes the connections that these peers have opened, and accepts and opens no new ones. A cut between
-///   two members therefore needs each of them in the set of the other.
+/// - The member closes its connections with these peers, whoever has opened them, and accepts and opens no new ones.
 #[derive(Clone, Debug, Default)]
 pub struct PeerCuts(watch::Sender<BTreeSet<MemberId>>);
 

@@ -180,7 +180,7 @@ pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         from: local.member.0,
         to: to.0,
         incarnation: local.incarnation.0,
-        lane: lane_to_wire(lane).into(),
+        lane: lane.to_wire().into(),
     };
     let reply = exchange(handshake, reader, writer).await?;
     let (found, found_cluster) = (MemberId(reply.member_id), ClusterId(reply.cluster_id));
@@ -289,33 +289,12 @@ fn check(
     if (caller_checks.is_removed)(member) {
         return Err(peer::Refusal::Removed);
     }
-    let lane = lane_from_wire(handshake.lane()).ok_or(peer::Refusal::UnknownLane)?;
+    let lane = Lane::from_wire(handshake.lane()).ok_or(peer::Refusal::UnknownLane)?;
     let incarnation = Incarnation(handshake.incarnation);
     if (caller_checks.has_started)(member) && !caller_checks.seen.admit(member, incarnation) {
         return Err(peer::Refusal::OldIncarnation);
     }
     Ok(Caller::Member { member, lane })
-}
-
-fn lane_to_wire(lane: Lane) -> peer::Lane {
-    match lane {
-        Lane::Append => peer::Lane::Append,
-        Lane::Control => peer::Lane::Control,
-        Lane::Forward => peer::Lane::Forward,
-        Lane::Snapshot => peer::Lane::Snapshot,
-        Lane::Hash => peer::Lane::Hash,
-    }
-}
-
-fn lane_from_wire(lane: peer::Lane) -> Option<Lane> {
-    match lane {
-        peer::Lane::Unspecified | peer::Lane::Discovery => None,
-        peer::Lane::Append => Some(Lane::Append),
-        peer::Lane::Control => Some(Lane::Control),
-        peer::Lane::Forward => Some(Lane::Forward),
-        peer::Lane::Snapshot => Some(Lane::Snapshot),
-        peer::Lane::Hash => Some(Lane::Hash),
-    }
 }
 
 #[cfg(test)]

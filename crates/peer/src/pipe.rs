@@ -5,10 +5,12 @@ use std::io;
 use bytes::Bytes;
 use kvorum_consensus::{MESSAGE_BYTES_MAX, PipeRx, PipeTx};
 use kvorum_pool::BufferPool;
+use kvorum_types::MemberId;
 use tokio::io::{ReadHalf, WriteHalf};
 
 use super::frame::{FrameReader, FrameWriter};
 use super::handshake::HANDSHAKE_BYTES_MAX;
+use crate::cuts::PeerCuts;
 use crate::socket::Socket;
 use crate::traffic::TrafficOf;
 
@@ -27,6 +29,8 @@ pub struct PeerTx {
 /// The receiving end of a peer connection.
 pub struct PeerRx {
     pub(super) frames: FrameReader<ReadHalf<Socket>>,
+    /// The cuts of a test, and the peer. The connection fails when they include it.
+    pub(super) cuts: Option<(PeerCuts, MemberId)>,
     traffic: TrafficOf,
 }
 
@@ -40,6 +44,7 @@ pub(super) fn pipe(socket: Socket, pool: BufferPool) -> (PeerTx, PeerRx) {
         },
         PeerRx {
             frames: FrameReader::new(read, pool, HANDSHAKE_BYTES_MAX),
+            cuts: None,
             traffic: TrafficOf::default(),
         },
     )
@@ -63,7 +68,14 @@ impl PipeTx for PeerTx {
 
 impl PipeRx for PeerRx {
     async fn receive(&mut self) -> io::Result<Option<Bytes>> {
-        let next = self.frames.next().await;
+        let next = match &self.cuts {
+            None => self.frames.next().await,
+            Some((cuts, peer)) => tokio::select! {
+                biased;
+                () = Box::pin(cuts.wait(*peer)) => return Err(io::ErrorKind::ConnectionReset.into()),
+                next = self.frames.next() => next,
+            },
+        };
         let message = next.inspect_err(|_| self.traffic.receives_failed.increment())?;
         self.traffic.received.add(message.as_ref().map_or(0, |message| message.len() as u64));
         Ok(message)

@@ -1,6 +1,5 @@
 //! Opens connections to other members.
 
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -69,12 +68,10 @@ impl PeerTransport {
         PeerTransport { cuts, ..self }
     }
 
-    /// Waits until a test cuts this member off from a peer; for ever if there is no test.
-    pub(super) async fn cut_off(&self, peer: MemberId) {
-        match &self.cuts {
-            Some(cuts) => cuts.wait(peer).await,
-            None => pending().await,
-        }
+    /// Readies a connection with a member for messages, after its handshake.
+    pub(super) fn open(&self, peer: MemberId, tx: &mut PeerTx, rx: &mut PeerRx) {
+        rx.cuts = self.cuts.clone().map(|cuts| (cuts, peer));
+        pipe::open(tx, rx, self.traffic_of(peer));
     }
 
     /// The rules for connections with TLS.
@@ -88,7 +85,7 @@ impl PeerTransport {
     }
 
     /// The counters of one peer.
-    pub(super) fn traffic_of(&self, peer: MemberId) -> TrafficOf {
+    fn traffic_of(&self, peer: MemberId) -> TrafficOf {
         self.traffic.of(peer)
     }
 
@@ -121,7 +118,7 @@ impl PeerTransport {
             self.is_foreign.store(true, Ordering::Relaxed);
         }
         called?;
-        pipe::open(&mut tx, &mut rx, self.traffic_of(to));
+        self.open(to, &mut tx, &mut rx);
         Ok((tx, rx))
     }
 }

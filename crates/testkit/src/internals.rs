@@ -42,12 +42,25 @@ impl Cluster {
     /// Drops everything that peers send to a member. Clients can still reach the member, and it can still reach its
     /// peers, so cut only a follower. The cluster must have been built [`with_links`](crate::ClusterBuilder::with_links).
     pub fn cut(&self, member: usize) {
-        self.link(member).set_cut(true);
+        self.set_cut(member, true);
     }
 
     /// Undoes [`Cluster::cut`].
     pub fn mend(&self, member: usize) {
-        self.link(member).set_cut(false);
+        self.set_cut(member, false);
+    }
+
+    /// Closes a member's peer port, or opens it again. The connections that the member opens work in both directions. The
+    /// cluster must have been built [`with_links`](crate::ClusterBuilder::with_links).
+    pub fn set_peer_port_closed(&self, member: usize, is_closed: bool) {
+        self.link(member).set_cut(is_closed);
+    }
+
+    fn set_cut(&self, member: usize, is_cut: bool) {
+        for other in (0..self.len()).filter(|other| *other != member) {
+            self.link(other).set_cut_offers(self.link(member), is_cut);
+        }
+        self.link(member).set_cut(is_cut);
     }
 
     /// Cuts a member and its peers off from each other, in both directions. This also works for a leader. Clients can

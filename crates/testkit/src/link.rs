@@ -3,24 +3,28 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use kvorum_proto::peer::Handshake;
+use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::{self, Handshake};
 use prost::Message;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, copy};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::ports::Port;
 
-/// Length of the data before the handshake of a peer connection: eight bytes, the handshake's length, and its checksum.
-const PREAMBLE_BYTES: usize = 16;
+/// Length of the magic at the beginning of a peer connection.
+const MAGIC_BYTES: usize = 8;
 
-/// Position of the handshake's length.
-const LENGTH_AT: std::ops::Range<usize> = 8..12;
+/// Length of a frame's header: the length of its payload, and a checksum.
+const HEADER_BYTES: usize = 8;
 
-/// Upper limit of a handshake's length.
-const HANDSHAKE_BYTES_MAX: u32 = 256;
+/// Upper limit of the length of a handshake, and of the message that offers a connection.
+const PAYLOAD_BYTES_MAX: u32 = 256;
 
 /// Forwards connections from a port to a member. While it is cut, existing connections end and new ones are refused.
 /// Connections that the member opens itself are not affected.
@@ -28,6 +32,8 @@ const HANDSHAKE_BYTES_MAX: u32 = 256;
 pub(crate) struct Link {
     port: Port,
     cut: watch::Sender<Cut>,
+    /// The id of the member, as its callers have named it; 0 before the first call.
+    callee: Arc<AtomicU64>,
     passing: JoinHandle<()>,
 }
 
@@ -37,6 +43,8 @@ struct Cut {
     everyone: bool,
     /// Member ids of callers that are cut.
     callers: BTreeSet<u64>,
+    /// Member ids of callers whose offered connections are cut. On these the caller gets requests, and sends none.
+    offerers: BTreeSet<u64>,
 }
 
 impl Cut {
@@ -53,7 +61,9 @@ impl Link {
         listener.set_nonblocking(true).expect("a socket can be told not to block");
         let listener = TcpListener::from_std(listener).expect("the listener joins the runtime");
         let (sender, cut) = watch::channel(Cut::default());
-        Link { port, cut: sender, passing: tokio::spawn(pass_on(listener, to, cut)) }
+        let callee = Arc::<AtomicU64>::default();
+        let passing = tokio::spawn(pass_on(listener, (to, callee.clone()), cut));
+        Link { port, cut: sender, callee, passing }
     }
 
     pub(crate) fn port(&self) -> &Port {
@@ -62,6 +72,18 @@ impl Link {
 
     pub(crate) fn set_cut(&self, is_cut: bool) {
         self.cut.send_modify(|cut| cut.everyone = is_cut);
+    }
+
+    /// Cuts the connections that the member behind `other` offers to this one, or allows them again.
+    pub(crate) fn set_cut_offers(&self, other: &Link, is_cut: bool) {
+        let offerer = other.callee.load(Ordering::Relaxed);
+        self.cut.send_modify(|cut| {
+            if is_cut {
+                cut.offerers.insert(offerer);
+            } else {
+                cut.offerers.remove(&offerer);
+            }
+        });
     }
 
     /// Cuts the connections of exactly these calling members.
@@ -87,7 +109,7 @@ impl Drop for Link {
     }
 }
 
-async fn pass_on(listener: TcpListener, to: u16, cut: watch::Receiver<Cut>) {
+async fn pass_on(listener: TcpListener, to: (u16, Arc<AtomicU64>), cut: watch::Receiver<Cut>) {
     let mut connections = JoinSet::new();
     loop {
         let accepted = listener.accept().await;
@@ -95,24 +117,35 @@ async fn pass_on(listener: TcpListener, to: u16, cut: watch::Receiver<Cut>) {
         if let Ok((stream, _)) = accepted
             && !cut.borrow().everyone
         {
-            connections.spawn(connect(stream, to, cut.clone()));
+            connections.spawn(connect(stream, to.clone(), cut.clone()));
         }
     }
 }
 
-async fn connect(mut from: TcpStream, to: u16, mut cut: watch::Receiver<Cut>) {
+async fn connect(
+    mut from: TcpStream,
+    (port, callee): (u16, Arc<AtomicU64>),
+    mut cut: watch::Receiver<Cut>,
+) {
     let passing = async {
-        let (caller, beginning) = beginning(&mut from).await?;
-        if cut.borrow().stops(caller) {
+        let mut magic = [0; MAGIC_BYTES];
+        from.read_exact(&mut magic).await?;
+        let frame = short_frame(&mut from).await?;
+        let handshake = Handshake::decode(&frame[HEADER_BYTES..]).map_err(io::Error::other)?;
+        callee.fetch_max(handshake.to, Ordering::Relaxed);
+        if cut.borrow().stops(handshake.from) {
             return Ok(());
         }
-        let mut to = TcpStream::connect((Ipv4Addr::LOCALHOST, to)).await?;
+        let mut to = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
         // The proxy must not add a delay of its own.
         let _ = (from.set_nodelay(true), to.set_nodelay(true));
-        to.write_all(&beginning).await?;
+        to.write_all(&[&magic[..], &frame].concat()).await?;
+        let ((from_rx, mut from_tx), (mut to_rx, to_tx)) = (from.split(), to.split());
+        let requests = pass_requests((from_rx, to_tx), handshake.from, cut.clone());
+        let replies = async { copy(&mut to_rx, &mut from_tx).await.and(from_tx.shutdown().await) };
         tokio::select! {
-            _ = copy_bidirectional(&mut from, &mut to) => {}
-            _ = cut.wait_for(|cut| cut.stops(caller)) => {}
+            _ = async { tokio::try_join!(requests, replies) } => {}
+            _ = cut.wait_for(|cut| cut.stops(handshake.from)) => {}
         }
         io::Result::Ok(())
     };
@@ -120,14 +153,35 @@ async fn connect(mut from: TcpStream, to: u16, mut cut: watch::Receiver<Cut>) {
     let _ = passing.await;
 }
 
-/// Reads the handshake. Returns the calling member's id, and the bytes to forward.
-async fn beginning(from: &mut TcpStream) -> io::Result<(u64, Vec<u8>)> {
-    let mut bytes = vec![0; PREAMBLE_BYTES];
+/// Forwards what a caller sends after its handshake. Fails if that is an offer which is cut.
+async fn pass_requests(
+    (mut from, mut to): (ReadHalf<'_>, WriteHalf<'_>),
+    caller: u64,
+    mut cut: watch::Receiver<Cut>,
+) -> io::Result<()> {
+    let first = short_frame(&mut from).await?;
+    let body = peer::Message::decode(&first[HEADER_BYTES..]).ok().and_then(|message| message.body);
+    let is_offer = matches!(body, Some(Body::ReverseOffer(_)));
+    let passing = async {
+        to.write_all(&first).await?;
+        copy(&mut from, &mut to).await?;
+        to.shutdown().await
+    };
+    tokio::select! {
+        biased;
+        _ = cut.wait_for(|cut| is_offer && cut.offerers.contains(&caller)) => {
+            Err(io::ErrorKind::ConnectionReset.into())
+        }
+        passed = passing => passed,
+    }
+}
+
+/// Reads a frame with its header; of a long one only the beginning.
+async fn short_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; HEADER_BYTES];
     from.read_exact(&mut bytes).await?;
-    let length = u32::from_le_bytes(bytes[LENGTH_AT].try_into().expect("four bytes"));
-    let payload_bytes = length.min(HANDSHAKE_BYTES_MAX) as usize;
-    bytes.resize(PREAMBLE_BYTES + payload_bytes, 0);
-    from.read_exact(&mut bytes[PREAMBLE_BYTES..]).await?;
-    let handshake = Handshake::decode(&bytes[PREAMBLE_BYTES..]).map_err(io::Error::other)?;
-    Ok((handshake.from, bytes))
+    let length = u32::from_le_bytes(bytes[..4].try_into().expect("four bytes"));
+    bytes.resize(HEADER_BYTES + length.min(PAYLOAD_BYTES_MAX) as usize, 0);
+    from.read_exact(&mut bytes[HEADER_BYTES..]).await?;
+    Ok(bytes)
 }

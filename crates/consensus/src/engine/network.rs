@@ -138,12 +138,7 @@ fn codec_error<R: Runtime>(error: &CodecError) -> RPCError<TypeConfig<R>> {
 
 impl<T: Transport> Network<T> {
     async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<T::Tx>> {
-        let urls = self.peers.addresses.of(self.to);
-        let connecting = self.peers.transport.connect(self.to, &urls, Lane::Append);
-        let connected = R::timeout(self.peers.connect_timeout(), connecting).await;
-        let connected = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?;
-        let refused = |error: &io::Error| self.peers.refusals.note(self.to, error);
-        let (tx, rx) = connected.inspect_err(refused)?;
+        let (tx, rx) = self.peers.dialer.connect::<R>(self.to, Lane::Append).await?;
         Ok(AppendPipe { tx, replies: append_replies(self.to, rx, self.transfers.warnings.clone()) })
     }
 
@@ -467,13 +462,10 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
-        let urls = self.peers.addresses.of(self.to);
-        let connecting = self.peers.transport.connect(self.to, &urls, Lane::Snapshot);
         let sending = async {
             let (observers, clock) = (&self.applier.observers, &self.transfers.clock);
             let transfer = SnapshotTransfer::begin(observers, clock, self.to, Direction::Sent);
-            let connected = R::timeout(self.peers.connect_timeout(), connecting).await;
-            let (tx, rx) = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+            let (tx, rx) = self.peers.dialer.connect::<R>(self.to, Lane::Snapshot).await?;
             let source = snapshot_send::Source::new(&self.transfers, &self.applier, &snapshot)?;
             let vote = snapshot_send::push::<(R, T)>(tx, rx, source, vote).await?;
             transfer.succeed();

@@ -80,6 +80,11 @@ impl<R: Runtime> EngineView<R> {
         stored.iter().any(|stored| stored.membership().get_node(&id.0).is_some())
     }
 
+    /// The voters and learners of the newest membership, in order.
+    pub(crate) fn nodes(&self) -> Vec<MemberId> {
+        self.membership().nodes().map(|(id, _)| MemberId(*id)).collect()
+    }
+
     /// The voters of the newest membership, in order.
     pub(crate) fn voters(&self) -> Vec<MemberId> {
         self.membership().voter_ids().map(MemberId).collect()

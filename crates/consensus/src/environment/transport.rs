@@ -7,6 +7,7 @@ use std::future::Future;
 use std::io;
 
 use bytes::Bytes;
+use kvorum_proto::peer;
 use kvorum_types::{Incarnation, MemberId};
 
 /// The longest message a pipe must carry. A connection that announces a longer one is closed.
@@ -28,6 +29,31 @@ pub enum Lane {
     Snapshot,
     /// Requests for hashes of the store's history, which are answered outside of this crate.
     Hash,
+}
+
+impl Lane {
+    /// The lane as handshakes and messages name it.
+    pub fn to_wire(self) -> peer::Lane {
+        match self {
+            Lane::Append => peer::Lane::Append,
+            Lane::Control => peer::Lane::Control,
+            Lane::Forward => peer::Lane::Forward,
+            Lane::Snapshot => peer::Lane::Snapshot,
+            Lane::Hash => peer::Lane::Hash,
+        }
+    }
+
+    /// The lane that a peer has named; none if it is not one between members.
+    pub fn from_wire(lane: peer::Lane) -> Option<Lane> {
+        match lane {
+            peer::Lane::Unspecified | peer::Lane::Discovery => None,
+            peer::Lane::Append => Some(Lane::Append),
+            peer::Lane::Control => Some(Lane::Control),
+            peer::Lane::Forward => Some(Lane::Forward),
+            peer::Lane::Snapshot => Some(Lane::Snapshot),
+            peer::Lane::Hash => Some(Lane::Hash),
+        }
+    }
 }
 
 /// The cause inside a transport's error if the peer has seen a newer run of this member.

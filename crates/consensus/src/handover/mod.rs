@@ -3,5 +3,6 @@
 pub(crate) mod full_disk;
 pub(crate) mod stalled;
 mod transfer;
+pub(crate) mod unreachable;
 
 pub(crate) use self::transfer::transfer;

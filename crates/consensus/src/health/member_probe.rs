@@ -1,5 +1,7 @@
 //! Probes: short questions to peers about a member, such as whether it has had a log, was removed, or leads.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use kvorum_machine::level::LEVEL;
 use kvorum_proto::peer;
@@ -21,14 +23,16 @@ pub(crate) async fn ask<E: Environment>(
     let question = peer::ProbeRequest { member_id: about.0, level: LEVEL, standing };
     let question = Body::ProbeRequest(question);
     let asking = peer.control.call::<E::Runtime>(question);
-    match E::timeout(shared.peer_timeout(), Box::pin(asking)).await {
-        Ok(Ok(Body::ProbeReply(reply))) => {
-            shared.full_disks.record(asked, reply.is_disk_full, shared.leadership.now());
-            shared.peers.levels.announce(asked, reply.level, shared.leadership.now());
-            Some(reply)
-        }
+    let reply = match E::timeout(shared.peer_timeout(), Box::pin(asking)).await {
+        Ok(Ok(Body::ProbeReply(reply))) => Some(reply),
         Ok(_) | Err(_) => None,
-    }
+    };
+    let now = shared.leadership.now();
+    shared.one_way.record_reply(asked, reply.as_ref().is_some_and(|it| it.cannot_connect), now);
+    let reply = reply?;
+    shared.full_disks.record(asked, reply.is_disk_full, now);
+    shared.peers.levels.announce(asked, reply.level, now);
+    Some(reply)
 }
 
 /// Asks several members about `about` at once. Those that do not answer in time are left out.
@@ -41,10 +45,11 @@ pub(crate) async fn ask_all<E: Environment>(
     join_all(asking).await.into_iter().flatten().collect()
 }
 
-/// Answers a peer's probe, and records what the peer says about itself.
+/// Answers a peer's probe, and records what the peer says about itself. The probe came on a connection that was opened at
+/// `connected_at`, so the peer has been running since then.
 pub(crate) fn answer<E: Environment>(
     shared: &HealthContext<E>,
-    from: MemberId,
+    (from, connected_at): (MemberId, Duration),
     request: &peer::ProbeRequest,
 ) -> peer::ProbeReply {
     let id = MemberId(request.member_id);
@@ -53,7 +58,9 @@ pub(crate) fn answer<E: Environment>(
     if let Some(standing) = request.standing.as_ref().filter(|_| from == id) {
         shared.standings.record(id, standing);
     }
-    known_of(shared, id)
+    shared.one_way.record_probe(from, shared.leadership.now());
+    let cannot_connect = shared.peers.dialer.cannot_connect(from, connected_at);
+    peer::ProbeReply { cannot_connect, ..known_of(shared, id) }
 }
 
 /// This member's knowledge of `id`. A member that has announced its client addresses has had a log: the announcement
@@ -70,6 +77,7 @@ fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::Pr
         seen: standings::seen(shared, id),
         is_disk_full: full_disks::is_own_full(shared),
         level: LEVEL,
+        ..peer::ProbeReply::default()
     }
 }
 

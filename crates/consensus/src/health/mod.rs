@@ -3,6 +3,7 @@
 pub(crate) mod full_disks;
 pub(crate) mod member_probe;
 pub(crate) mod old_copy;
+mod one_way;
 pub(crate) mod peer_health;
 mod silent_members;
 mod standings;
@@ -15,6 +16,7 @@ use crate::observe::Observers;
 use crate::raft::RaftMember;
 
 pub(crate) use self::full_disks::{FullDisks, VoterDisk};
+pub(crate) use self::one_way::OneWayLinks;
 pub(crate) use self::peer_health::PeerHealth;
 pub(crate) use self::standings::Standings;
 
@@ -22,6 +24,7 @@ pub(crate) use self::standings::Standings;
 pub(crate) struct HealthContext<E: Environment> {
     pub(crate) raft: Arc<RaftMember<E>>,
     pub(crate) peer_health: PeerHealth,
+    pub(crate) one_way: OneWayLinks,
     pub(crate) full_disks: FullDisks,
     pub(crate) standings: Standings,
     /// Reports to the server what it counts.

@@ -18,7 +18,7 @@ use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 
 use super::silent_members::SilentMembers;
-use super::{HealthContext, member_probe};
+use super::{HealthContext, member_probe, one_way};
 use crate::environment::Environment;
 use crate::observe::Observation;
 
@@ -88,11 +88,16 @@ pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
             silent.log_changes(&shared, &others);
             shared.peer_health.retain(&others);
             shared.standings.retain(&others);
+            shared.one_way.retain(&others);
+            shared.peers.dialer.retain(&others);
             // Each member is probed by a task of its own, so one that does not respond delays no other.
             for id in others.into_iter().filter(|id| shared.peer_health.asked.lock().insert(*id)) {
                 let shared = shared.clone();
                 E::spawn(async move {
-                    ask_one(&shared, id).await;
+                    let asked_at = shared.leadership.now();
+                    if ask_one(&shared, id).await.is_none() {
+                        one_way::close_if_blocked(&shared, id, asked_at).await;
+                    }
                     shared.peer_health.asked.lock().remove(&id);
                 });
             }
@@ -112,6 +117,11 @@ pub(crate) fn others<E: Environment>(shared: &HealthContext<E>) -> Vec<MemberId>
         // A joining member may be removed before it has any state. It can learn that only by asking.
         ids = shared.peers.addresses.known();
     }
+    // The log may hold a new voter that cannot be applied before that voter has helped to elect a leader.
+    let removed = shared.reader.removed();
+    ids.extend(shared.view.nodes().into_iter().filter(|id| !removed.contains(id)));
+    ids.sort_unstable();
+    ids.dedup();
     ids.retain(|id| !shared.is_me(*id));
     ids
 }

@@ -22,7 +22,7 @@ use crate::environment::{
     Bell, Clock, Environment, LOG_WRITER, OnHang, Step, Watchdog, Worker, Workers,
 };
 use crate::errors::FatalError;
-use crate::health::{FullDisks, HealthContext, PeerHealth, Standings};
+use crate::health::{FullDisks, HealthContext, OneWayLinks, PeerHealth, Standings};
 use crate::leases::{LeaseContext, LeaseDeadlines, LeaseRequests};
 use crate::members::{ChangeContext, Configure, RemovalMarker};
 use crate::messages::vote_from_log;
@@ -161,6 +161,7 @@ impl Assembly {
         let health = Arc::new(HealthContext {
             raft: raft.clone(),
             peer_health: PeerHealth::default(),
+            one_way: OneWayLinks::default(),
             full_disks: FullDisks::default(),
             standings: Standings::default(),
             observers: self.applier.observers.clone(),

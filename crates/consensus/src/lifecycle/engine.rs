@@ -35,7 +35,8 @@ pub(super) async fn build_engine<E: Environment>(
     let connect_timeout = settings.election_timeout;
     let (transport, addresses) = (start.transport.clone(), assembly.addresses.clone());
     let warnings = parts.transfers.warnings.clone();
-    let peers = Arc::new(Peers::new(transport, addresses, warnings, connect_timeout));
+    let timing = (assembly.clock.clone(), connect_timeout);
+    let peers = Arc::new(Peers::new(transport, addresses, warnings, timing));
     let proposals = assembly.proposals.clone();
     let network = NetworkFactory {
         peers: peers.clone(),

@@ -7,14 +7,14 @@ use openraft::async_runtime::Select2;
 
 use super::{bootstrap, leader_publisher};
 use crate::environment::Environment;
-use crate::handover::{full_disk, stalled};
+use crate::handover::{full_disk, stalled, unreachable};
 use crate::health::peer_health;
-use crate::leases;
 use crate::members::{configure, removal};
 use crate::raft::progress;
 use crate::reads::{catch_up, rounds};
 use crate::shared::Shared;
 use crate::writes::proposer;
+use crate::{leases, offers};
 
 /// The interval for checking for requests that have timed out and workers that hang.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,6 +32,8 @@ pub(crate) fn spawn_all<E: Environment>(shared: &Arc<Shared<E>>) {
     E::spawn(removal::run(shared.changes.clone()));
     E::spawn(stalled::run(shared.health.clone()));
     E::spawn(full_disk::run(shared.health.clone()));
+    E::spawn(unreachable::run(shared.health.clone()));
+    E::spawn(offers::run(shared.clone()));
     E::spawn(sweep(shared.clone()));
     E::spawn(shut_down_after_fatal(shared.clone()));
     if shared.settings.initialise {

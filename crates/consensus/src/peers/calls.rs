@@ -8,16 +8,14 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::addresses::Addresses;
+use super::dialer::Dialer;
 use super::levels::Levels;
-use super::refusals::Refusals;
 use crate::environment::{Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport, spawn};
 use crate::messages::codec;
 
@@ -37,14 +35,11 @@ pub(crate) enum CallError {
 
 /// A client for one lane of one peer.
 pub(crate) struct Calls<T: Transport> {
-    transport: Arc<T>,
-    addresses: Arc<Addresses>,
-    refusals: Arc<Refusals>,
+    dialer: Arc<Dialer<T>>,
     levels: Arc<Levels>,
     warnings: Arc<RepeatLimit>,
     to: MemberId,
     lane: Lane,
-    connect_timeout: Duration,
     connection: tokio::sync::Mutex<Option<Connection>>,
     /// Number of connections opened so far.
     connection_count: AtomicU64,
@@ -73,27 +68,13 @@ type SharedReplies = Arc<Mutex<PendingReplies>>;
 
 impl<T: Transport> Calls<T> {
     pub(crate) fn new(
-        transport: Arc<T>,
-        addresses: Arc<Addresses>,
-        refusals: Arc<Refusals>,
+        dialer: Arc<Dialer<T>>,
         levels: Arc<Levels>,
         warnings: Arc<RepeatLimit>,
         (to, lane): (MemberId, Lane),
-        connect_timeout: Duration,
     ) -> Calls<T> {
-        let connection = tokio::sync::Mutex::new(None);
-        Calls {
-            transport,
-            addresses,
-            refusals,
-            levels,
-            warnings,
-            to,
-            lane,
-            connect_timeout,
-            connection,
-            connection_count: AtomicU64::new(0),
-        }
+        let (connection, connection_count) = Default::default();
+        Calls { dialer, levels, warnings, to, lane, connection, connection_count }
     }
 
     /// Number of connections opened so far, including the current one.
@@ -139,16 +120,8 @@ impl<T: Transport> Calls<T> {
     }
 
     async fn connect<R: Runtime>(&self) -> Result<Connection, CallError> {
-        let urls = self.addresses.of(self.to);
-        let connecting = self.transport.connect(self.to, &urls, self.lane);
-        let (tx, rx) = match R::timeout(self.connect_timeout, connecting).await {
-            Ok(Ok(connected)) => connected,
-            Ok(Err(error)) => {
-                self.refusals.note(self.to, &error);
-                return Err(CallError::NotSent(Arc::new(error)));
-            }
-            Err(_) => return Err(not_sent(io::ErrorKind::TimedOut)),
-        };
+        let connected = self.dialer.connect::<R>(self.to, self.lane).await;
+        let (tx, rx) = connected.map_err(|error| CallError::NotSent(Arc::new(error)))?;
         self.connection_count.fetch_add(1, Ordering::AcqRel);
         let (requests, queue) = mpsc::channel(REQUESTS_MAX);
         let pending = SharedReplies::default();

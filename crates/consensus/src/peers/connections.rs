@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 
 use super::addresses::Addresses;
 use super::calls::Calls;
+use super::dialer::Dialer;
 use super::levels::Levels;
 use super::refusals::Refusals;
-use crate::environment::{Lane, RepeatLimit, Transport};
+use crate::environment::{Clock, Lane, RepeatLimit, Transport};
 
 /// The connections to one peer.
 pub(crate) struct Peer<T: Transport> {
@@ -25,6 +26,12 @@ pub(crate) struct Peer<T: Transport> {
 }
 
 impl<T: Transport> Peer<T> {
+    /// Closes the connections for requests. The next request opens a new one.
+    pub(crate) async fn close(&self) {
+        self.control.close().await;
+        self.forward.close().await;
+    }
+
     /// Ends the peer's append stream if it still needs an entry up to `last`. False if that was requested before.
     pub(crate) fn drop_entries_up_to(&self, last: u64) -> bool {
         let kept_from = last.saturating_add(1);
@@ -40,7 +47,7 @@ impl<T: Transport> Peer<T> {
 
 /// The connections to all peers, each created on first use.
 pub(crate) struct Peers<T: Transport> {
-    pub(crate) transport: Arc<T>,
+    pub(crate) dialer: Arc<Dialer<T>>,
     pub(crate) addresses: Arc<Addresses>,
     /// Set once a peer has reported that this member was removed from the cluster.
     pub(crate) refusals: Arc<Refusals>,
@@ -48,7 +55,6 @@ pub(crate) struct Peers<T: Transport> {
     pub(crate) levels: Arc<Levels>,
     /// Limits the member's repeated warnings.
     pub(crate) warnings: Arc<RepeatLimit>,
-    connect_timeout: Duration,
     known: Mutex<BTreeMap<MemberId, Arc<Peer<T>>>>,
 }
 
@@ -57,14 +63,13 @@ impl<T: Transport> Peers<T> {
         transport: Arc<T>,
         addresses: Arc<Addresses>,
         warnings: Arc<RepeatLimit>,
-        connect_timeout: Duration,
+        (clock, connect_timeout): (Arc<Clock>, Duration),
     ) -> Peers<T> {
-        let (refusals, levels, known) = Default::default();
-        Peers { transport, addresses, refusals, levels, warnings, connect_timeout, known }
-    }
-
-    pub(crate) fn connect_timeout(&self) -> Duration {
-        self.connect_timeout
+        let refusals = Arc::<Refusals>::default();
+        let known = (addresses.clone(), refusals.clone());
+        let dialer = Dialer::new(transport, known, warnings.clone(), (clock, connect_timeout));
+        let (levels, known) = Default::default();
+        Peers { dialer: Arc::new(dialer), addresses, refusals, levels, warnings, known }
     }
 
     pub(crate) fn get(&self, id: MemberId) -> Arc<Peer<T>> {
@@ -74,11 +79,7 @@ impl<T: Transport> Peers<T> {
 
     fn new_peer(&self, id: MemberId) -> Peer<T> {
         let calls = |lane| {
-            let (transport, addresses) = (self.transport.clone(), self.addresses.clone());
-            let (refusals, levels) = (self.refusals.clone(), self.levels.clone());
-            let (to, warnings) = ((id, lane), self.warnings.clone());
-            let timeout = self.connect_timeout;
-            Calls::new(transport, addresses, refusals, levels, warnings, to, timeout)
+            Calls::new(self.dialer.clone(), self.levels.clone(), self.warnings.clone(), (id, lane))
         };
         let (control, forward) = (calls(Lane::Control), calls(Lane::Forward));
         Peer { control, forward, kept_from: AtomicU64::new(0) }
@@ -86,10 +87,10 @@ impl<T: Transport> Peers<T> {
 
     /// Closes all connections.
     pub(crate) async fn close(&self) {
+        self.dialer.retain(&[]);
         let known = std::mem::take(&mut *self.known.lock());
         for peer in known.into_values() {
-            peer.control.close().await;
-            peer.forward.close().await;
+            peer.close().await;
         }
     }
 }

@@ -3,6 +3,7 @@
 mod addresses;
 mod calls;
 mod connections;
+mod dialer;
 mod levels;
 mod refusals;
 

@@ -16,6 +16,7 @@ mod leases;
 mod levels;
 mod members;
 mod old_copies;
+mod one_way;
 mod reads;
 mod removals;
 mod restarts;

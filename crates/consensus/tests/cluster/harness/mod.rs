@@ -27,7 +27,7 @@ use prost::Message;
 pub use self::alone::Alone;
 pub use self::clocks::Clocks;
 pub use self::members::{NOT_STRICT, STRICT, add, announce, peer_url, remove};
-pub use self::network::{Network, TestMember, body_of};
+pub use self::network::{Blocked, Network, TestMember, body_of};
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
 /// The time limit for every wait in a test: far more than any step takes on a busy machine.
@@ -261,6 +261,21 @@ impl Cluster {
         let cluster = Cluster { plan, network, nodes };
         cluster.leader().await;
         cluster
+    }
+
+    /// Waits until every running member has taken a write and answered a linearizable read.
+    pub async fn all_serve(&self) {
+        for node in &self.nodes {
+            let serving = async {
+                while node.put("served", "1").await.is_err()
+                    || node.member.read_barrier().await.is_err()
+                {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            };
+            let served = tokio::time::timeout(PATIENCE, serving).await;
+            assert!(served.is_ok(), "member {} does not serve", node.id);
+        }
     }
 
     pub fn ids(&self) -> Vec<MemberId> {

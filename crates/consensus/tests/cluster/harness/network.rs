@@ -36,6 +36,17 @@ pub struct Network {
     shared: Arc<Mutex<Shared>>,
 }
 
+/// The way in which connections to a member fail.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Blocked {
+    /// New connections are refused; open ones work.
+    NewRefused,
+    /// New connections are refused, and open ones break.
+    Refused,
+    /// Nothing passes on new or open connections, and nobody notices.
+    Dropped,
+}
+
 /// A message that is held back, and the queue that it belongs to.
 type HeldMessage = (mpsc::Sender<Bytes>, Bytes);
 
@@ -46,6 +57,8 @@ struct Shared {
     runs: BTreeMap<MemberId, u64>,
     /// The cut links, as (from, to): messages are lost, and the sender does not notice.
     cut: BTreeSet<(MemberId, MemberId)>,
+    /// The connections that are refused or silently dropped, as (caller, callee). The other direction works.
+    blocked: BTreeMap<(MemberId, MemberId), Blocked>,
     filter: Option<Filter>,
     /// The messages that are held back, in order. All messages of a link are held back while it is among the keys.
     held: BTreeMap<(MemberId, MemberId), Vec<HeldMessage>>,
@@ -82,6 +95,11 @@ impl Network {
             shared.cut.insert((id, *other));
             shared.cut.insert((*other, id));
         }
+    }
+
+    /// Blocks the connections that `caller` opens to `callee`.
+    pub fn block(&self, caller: MemberId, callee: MemberId, how: Blocked) {
+        self.shared.lock().blocked.insert((caller, callee), how);
     }
 
     pub fn heal(&self) {
@@ -138,7 +156,12 @@ impl Network {
         if link.is_over(&shared) {
             return Err(io::Error::from(io::ErrorKind::BrokenPipe));
         }
-        let Link { from, to, lane, .. } = *link;
+        let Link { from, to, lane, runs: [(caller, _), (callee, _)] } = *link;
+        match shared.blocked.get(&(caller, callee)) {
+            Some(Blocked::Refused) => return Err(io::Error::from(io::ErrorKind::BrokenPipe)),
+            Some(Blocked::Dropped) => return Ok(false),
+            Some(Blocked::NewRefused) | None => {}
+        }
         if shared.cut.contains(&(from, to)) {
             return Ok(false);
         }
@@ -149,6 +172,11 @@ impl Network {
         let shared = self.shared.lock();
         if shared.cut.contains(&(from, to)) || shared.cut.contains(&(to, from)) {
             return Reach::Silence;
+        }
+        match shared.blocked.get(&(from, to)) {
+            Some(Blocked::NewRefused | Blocked::Refused) => return Reach::Nobody,
+            Some(Blocked::Dropped) => return Reach::Silence,
+            None => {}
         }
         match shared.members.get(&to) {
             Some(member) if member.has_removed(from) => Reach::Refused,
@@ -206,7 +234,7 @@ struct Link {
     from: MemberId,
     to: MemberId,
     lane: Lane,
-    /// The runs of both members when the pipe was made.
+    /// The caller and the callee, each with its run when the pipe was made.
     runs: [(MemberId, u64); 2],
 }
 

@@ -1,0 +1,222 @@
+//! Gets a connection to a peer: one that this member opens, or one that the peer has opened for it.
+//!
+//! A firewall, a closed port or an outdated URL often blocks connections in one direction only. The member that cannot
+//! connect says so in its reply to the peer's next probe. The peer then **offers** a connection, and serves it as if this
+//! member had opened it (`crate::offers`):
+//!
+//! ```text
+//! this member                                 peer
+//!   |-- connect --x                             |
+//!   |<------------------------- ProbeRequest ---|  on the peer's own connection
+//!   |-- ProbeReply: cannot_connect ------------>|
+//!   |<========== new connection: ReverseOffer ==|
+//!   |== ReverseOpen: lane =====================>|  when a connection is needed; the peer offers the next one
+//!   |<============================ ReverseOpen =|
+//!   |== requests of the lane ==================>|
+//! ```
+//!
+//! A direct connection is always tried first, and ends the offers when it succeeds. A reversed connection that works
+//! stays in use.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_proto::peer;
+use kvorum_proto::peer::message::Body;
+use kvorum_types::MemberId;
+use openraft::async_runtime::Select2;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::addresses::Addresses;
+use super::refusals::Refusals;
+use crate::environment::{Clock, Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
+use crate::messages::codec;
+
+/// A direct connection is tried alone for the time limit divided by this.
+const HEAD_START_PART: u32 = 4;
+
+/// Both halves of a connection.
+pub(crate) type Pipe<T> = (<T as Transport>::Tx, <T as Transport>::Rx);
+
+/// Gets connections to all peers.
+pub(crate) struct Dialer<T: Transport> {
+    transport: Arc<T>,
+    addresses: Arc<Addresses>,
+    refusals: Arc<Refusals>,
+    warnings: Arc<RepeatLimit>,
+    clock: Arc<Clock>,
+    /// The time limit for getting a connection.
+    timeout: Duration,
+    offers: Mutex<BTreeMap<MemberId, Offer<T>>>,
+    offered: Notify,
+    /// The start of the last attempt for each peer, if it has failed.
+    failures: Mutex<BTreeMap<MemberId, Duration>>,
+}
+
+/// The newest connection that a peer has offered.
+enum Offer<T: Transport> {
+    Open(Pipe<T>),
+    /// It was taken at this time, so the next one is on its way.
+    Taken(Duration),
+}
+
+/// An attempt to get a connection. It counts as failed unless it is ended, because callers drop it when it takes too long.
+struct Attempt<'a, T: Transport> {
+    dialer: &'a Dialer<T>,
+    to: MemberId,
+    began: Duration,
+    is_connected: bool,
+}
+
+impl<T: Transport> Drop for Attempt<'_, T> {
+    fn drop(&mut self) {
+        let mut failures = self.dialer.failures.lock();
+        match self.is_connected {
+            true => failures.remove(&self.to),
+            false => failures.insert(self.to, self.began),
+        };
+    }
+}
+
+impl<T: Transport> Dialer<T> {
+    pub(crate) fn new(
+        transport: Arc<T>,
+        (addresses, refusals): (Arc<Addresses>, Arc<Refusals>),
+        warnings: Arc<RepeatLimit>,
+        (clock, timeout): (Arc<Clock>, Duration),
+    ) -> Dialer<T> {
+        let (offers, offered, failures) = Default::default();
+        Dialer {
+            transport,
+            addresses,
+            refusals,
+            warnings,
+            clock,
+            timeout,
+            offers,
+            offered,
+            failures,
+        }
+    }
+
+    /// Gets a connection for requests to a peer, in whichever direction it can be opened.
+    pub(crate) async fn connect<R: Runtime>(
+        &self,
+        to: MemberId,
+        lane: Lane,
+    ) -> io::Result<Pipe<T>> {
+        self.attempt::<R>(to, self.connect_either_way::<R>(to, lane)).await
+    }
+
+    /// Opens a connection to a peer at its URLs.
+    pub(crate) async fn dial<R: Runtime>(&self, to: MemberId, lane: Lane) -> io::Result<Pipe<T>> {
+        self.attempt::<R>(to, self.connect_directly(to, lane)).await
+    }
+
+    /// True if the last attempt to get a connection to a peer has failed, and began lately and not before `since`.
+    pub(crate) fn cannot_connect(&self, to: MemberId, since: Duration) -> bool {
+        let since = since.max(self.clock.now().saturating_sub(3 * self.timeout));
+        self.failures.lock().get(&to).is_some_and(|began| *began >= since)
+    }
+
+    /// Keeps a connection that a peer offers, in place of its last offer.
+    pub(crate) fn keep_offer(&self, from: MemberId, pipe: Pipe<T>) {
+        self.offers.lock().insert(from, Offer::Open(pipe));
+        self.offered.notify_waiters();
+    }
+
+    /// Forgets all peers but these, and closes the connections that they have offered.
+    pub(crate) fn retain(&self, ids: &[MemberId]) {
+        self.offers.lock().retain(|id, _| ids.contains(id));
+        self.failures.lock().retain(|id, _| ids.contains(id));
+    }
+
+    async fn attempt<R: Runtime>(
+        &self,
+        to: MemberId,
+        connecting: impl Future<Output = io::Result<Pipe<T>>> + Send,
+    ) -> io::Result<Pipe<T>> {
+        let mut attempt =
+            Attempt { dialer: self, to, began: self.clock.now(), is_connected: false };
+        let connected = R::timeout(self.timeout, Box::pin(connecting)).await;
+        let pipe = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        attempt.is_connected = true;
+        Ok(pipe)
+    }
+
+    async fn connect_directly(&self, to: MemberId, lane: Lane) -> io::Result<Pipe<T>> {
+        let urls = self.addresses.of(to);
+        let connected = self.transport.connect(to, &urls, lane).await;
+        let pipe = connected.inspect_err(|error| self.refusals.note(to, error))?;
+        self.offers.lock().remove(&to);
+        Ok(pipe)
+    }
+
+    async fn connect_either_way<R: Runtime>(
+        &self,
+        to: MemberId,
+        lane: Lane,
+    ) -> io::Result<Pipe<T>> {
+        let mut direct = Box::pin(self.connect_directly(to, lane));
+        let reversed = async {
+            R::sleep(self.timeout / HEAD_START_PART).await;
+            self.take_offer(to, lane).await
+        };
+        let first = R::select2(&mut direct, Box::pin(reversed)).await;
+        match first {
+            Select2::First(Err(error)) if self.is_offering(to) => {
+                self.take_offer(to, lane).await.ok_or(error)
+            }
+            Select2::First(connected) => connected,
+            Select2::Second(Some(pipe)) => Ok(pipe),
+            Select2::Second(None) => direct.await,
+        }
+    }
+
+    fn is_offering(&self, peer: MemberId) -> bool {
+        match self.offers.lock().get(&peer) {
+            Some(Offer::Open(_)) => true,
+            Some(Offer::Taken(at)) => self.clock.now() < *at + self.timeout,
+            None => false,
+        }
+    }
+
+    /// Waits for an offer of a peer, and opens it for a lane. None if the offered connection is broken.
+    async fn take_offer(&self, peer: MemberId, lane: Lane) -> Option<Pipe<T>> {
+        let (mut tx, mut rx) = loop {
+            let offered = self.offered.notified();
+            match self.open_offer(peer) {
+                Some(pipe) => break pipe,
+                None => offered.await,
+            }
+        };
+        let open = Body::ReverseOpen(peer::ReverseOpen { lane: lane.to_wire().into() });
+        tx.send(&[codec::encode(0, open.clone())]).await.ok()?;
+        let (_, reply) = codec::decode(rx.receive().await.ok()??).ok()?;
+        if reply != open {
+            return None;
+        }
+        if let Some(suppressed) = self.warnings.pass(&format!("reversed to {peer}")) {
+            tracing::warn!(
+                %peer,
+                urls = self.addresses.of(peer).join(","),
+                suppressed,
+                "cannot connect to a member that runs: using connections that it opens; check the firewall and its \
+                 peer port, or run `kvorumctl member update` if it has moved"
+            );
+        }
+        Some((tx, rx))
+    }
+
+    fn open_offer(&self, peer: MemberId) -> Option<Pipe<T>> {
+        let mut offers = self.offers.lock();
+        let offer = offers.get_mut(&peer).filter(|offer| matches!(offer, Offer::Open(_)))?;
+        match std::mem::replace(offer, Offer::Taken(self.clock.now())) {
+            Offer::Open(pipe) => Some(pipe),
+            Offer::Taken(_) => None,
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Members serve over links on which connections can be opened in one direction only.
+
+use kvorum_types::MemberId;
+
+use crate::harness::{Blocked, Cluster, Plan, eventually};
+
+/// Blocks all connections to a member.
+fn close_port(cluster: &Cluster, id: MemberId, how: Blocked) {
+    for other in cluster.ids() {
+        cluster.network.block(other, id, how);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_members_serve_when_the_port_of_one_is_closed() {
+    for how in [Blocked::NewRefused, Blocked::Refused, Blocked::Dropped] {
+        for is_leader in [true, false] {
+            let cluster = Cluster::start(Plan::members(3)).await;
+            let leader = cluster.leader().await;
+            let closed = if is_leader { leader } else { cluster.other_than(leader).id };
+            close_port(&cluster, closed, how);
+            cluster.all_serve().await;
+            cluster.agree().await;
+            cluster.stop().await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_members_elect_a_leader_over_one_direction() {
+    let mut cluster = Cluster::start(Plan::members(3)).await;
+    let leader = cluster.leader().await;
+    let closed = cluster.other_than(leader).id;
+    close_port(&cluster, closed, Blocked::Dropped);
+    cluster.take(leader).stop(&cluster.network).await;
+    cluster.all_serve().await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_has_moved_gets_a_snapshot_over_its_own_connections() {
+    let mut cluster = Cluster::start(Plan::small_log(3)).await;
+    let leader = cluster.leader().await;
+    let moved = cluster.other_than(leader).id;
+    let disk = cluster.take(moved).stop(&cluster.network).await;
+    let behind = cluster.node(leader).member.status().last_index;
+    while cluster.nodes.iter().any(|node| node.member.status().purged_index <= behind) {
+        let _ = cluster.node(leader).put("key", &"x".repeat(4 << 10)).await;
+    }
+    close_port(&cluster, moved, Blocked::Refused);
+    cluster.restart(moved, disk).await;
+    cluster.all_serve().await;
+    cluster.agree().await;
+    cluster.stop().await;
+}
+
+/// The leader keeps its open connections, as when it has run out of file descriptors.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_can_neither_take_nor_open_connections_hands_over() {
+    let cluster = Cluster::start(Plan::members(3)).await;
+    let leader = cluster.leader().await;
+    cluster.node(leader).put("key", "value").await.expect("a put");
+    cluster.agree().await;
+    close_port(&cluster, leader, Blocked::Refused);
+    for other in cluster.ids() {
+        cluster.network.block(leader, other, Blocked::NewRefused);
+    }
+    let other = cluster.other_than(leader);
+    eventually("another leader", || other.member.status().leader.is_some_and(|id| id != leader))
+        .await;
+    other.put("key", "later").await.expect("two members reach each other");
+    cluster.stop().await;
+}
