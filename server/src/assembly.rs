@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use kvorum_consensus::{Clock, Limits, RepeatLimit, Settings, Start, Workers};
+use kvorum_consensus::{Clock, Identity, Limits, RepeatLimit, Settings, Start, Workers};
 use kvorum_disk::Disk;
 use kvorum_pool::BufferPool;
 
@@ -17,7 +17,7 @@ use crate::compaction_hashes::CompactionHashes;
 use crate::dirs::Dirs;
 use crate::failure::StartError;
 use crate::grpc::Watches;
-use crate::identity::Identity;
+use crate::identity;
 use crate::memory::{Memory, MemoryError, MemoryMonitor};
 use crate::metrics::Metrics;
 use crate::parts::Parts;
@@ -46,7 +46,7 @@ pub(crate) async fn assemble(
     let config = Arc::new(builder.config.clone());
     let pool = BufferPool::new(builder.sizes.pool_bytes);
     let peer_tls = PeerTls::new(tls.peers.clone(), builder.security.skip_peer_addresses);
-    let identity = Identity::find(&config, &*disk, dirs, (sockets, &peer_tls), &pool).await?;
+    let identity = identity::find(&config, &*disk, dirs, (sockets, &peer_tls), &pool).await?;
     let is_joining = !identity.initialise;
     let traffic = metrics.traffic.clone();
     let transport = PeerTransport::new(identity.cluster, identity.member, pool.clone(), traffic);

@@ -48,8 +48,8 @@ async fn join(bytes: &[u8], bytes_max: u32) -> io::Result<(ClusterId, MemberId)>
         ("second".to_owned(), vec![url(LISTED[1])?]),
     ];
     let builder = Server::builder().name("second").initial_cluster(InitialCluster::new(members));
-    let joined = joining::find_self(&builder.config, &reply).map_err(io::Error::other)?;
-    Ok((joined.cluster, joined.member))
+    let own = joining::find_self(&builder.config, &reply.members).map_err(io::Error::other)?;
+    Ok((ClusterId(reply.cluster_id), MemberId(own.id)))
 }
 
 /// Number of health checks that a path selects, if any, and the values of `exclude` in its query. `None` if `text` is

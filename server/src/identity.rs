@@ -1,92 +1,92 @@
-//! The identity of a member when it starts: from its log, from the configuration, or from the cluster that it joins.
+//! The identity of a member when it starts: its flags and sockets, given to [`kvorum_consensus::identify`].
 
-use kvorum_consensus::InitialMember;
+use std::io;
+
+use kvorum_consensus::{Discovery, Identity, IdentityError, InitialMember, identify};
 use kvorum_disk::Disk;
 use kvorum_pool::BufferPool;
-use kvorum_types::{ClusterId, MemberId};
-use tracing::info;
+use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
 
 use crate::config::{ClusterState, Config, InitialCluster};
 use crate::dirs::Dirs;
 use crate::failure::StartError;
-use crate::joining::{self, Joined};
-use crate::peer::PeerTls;
+use crate::joining::{self, JoinError};
+use crate::peer::{PeerTls, discover};
 use crate::sockets::Sockets;
 
-/// Ids of the member and its cluster, and the initial member list.
-pub(crate) struct Identity {
-    pub(crate) cluster: ClusterId,
-    pub(crate) member: MemberId,
-    pub(crate) initial_members: Vec<InitialMember>,
-    /// True for a member that creates the cluster.
-    pub(crate) initialise: bool,
+/// Determines the identity: from the log if it is in use, from the configuration if the member creates a cluster, and from
+/// the other members if it joins one.
+pub(crate) async fn find(
+    config: &Config,
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    (sockets, tls): (&Sockets, &PeerTls),
+    pool: &BufferPool,
+) -> Result<Identity, StartError> {
+    let config = &with_bound_peers(config, &sockets.peer_urls);
+    let listed = ListedMembers { config, pool, tls };
+    let found = identify(disk, (&dirs.member, &dirs.wal), configured(config), &listed).await;
+    found.map_err(|error| match error {
+        IdentityError::Log(error) => kvorum_consensus::StartError::Log(error).into(),
+        IdentityError::List(error) => error,
+        IdentityError::NoAnswer(reasons) => {
+            JoinError::NoAnswer { reasons: reasons.join("; ") }.into()
+        }
+        IdentityError::Started(id) => JoinError::Started { id }.into(),
+    })
 }
 
-impl Identity {
-    /// Determines the identity: from the log if there is one, from the configuration if the member creates a cluster,
-    /// and from the other members if it joins one.
-    pub(crate) async fn find(
-        config: &Config,
-        disk: &dyn Disk,
-        dirs: &Dirs,
-        (sockets, tls): (&Sockets, &PeerTls),
-        pool: &BufferPool,
-    ) -> Result<Identity, StartError> {
-        let known = kvorum_wal::identity(disk, &dirs.wal)
-            .map_err(|error| StartError::Member(kvorum_consensus::StartError::Log(error)))?;
-        let config = with_bound_peers(config, &sockets.peer_urls);
-        let configured = Identity::configured(&config);
-        let is_new = config.initial_cluster_state == ClusterState::New;
-        if let Some(known) = &known {
-            let (cluster, member) = (known.cluster, known.member);
-            info!(%cluster, %member, "starting a member that has a log");
-        }
-        match known {
-            // The initial members matter only if the member crashed before its first entry.
-            Some(known)
-                if known.cluster == configured.cluster && known.member == configured.member =>
-            {
-                Ok(Identity { initialise: is_new, ..configured })
-            }
-            Some(known) => Ok(Identity {
-                cluster: known.cluster,
-                member: known.member,
-                initial_members: Vec::new(),
-                initialise: false,
-            }),
-            None => {
-                config.check_bootstrap()?;
-                if is_new {
-                    let Identity { cluster, member, .. } = configured;
-                    info!(%cluster, %member, "starting a member of a new cluster");
-                    return Ok(configured);
-                }
-                let Joined { cluster, member, members } = joining::join(&config, pool, tls).await?;
-                info!(%cluster, %member, "joining a cluster");
-                Ok(Identity { cluster, member, initial_members: members, initialise: false })
-            }
-        }
+/// The members of `--initial-cluster`.
+struct ListedMembers<'a> {
+    config: &'a Config,
+    pool: &'a BufferPool,
+    tls: &'a PeerTls,
+}
+
+impl Discovery for ListedMembers<'_> {
+    type Error = StartError;
+
+    fn check_list(&self) -> Result<(), StartError> {
+        Ok(self.config.check_bootstrap()?)
     }
 
-    fn configured(config: &Config) -> Identity {
-        let token = &config.initial_cluster_token;
-        let ids = config.initial_cluster.member_ids(token);
-        let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
-        let initial_members = config
-            .initial_cluster
-            .members()
-            .map(|(name, urls)| InitialMember {
-                id: id_of(name),
-                name: name.to_owned(),
-                peer_urls: urls.iter().map(|url| url.as_str().to_owned()).collect(),
-            })
-            .collect();
-        Identity {
-            cluster: config.initial_cluster.cluster_id(token),
-            member: id_of(&config.name),
-            initial_members,
-            initialise: true,
-        }
+    fn peer_urls(&self) -> Vec<String> {
+        let listed = self.config.initial_cluster.members();
+        let others = listed.filter(|(name, _)| *name != self.config.name);
+        others.flat_map(|(_, urls)| urls).map(ToString::to_string).collect()
+    }
+
+    async fn ask(&self, url: &str) -> io::Result<DiscoverReply> {
+        discover(&url.parse().map_err(io::Error::other)?, self.pool, self.tls).await
+    }
+
+    fn find_self<'a>(
+        &self,
+        members: &'a [DiscoveredMember],
+    ) -> Result<&'a DiscoveredMember, StartError> {
+        Ok(joining::find_self(self.config, members)?)
+    }
+}
+
+/// The identity that the flags give to a member of a new cluster.
+fn configured(config: &Config) -> Identity {
+    let token = &config.initial_cluster_token;
+    let ids = config.initial_cluster.member_ids(token);
+    let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
+    let initial_members = config
+        .initial_cluster
+        .members()
+        .map(|(name, urls)| InitialMember {
+            id: id_of(name),
+            name: name.to_owned(),
+            peer_urls: urls.iter().map(|url| url.as_str().to_owned()).collect(),
+        })
+        .collect();
+    Identity {
+        cluster: config.initial_cluster.cluster_id(token),
+        member: id_of(&config.name),
+        initial_members,
+        initialise: config.initial_cluster_state == ClusterState::New,
     }
 }
 

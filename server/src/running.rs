@@ -39,7 +39,6 @@ use crate::dirs::Dirs;
 use crate::embedding::Pause;
 use crate::failure::{FatalError, StartError};
 use crate::grpc::{Context, Watches};
-use crate::joining;
 use crate::memory::MemoryMonitor;
 use crate::metrics::{Metrics, MetricsThread, ObservedDisk, Pages, Sources, follow_leaders};
 use crate::parts::Parts;
@@ -407,7 +406,7 @@ impl Host for PeerService {
     }
 
     async fn members(&self) -> DiscoverReply {
-        joining::discovery_reply(&self.0).await
+        self.0.discovery_reply().await
     }
 
     fn is_removed(&self, member: MemberId) -> bool {

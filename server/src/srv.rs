@@ -30,7 +30,7 @@ const SERVICES: [(&str, &str); 2] = [("etcd-server-ssl", "https"), ("etcd-server
 
 /// Fills in the initial members, if they are to be discovered.
 ///
-/// They matter to a member without a log, and to one that stopped before its first entry. Any other starts without them.
+/// They matter to a member whose log is missing or unused. Any other starts without them.
 pub(crate) async fn discover(
     builder: &mut Builder,
     disk: &dyn Disk,
@@ -43,7 +43,7 @@ pub(crate) async fn discover(
         let resolver = resolver.map_err(|error| error.to_string())?;
         find(&resolver, discovery, &config.name, &config.initial_advertise_peer_urls).await
     };
-    let has_log = kvorum_wal::identity(disk, &dirs.wal).is_ok_and(|found| found.is_some());
+    let has_log = kvorum_wal::is_unused(disk, &dirs.wal).is_ok_and(|is_unused| !is_unused);
     let found = match has_log {
         false => finding.await,
         true => timeout(RESTART_TIME_MAX, finding).await.unwrap_or(Err("no answer".to_owned())),

@@ -194,7 +194,7 @@ pub enum FatalError {
         /// Time since the worker's step began.
         time: Duration,
     },
-    /// This member was to initialize a new cluster, but a peer has seen it with a log that is now missing.
+    /// This member's log is unused, but a peer has seen it with another log.
     #[error(
         "this member has lost its log, which member {peer} has seen: remove this member and add it again"
     )]

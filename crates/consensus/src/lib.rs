@@ -69,7 +69,9 @@ pub use self::errors::{
     FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
 pub use self::leases::TimeToLive;
-pub use self::lifecycle::{FoundError, Founding, found, salvage};
+pub use self::lifecycle::{
+    Discovery, FoundError, Founding, Identity, IdentityError, found, identify, salvage,
+};
 pub use self::member::Member;
 pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::messages::SnapshotTraffic;

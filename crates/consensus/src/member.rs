@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kvorum_machine as machine;
 use kvorum_machine::{Defragmenter, MachineReader, Reply};
 use kvorum_proto::entry::CommandKind;
+use kvorum_proto::peer::DiscoverReply;
 use kvorum_types::{Incarnation, LeaseId, MemberId};
 use kvorum_wal::WalStats;
 use tokio::sync::watch;
@@ -19,7 +20,7 @@ use crate::handover::transfer;
 use crate::health::{full_disks, member_probe};
 use crate::leases::{self, TimeToLive};
 use crate::lifecycle::{Started, start};
-use crate::members::{MemberChange, MemberChangeError, Reconfiguration, reconfigure};
+use crate::members::{MemberChange, MemberChangeError, Reconfiguration, discovery, reconfigure};
 use crate::messages::SnapshotTraffic;
 use crate::observe::Observation;
 use crate::reads::catch_up;
@@ -299,6 +300,16 @@ impl<E: Environment> Member<E> {
     /// the runtime the member was started on.
     pub async fn has_seen_log(&self, id: MemberId) -> Option<bool> {
         member_probe::has_log(&self.shared, id).await
+    }
+
+    /// True if a start of `id` is recorded on this member's disk, so that `id` is refused here after a wipe.
+    pub fn has_recorded_start(&self, id: MemberId) -> bool {
+        self.shared.starts.is_saved(id)
+    }
+
+    /// The members of the cluster, for a member that joins it. To be called on the runtime the member was started on.
+    pub async fn discovery_reply(&self) -> DiscoverReply {
+        discovery::reply(&self.shared.changes).await
     }
 
     /// True if `id` was removed and counts for no majority any more, so that its connections can be refused. Until then

@@ -234,9 +234,9 @@ async fn answer<E: Environment>(
     question: Body,
 ) -> Option<Body> {
     match question {
-        Body::ProbeRequest(request) => {
-            Some(Body::ProbeReply(member_probe::answer(shared, (from, connected_at), &request)))
-        }
+        Body::ProbeRequest(request) => Some(Body::ProbeReply(
+            member_probe::answer(shared, (from, connected_at), &request).await,
+        )),
         _ if !shared.wait_until_admitted().await => None,
         // The peer learns the reason when it connects again.
         _ if shared.has_removed(from) => None,

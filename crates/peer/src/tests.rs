@@ -85,7 +85,12 @@ where
 
     async fn members(&self) -> DiscoverReply {
         let member = DiscoveredMember { id: CALLEE.0, ..DiscoveredMember::default() };
-        DiscoverReply { cluster_id: 9, members: vec![member], certain: true }
+        DiscoverReply {
+            cluster_id: 9,
+            members: vec![member],
+            certain: true,
+            configuration_at: None,
+        }
     }
 
     fn is_removed(&self, member: MemberId) -> bool {

@@ -66,6 +66,7 @@ mod stats;
 mod stop_mark;
 mod tail;
 mod terms;
+mod unused;
 mod window;
 mod writer;
 
@@ -86,4 +87,5 @@ pub use remains::Remains;
 pub use room::{Reservation, Room};
 pub use state::Wake;
 pub use stats::WalStats;
+pub use unused::{discard_unused, is_unused};
 pub use writer::{Writer, Written};

@@ -128,9 +128,9 @@ pub(crate) fn refuse(
     }
 }
 
-/// True if the log is that of a kvorum. Earlier versions started on an etcd's data, with a log of their own beside etcd's.
+/// True if a kvorum has used the log. Version 0.1.0 started on an etcd's data, with a log of its own beside etcd's.
 fn is_ours(disk: &dyn Disk, wal_dir: &Path) -> bool {
-    kvorum_wal::identity(disk, wal_dir).is_ok_and(|found| found.is_some())
+    kvorum_wal::is_unused(disk, wal_dir).is_ok_and(|is_unused| !is_unused)
 }
 
 /// True for the names of etcd's log files: two numbers of 16 hexadecimal digits.

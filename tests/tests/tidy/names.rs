@@ -43,6 +43,7 @@ const PARSING_FILES: &[&str] = &[
     "client/src/snapshot.rs",
     "client/src/snapshot_base.rs",
     "crates/auth/src/encoded.rs",
+    "crates/consensus/src/health/start_records.rs",
     "crates/consensus/src/messages/codec.rs",
     "crates/consensus/src/messages/compression.rs",
     "crates/etcd-data/src/bolt.rs",

@@ -10,7 +10,7 @@ use kvorum_types::MemberId;
 
 use super::{HealthContext, full_disks, standings};
 use crate::environment::Environment;
-use crate::messages::codec;
+use crate::messages::{codec, membership};
 
 /// Asks the member `asked` about the member `about`. None if there is no answer in time.
 pub(crate) async fn ask<E: Environment>(
@@ -18,10 +18,19 @@ pub(crate) async fn ask<E: Environment>(
     asked: MemberId,
     about: MemberId,
 ) -> Option<peer::ProbeReply> {
-    let peer = shared.peers.get(asked);
     let standing = shared.is_me(about).then(|| standings::own(shared)).flatten();
-    let question = peer::ProbeRequest { member_id: about.0, level: LEVEL, standing };
-    let question = Body::ProbeRequest(question);
+    let request = peer::ProbeRequest { member_id: about.0, standing, ..Default::default() };
+    send(shared, asked, request).await
+}
+
+/// Sends a probe. None if there is no answer in time.
+pub(crate) async fn send<E: Environment>(
+    shared: &HealthContext<E>,
+    asked: MemberId,
+    request: peer::ProbeRequest,
+) -> Option<peer::ProbeReply> {
+    let peer = shared.peers.get(asked);
+    let question = Body::ProbeRequest(peer::ProbeRequest { level: LEVEL, ..request });
     let asking = peer.control.call::<E::Runtime>(question);
     let reply = match E::timeout(shared.peer_timeout(), Box::pin(asking)).await {
         Ok(Ok(Body::ProbeReply(reply))) => Some(reply),
@@ -35,19 +44,20 @@ pub(crate) async fn ask<E: Environment>(
     Some(reply)
 }
 
-/// Asks several members about `about` at once. Those that do not answer in time are left out.
+/// Asks several other members about `about` at once. Those that do not answer in time are left out.
 pub(crate) async fn ask_all<E: Environment>(
     shared: &HealthContext<E>,
     asked: impl Iterator<Item = MemberId>,
     about: MemberId,
 ) -> Vec<(MemberId, peer::ProbeReply)> {
+    let asked = asked.filter(|id| !shared.is_me(*id));
     let asking = asked.map(|id| async move { Some((id, ask(shared, id, about).await?)) });
     join_all(asking).await.into_iter().flatten().collect()
 }
 
 /// Answers a peer's probe, and records what the peer says about itself. The probe came on a connection that was opened at
 /// `connected_at`, so the peer has been running since then.
-pub(crate) fn answer<E: Environment>(
+pub(crate) async fn answer<E: Environment>(
     shared: &HealthContext<E>,
     (from, connected_at): (MemberId, Duration),
     request: &peer::ProbeRequest,
@@ -57,19 +67,52 @@ pub(crate) fn answer<E: Environment>(
     // A member's standing is accepted from itself only.
     if let Some(standing) = request.standing.as_ref().filter(|_| from == id) {
         shared.standings.record(id, standing);
+        if standing.held.is_some() || standings::term_of(standing.vote.as_ref()) > 0 {
+            shared.starts.record_use(id);
+        }
     }
     shared.one_way.record_probe(from, shared.leadership.now());
     let cannot_connect = shared.peers.dialer.cannot_connect(from, connected_at);
-    peer::ProbeReply { cannot_connect, ..known_of(shared, id) }
+    let reply = peer::ProbeReply { cannot_connect, ..known_of(shared, id) };
+    match request.first_start.filter(|_| from == id) {
+        Some(start) => answer_first_start(shared, from, start, reply).await,
+        None => reply,
+    }
 }
 
-/// This member's knowledge of `id`. A member that has announced its client addresses has had a log: the announcement
-/// went through it.
-fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::ProbeReply {
+/// Adds to `reply` what a member with an unused log has to know, and records its start if it asks for that.
+async fn answer_first_start<E: Environment>(
+    shared: &HealthContext<E>,
+    from: MemberId,
+    start: peer::FirstStart,
+    mut reply: peer::ProbeReply,
+) -> peer::ProbeReply {
+    reply.has_log |= shared.starts.has_run(from, Some(start.directory_id));
+    let stored = shared.view.membership();
+    reply.configuration = stored.log_id().as_ref().map(|at| peer::Configuration {
+        membership: membership::encode(stored.membership()),
+        at: Some(codec::log_id_to_wire(at)),
+    });
+    if start.record && !reply.has_log && !reply.removed {
+        let recording = Box::pin(shared.starts.record_start(from, start.directory_id));
+        let recorded = E::timeout(shared.peer_timeout() / 2, recording).await;
+        reply.is_start_recorded = recorded.unwrap_or(false);
+    }
+    reply
+}
+
+/// True if this member has seen `id` with a log. A member that has announced its client addresses has had one: the
+/// announcement went through it.
+pub(crate) fn has_seen_log<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> bool {
     let members = shared.reader.members();
     let announced = members.iter().any(|member| member.id == id && !member.client_urls.is_empty());
+    announced || shared.view.matched(id).is_some() || shared.starts.has_run(id, None)
+}
+
+/// This member's knowledge of `id`.
+fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::ProbeReply {
     peer::ProbeReply {
-        has_log: announced || shared.view.matched(id).is_some(),
+        has_log: has_seen_log(shared, id),
         removed: shared.has_removed(id),
         begun: shared.has_log(),
         leads: shared.leadership.current().leader == Some(shared.settings.id),
@@ -90,7 +133,7 @@ pub(crate) async fn has_log<E: Environment>(
     let own = known_of(shared, id);
     let members = shared.reader.members();
     let others = members.iter().map(|member| member.id);
-    let others = others.filter(|other| *other != id && !shared.is_me(*other));
+    let others = others.filter(|other| *other != id);
     let replies = ask_all(shared, others, id).await;
     if own.has_log || replies.iter().any(|(_, reply)| reply.has_log) {
         return Some(true);

@@ -7,6 +7,7 @@ mod one_way;
 pub(crate) mod peer_health;
 mod silent_members;
 mod standings;
+pub(crate) mod start_records;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub(crate) use self::full_disks::{FullDisks, VoterDisk};
 pub(crate) use self::one_way::OneWayLinks;
 pub(crate) use self::peer_health::PeerHealth;
 pub(crate) use self::standings::Standings;
+pub(crate) use self::start_records::StartRecords;
 
 /// Shared state of the tasks that ask the other members for their health.
 pub(crate) struct HealthContext<E: Environment> {
@@ -27,6 +29,7 @@ pub(crate) struct HealthContext<E: Environment> {
     pub(crate) one_way: OneWayLinks,
     pub(crate) full_disks: FullDisks,
     pub(crate) standings: Standings,
+    pub(crate) starts: Arc<StartRecords>,
     /// Reports to the server what it counts.
     pub(crate) observers: Arc<Observers>,
 }

@@ -22,7 +22,7 @@ use crate::environment::{
     Bell, Clock, Environment, LOG_WRITER, OnHang, Step, Watchdog, Worker, Workers,
 };
 use crate::errors::FatalError;
-use crate::health::{FullDisks, HealthContext, OneWayLinks, PeerHealth, Standings};
+use crate::health::{FullDisks, HealthContext, OneWayLinks, PeerHealth, Standings, StartRecords};
 use crate::leases::{LeaseContext, LeaseDeadlines, LeaseRequests};
 use crate::members::{ChangeContext, Configure, RemovalMarker};
 use crate::messages::vote_from_log;
@@ -63,6 +63,9 @@ pub(super) struct Parts {
     pub(super) bells: Bells,
     pub(super) log: Log,
     pub(super) incarnation: Incarnation,
+    /// True if the log has neither a vote nor an entry.
+    pub(super) is_unused: bool,
+    pub(super) starts: Arc<StartRecords>,
     pub(super) schedule: Arc<Schedule>,
     pub(super) transfers: Transfers,
     /// The entry that makes this member the only one of its cluster, if it is still to be applied.
@@ -164,6 +167,7 @@ impl Assembly {
             one_way: OneWayLinks::default(),
             full_disks: FullDisks::default(),
             standings: Standings::default(),
+            starts: parts.starts.clone(),
             observers: self.applier.observers.clone(),
         });
         let (reads, proposals) = (self.reads.clone(), self.proposals.clone());
@@ -217,10 +221,8 @@ impl Assembly {
         engine: (Engine<E::Runtime>, Arc<Peers<E::Transport>>),
     ) -> RaftMember<E> {
         let (engine, peers) = engine;
-        let has_log = parts.log.last().or(parts.log.purged()).is_some();
-        let is_checked = has_log && self.has_others(settings.id);
-        let is_trusted = !is_checked && (has_log || !settings.initialise);
-        let is_admitted = parts.forced.is_none() && is_trusted;
+        let is_admitted =
+            !parts.is_unused && parts.forced.is_none() && !self.has_others(settings.id);
         RaftMember {
             incarnation: parts.incarnation,
             view: EngineView::new(settings.id, engine.clone()),

@@ -1,11 +1,14 @@
 //! The start of a member in all its forms, and the tasks that connect its parts while it runs.
 
+mod admission;
 mod assembly;
 mod bootstrap;
 mod clients;
+mod directory;
 mod engine;
 mod force_new_cluster;
 mod founding;
+mod identity;
 mod leader_publisher;
 mod leadership_log;
 mod peer_list;
@@ -18,5 +21,6 @@ mod tasks;
 pub(crate) mod worker_steps;
 
 pub use self::founding::{FoundError, Founding, found};
+pub use self::identity::{Discovery, Identity, IdentityError, identify};
 pub use self::salvage::salvage;
 pub(crate) use self::start::{Started, start};

@@ -45,6 +45,17 @@ pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
     peer_list
 }
 
+/// True if a member has joined a cluster in this directory.
+pub(crate) fn is_saved(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.exists(&dir.join(FILE)).unwrap_or(false)
+}
+
+/// Removes the saved list, if there is one.
+pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    let path = dir.join(FILE);
+    if disk.exists(&path)? { disk.remove(&path) } else { Ok(()) }
+}
+
 fn write(disk: &dyn Disk, path: &Path, peer_list: &PeerList) -> io::Result<()> {
     if read(disk, path)? == *peer_list {
         return Ok(());

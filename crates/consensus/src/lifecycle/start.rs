@@ -12,18 +12,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine as machine;
-use kvorum_machine::{LogEvidence, LogExtent, OpenError, RejectedState};
+use kvorum_machine::{LogExtent, OpenError, RejectedState};
 use kvorum_wal::{Log, Wal};
 
 use super::assembly::{Assembly, Bells, Parts, build_workers};
+use super::directory::{self, Directory};
 use super::engine::build_engine;
 use super::startup_workers::StartupWorkers;
 use super::worker_steps::StoreRoom;
-use super::{force_new_cluster, peer_list, rebuild, replay, tasks};
+use super::{admission, force_new_cluster, rebuild, replay, tasks};
 use crate::environment::{Clock, Environment, Transport, Workers};
 use crate::errors::{FatalError, StartError};
 use crate::health::old_copy;
-use crate::members::{RemovalMarker, removal};
+use crate::members::removal;
 use crate::settings::{Settings, Start};
 use crate::shared::Shared;
 use crate::snapshots::retention;
@@ -40,13 +41,11 @@ pub(crate) async fn start<E: Environment>(
     start: Start<E::Transport>,
 ) -> Result<Started<E>, StartError> {
     check(&start.settings)?;
-    RemovalMarker::new(start.disk.clone(), &start.data_dir).check()?;
-    // Read before the log is opened, because an existing log means that the member has joined already.
-    let peer_list = peer_list::load(&start);
+    let Directory { wal: opened, starts, peer_list, is_unused } = directory::open::<E>(&start)?;
     let stop = Arc::new(Stop::new(start.settings.id));
     let bells = Bells::default();
     let Start { settings, wal, transport, .. } = &start;
-    let Wal { log, writer, reader, recovered } = open_log(&start)?;
+    let Wal { log, writer, reader, recovered } = opened;
     let incarnation = recovered.identity.incarnation;
     transport.opened(incarnation);
 
@@ -70,16 +69,19 @@ pub(crate) async fn start<E: Environment>(
     );
     startup.checkpointer = Some(checkpointer);
 
-    let parts = Parts { stop, bells, log, incarnation, schedule, transfers, forced };
+    let parts =
+        Parts { stop, bells, log, incarnation, is_unused, starts, schedule, transfers, forced };
     let member = Assembly::new::<E>(&start, peer_list, room, &parts, &machine);
     let engine = build_engine::<E>(&start, &parts, &member, &machine, &mut startup).await?;
     let shared = member.build_contexts::<E>(start, &parts, engine);
     let workers = build_workers(&shared, &parts, startup, machine, maintainer, &member);
-    let is_checked = parts.forced.is_none() && shared.has_log() && !shared.is_admitted();
+    let is_checked = parts.forced.is_none() && !shared.is_admitted();
     shared.engine.runtime_config().elect(!is_checked);
     shared.engine.run();
     tasks::spawn_all(&shared);
-    if is_checked {
+    if is_unused {
+        E::spawn(admission::run(shared.health.clone()));
+    } else if is_checked {
         E::spawn(old_copy::check(shared.health.clone()));
     }
     E::spawn(retention::run(shared.snapshots.clone()));
@@ -100,28 +102,6 @@ fn check(settings: &Settings) -> Result<(), StartError> {
         return Err(StartError::Settings("the election timeout is under five heartbeat intervals"));
     }
     Ok(())
-}
-
-/// Opens the log, or creates it. A log that lacks what the state has applied is refused, and nothing is changed.
-fn open_log<T>(start: &Start<T>) -> Result<Wal, StartError> {
-    let Start { disk, wal_dir, settings: Settings { cluster, id, .. }, .. } = start;
-    let evidence = LogEvidence::read(disk.clone(), &start.data_dir, start.backend.clone())?;
-    if evidence.has_state() && kvorum_wal::identity(&**disk, wal_dir)?.is_none() {
-        let what =
-            "there is no log here, though the data directory has a state (is --wal-dir right?)";
-        return Err(kvorum_wal::OpenError::BadIdentity { path: wal_dir.clone(), what }.into());
-    }
-    let (options, synced_index) = (start.wal.clone(), evidence.synced_index());
-    let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, *cluster, *id, options, synced_index)?;
-    if let Some(torn) = &wal.recovered.torn {
-        tracing::warn!(
-            segment = torn.segment,
-            offset = torn.offset,
-            bytes = torn.bytes,
-            "the log ended in an incomplete write, as after a crash: removed that write, no action needed"
-        );
-    }
-    Ok(wal)
 }
 
 async fn open_machine<E: Environment>(

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use openraft::async_runtime::Select2;
 
-use super::{bootstrap, leader_publisher};
+use super::leader_publisher;
 use crate::environment::Environment;
 use crate::handover::{full_disk, stalled, unreachable};
-use crate::health::peer_health;
+use crate::health::{peer_health, start_records};
 use crate::members::{configure, removal};
 use crate::raft::progress;
 use crate::reads::{catch_up, rounds};
@@ -36,9 +36,7 @@ pub(crate) fn spawn_all<E: Environment>(shared: &Arc<Shared<E>>) {
     E::spawn(offers::run(shared.clone()));
     E::spawn(sweep(shared.clone()));
     E::spawn(shut_down_after_fatal(shared.clone()));
-    if shared.settings.initialise {
-        E::spawn(bootstrap::run(shared.health.clone()));
-    }
+    E::spawn(start_records::run(shared.health.clone(), shared.snapshots.transfers.clone()));
 }
 
 /// Fails requests that have timed out, drops log entries from memory that all members have, and stops the member if a

@@ -2,6 +2,7 @@
 
 mod change;
 pub(crate) mod configure;
+pub(crate) mod discovery;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
 mod rules;

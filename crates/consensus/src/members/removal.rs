@@ -15,6 +15,7 @@
 //!
 //! [`Removed`]: crate::Removed
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,11 @@ pub(crate) struct RemovalMarker {
 impl RemovalMarker {
     pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path) -> RemovalMarker {
         RemovalMarker { disk, path: data_dir.join(MARK) }
+    }
+
+    /// Removes the marker file, if there is one.
+    pub(crate) fn remove(&self) -> io::Result<()> {
+        if self.disk.exists(&self.path)? { self.disk.remove(&self.path) } else { Ok(()) }
     }
 
     /// Refuses to start if the marker file exists.

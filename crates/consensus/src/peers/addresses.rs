@@ -30,6 +30,11 @@ impl Addresses {
         self.fallback.write().insert(id, urls.to_vec());
     }
 
+    /// Sets the fallback URLs of a member that has none.
+    pub(crate) fn add_fallback(&self, id: MemberId, urls: &[String]) {
+        self.fallback.write().entry(id).or_insert_with(|| urls.to_vec());
+    }
+
     /// The members that have fallback URLs.
     pub(crate) fn known(&self) -> Vec<MemberId> {
         self.fallback.read().keys().copied().collect()

@@ -42,9 +42,9 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) progress: Progress,
     pub(crate) stop: Arc<Stop>,
     pub(crate) watchdog: Watchdog,
-    /// True once this member answers leaders and candidates. A member with an empty log waits until its peers have
-    /// confirmed that they never saw it with one: otherwise it might contradict a vote or an acknowledgement that it
-    /// has lost. A member with a log waits until its peers have confirmed that they know nothing newer of it
+    /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have
+    /// recorded this start as its first: otherwise it might contradict a vote or an acknowledgement that it has lost
+    /// (`lifecycle::admission`). Any other waits until its peers have confirmed that they know nothing newer of it
     /// (`health::old_copy`). One that is forced to form a cluster of its own waits until it has.
     pub(crate) admitted: watch::Sender<bool>,
 }

@@ -57,7 +57,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
         peer_urls: vec![url.to_owned()],
         ..DiscoveredMember::default()
     });
-    let told = DiscoverReply { cluster_id: 9, members: members.collect(), certain: true };
+    let told = DiscoverReply {
+        cluster_id: 9,
+        members: members.collect(),
+        certain: true,
+        configuration_at: None,
+    };
     let hash = HashReply { found: true, hash: 7, compact_revision: 3, revision: 9 };
     let stream = |accepted, body| {
         let answer = Message { id: 1, body: Some(body) }.encode_to_vec();

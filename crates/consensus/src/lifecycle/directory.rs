@@ -1,0 +1,63 @@
+//! Opens the log of a starting member, and the files that belong to its identity.
+//!
+//! A start that was refused or killed may leave an unused log. It counts as no log: the member is admitted anew
+//! (`admission`), and may take another identity (`identity`).
+
+use std::sync::Arc;
+
+use kvorum_machine::LogEvidence;
+use kvorum_wal::{OpenError, Wal};
+
+use super::peer_list::{self, PeerList};
+use crate::environment::{Environment, random};
+use crate::errors::{FatalError, StartError};
+use crate::health::StartRecords;
+use crate::members::RemovalMarker;
+use crate::settings::{Settings, Start};
+
+/// The open log of a member, and its other files.
+pub(super) struct Directory {
+    pub(super) wal: Wal,
+    pub(super) starts: Arc<StartRecords>,
+    pub(super) peer_list: PeerList,
+    /// True if the member has neither voted nor held an entry, as far as its log knows.
+    pub(super) is_unused: bool,
+}
+
+/// Opens the log, or creates it. A log that lacks what the state has applied is refused, and nothing is changed.
+pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Directory, StartError> {
+    let Start { disk, data_dir, wal_dir, settings: Settings { cluster, id, .. }, .. } = start;
+    let io_error = |error| StartError::Fatal(FatalError::Log(Arc::new(error)));
+    let evidence = LogEvidence::read(disk.clone(), data_dir, start.backend.clone())?;
+    let owner = kvorum_wal::identity(&**disk, wal_dir)?.map(|found| (found.cluster, found.member));
+    let marker = RemovalMarker::new(disk.clone(), data_dir);
+    let is_blank = kvorum_wal::is_unused(&**disk, wal_dir)?;
+    if is_blank && owner != Some((*cluster, *id)) {
+        if evidence.has_state() {
+            let what =
+                "there is no log here, though the data directory has a state (is --wal-dir right?)";
+            return Err(OpenError::BadIdentity { path: wal_dir.clone(), what }.into());
+        }
+        // These files are about the identity that an earlier start had.
+        peer_list::remove(&**disk, data_dir).and_then(|()| marker.remove()).map_err(io_error)?;
+        kvorum_wal::discard_unused(&**disk, wal_dir)?;
+    }
+    marker.check()?;
+    let peer_list = peer_list::load(start);
+    // A new log gets its directory id first, so that no start finds it beside the id of a log that was wiped.
+    let (needs, random) = ((owner.is_none(), is_blank), random::<E::Runtime>());
+    let starts = StartRecords::load(disk.clone(), data_dir, needs, random).map_err(io_error)?;
+    let (options, synced_index) = (start.wal.clone(), evidence.synced_index());
+    let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, *cluster, *id, options, synced_index)?;
+    if let Some(torn) = &wal.recovered.torn {
+        tracing::warn!(
+            segment = torn.segment,
+            offset = torn.offset,
+            bytes = torn.bytes,
+            "the log ended in an incomplete write, as after a crash: removed that write, no action needed"
+        );
+    }
+    let has_voted = wal.recovered.vote.is_some_and(|vote| vote.term > 0);
+    let is_unused = !has_voted && wal.recovered.last.or(wal.recovered.purged).is_none();
+    Ok(Directory { wal, starts: Arc::new(starts), peer_list, is_unused })
+}
