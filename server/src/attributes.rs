@@ -75,8 +75,8 @@ fn warn_unpublished(
         warn!(
             %member,
             suppressed,
-            "the peers belong to another cluster than this member. If it was added to theirs: stop it, move its data \
-             directory away, then start it with --initial-cluster-state existing. If all are new: the same, but with their \
+            "the peers belong to another cluster than this member. If it was added to theirs: start it again with \
+             --initial-cluster-state existing. If all are new: start it again with their \
              --initial-cluster and --initial-cluster-token"
         );
     } else {

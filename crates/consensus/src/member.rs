@@ -318,8 +318,13 @@ impl<E: Environment> Member<E> {
         self.shared.has_removed(id)
     }
 
-    /// Changes the members of the cluster, and returns them once the change is applied here. To be called on the
-    /// runtime the member was started on.
+    /// True if this member's vote counts, as far as it knows. A new voter may get it only after it has caught up.
+    pub fn has_vote(&self) -> bool {
+        self.shared.view.has_vote(self.shared.settings.id)
+    }
+
+    /// Changes the members of the cluster, and returns them once the change is applied here and counts for the quorum. To
+    /// be called on the runtime the member was started on.
     pub async fn change_members(
         &self,
         change: MemberChange,

@@ -50,6 +50,9 @@ impl Check {
             Check::NonLearner if context.is_learner() => {
                 Err("not supported for learner".to_owned())
             }
+            Check::NonLearner if !context.parts.member.has_vote() => {
+                Err("this member has no vote yet".to_owned())
+            }
             Check::NonLearner => Ok(()),
         }
     }

@@ -80,6 +80,11 @@ impl<R: Runtime> EngineView<R> {
         stored.iter().any(|stored| stored.membership().get_node(&id.0).is_some())
     }
 
+    /// True if `id` is a voter in the committed membership.
+    pub(crate) fn has_vote(&self, id: MemberId) -> bool {
+        self.committed_membership().voter_ids().any(|voter| voter == id.0)
+    }
+
     /// The voters and learners of the newest membership, in order.
     pub(crate) fn nodes(&self) -> Vec<MemberId> {
         self.membership().nodes().map(|(id, _)| MemberId(*id)).collect()

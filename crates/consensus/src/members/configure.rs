@@ -1,53 +1,8 @@
-//! Keeps openraft's configuration in line with the membership.
-//!
-//! The members, and which of them vote, are part of the state machine and change only by commands. openraft counts
-//! votes by a configuration of its own. The leader changes that configuration, one step at a time, until it matches the
-//! members. These are the steps, the most urgent first:
-//!
-//! ```text
-//!  in the state machine        in openraft              step
-//!  -                           joint                    finish the change that another leader began
-//!  removed, does not respond   voter or learner         remove
-//!  member                      missing                  add as a learner
-//!  member, new peer URLs       old peer URLs            update the URLs
-//!  voter, started, keeps up    learner                  promote to voter
-//!  removed                     voter or learner         remove
-//!  removed, is this leader     voter                    transfer the leadership; the next leader removes it
-//! ```
-//!
-//! # Why it is safe
-//!
-//! - A step changes one voter at most, so any majority before the step and any majority after it share a member.
-//! - A step starts from a committed configuration, on a leader that has committed an entry of its own term. So two
-//!   leaders cannot take different steps from the same configuration and both succeed. openraft checks both conditions
-//!   again.
-//! - A leader reads the members only after it has applied an entry of its own term, so it knows every change from
-//!   before its election. It may see later changes with a short delay; the next step then corrects the configuration.
-//! - A leader that stops halfway leaves nothing to clean up: the next one compares again.
-//!
-//! # Conditions for the removal of a voter
-//!
-//! A voter is removed only while a majority of the remaining voters responds, which is checked once more right before
-//! the step. Otherwise nothing could be committed without it, not even a change that would bring the others back. The
-//! strict rules already check this when the removal is requested. This check applies under any rules, and covers what
-//! has happened since then.
-//!
-//! # Conditions for a promotion
-//!
-//! A member becomes a voter only after it has announced its client URLs, which shows that it was started. If it ever
-//! comes back with an empty log under the same id, its peers know that it has lost its log and refuse it
-//! (`member_probe`).
-//!
-//! # Why a removed member keeps running for a while
-//!
-//! Its vote counts until it has been removed from openraft's configuration. In a cluster of two, a leader that has lost
-//! the other member could neither commit the new configuration nor be elected again. So a removed member runs on until
-//! that step is done (`removal`).
+//! The leader's task that keeps openraft's configuration in line with the members: it takes the steps of `config_diff`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvorum_machine as machine;
@@ -60,6 +15,7 @@ use prost::Message;
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
 use super::ChangeContext;
+use super::config_diff::{ConfigDiff, Step};
 use crate::environment::Environment;
 use crate::handover::transfer;
 use crate::health::peer_health;
@@ -73,6 +29,8 @@ pub(crate) struct Configure {
     one_at_a_time: Mutex<()>,
     /// Number of membership changes that were requested from this member and are not answered yet.
     unanswered: AtomicUsize,
+    /// True once this member is removed, and the others can do without it.
+    is_released: AtomicBool,
 }
 
 /// Guard for a requested membership change. Held until the change is answered.
@@ -91,7 +49,7 @@ impl Configure {
     }
 
     /// Locks out other membership changes. Held while a change is checked and appended to the log, so that the next one
-    /// is checked against its result.
+    /// is checked against its result; and during a step, so that no step follows members that are outdated.
     pub(crate) async fn lock(&self) -> MutexGuard<'_, ()> {
         self.one_at_a_time.lock().await
     }
@@ -102,116 +60,18 @@ impl Configure {
         PendingChange(self)
     }
 
+    /// Records that this member is removed, and that the others can do without it.
+    pub(crate) fn release(&self) {
+        self.is_released.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_released(&self) -> bool {
+        self.is_released.load(Ordering::Acquire)
+    }
+
     /// True if every membership change requested from this member is answered.
     pub(crate) fn has_answered_all(&self) -> bool {
         self.unanswered.load(Ordering::Acquire) == 0
-    }
-}
-
-/// One step that brings openraft's configuration closer to the members. Its text says what the leader is doing.
-#[derive(Clone, Debug, Eq, PartialEq)]
-enum Step {
-    Finish,
-    Remove(u64),
-    Add(u64, Node),
-    UpdateUrls(u64, Node),
-    Promote(u64),
-    TransferLeadership,
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Step::Finish => write!(f, "finishing a change of the Raft configuration"),
-            Step::Remove(id) => write!(f, "removing member {id:x} from the Raft configuration"),
-            Step::Add(id, _) => {
-                write!(f, "adding member {id:x} to the Raft configuration as a learner")
-            }
-            Step::UpdateUrls(id, _) => {
-                write!(f, "updating the peer URLs of member {id:x} in the Raft configuration")
-            }
-            Step::Promote(id) => {
-                write!(f, "promoting member {id:x} to voter in the Raft configuration")
-            }
-            Step::TransferLeadership => {
-                write!(f, "transferring the leadership: this member was removed from the cluster")
-            }
-        }
-    }
-}
-
-/// openraft's configuration (`membership`) and the members in the state machine, which it is to match.
-struct ConfigDiff<'a> {
-    me: u64,
-    membership: &'a Membership,
-    members: &'a [machine::Member],
-}
-
-impl ConfigDiff<'_> {
-    fn member(&self, id: u64) -> Option<&machine::Member> {
-        self.members.iter().find(|member| member.id.0 == id)
-    }
-
-    fn is_voter(&self, id: u64) -> bool {
-        self.membership.voter_ids().any(|voter| voter == id)
-    }
-
-    /// True if the voters that respond are a majority without `id`, or if `id` has no vote.
-    fn can_lose(&self, id: u64, is_heard: impl Fn(u64) -> bool) -> bool {
-        let left = || self.membership.voter_ids().filter(|voter| *voter != id);
-        !self.is_voter(id) || left().filter(|id| is_heard(*id)).count() > left().count() / 2
-    }
-
-    /// The next step that can be taken now, if any.
-    fn step(&self, is_heard: impl Fn(u64) -> bool, keeps_up: impl Fn(u64) -> bool) -> Option<Step> {
-        if self.membership.get_joint_config().len() > 1 {
-            return Some(Step::Finish);
-        }
-        if self.members.is_empty() {
-            // The cluster's first entry is not applied yet.
-            return None;
-        }
-        let removed = || self.removed().filter(|id| self.can_lose(*id, &is_heard));
-        let silent = removed().find(|id| !is_heard(*id)).map(Step::Remove);
-        let vote = || self.to_promote().find(|id| keeps_up(*id)).map(Step::Promote);
-        let drop = || removed().next().map(Step::Remove);
-        let step = silent.or_else(|| self.to_add_or_update()).or_else(vote).or_else(drop);
-        step.or_else(|| self.must_transfer().then_some(Step::TransferLeadership))
-    }
-
-    /// Other nodes in openraft's configuration that are no longer members. Never includes the last voter.
-    fn removed(&self) -> impl Iterator<Item = u64> {
-        let is_gone = |id: &u64| {
-            let leaves_none = self.membership.voter_ids().eq([*id]);
-            *id != self.me && self.member(*id).is_none() && !leaves_none
-        };
-        self.membership.nodes().map(|(id, _)| *id).filter(is_gone)
-    }
-
-    /// The step for a member that openraft does not know, or knows with other peer URLs.
-    fn to_add_or_update(&self) -> Option<Step> {
-        self.members.iter().find_map(|member| {
-            let (id, peer_urls) = (member.id.0, member.peer_urls.clone());
-            match self.membership.get_node(&id) {
-                None => Some(Step::Add(id, Node { peer_urls, name: String::new() })),
-                Some(node) if node.peer_urls != peer_urls => {
-                    Some(Step::UpdateUrls(id, Node { peer_urls, name: node.name.clone() }))
-                }
-                Some(_) => None,
-            }
-        })
-    }
-
-    /// Voters that have been started, but do not vote in openraft's configuration yet.
-    fn to_promote(&self) -> impl Iterator<Item = u64> {
-        let has_started = |member: &&machine::Member| !member.client_urls.is_empty();
-        let voters = self.members.iter().filter(|member| !member.is_learner);
-        voters.filter(has_started).map(|member| member.id.0).filter(|id| !self.is_voter(*id))
-    }
-
-    fn must_transfer(&self) -> bool {
-        let others = self.membership.voter_ids().any(|id| id != self.me);
-        others && self.is_voter(self.me) && self.member(self.me).is_none()
     }
 }
 
@@ -222,11 +82,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
         loop {
             let called = Box::pin(shared.configure.wake.notified());
             drop(E::timeout(shared.interval(shared.settings.heartbeat_interval), called).await);
-            while let Some((stored, step)) = next(&shared) {
-                if !take_step(&shared, &stored, step).await {
-                    break;
-                }
-            }
+            while take_next_step(&shared).await {}
             if shared.settings.auto_promote {
                 promote(&shared, &mut kept_up).await;
             }
@@ -242,6 +98,13 @@ fn committed_config<E: Environment>(shared: &ChangeContext<E>) -> Option<Arc<Sto
     let term = shared.view.leading_term()?;
     let applied = shared.reader.applied()?;
     shared.view.settled_membership().filter(|_| applied.term == term)
+}
+
+/// Takes the next step. False if there is none, or if it is not possible now.
+async fn take_next_step<E: Environment>(shared: &ChangeContext<E>) -> bool {
+    let _turn = shared.configure.lock().await;
+    let Some((stored, step)) = next(shared) else { return false };
+    take_step(shared, &stored, step).await
 }
 
 fn next<E: Environment>(shared: &ChangeContext<E>) -> Option<(Arc<StoredMembership>, Step)> {
@@ -262,31 +125,24 @@ fn keeps_up<E: Environment>(shared: &ChangeContext<E>) -> impl Fn(u64) -> bool +
     |id| progress::keeps_up(shared, MemberId(id), shared.settings.election_timeout)
 }
 
-/// True if the removed member `id` cannot leave openraft's configuration yet, because too few of the remaining voters
-/// respond.
-pub(crate) fn is_held_up<E: Environment>(shared: &ChangeContext<E>, id: MemberId) -> bool {
-    let Some(stored) = committed_config(shared) else { return false };
-    let (members, membership) = (shared.reader.members(), stored.membership());
-    let diff = ConfigDiff { me: shared.settings.id.0, membership, members: &members };
-    !shared.is_me(id) && !diff.can_lose(id.0, is_heard(shared))
-}
-
-/// Asks the other voters now, and returns true if a majority without `id` responds. A voter that responded a moment ago
-/// may be gone.
-async fn can_lose_now<E: Environment>(
+/// Asks the other voters now, and returns true if those that respond are a majority after the step. A voter that responded
+/// a moment ago may be gone.
+async fn keeps_quorum<E: Environment>(
     shared: &ChangeContext<E>,
     stored: &StoredMembership,
-    id: u64,
+    step: &Step,
 ) -> bool {
     let (members, membership) = (shared.reader.members(), stored.membership());
     let diff = ConfigDiff { me: shared.settings.id.0, membership, members: &members };
-    if !diff.is_voter(id) {
-        return true;
-    }
-    let others = membership.voter_ids().filter(|other| ![id, diff.me].contains(other));
-    let others = others.map(MemberId).collect::<Vec<_>>();
-    let answers = peer_health::ask(shared, &others).await;
-    diff.can_lose(id, |other| other == diff.me || answers.contains_key(&MemberId(other)))
+    let changed = match *step {
+        Step::Remove(id) if diff.is_voter(id) => id,
+        Step::Promote(id) if !keeps_up(shared)(id) => id,
+        _ => return true,
+    };
+    let others = membership.voter_ids().filter(|other| ![changed, diff.me].contains(other));
+    let answers = peer_health::ask(shared, &others.map(MemberId).collect::<Vec<_>>()).await;
+    let responds = |other| other == diff.me || answers.contains_key(&MemberId(other));
+    if diff.is_voter(changed) { diff.can_lose(changed, responds) } else { diff.can_gain(responds) }
 }
 
 /// Takes a step. False if that is not possible now.
@@ -311,7 +167,7 @@ async fn take_step<E: Environment>(
                 let moved = shared.engine.change_membership(moved, false).await;
                 moved.map(drop).map_err(|error| error.to_string())
             }
-            Step::Remove(id) if !can_lose_now(shared, stored, *id).await => {
+            _ if !keeps_quorum(shared, stored, &step).await => {
                 Err("too few of the other voters respond".to_owned())
             }
             Step::Remove(_) | Step::Add(..) | Step::Promote(_) => {
@@ -382,113 +238,4 @@ async fn promote<E: Environment>(
         tracing::debug!(%error, "the learner was not promoted, will retry");
     }
     kept_up.clear();
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn url(id: u64) -> Vec<String> {
-        vec![format!("http://{id}")]
-    }
-
-    fn node(id: u64) -> Node {
-        Node { peer_urls: url(id), name: String::new() }
-    }
-
-    fn membership(voters: &[u64], learners: &[u64]) -> Membership {
-        let nodes = voters.iter().chain(learners).map(|id| (*id, node(*id)));
-        let nodes = nodes.collect::<BTreeMap<_, _>>();
-        Membership::new(vec![voters.iter().copied().collect()], nodes).expect("voters are nodes")
-    }
-
-    fn members(voters: &[u64], learners: &[u64]) -> Vec<machine::Member> {
-        let member = |id: &u64, is_learner| machine::Member {
-            id: MemberId(*id),
-            peer_urls: url(*id),
-            is_learner,
-            client_urls: url(*id),
-            ..machine::Member::default()
-        };
-        let voters = voters.iter().map(|id| member(id, false));
-        voters.chain(learners.iter().map(|id| member(id, true))).collect()
-    }
-
-    /// The next step of leader 1, if all members but `silent` respond and keep up.
-    fn step(membership: &Membership, members: &[machine::Member], silent: &[u64]) -> Option<Step> {
-        let heard = |id: u64| !silent.contains(&id);
-        ConfigDiff { me: 1, membership, members }.step(heard, heard)
-    }
-
-    #[test]
-    fn a_matching_configuration_needs_no_step() {
-        assert_eq!(step(&membership(&[1, 2], &[3]), &members(&[1, 2], &[3]), &[2, 3]), None);
-        assert_eq!(step(&membership(&[1, 2], &[3]), &[], &[]), None, "nothing is known yet");
-    }
-
-    #[test]
-    fn a_new_voter_is_a_learner_first() {
-        let wanted = members(&[1, 2], &[]);
-        assert_eq!(step(&membership(&[1], &[]), &wanted, &[]), Some(Step::Add(2, node(2))));
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[2]), None);
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
-    }
-
-    #[test]
-    fn removed_members_that_do_not_respond_go_before_promotions() {
-        let (wanted, is) = (members(&[1, 4], &[]), membership(&[1, 2, 3], &[4]));
-        assert_eq!(step(&is, &wanted, &[3]), Some(Step::Remove(3)));
-        assert_eq!(step(&is, &wanted, &[]), Some(Step::Promote(4)));
-        assert_eq!(step(&membership(&[1, 4], &[2]), &wanted, &[]), Some(Step::Remove(2)));
-    }
-
-    /// Without the removed voter no majority would be left to commit anything.
-    #[test]
-    fn a_voter_is_removed_only_while_a_majority_of_the_others_responds() {
-        let (wanted, is) = (members(&[1, 3], &[]), membership(&[1, 2, 3], &[]));
-        assert_eq!(step(&is, &wanted, &[3]), None);
-        assert_eq!(step(&is, &wanted, &[2, 3]), None, "both are silent");
-        assert_eq!(step(&is, &wanted, &[]), Some(Step::Remove(2)));
-        assert_eq!(step(&is, &wanted, &[2]), Some(Step::Remove(2)));
-        // A learner can be removed at any time.
-        assert_eq!(step(&membership(&[1, 3], &[2]), &wanted, &[3]), Some(Step::Remove(2)));
-        // In a cluster of two, one voter remains, and this leader is its majority.
-        let of_two = membership(&[1, 2], &[]);
-        assert_eq!(step(&of_two, &members(&[1], &[]), &[2]), Some(Step::Remove(2)));
-    }
-
-    #[test]
-    fn a_member_that_was_never_started_is_not_promoted() {
-        let mut wanted = members(&[1, 2], &[]);
-        wanted[1].client_urls.clear();
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), None);
-        wanted[1].client_urls = url(2);
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
-    }
-
-    #[test]
-    fn a_removed_leader_transfers_the_leadership_once_another_voter_is_ready() {
-        let wanted = members(&[2], &[]);
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[2]), None);
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
-        assert_eq!(step(&membership(&[1, 2], &[]), &wanted, &[]), Some(Step::TransferLeadership));
-        let dropped = ConfigDiff { me: 2, membership: &membership(&[1, 2], &[]), members: &wanted };
-        assert_eq!(dropped.step(|_| true, |_| true), Some(Step::Remove(1)));
-    }
-
-    #[test]
-    fn a_member_that_moved_keeps_its_role() {
-        let mut wanted = members(&[1], &[2]);
-        wanted[1].peer_urls = url(7);
-        let moved = Node { peer_urls: url(7), name: String::new() };
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::UpdateUrls(2, moved)));
-    }
-
-    #[test]
-    fn an_unfinished_change_is_finished_first() {
-        let configs = vec![BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3])];
-        let nodes = [1, 2, 3].map(|id| (id, node(id))).into_iter().collect::<BTreeMap<_, _>>();
-        let joint = Membership::new(configs, nodes).expect("voters are nodes");
-        assert_eq!(step(&joint, &members(&[1, 2], &[]), &[]), Some(Step::Finish));
-    }
 }

@@ -1,8 +1,10 @@
 //! Changes of the members, and of the Raft configuration that follows them.
 
 mod change;
+mod config_diff;
 pub(crate) mod configure;
 pub(crate) mod discovery;
+mod following;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
 mod rules;

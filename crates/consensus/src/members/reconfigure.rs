@@ -15,11 +15,12 @@ use kvorum_proto::peer;
 use kvorum_proto::peer::admin_reply::{Outcome, Refusal};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
+use openraft::async_runtime::Select2;
 use prost::Message;
 
 use super::change::{MemberChange, MemberChangeError, Reconfiguration};
 use super::rules::ChangeRules;
-use super::{ChangeContext, configure};
+use super::{ChangeContext, following};
 use crate::environment::Environment;
 use crate::errors::ProposeError;
 use crate::health::peer_health;
@@ -29,8 +30,6 @@ use crate::raft::progress;
 
 /// The delay before looking for a leader again.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// The interval for checking whether the engine's configuration has followed a change.
-const FOLLOW_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of asking one leader for a change.
 enum Attempt {
@@ -47,17 +46,68 @@ struct EncodedChange {
     request: Bytes,
 }
 
-/// Changes the members, and returns them as they are once this member has applied the change.
+/// Changes the members, and returns them as they are once this member has applied the change, and openraft's configuration
+/// has followed.
 pub(crate) async fn change<E: Environment>(
     shared: &ChangeContext<E>,
     change: MemberChange,
     rules: Reconfiguration,
 ) -> Result<Vec<machine::Member>, MemberChangeError> {
-    let removes_me = matches!(change, MemberChange::Remove { id } if shared.is_me(id));
-    let encoded = encode(change, rules);
     let _unanswered = shared.configure.register_change();
     let since = shared.leadership.now();
-    let position = loop {
+    let left =
+        || (since + shared.settings.request_timeout()).saturating_sub(shared.leadership.now());
+    let committed = commit(shared, &encode(change.clone(), rules), rules.strict).await;
+    let position = match &committed {
+        Ok(position) => *position,
+        // The retry of a removal that timed out must not say that it is done before it is.
+        Err(MemberChangeError::Propose(ProposeError::Command(CommandError::MemberNotFound)))
+            if matches!(change, MemberChange::Remove { id } if shared.view.has_member(id)) =>
+        {
+            shared.reader.applied().unwrap_or_default()
+        }
+        Err(_) => return committed.map(|_| Vec::new()),
+    };
+    let removed = match change {
+        MemberChange::Remove { id } => Some(id),
+        _ => None,
+    };
+    let following = async {
+        match removed.is_some_and(|id| shared.is_me(id)) {
+            true => following::wait_for_release(shared).await,
+            false => following::wait(shared, (&change, position), rules.strict).await,
+        }
+    };
+    let following = E::select2(Box::pin(following), Box::pin(shared.stop.stopped()));
+    match E::timeout(left(), following).await {
+        Ok(Select2::First(())) => {}
+        Ok(Select2::Second(())) => return Err(ProposeError::Stopped.into()),
+        Err(_) => return Err(ProposeError::Timeout.into()),
+    }
+    committed?;
+    if let MemberChange::Promote { id } = change {
+        // The promotion stands without the vote, as an addition does.
+        let time_limit = left().min(2 * shared.settings.election_timeout);
+        drop(E::timeout(time_limit, Box::pin(following::wait_for_vote(shared, id))).await);
+    }
+    // A removed member may never apply its removal.
+    Ok(shared
+        .reader
+        .members()
+        .iter()
+        .filter(|member| Some(member.id) != removed)
+        .cloned()
+        .collect())
+}
+
+/// Has the leader check and apply a change. Returns a position at which it is applied.
+async fn commit<E: Environment>(
+    shared: &ChangeContext<E>,
+    encoded: &EncodedChange,
+    is_strict: bool,
+) -> Result<Position, MemberChangeError> {
+    let since = shared.leadership.now();
+    loop {
         if shared.stop.is_stopped() {
             return Err(ProposeError::Stopped.into());
         }
@@ -68,43 +118,26 @@ pub(crate) async fn change<E: Environment>(
         };
         let tried = match shared.voted_leader() {
             Some(leader) if shared.is_me(leader.id) => {
-                change_as_leader(shared, &encoded, rules.strict, left).await
+                change_as_leader(shared, encoded, is_strict).await
             }
-            Some(leader) => {
-                forward_to_leader(shared, leader.id, &encoded, rules.strict, left).await
-            }
+            Some(leader) => forward_to_leader(shared, leader.id, encoded, is_strict, left).await,
             None => Attempt::NotLeader,
         };
         match tried {
-            Attempt::Done(position) => break position,
+            Attempt::Done(position) => return Ok(position),
             Attempt::Refused(error) => return Err(error),
             Attempt::NotLeader => E::sleep(RETRY_DELAY).await,
         }
-    };
-    if removes_me {
-        // The change is committed, but a removed member may never be sent it.
-        let members = shared.reader.members();
-        return Ok(members.iter().filter(|member| !shared.is_me(member.id)).cloned().collect());
     }
-    // The change is committed: this member will apply it, unless it stops before.
-    let seen = shared.reads.applied_up_to(position.index).await;
-    seen.map_err(|_| match shared.stop.is_stopped() {
-        true => ProposeError::Stopped,
-        false => ProposeError::Timeout,
-    })?;
-    Ok(shared.reader.members().to_vec())
 }
 
-/// Checks and proposes a change as the leader, then waits until the engine's configuration has followed or `left` is
-/// over.
+/// Checks and proposes a change as the leader.
 async fn change_as_leader<E: Environment>(
     shared: &ChangeContext<E>,
     encoded: &EncodedChange,
     is_strict: bool,
-    left: Duration,
 ) -> Attempt {
-    let began = shared.leadership.now();
-    let turn = shared.configure.lock().await;
+    let _turn = shared.configure.lock().await;
     let leader = shared.voted_leader().filter(|leader| shared.is_me(leader.id));
     // The checks use the list of members, which is current once everything of earlier terms is applied.
     let knows = |term| shared.reader.applied().is_some_and(|applied| applied.term == term);
@@ -121,13 +154,8 @@ async fn change_as_leader<E: Environment>(
         Err(ProposeError::NotLeader | ProposeError::LeaderChanged) => return Attempt::NotLeader,
         Err(error) => return Attempt::Refused(error.into()),
     }
-    let applied = shared.reader.applied().unwrap_or_default();
-    drop(turn);
     shared.configure.wake();
-    let waited = shared.leadership.now().saturating_sub(began);
-    let following = wait_for_configuration(shared, encoded);
-    drop(E::timeout(left.saturating_sub(waited), Box::pin(following)).await);
-    Attempt::Done(applied)
+    Attempt::Done(shared.reader.applied().unwrap_or_default())
 }
 
 async fn forward_to_leader<E: Environment>(
@@ -163,9 +191,7 @@ pub(crate) async fn answer_follower<E: Environment>(
         Some(kind) => {
             let _unanswered = shared.configure.register_change();
             let encoded = EncodedChange { kind, request: request.change };
-            // The follower waits no longer than this either.
-            let left = shared.settings.request_timeout() / 2;
-            to_wire(change_as_leader(shared, &encoded, request.strict, left).await)
+            to_wire(change_as_leader(shared, &encoded, request.strict).await)
         }
         None => Outcome::Refusal(Refusal::Malformed.into()),
     };
@@ -220,19 +246,6 @@ impl EncodedChange {
             }
             _ => ChangeDetails::Other,
         })
-    }
-
-    /// The member that is changed.
-    fn member(&self) -> Option<MemberId> {
-        match self.kind {
-            CommandKind::MemberAdd => {
-                MemberAdd::decode(self.request.clone()).ok().map(|add| MemberId(add.member_id))
-            }
-            _ => match self.details().ok()? {
-                ChangeDetails::Remove(id) | ChangeDetails::Promote(id) => Some(id),
-                ChangeDetails::Add { .. } | ChangeDetails::Other => None,
-            },
-        }
     }
 }
 
@@ -298,34 +311,6 @@ fn is_in_sync<E: Environment>(shared: &ChangeContext<E>, id: MemberId) -> bool {
     let is_close =
         |(matched, last): (u64, u64)| matched.saturating_mul(10) >= last.saturating_mul(9);
     progress::matched(shared, id).is_some_and(is_close)
-}
-
-/// Waits until the engine's configuration matches the changed member, or until this member no longer leads and the next
-/// leader has to see to it. A new voter is complete as soon as it is a learner of the engine, since it is yet to be
-/// started. A removal that has to wait for other members to return is not waited for.
-async fn wait_for_configuration<E: Environment>(
-    shared: &ChangeContext<E>,
-    encoded: &EncodedChange,
-) {
-    let Some(id) = encoded.member() else { return };
-    loop {
-        if shared.view.leading_term().is_none() {
-            return;
-        }
-        let stored = shared.view.committed_membership();
-        let membership = stored.membership();
-        let has_followed = match encoded.kind {
-            CommandKind::MemberAdd => membership.get_node(&id.0).is_some(),
-            CommandKind::MemberRemove => membership.get_node(&id.0).is_none(),
-            _ => membership.voter_ids().any(|voter| voter == id.0),
-        };
-        let is_held_up =
-            || encoded.kind == CommandKind::MemberRemove && configure::is_held_up(shared, id);
-        if has_followed || is_held_up() {
-            return;
-        }
-        E::sleep(FOLLOW_INTERVAL).await;
-    }
 }
 
 fn to_wire(tried: Attempt) -> Outcome {

@@ -4,7 +4,7 @@
 //!
 //! - A peer refuses its connection ([`Removed`]), because its vote counts for no majority any more. That is enough to
 //!   stop.
-//! - It applies its own removal. Its vote may still count then (see `configure`), so it goes on, and regularly asks the
+//! - It applies its own removal. Its vote may still count then (see `config_diff`), so it goes on, and regularly asks the
 //!   others whether it may stop.
 //! - It has no leader, and asks the others. A learner would not hear of it otherwise: it does not stand for election, so it
 //!   opens no connection that could be refused.
@@ -98,7 +98,8 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
 /// True if this member was removed, and its vote counts for no majority any more.
 async fn can_stop<E: Environment>(shared: &ChangeContext<E>) -> bool {
     let has_applied = shared.reader.removed().contains(&shared.settings.id);
-    if !has_applied && shared.leadership.current().leader.is_some() {
+    let may_be_removed = has_applied || !shared.configure.has_answered_all();
+    if !may_be_removed && shared.leadership.current().leader.is_some() {
         return false;
     }
     if has_applied && shared.has_removed(shared.settings.id) {
@@ -113,6 +114,7 @@ async fn can_stop<E: Environment>(shared: &ChangeContext<E>) -> bool {
 async fn stop_for_removal<E: Environment>(shared: &ChangeContext<E>, by: Option<MemberId>) {
     let refused_by = by.map(tracing::field::display);
     tracing::info!(refused_by, "this member has been removed from the cluster: stopping");
+    shared.configure.release();
     let answering = async {
         while !shared.configure.has_answered_all() {
             E::sleep(ANSWER_INTERVAL).await;

@@ -43,6 +43,11 @@ impl Levels {
         self.is_at_least(peer, level::of_message(body))
     }
 
+    /// True if a peer has announced a lower level.
+    pub(crate) fn is_below(&self, peer: MemberId, level: u32) -> bool {
+        self.announced.lock().get(&peer).is_some_and(|last| last.level < level)
+    }
+
     fn is_at_least(&self, peer: MemberId, level: u32) -> bool {
         level == 0 || self.announced.lock().get(&peer).is_some_and(|last| last.level >= level)
     }

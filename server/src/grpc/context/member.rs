@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kvorum_consensus::{
     Backup, BackupError, BackupRules, FatalError, Leadership, LeaseError, MemberChange,
-    MemberChangeError, Reconfiguration, Status, TimeToLive, TransferError,
+    MemberChangeError, ReadBarrierError, Reconfiguration, Status, TimeToLive, TransferError,
 };
 use kvorum_machine::{Defragmenter, Member};
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
@@ -50,6 +50,14 @@ impl GuardedMember {
 
     pub(crate) fn has_caught_up(&self) -> bool {
         self.0.has_caught_up()
+    }
+
+    pub(crate) async fn caught_up(&self) -> Result<(), ReadBarrierError> {
+        self.0.caught_up().await
+    }
+
+    pub(crate) fn has_vote(&self) -> bool {
+        self.0.has_vote()
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

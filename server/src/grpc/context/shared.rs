@@ -233,7 +233,7 @@ impl Context {
         if self.parts.member.has_caught_up() {
             return Ok(());
         }
-        Ok(Box::pin(self.parts.member.0.caught_up()).await?)
+        Ok(Box::pin(self.parts.member.caught_up()).await?)
     }
 
     /// Fills in the header fields that the state machine does not know.

@@ -64,8 +64,7 @@ async fn an_added_member_that_founds_its_own_cluster_logs_once_what_to_do() {
     let mut cluster = builder.start().await;
     let second = cluster.announce_member(false).await;
     cluster.launch(second).await;
-    let advice =
-        "move its data directory away, then start it with --initial-cluster-state existing";
+    let advice = "start it again with --initial-cluster-state existing";
     eventually("the member to log what to do", async || {
         let log = cluster.process(second).log();
         if log.contains(advice) { Ok(()) } else { Err(log) }
