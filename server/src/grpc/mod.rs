@@ -51,6 +51,7 @@ mod requests;
 mod service;
 mod shared_runs;
 mod snapshot;
+mod starting;
 mod table;
 mod watch;
 

@@ -18,7 +18,7 @@ use super::reflection::Reflection;
 use super::reply::{self, Messages, ReplyBody};
 use super::requests::Requests;
 use super::table::{self, METHODS};
-use super::{admission, deadline, gzip, host, lease, receive, watch};
+use super::{admission, deadline, gzip, host, lease, receive, starting, watch};
 use crate::audit::Audited;
 use crate::auth::{Caller, Credentials};
 use crate::embedding::HostServices;
@@ -188,6 +188,10 @@ impl Shared {
         B: Body<Data = Bytes> + Send + Unpin + 'static,
     {
         let (context, method) = (&self.context, counted.method);
+        if starting::must_wait(context, headers, method.serves_learner) {
+            // Boxed, to keep the tasks of other calls small.
+            Box::pin(starting::wait(context)).await?;
+        }
         let requester = || Requester::new((method.path, method.access), headers, caller);
         match &method.handler {
             Handler::Unary(handler) => {
