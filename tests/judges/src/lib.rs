@@ -2,6 +2,7 @@
 //!
 //! This crate must never know a server, a clock, a network or how a history came about.
 
+pub mod answers;
 pub mod cluster;
 pub mod fault;
 pub mod history;
@@ -12,6 +13,7 @@ pub mod local;
 pub mod lock;
 pub mod model;
 pub mod monotonic;
+pub mod quorum;
 #[cfg(test)]
 mod sample;
 pub mod verdict;

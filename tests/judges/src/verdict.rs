@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::fault::Fault;
 use crate::history::History;
-use crate::{lease, linear, local, lock, monotonic, watch};
+use crate::{answers, lease, linear, local, lock, monotonic, watch};
 
 /// The limits that the judges need.
 #[derive(Clone, Copy, Debug)]
@@ -52,9 +52,10 @@ pub struct Verdict {
     pub steps: u64,
 }
 
-/// Judges a history. Only the check of each member's revisions needs no order; all other judges use the linearized one.
+/// Judges a history. The first two judges need no order; all others use the linearized one.
 pub fn judge(history: &History, rules: &Rules) -> Verdict {
     let mut verdict = Verdict::default();
+    verdict.faults.extend(found("answers", answers::check(history)));
     verdict.faults.extend(found("answers of one member", monotonic::check(history)));
     match linear::check(history, &rules.limits) {
         linear::Verdict::Linearizable(order) => {
