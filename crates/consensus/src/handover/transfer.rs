@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use kvorum_types::MemberId;
+use openraft::async_runtime::Select2;
 
 use crate::environment::Environment;
 use crate::errors::TransferError;
@@ -25,12 +26,21 @@ pub(crate) async fn transfer<E: Environment>(
         Some(_) => shared.settings.request_timeout() / 2,
         None => shared.settings.election_timeout,
     };
-    let chosen = match E::timeout(time_limit, Box::pin(choose_target(shared, to))).await {
-        Ok(chosen) => chosen?,
-        Err(_) => return Err(TransferError::Timeout),
+    let mut gone = Vec::new();
+    let (chosen, election) = loop {
+        let choosing = E::timeout(time_limit, Box::pin(choose_target(shared, to, &gone)));
+        let chosen = choosing.await.map_err(|_| TransferError::Timeout)??;
+        start_transfer(shared, chosen).await?;
+        let electing = E::timeout(shared.settings.election_timeout, other_leads(shared));
+        if to.is_some() {
+            break (chosen, electing.await);
+        }
+        match E::select2(Box::pin(electing), Box::pin(stops(shared, chosen))).await {
+            Select2::First(election) => break (chosen, election),
+            // Members are often stopped together. Another voter takes over, if any is left.
+            Select2::Second(()) => gone.push(chosen),
+        }
     };
-    start_transfer(shared, chosen).await?;
-    let election = E::timeout(shared.settings.election_timeout, other_leads(shared)).await;
     if let Ok(leader) = election {
         if to.is_none() {
             return Ok(());
@@ -53,10 +63,19 @@ pub(crate) async fn transfer<E: Environment>(
     Err(TransferError::Timeout)
 }
 
-/// Waits until `to` can take over, or any voter if `to` is none.
+/// Returns when a member fails two probes in a row. The first may have used a connection to its last run.
+async fn stops<E: Environment>(shared: &HealthContext<E>, id: MemberId) {
+    let answers = || member_probe::ask(shared, id, shared.settings.id);
+    while answers().await.is_some() || answers().await.is_some() {
+        E::sleep(shared.settings.heartbeat_interval / 2).await;
+    }
+}
+
+/// Waits until `to` can take over, or any voter if `to` is none. Those that are `gone` do not count.
 async fn choose_target<E: Environment>(
     shared: &HealthContext<E>,
     to: Option<MemberId>,
+    gone: &[MemberId],
 ) -> Result<MemberId, TransferError> {
     loop {
         if shared.stop.is_stopped() {
@@ -67,17 +86,15 @@ async fn choose_target<E: Environment>(
         }
         let is_possible = match to {
             Some(to) => may_lead(shared, to),
-            None => is_anyone_heard(shared),
+            None => is_majority_heard(shared, gone),
         };
         if !is_possible {
             return Err(TransferError::BadTransferee);
         }
         // The engine of the new leader gives up after half an election timeout if it still lacks entries.
         let candidates = candidates(shared, shared.settings.election_timeout / 4);
-        let chosen = match to {
-            Some(to) => candidates.iter().find(|candidate| **candidate == to),
-            None => candidates.first(),
-        };
+        let mut candidates = candidates.iter().filter(|candidate| !gone.contains(candidate));
+        let chosen = candidates.find(|candidate| to.is_none_or(|to| **candidate == to));
         if let Some(chosen) = chosen {
             return Ok(*chosen);
         }
@@ -93,9 +110,13 @@ fn may_lead<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> bool {
     !shared.is_me(id) && (is_known || members.is_empty())
 }
 
-fn is_anyone_heard<E: Environment>(shared: &HealthContext<E>) -> bool {
+/// True if another voter could take over, and enough voters respond to elect it.
+fn is_majority_heard<E: Environment>(shared: &HealthContext<E>, gone: &[MemberId]) -> bool {
     let timeout = shared.settings.election_timeout;
-    others(shared).into_iter().any(|id| progress::is_heard(shared, id, timeout))
+    let is_heard = |id: &MemberId| !gone.contains(id) && progress::is_heard(shared, *id, timeout);
+    let voters = shared.view.voters();
+    others(shared).iter().any(is_heard)
+        && voters.iter().filter(|id| is_heard(id)).count() > voters.len() / 2
 }
 
 pub(crate) async fn start_transfer<E: Environment>(
