@@ -232,15 +232,24 @@ impl Cluster {
     /// Starts a dead member. If it runs in the test's process, returns the error that prevented the start.
     #[doc(hidden)]
     pub async fn try_launch(&mut self, member: usize) -> Result<(), StartError> {
+        if self.description.are_processes {
+            self.launch_with(member, &[]);
+            return Ok(());
+        }
         assert!(!self.is_running(member), "member {member} runs already");
-        let running = if self.description.are_processes {
-            let log = self.dir.path().join(format!("m{member}.log"));
-            Running::Process(Process::start(self.arguments(member), &log))
-        } else {
-            Running::InProcess(Box::new(self.builder(member).start().await?))
-        };
-        self.set_running(member, running);
+        let server = self.builder(member).start().await?;
+        self.set_running(member, Running::InProcess(Box::new(server)));
         Ok(())
+    }
+
+    /// Starts a dead member as a process, with these flags after its own. Does not wait until it is ready.
+    #[doc(hidden)]
+    pub fn launch_with(&mut self, member: usize, flags: &[&str]) {
+        assert!(!self.is_running(member), "member {member} runs already");
+        let arguments =
+            self.arguments(member).into_iter().chain(flags.iter().map(ToString::to_string));
+        let log = self.dir.path().join(format!("m{member}.log"));
+        self.set_running(member, Running::Process(Process::start(arguments, &log)));
     }
 
     fn set_running(&mut self, member: usize, running: Running) {

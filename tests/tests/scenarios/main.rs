@@ -14,5 +14,6 @@ mod operators;
 mod outside;
 mod released;
 mod tls;
+mod transitions;
 mod upgrade;
 mod watch;

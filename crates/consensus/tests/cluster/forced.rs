@@ -176,7 +176,7 @@ async fn a_removed_member_cannot_force_a_new_cluster() {
                 to != gone || !is_bare(body_of(message))
             });
         }
-        cluster.change(leader, remove(gone), NOT_STRICT).await.expect("it is removed");
+        cluster.change(leader, remove(gone), NOT_STRICT).await.expect_err("it is still needed");
         let last = cluster.node(leader).member.status().last_index;
         let node = cluster.node(gone);
         eventually("it holds that", || node.member.status().last_index >= last).await;

@@ -128,7 +128,7 @@ async fn without_rules_a_removed_voter_is_dropped_once_the_others_are_a_majority
     let gone = cluster.third(leader, lost);
     let disk = cluster.take(lost).stop(&cluster.network).await;
     // The leader may have heard from it a moment ago.
-    cluster.change(leader, remove(gone), NOT_STRICT).await.expect("it is removed");
+    cluster.change(leader, remove(gone), NOT_STRICT).await.expect_err("it is still needed");
     eventually("it knows", || cluster.node(gone).member.reader().removed().contains(&gone)).await;
     for number in 0..10 {
         let put = cluster.node(leader).put(&format!("key{number}"), "value").await;

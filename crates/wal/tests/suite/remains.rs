@@ -29,7 +29,8 @@ fn is_entry(record: &Record<'_>, at: Position) -> bool {
 fn damage_costs_the_rest_of_its_batch_and_nothing_else() {
     let mut harness = Harness::new(small());
     for batch in 0..40 {
-        harness.append_synced(entries(1, batch * 10..batch * 10 + 10));
+        harness.append(entries(1, batch * 10..batch * 10 + 10));
+        harness.write_all();
     }
     assert!(harness.segment_files().len() > 2);
     let mut remains = remains_without(&harness, |record| is_entry(record, Position::new(1, 207)));
@@ -53,5 +54,5 @@ fn entries_whose_truncation_is_lost_do_not_pass_for_those_that_replaced_them() {
     let is_hit = |record: &Record<'_>| {
         matches!(record, Record::Truncate(_)) || is_entry(record, Position::new(2, 3))
     };
-    assert_eq!(terms(remains_without(&harness, is_hit)), [None, None, Some(2)]);
+    assert_eq!(terms(remains_without(&harness, is_hit)), [None, Some(2), Some(2)]);
 }

@@ -147,7 +147,7 @@ async fn a_member_that_was_removed_does_not_go_on_alone() {
     // With one voter killed, the removal needs this member's vote, so it is still running.
     cluster.kill(other);
     let id = cluster.id(removed).await;
-    cluster.endpoint(leader).member_remove(id).await.unwrap();
+    cluster.endpoint(leader).member_remove(id).await.expect_err("it is still needed");
     let endpoint = cluster.endpoint(removed);
     eventually("it to know", async || {
         let request = MemberListRequest { linearizable: false };

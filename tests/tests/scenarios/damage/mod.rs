@@ -1,5 +1,5 @@
 //! Damage to the files of a single member: what a start refuses, what it keeps, and what `snapshot salvage` gets out.
 
-mod files;
+pub mod files;
 mod salvage;
 mod starts;

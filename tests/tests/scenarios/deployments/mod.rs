@@ -4,7 +4,7 @@
 //! test.
 
 mod names;
-mod node;
+pub mod node;
 mod opening;
 mod page;
 mod pods;
