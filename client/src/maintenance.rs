@@ -13,6 +13,9 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::retry::Class;
 
+/// The header of a status response that has the member's version of kvorum.
+const VERSION_HEADER: &str = "kvorum-version";
+
 /// Status and maintenance of members.
 ///
 /// ```no_run
@@ -45,6 +48,18 @@ impl Client {
     pub async fn status(&self) -> Result<StatusResponse, Error> {
         self.call(Class::Repeatable, StatusRequest {}, |channel, request| async move {
             MaintenanceClient::new(channel).status(request).await
+        })
+        .await
+    }
+
+    /// Returns the status of the answering member, and its version of kvorum. The status itself names the version of etcd
+    /// that the member stands in for. An etcd has no such version, and kvorum tells it from 0.3.0 on.
+    pub async fn status_with_version(&self) -> Result<(StatusResponse, Option<String>), Error> {
+        self.call(Class::Repeatable, StatusRequest {}, |channel, request| async move {
+            let response = MaintenanceClient::new(channel).status(request).await?;
+            let version = response.metadata().get(VERSION_HEADER).and_then(|it| it.to_str().ok());
+            let version = version.map(str::to_owned);
+            Ok(response.map(|status| (status, version)))
         })
         .await
     }

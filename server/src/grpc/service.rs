@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Body;
 use tonic::Code;
 
@@ -24,6 +24,10 @@ use crate::auth::{Caller, Credentials};
 use crate::embedding::HostServices;
 use crate::errors::CallError;
 use crate::metrics::{MethodMetrics, Metrics, OpenCall};
+use crate::version::VERSIONS;
+
+/// The header of a status response that has this member's version of kvorum. etcd's message has no field for it.
+const VERSION_HEADER: &str = "kvorum-version";
 
 /// Successful response of a call.
 enum Answered {
@@ -165,7 +169,13 @@ impl Shared {
             Ok(Answered::One(message)) => {
                 self.context.parts.slow_requests.call(path, open.took(), message.len());
                 open.answered(&message);
-                Ok(reply::with_message(message))
+                let mut response = reply::with_message(message);
+                if path == table::STATUS {
+                    response
+                        .headers_mut()
+                        .insert(VERSION_HEADER, HeaderValue::from_static(VERSIONS.kvorum));
+                }
+                Ok(response)
             }
             Ok(Answered::Many(messages)) => {
                 Ok(reply::with_messages(Box::pin(open.messages(messages))))

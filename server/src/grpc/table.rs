@@ -14,6 +14,8 @@ use super::{
 };
 use crate::errors::MethodError;
 
+pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+
 /// All methods. A request looks for its path from the top, so frequent methods come first.
 #[rustfmt::skip]
 pub(crate) static METHODS: &[Method] = &[
@@ -47,7 +49,7 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/etcdserverpb.Cluster/MemberList", AnyUser, |call| cluster::list(call).boxed()),
     unary("/etcdserverpb.Cluster/MemberPromote", Root, |call| cluster::promote(call).boxed()),
 
-    unary("/etcdserverpb.Maintenance/Status", AnyUser, |call| maintenance::status(call).boxed()).for_learners(),
+    unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners(),
     unary("/etcdserverpb.Maintenance/Alarm", RootToChange, |call| alarm::alarm(call).boxed()),
     unary("/etcdserverpb.Maintenance/Defragment", Root, |call| defragment::defragment(call).boxed()),
     unary("/etcdserverpb.Maintenance/Hash", Root, |call| maintenance::hash(call).boxed()),

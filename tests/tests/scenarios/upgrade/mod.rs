@@ -1,6 +1,6 @@
 //! A cluster that is upgraded member by member, and downgraded again, while clients use it.
 //!
-//! `make upgrade` builds the released version and runs these tests. Each member is a process of one of two versions.
+//! `make upgrade` builds the released versions and runs these tests with each. Each member is a process of one of two versions.
 //! The judges are those of `tests/tests/scenarios/outside`.
 
 mod levels;
@@ -23,6 +23,14 @@ const WAY: [Version; 3] = [Version::New, Version::Old, Version::New];
 async fn start(versions: &Versions) -> Cluster {
     (0..3).for_each(|member| versions.choose(member, Version::Old));
     Cluster::of(3).as_processes().start().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_tells_its_version_of_kvorum() {
+    let cluster = Cluster::of(1).start().await;
+    let (status, version) = cluster.client().status_with_version().await.expect("a status");
+    assert_eq!(version.as_deref(), Some(env!("CARGO_PKG_VERSION")));
+    assert!(status.version.starts_with("3."), "tools compare {} with etcd's", status.version);
 }
 
 /// Transfers the leadership to a member, so that each version leads the other one.

@@ -54,9 +54,15 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 async fn status(matches: &ArgMatches) -> Result<(), Failure> {
     let session = Session::open(matches).await?;
-    let asked = ask(&session, matches, "status", |client| async move { client.status().await });
+    let asked =
+        ask(
+            &session,
+            matches,
+            "status",
+            |client| async move { client.status_with_version().await },
+        );
     let (answers, error) = asked.await?;
-    session.printer.status(&mut output(), &answers)?;
+    session.printer.status(&mut output(), answers)?;
     error.map_or(Ok(()), |_| Err(Failure::silent(ERROR)))
 }
 

@@ -131,8 +131,8 @@ pub fn health(endpoints: &[Health]) -> String {
     }))
 }
 
-pub fn status(endpoints: &[At<StatusResponse>]) -> String {
-    at("Status", endpoints, |status| {
+pub fn status(endpoints: &[At<(StatusResponse, Option<String>)>]) -> String {
+    at("Status", endpoints, |(status, kvorum_version)| {
         with_header(status.header)
             .text("version", &status.version)
             .number("dbSize", status.db_size)
@@ -146,6 +146,7 @@ pub fn status(endpoints: &[At<StatusResponse>]) -> String {
             .text("storageVersion", &status.storage_version)
             .number("dbSizeQuota", status.db_size_quota)
             .object("downgradeInfo", status.downgrade_info.as_ref().map(downgrade))
+            .text("kvorumVersion", kvorum_version.as_deref().unwrap_or_default())
     })
 }
 

@@ -278,12 +278,15 @@ impl Printer {
     pub fn status(
         &self,
         out: &mut dyn Write,
-        endpoints: &[At<StatusResponse>],
+        versioned: Vec<At<(StatusResponse, Option<String>)>>,
     ) -> Result<(), Failure> {
+        let json = json::status(&versioned);
+        let endpoints: &[_] =
+            &Vec::from_iter(versioned.into_iter().map(|(at, (status, _))| (at, status)));
         match self.format {
             Format::Simple => simple::rows(out, &rows::status(endpoints))?,
             Format::Fields => fields::status(out, endpoints)?,
-            Format::Json => writeln!(out, "{}", json::status(endpoints))?,
+            Format::Json => writeln!(out, "{json}")?,
             Format::Table => table::write(out, &rows::STATUS, &rows::status(endpoints))?,
             Format::Protobuf => return Err(self.unsupported()),
         }

@@ -275,8 +275,8 @@ fn status() -> StatusResponse {
 
 #[test]
 fn status_in_every_format() {
-    let endpoints = [("127.0.0.1:23790".to_string(), status())];
-    let show = |format| shown(format, false, |printer, out| printer.status(out, &endpoints));
+    let endpoints = || vec![("127.0.0.1:23790".to_string(), (status(), None))];
+    let show = |format| shown(format, false, |printer, out| printer.status(out, endpoints()));
     let simple = "127.0.0.1:23790, 2e1259d415f2a040, 3.5.1, 25 kB, true, false, 2, 6, 6, \n";
     assert_eq!(show("simple").unwrap(), simple);
     let json = r#"[{"Endpoint":"127.0.0.1:23790","Status":{"header":{"cluster_id":324952591200643719,"member_id":3319814642761637952,"revision":3,"raft_term":2},"version":"3.5.1","dbSize":24576,"leader":3319814642761637952,"raftIndex":6,"raftTerm":2,"raftAppliedIndex":6,"dbSizeInUse":16384}}]
@@ -324,9 +324,9 @@ fn json_shows_what_later_servers_add() {
         downgrade_info: Some(DowngradeInfo { enabled: false, target_version: String::new() }),
         ..Default::default()
     };
-    let endpoints = [("a:1".to_string(), status)];
-    let json = shown("json", false, |printer, out| printer.status(out, &endpoints)).unwrap();
-    let expected = r#"[{"Endpoint":"a:1","Status":{"errors":["etcdserver: no leader"],"isLearner":true,"storageVersion":"3.7.0","dbSizeQuota":8,"downgradeInfo":{}}}]
+    let endpoints = vec![("a:1".to_string(), (status, Some("0.3.0".to_owned())))];
+    let json = shown("json", false, |printer, out| printer.status(out, endpoints.clone())).unwrap();
+    let expected = r#"[{"Endpoint":"a:1","Status":{"errors":["etcdserver: no leader"],"isLearner":true,"storageVersion":"3.7.0","dbSizeQuota":8,"downgradeInfo":{},"kvorumVersion":"0.3.0"}}]
 "#;
     assert_eq!(json, expected);
 }
