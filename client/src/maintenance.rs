@@ -24,6 +24,8 @@ const VERSION_HEADER: &str = "kvorum-version";
 ///
 /// let member = client.at("db-1:2379")?;
 /// let status = member.status().await?;
+/// let (_, kvorum_version) = member.status_with_version().await?;
+/// println!("it is kvorum {kvorum_version:?}");
 /// println!("{} holds {} bytes", status.version, status.db_size);
 /// println!("its checksum is {:08x}", member.hash_kv(0).await?.hash);
 /// member.defragment().await?;

@@ -1,6 +1,7 @@
 //! Writes a data directory and a backup with the executable of a release, for `tests/tests/scenarios/released` to open.
 //!
-//! Usage: `released_data FOLDER`, as root, with `KVORUM_TEST_EXECUTABLE` set to the release's `kvorum`. Each file is
+//! Usage: `released_data FOLDER [KVORUMCTL]`, as root, with `KVORUM_TEST_EXECUTABLE` set to the release's `kvorum`. With the
+//! release's `kvorumctl` the data has users, and the backup an increment; version 0.1.0 has neither. Each file is
 //! compressed separately. `answers.txt` has the release's answers about the data, and `cluster.txt` those about the
 //! cluster. The member's data directory is on a small filesystem in memory: a member writes a checkpoint whenever its
 //! disk becomes full, so that a few keys are enough for several checkpoints.
@@ -44,27 +45,73 @@ async fn main() {
     cluster.restart(0).await;
     let endpoint = cluster.endpoint(0);
 
+    let kvorumctl =
+        std::env::args_os().nth(2).map(|path| Kvorumctl(path.into(), endpoint.url().to_owned()));
+    let backups = cluster.data_dir(0).with_extension("backups");
     write_keys(&endpoint, "a").await;
+    kvorumctl.iter().for_each(Kvorumctl::add_users);
     write_leases(&endpoint).await;
     change_members(&mut cluster).await;
     let mut checkpoints = Vec::new();
     for round in ["b", "c", "d"] {
         disk.fill();
-        wait_for_alarm(&endpoint).await;
+        // Only version 0.1.0 raises an alarm for a full disk.
+        if kvorumctl.is_none() {
+            wait_for_alarm(&endpoint).await;
+        }
         checkpoints = wait_for_checkpoint(cluster.data_dir(0), &checkpoints).await;
         disk.free();
         end_alarms(&endpoint).await;
         write_keys(&endpoint, round).await;
     }
+    if let Some(kvorumctl) = &kvorumctl {
+        fs::create_dir(&backups).expect("the folder is made");
+        kvorumctl.run(&format!("snapshot save {}/backup.db", backups.display()));
+        write_keys(&endpoint, "e").await;
+        kvorumctl.run("user add reader:password");
+        kvorumctl.run("user grant-role reader readers");
+    }
+    // A member remembers the hash from before its last compaction until it stops.
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    let endpoint = cluster.endpoint(0);
     leave_standing(&cluster, &endpoint).await;
 
     let data = answers::data(&endpoint).await.expect("the member answers");
     let members = answers::cluster(&endpoint).await.expect("the member answers");
-    let backup = back_up(&endpoint).await;
+    match &kvorumctl {
+        Some(kvorumctl) => {
+            kvorumctl.run(&format!(
+                "snapshot save --since {0}/backup.db {0}/increment.db",
+                backups.display()
+            ));
+            save(&backups, &folder);
+        }
+        None => compress(&back_up(&endpoint).await, &folder.join("backup.db.zst")),
+    }
     cluster.stop(0).await;
-    save(&folder, cluster.data_dir(0), &backup);
+    save(cluster.data_dir(0), &folder.join("data"));
     fs::write(folder.join("answers.txt"), data).expect("the answers are written");
     fs::write(folder.join("cluster.txt"), members).expect("the answers are written");
+}
+
+/// The release's command-line client, and its endpoint.
+struct Kvorumctl(PathBuf, String);
+
+impl Kvorumctl {
+    fn run(&self, words: &str) {
+        let ended =
+            Command::new(&self.0).args(["--endpoints", &self.1]).args(words.split(' ')).status();
+        assert!(ended.expect("kvorumctl runs").success(), "{words}");
+    }
+
+    /// Adds root, and a role that may read the keys below `key/`. Authentication stays off.
+    fn add_users(&self) {
+        self.run("user add root:secret");
+        self.run("user grant-role root root");
+        self.run("role add readers");
+        self.run("role grant-permission readers read key/ --prefix");
+    }
 }
 
 /// A filesystem in memory. Unmounted when dropped.
@@ -228,21 +275,20 @@ async fn back_up(endpoint: &Endpoint) -> Vec<u8> {
     bytes
 }
 
+fn compress(bytes: &[u8], to: &Path) {
+    fs::create_dir_all(to.parent().expect("a file is in a folder")).expect("the folder is made");
+    let bytes = zstd::encode_all(bytes, COMPRESSION_LEVEL).expect("it can be compressed");
+    fs::write(to, bytes).expect("the file is written");
+}
+
 /// Compresses each file separately, and keeps the names of files and folders.
-fn save(folder: &Path, data_dir: &Path, backup: &[u8]) {
-    let compress = |bytes: &[u8], to: PathBuf| {
-        fs::create_dir_all(to.parent().expect("a file is in a folder"))
-            .expect("the folder is made");
-        let bytes = zstd::encode_all(bytes, COMPRESSION_LEVEL).expect("it can be compressed");
-        fs::write(to, bytes).expect("the file is written");
-    };
-    compress(backup, folder.join("backup.db.zst"));
-    for entry in WalkDir::new(data_dir).sort_by_file_name() {
-        let entry = entry.expect("the data directory can be read");
+fn save(from: &Path, to: &Path) {
+    for entry in WalkDir::new(from).sort_by_file_name() {
+        let entry = entry.expect("the folder can be read");
         if entry.file_type().is_file() {
-            let name = entry.path().strip_prefix(data_dir).expect("it is below the folder");
+            let name = entry.path().strip_prefix(from).expect("it is below the folder");
             let bytes = fs::read(entry.path()).expect("the file can be read");
-            compress(&bytes, folder.join("data").join(format!("{}.zst", name.display())));
+            compress(&bytes, &to.join(format!("{}.zst", name.display())));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests that data of a released version opens completely and can be written to.
 //!
-//! `a482b5d/` holds the data directory and a backup of a member of that commit, and its content as text. The README
-//! there says how they were made.
+//! Each folder holds the data directory and a backup of a member of that commit, and its content as text. The README there
+//! says how they were made.
 
 mod answers;
 
@@ -9,6 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use kvorum_client::{Client, Config, Credentials};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint};
 use pb::alarm_request::AlarmAction;
@@ -18,17 +19,36 @@ use walkdir::WalkDir;
 const BOOT_ID_OFFSET: usize = 24;
 const CRC_BYTES: usize = 4;
 
-fn released(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios/released/a482b5d").join(name)
+/// A released version.
+#[derive(Clone, Copy)]
+struct Release {
+    commit: &'static str,
+    /// The files of its backup, the newest last.
+    backup: &'static [&'static str],
+    has_users: bool,
 }
 
-fn text(name: &str) -> String {
-    fs::read_to_string(released(name)).expect("the answers are there")
+const RELEASES: [Release; 2] = [
+    Release { commit: "a482b5d", backup: &["backup.db"], has_users: false },
+    Release { commit: "b1dc3ea", backup: &["backup.db", "increment.db"], has_users: true },
+];
+
+impl Release {
+    fn path(self, name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/scenarios/released")
+            .join(self.commit)
+            .join(name)
+    }
+
+    fn text(self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).expect("the answers are there")
+    }
 }
 
 /// Decompresses a copy of the data directory to `dir`.
-fn unpack(dir: &Path) {
-    let from = released("data");
+fn unpack(release: Release, dir: &Path) {
+    let from = release.path("data");
     for entry in WalkDir::new(&from) {
         let entry = entry.expect("the data is there");
         if entry.file_type().is_file() {
@@ -80,23 +100,44 @@ async fn go_on(cluster: &mut Cluster) {
     assert_eq!(endpoint.hash_kv(0).await.expect("a hash").hash, hash.hash);
 }
 
-async fn assert_opens(origin: &str, prepare: impl Fn(&Path)) {
+/// Turns authentication on, and checks the password and the permissions of the release's user.
+async fn assert_users(release: Release, cluster: &Cluster) {
+    if !release.has_users {
+        return;
+    }
+    cluster.client().auth_enable().await.expect("root has its role");
+    let client = |password: &str| {
+        let mut config = Config::new(cluster.client_urls());
+        config.credentials =
+            Some(Credentials { user: "reader".to_owned(), password: password.to_owned() });
+        Client::new(config)
+    };
+    let reader = client("password").expect("a client");
+    assert!(reader.get("key/00").await.expect("it may read there").is_some());
+    reader.get("txn/outer").await.expect_err("it may read nothing else");
+    client("wrong").expect("a client").get("key/00").await.expect_err("the password is wrong");
+}
+
+async fn assert_opens(release: Release, origin: &str, prepare: impl Fn(&Path)) {
     let mut cluster = Cluster::of(1).as_processes().prepare();
-    unpack(cluster.data_dir(0));
+    unpack(release, cluster.data_dir(0));
     prepare(cluster.data_dir(0));
     cluster.restart(0).await;
     let log = cluster.process(0).log();
     assert!(log.contains(origin), "the state has another origin than {origin}:\n{log}");
     let endpoint = cluster.endpoint(0);
     let (data, members) = (answers::data(&endpoint).await, answers::cluster(&endpoint).await);
-    assert_eq!(data.expect("the member answers"), text("answers.txt"));
-    assert_eq!(members.expect("the member answers"), text("cluster.txt"));
+    assert_eq!(data.expect("the member answers"), release.text("answers.txt"));
+    assert_eq!(members.expect("the member answers"), release.text("cluster.txt"));
     go_on(&mut cluster).await;
+    assert_users(release, &cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_goes_on_with_the_store_of_the_release() {
-    assert_opens("origin=the store", adopt_store).await;
+    for release in RELEASES {
+        assert_opens(release, "origin=the store", adopt_store).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,15 +145,26 @@ async fn a_member_rebuilds_the_state_from_checkpoint_and_log_of_the_release() {
     let forget_store = |dir: &Path| {
         fs::remove_file(dir.join("member/CURRENT")).expect("the store is named");
     };
-    assert_opens("origin=the checkpoint", forget_store).await;
+    for release in RELEASES {
+        assert_opens(release, "origin=the checkpoint", forget_store).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_begins_with_a_backup_of_the_release() {
+    for release in RELEASES {
+        assert_restores(release).await;
+    }
+}
+
+async fn assert_restores(release: Release) {
     let mut cluster = Cluster::of(1).as_processes().prepare();
-    let backup = cluster.data_dir(0).with_extension("db");
-    let packed = fs::read(released("backup.db.zst")).expect("the backup is there");
-    fs::write(&backup, zstd::decode_all(&packed[..]).expect("it is whole")).expect("a copy");
+    let mut backup = PathBuf::new();
+    for name in release.backup {
+        backup = cluster.data_dir(0).with_file_name(name);
+        let packed = fs::read(release.path(&format!("{name}.zst"))).expect("the backup is there");
+        fs::write(&backup, zstd::decode_all(&packed[..]).expect("it is whole")).expect("a copy");
+    }
     let (data_dir, peer_url) = (cluster.data_dir(0).display(), cluster.peer_url(0));
     let arguments = format!(
         "snapshot restore {} --name m0 --data-dir {data_dir} --initial-cluster m0={peer_url} \
@@ -123,6 +175,7 @@ async fn a_cluster_begins_with_a_backup_of_the_release() {
     assert_eq!(ended, ExitCode::SUCCESS, "{arguments}");
     cluster.restart(0).await;
     let data = answers::data(&cluster.endpoint(0)).await.expect("the member answers");
-    assert_eq!(data, text("answers.txt"));
+    assert_eq!(data, release.text("answers.txt"));
     go_on(&mut cluster).await;
+    assert_users(release, &cluster).await;
 }
