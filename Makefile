@@ -4,7 +4,7 @@ CARGO ?= cargo
 # Rounds of the kill test and of the power test; a few are part of the suite.
 N ?= 1000
 
-.PHONY: help check fmt-check clippy test doc deny fmt compat auth-matrix bench-peer kill-test power-test watch-faults watch-zero members outside planted snapshot-kills hash-lists migrations take-overs kubernetes readers churn watch-scale watch-long lease-scale full-disk defragment fuzz metrics-cost memory small curve ready-times soak scrapes allocations encode-cost client-cost console upgrade distance clean-peers
+.PHONY: help check fmt-check clippy test doc deny fmt compat auth-matrix bench-peer kill-test power-test watch-faults watch-zero members outside planted snapshot-kills hash-lists migrations take-overs kubernetes readers churn watch-scale watch-long lease-scale full-disk defragment fuzz metrics-cost memory small curve ready-times soak scrapes allocations encode-cost client-cost console upgrade semver distance clean-peers
 
 help: ## Lists the targets.
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -170,8 +170,11 @@ console: ## Clicks through the console in a real browser (needs chromium and chr
 	$(CARGO) build --workspace --bins --examples
 	tests/console/run
 
-upgrade: ## Replaces the members of a cluster of the released version one by one by today's, and back, under load.
+upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
 	tests/upgrade/run
+
+semver: ## Checks that programs written for the last release still compile (needs cargo-semver-checks).
+	$(CARGO) semver-checks --baseline-rev b1dc3ea --release-type minor
 
 distance: SECONDS = 60
 distance: ## Three members with 5 to 150 ms between them: no election, and what a put takes (SECONDS=60 each, idle and loaded).

@@ -3,7 +3,7 @@
 //! ```text
 //!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, examples, publishing
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
-//!  every text file -----------------------------------------> text
+//!  every text file -----------------------------------------> text, versions
 //!  every .rs file and docs/logs.md -------------------------> logs
 //! ```
 //!
@@ -22,6 +22,7 @@ mod publishing;
 mod shape;
 mod source;
 mod text;
+mod versions;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -68,6 +69,7 @@ fn the_tree_is_tidy() {
             continue; // Not text: a pinned example of a byte format, say.
         };
         findings.extend(text::names_nothing_outside(path, &content));
+        findings.extend(versions::check(path, &content));
         if path == logs::PAGE {
             log_page = content;
         } else if path.ends_with(".rs") {
