@@ -61,11 +61,19 @@ pub enum Kind {
     SlowFollower,
     /// A disk is replaced by an older copy of it.
     DiskPutBack,
+    /// A disk is replaced by an older copy once no member counts on what it forgets, so it may go unnoticed.
+    DiskReverted,
+    /// A member's directory is wiped, and the member is started several times with any flags.
+    Wiped,
+    /// A member is started with the wrong `--initial-cluster-state` for a while.
+    WrongFlags,
+    /// Connections to a member are refused or dropped, from one member or all. Those that it opens work.
+    PortClosed,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Kind; 29] = [
+    pub const ALL: [Kind; 33] = [
         Kind::Kill,
         Kind::PowerLoss,
         Kind::PowerLossEverywhere,
@@ -95,6 +103,10 @@ impl Kind {
         Kind::LateAnswers,
         Kind::SlowFollower,
         Kind::DiskPutBack,
+        Kind::DiskReverted,
+        Kind::Wiped,
+        Kind::WrongFlags,
+        Kind::PortClosed,
     ];
 
     /// The name of this kind in reports.
@@ -129,6 +141,10 @@ impl Kind {
             Kind::LateAnswers => "late answers",
             Kind::SlowFollower => "slow follower",
             Kind::DiskPutBack => "disk put back",
+            Kind::DiskReverted => "disk reverted",
+            Kind::Wiped => "wiped",
+            Kind::WrongFlags => "wrong flags",
+            Kind::PortClosed => "port closed",
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_judges::cluster::{self, Observation, Sighting};
 use kvorum_judges::history::History as JudgedHistory;
 use kvorum_judges::verdict::Found;
-use kvorum_judges::{lease, linear, verdict};
+use kvorum_judges::{lease, linear, quorum, verdict};
 
 use crate::profile::Profile;
 use crate::workload::last::RECOVERY;
@@ -48,6 +48,9 @@ pub fn judge(
     wrong.extend(found.faults);
     let seen = cluster::check(&record.sightings, &cluster::Rules { recovery_max: RECOVERY_NANOS });
     wrong.extend(seen.iter().map(|fault| Found::by("members", fault)));
+    let bound = u64::try_from(profile.writes_resume_within().as_nanos()).unwrap_or(u64::MAX);
+    let stalls = quorum::check(&record.quorum_events, bound);
+    wrong.extend(stalls.iter().map(|fault| Found::by("quorum", fault)));
     (wrong, found.is_undecided)
 }
 

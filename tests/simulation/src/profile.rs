@@ -11,6 +11,9 @@ use crate::fault_kind::Kind;
 /// times as much for the election timeout.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The time after which the kernel breaks a connection whose packets are dropped.
+pub const SILENCE_MAX: Duration = Duration::from_secs(10);
+
 /// The properties of the world of one seed.
 #[derive(Clone, Debug)]
 pub struct Profile {
@@ -120,6 +123,11 @@ impl Profile {
     /// The member with the longer election timeout, if there is one.
     pub fn patient_member(&self) -> Option<MemberId> {
         (self.patience > 1 && self.member_count > 1).then_some(MemberId(1))
+    }
+
+    /// The time in which a connected majority has to take writes: for dead connections to break, and for split votes.
+    pub fn writes_resume_within(&self) -> Duration {
+        SILENCE_MAX + 15 * self.patience * self.election_timeout
     }
 
     /// The election timeout of a member.

@@ -211,6 +211,7 @@ impl Plan {
         }
         world.sleep(self.cut.time.saturating_sub(passed)).await;
         world.end();
+        world.hold().await;
         repair(&world).await;
         let calm_since = world.be_calm();
         let finishing = last.run(&world, recorder);

@@ -15,19 +15,12 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
-use kvorum_consensus::{ProposeError, Reconfiguration};
-use kvorum_machine::CommandError;
-use kvorum_proto::entry::CommandKind;
-use kvorum_proto::wire::PutRequest;
+use kvorum_consensus::Reconfiguration;
 use kvorum_types::MemberId;
-use openraft_rt::AsyncRuntime;
-use prost::Message;
 
 use crate::faults::{self, Fault, Kind};
 use crate::profile::Profile;
-use crate::runtime::SimRuntime;
 use crate::workload::client::Client;
 use crate::workload::connection::ClientWorld;
 use crate::workload::record::Recorder;
@@ -62,10 +55,6 @@ const LOG_BYTES: u64 = 1 << 20;
 /// writes.
 const WRITERS: u64 = 900;
 const WRITERS_REST: Duration = Duration::from_millis(30);
-
-/// A lease that does not exist. A put with it goes through the log like any other, and changes nothing that clients
-/// see.
-const NO_LEASE: i64 = 0x7472_6961;
 
 /// The kind of a trial.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -180,7 +169,7 @@ async fn keep_writing(world: &World, spared: Option<MemberId>, look: impl Fn(&Wo
         if world.is_over() {
             return;
         }
-        if let Err(why) = write(world, via).await {
+        if let Err(why) = world.test_write(via, VALUE_BYTES, WRITE_MAX).await {
             return world
                 .note_wrong(format_args!("a write fails in a trial: through {via}: {why}"));
         }
@@ -189,24 +178,6 @@ async fn keep_writing(world: &World, spared: Option<MemberId>, look: impl Fn(&Wo
         }
         look(world);
         world.sleep(LOOK).await;
-    }
-}
-
-async fn write(world: &World, via: MemberId) -> Result<(), String> {
-    let Some(connection) = world.connection(via) else {
-        return Err("the member does not run".to_owned());
-    };
-    let request = PutRequest {
-        key: "trial".into(),
-        value: vec![b'x'; VALUE_BYTES].into(),
-        lease: NO_LEASE,
-        ..PutRequest::default()
-    };
-    let putting = connection.served.propose(CommandKind::Put, Bytes::from(request.encode_to_vec()));
-    match SimRuntime::timeout(WRITE_MAX, putting).await {
-        Ok(Ok(_) | Err(ProposeError::Command(CommandError::LeaseNotFound))) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {WRITE_MAX:?}")),
     }
 }
 

@@ -41,6 +41,11 @@ pub fn happen(world: &World, fault: Fault) {
         Kind::Isolation | Kind::OneWayCut | Kind::Partition | Kind::SlowLink | Kind::Reset => {
             links::disturb(world, fault.kind, id, &mut draws)
         }
+        Kind::PortClosed => links::close_port(world, id, &mut draws),
+        Kind::WrongFlags => {
+            let (then, time) = (world.clone(), draws.millis(10, 5_000));
+            world.spawn(async move { then.start_with_wrong_flags(id, time).await }.boxed());
+        }
         Kind::LateAnswers => links::answer_late(world, &mut draws),
         Kind::DiskError => disks::fail(world, id, &mut draws),
         Kind::SlowDisk => disks::slow_down(world, id, &mut draws),
@@ -66,6 +71,8 @@ pub fn happen(world: &World, fault: Fault) {
         | Kind::MemberRemoved
         | Kind::MachineLost
         | Kind::LogRot
+        | Kind::Wiped
+        | Kind::DiskReverted
         | Kind::DiskPutBack => change_members(world, fault.kind, id, &mut draws),
     }
 }
@@ -108,13 +115,9 @@ fn checkpoint_rot(world: &World, id: MemberId, draws: &mut Draws) {
 /// Asks the leader to hand over to `id`, or to any member if `id` leads itself.
 fn leader_move(world: &World, id: MemberId) {
     let Some(leader) = world.leader() else { return };
-    let Some(member) = world.member(leader) else { return };
     let to = (id != leader).then_some(id);
     world.note_fault(Kind::LeaderMove.name(), format_args!("{leader} to {to:?}"));
-    let handing = async move {
-        let _ = member.transfer_leadership(to).await;
-    };
-    world.spawn_on(leader, handing.boxed());
+    world.hand_over(leader, to);
 }
 
 fn maintain(world: &World, kind: Kind, id: MemberId) {
@@ -134,8 +137,11 @@ fn change_members(world: &World, kind: Kind, id: MemberId, draws: &mut Draws) {
     let machines = world.members().len();
     let is_possible = match kind {
         Kind::LearnerPromoted => world.roster().iter().any(|member| member.is_learner),
-        Kind::MemberRemoved => machines > 1,
-        Kind::MachineLost | Kind::LogRot | Kind::DiskPutBack => world.can_spare_one(),
+        Kind::MemberRemoved => world.has_started_voter_besides(id),
+        Kind::MachineLost | Kind::LogRot | Kind::DiskPutBack | Kind::DiskReverted => {
+            world.can_spare_one()
+        }
+        Kind::Wiped => world.can_spare_one() && world.is_known_to_all(id),
         _ => machines < MACHINES_MAX,
     };
     if !is_possible {
@@ -147,11 +153,13 @@ fn change_members(world: &World, kind: Kind, id: MemberId, draws: &mut Draws) {
     let changing = async move {
         match kind {
             Kind::LearnerPromoted => then.promote(rules).await,
-            Kind::MemberRemoved => then.remove(id, rules).await,
+            Kind::MemberRemoved => then.retire(id, rules).await,
+            Kind::Wiped => then.wipe(id, rules).await,
+            Kind::DiskReverted => then.revert_disk(id, rules).await,
             Kind::MachineLost => then.replace(id, rules).await,
             Kind::LogRot => then.rot_log(id, rules).await,
             Kind::DiskPutBack => then.put_disk_back(id, rules).await,
-            _ => drop(then.add(kind == Kind::LearnerAdded, rules).await),
+            _ => then.grow(kind == Kind::LearnerAdded, rules).await,
         }
         drop(operator);
     };

@@ -9,7 +9,7 @@ use super::drawn::Draws;
 use super::repair::later;
 use crate::fault_kind::Kind;
 use crate::workload::connection::ClientWorld;
-use crate::world::{Way, World};
+use crate::world::{Blocked, Way, World};
 
 /// The longest time for which a leader is cut off before old answers arrive.
 const APART_MAX: Duration = Duration::from_secs(5);
@@ -47,6 +47,25 @@ pub(super) fn disturb(world: &World, kind: Kind, id: MemberId, draws: &mut Draws
     };
     world.cut(&ways);
     later(world, time, move |world| world.mend(&ways));
+}
+
+/// Refuses or drops the connections that one member or all open to `id`, or to the leader.
+pub(super) fn close_port(world: &World, id: MemberId, draws: &mut Draws) {
+    let callee = world.leader().filter(|_| draws.below(2) == 0).unwrap_or(id);
+    let mut callers: Vec<MemberId> =
+        world.members().into_iter().filter(|it| *it != callee).collect();
+    if draws.below(3) == 0 {
+        callers = Vec::from_iter(draws.one_of(&callers));
+    }
+    let how = if draws.below(2) == 0 { Blocked::Refused } else { Blocked::Dropped };
+    let time = draws.millis(500, 12_000);
+    world.note_fault(
+        Kind::PortClosed.name(),
+        format_args!("{callee} for {callers:?}: {how:?} for {time:?}"),
+    );
+    let ways: Vec<Way> = callers.into_iter().map(|caller| (caller, callee)).collect();
+    world.block(&ways, how);
+    later(world, time, move |world| world.unblock(&ways, how));
 }
 
 /// All links between the two sides, in both directions.

@@ -8,11 +8,12 @@ use kvorum_types::MemberId;
 use crate::workload::connection::ClientWorld;
 use crate::world::World;
 
-/// Calls `act`, usually the repair of a fault, after this time.
+/// Calls `act`, usually the repair of a fault, after this time, but not while the faults are held.
 pub(super) fn later(world: &World, time: Duration, act: impl FnOnce(&World) + Send + 'static) {
     let then = world.clone();
     let waiting = async move {
         then.sleep(time).await;
+        then.wait_while_held().await;
         act(&then);
     };
     world.spawn(waiting.boxed());

@@ -1,22 +1,21 @@
 //! Membership changes as an operator makes them: additions, removals and promotions, one after the other.
 //!
 //! A machine exists from the moment its member is listed until the member knows that it was removed and refuses to
-//! start again.
+//! start again, or until the operator, who has the answer to the removal, switches it off.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_consensus::{
-    InitialMember, MemberChange, MemberChangeError, ProposeError, Reconfiguration,
-};
+use kvorum_consensus::{MemberChange, MemberChangeError, ProposeError, Reconfiguration};
 use kvorum_judges::cluster::Observation;
 use kvorum_machine as machine;
 use kvorum_types::MemberId;
 use openraft_rt::AsyncRuntime;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
-use super::node::{Node, peer_urls};
+use super::flags::peer_urls;
+use super::node::Node;
 use super::{SimMember, World, nanos};
 use crate::runtime::{SimRuntime, scheduler};
 use crate::workload::connection::ClientWorld;
@@ -38,6 +37,12 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// The number of attempts to promote a learner, and the pause between them.
 const PROMOTIONS: (u32, Duration) = (10, Duration::from_millis(500));
+
+/// The number of attempts to add or remove a member.
+const ATTEMPTS: u32 = 3;
+
+/// The longest time between the addition of a member and its start with the right flags, in milliseconds.
+const INSTALLATION_MILLIS: u64 = 8_000;
 
 /// Rules for removing a lost machine and replacing it, which must not wait for any member's health.
 const ANY_HEALTH: Reconfiguration = Reconfiguration { strict: false, learners_max: 1 };
@@ -98,17 +103,62 @@ impl World {
         let place = self.random(running.len().max(1) as u64) as usize;
         let Some((via, member)) = running.into_iter().nth(place) else { return Changed::Refused };
         self.note(format_args!("{via} is asked for {change:?}, strict: {}", rules.strict));
-        let (answer, answered) = oneshot::channel();
+        self.state().answered.requested(&change, rules.strict);
+        let ((answer, answered), asked) = (oneshot::channel(), change.clone());
         let asking = async move {
-            let _ = answer.send(member.change_members(change, rules).await.map(drop));
+            let _ = answer.send(member.change_members(asked, rules).await.map(drop));
         };
         self.spawn_on(via, asking.boxed());
         let (changed, words) = changed(answered.await);
         self.note(format_args!("{via} answers the change: {words}"));
+        match changed {
+            Changed::Done => self.state().answered.answered(&change),
+            Changed::Refused => self.state().answered.refused(&change),
+            Changed::Unknown => {}
+        }
         changed
     }
 
-    /// Adds a member and starts it on a new machine. None if the member was not listed.
+    /// Adds a member, and tries again if that fails.
+    pub async fn grow(&self, is_learner: bool, rules: Reconfiguration) {
+        for _ in 0..ATTEMPTS {
+            if self.add(is_learner, rules).await.is_some() {
+                return;
+            }
+            self.sleep(PROMOTIONS.1).await;
+        }
+    }
+
+    /// Removes a member, and tries again if that fails. Its machine may be switched off as soon as the answer is there.
+    pub async fn retire(&self, id: MemberId, rules: Reconfiguration) {
+        for _ in 0..ATTEMPTS {
+            if self.remove(id, rules).await {
+                if self.random(2) == 0 {
+                    self.destroy_machine(id);
+                }
+                return;
+            }
+            self.sleep(PROMOTIONS.1).await;
+        }
+    }
+
+    /// Starts a new member: at once, after a while, or with the wrong flags first.
+    fn install(&self, id: MemberId) {
+        self.state().nodes.insert(id, Node::new(id));
+        let (world, way) = (self.clone(), self.random(4));
+        let time = Duration::from_millis(self.random(INSTALLATION_MILLIS));
+        let starting = async move {
+            match way {
+                0 => world.start_with_wrong_flags(id, time).await,
+                1 | 2 => world.sleep(time).await,
+                _ => {}
+            }
+            world.start(id);
+        };
+        self.spawn(starting.boxed());
+    }
+
+    /// Adds a member and gives it a machine. None if the member was not listed.
     pub async fn add(&self, is_learner: bool, rules: Reconfiguration) -> Option<MemberId> {
         let id = {
             let mut state = self.state();
@@ -121,16 +171,8 @@ impl World {
         }
         let deadline = self.now() + nanos(LISTED);
         while self.now() < deadline {
-            let roster = self.roster();
-            if roster.iter().any(|member| member.id == id) {
-                let told = roster.into_iter().map(|member| InitialMember {
-                    id: member.id,
-                    name: member.name,
-                    peer_urls: member.peer_urls,
-                });
-                let node = Node::joining(id, told.collect());
-                self.state().nodes.insert(id, node);
-                self.start(id);
+            if self.roster().iter().any(|member| member.id == id) {
+                self.install(id);
                 return Some(id);
             }
             self.sleep(LOOK).await;
@@ -152,13 +194,23 @@ impl World {
         }
     }
 
-    /// Removes a member. Its machine is removed once the member knows.
-    pub async fn remove(&self, id: MemberId, rules: Reconfiguration) {
+    /// Removes a member, and returns true if that was answered. Its machine is removed once the member knows.
+    pub async fn remove(&self, id: MemberId, rules: Reconfiguration) -> bool {
         let is_news = self.state().removals.insert(id);
         let changed = self.change(MemberChange::Remove { id }, rules).await;
         if is_news && changed == Changed::Refused {
             self.state().removals.remove(&id);
         }
+        changed == Changed::Done
+    }
+
+    /// True if a voter other than `id` has started and stays. Without one, a removal leaves no member to join.
+    pub fn has_started_voter_besides(&self, id: MemberId) -> bool {
+        let (machines, roster) = (self.members(), self.roster());
+        let mut voters = roster.iter().filter(|it| !it.is_learner && !it.client_urls.is_empty());
+        voters.any(|voter| {
+            voter.id != id && machines.contains(&voter.id) && !self.is_removal(voter.id)
+        })
     }
 
     /// True if any one machine can be lost with its data: other members hold everything that it helped to commit, and

@@ -9,8 +9,11 @@
 //! Everything runs in one thread, on [`SimRuntime`]. A run of a member ends between two turns of its tasks: data that
 //! it had not written stays unwritten, and after a loss of power the seed decides about data that it had not synced.
 
+mod answered;
 mod disk_layout;
 mod excuse;
+mod flags;
+mod hold;
 mod members;
 mod network;
 mod node;
@@ -18,6 +21,7 @@ mod put_back;
 mod restore;
 mod rot;
 mod sightings;
+mod wipe;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -31,22 +35,27 @@ use futures_util::future::BoxFuture;
 use kvorum_consensus::Member;
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::ClockJump;
-use kvorum_types::MemberId;
+use kvorum_judges::quorum;
+use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 
+use self::answered::AnsweredVoters;
 use self::network::Links;
 use self::node::Node;
 use self::sightings::Logs;
-use crate::profile::Profile;
+use crate::profile::{Profile, SILENCE_MAX};
 use crate::runtime::{GroupId, SimRuntime, scheduler};
 use crate::workload::connection::{ClientWorld, MemberConnection};
 
 pub use self::members::MACHINES_MAX;
-pub use self::network::{Endpoint, Way};
+pub use self::network::{Blocked, Endpoint, Way};
 
 /// A simulated member.
 pub type SimMember = Member<(SimRuntime, Endpoint)>;
+
+const CLUSTER: ClusterId = ClusterId(0x51);
 
 /// The number of recent events kept for reports.
 const EVENTS: usize = 400;
@@ -65,6 +74,8 @@ struct Shared {
     profile: Profile,
     state: Mutex<State>,
     is_over: AtomicBool,
+    /// True while no fault is repaired.
+    is_held: watch::Sender<bool>,
     /// Held during a membership change.
     operator: Arc<tokio::sync::Mutex<()>>,
 }
@@ -76,6 +87,8 @@ struct State {
     last_id: u64,
     /// The members whose removal was requested, and may have happened.
     removals: BTreeSet<MemberId>,
+    answered: AnsweredVoters,
+    quorum_events: Vec<(u64, quorum::Event)>,
     links: Links,
     events: VecDeque<String>,
     /// Errors that were noticed during the run.
@@ -101,6 +114,8 @@ pub struct Record {
     pub faults: BTreeMap<&'static str, u64>,
     /// Observations of the members, for the judge.
     pub sightings: Vec<Sighting>,
+    /// The majorities that were connected, and the writes that they took.
+    pub quorum_events: Vec<(u64, quorum::Event)>,
     /// Clock jumps.
     pub leaps: Vec<ClockJump>,
 }
@@ -116,7 +131,9 @@ impl World {
     pub fn new(profile: Profile) -> World {
         let ids = (1..=profile.member_count).map(MemberId);
         let state = State {
-            nodes: ids.map(|id| (id, Node::new(id))).collect(),
+            nodes: ids.clone().map(|id| (id, Node::new(id))).collect(),
+            answered: AnsweredVoters::new(ids, profile.auto_promote),
+            quorum_events: Vec::new(),
             last_id: profile.member_count,
             removals: BTreeSet::new(),
             links: Links::new(profile.delay_nanos),
@@ -132,6 +149,7 @@ impl World {
             profile,
             state: Mutex::new(state),
             is_over: AtomicBool::new(false),
+            is_held: watch::Sender::new(false),
             operator: Arc::default(),
         };
         World { shared: Arc::new(shared) }
@@ -183,6 +201,7 @@ impl World {
             wrong: mem::take(&mut state.wrong),
             faults: mem::take(&mut state.faults),
             sightings: mem::take(&mut state.sightings),
+            quorum_events: mem::take(&mut state.quorum_events),
             leaps: mem::take(&mut state.leaps),
         }
     }
@@ -237,17 +256,22 @@ impl World {
         let patient = self.profile().patient_member();
         let Some(to) = patient.filter(|id| self.member(*id).is_some()) else { return };
         let Some(leader) = self.leader().filter(|leader| *leader != to) else { return };
-        let Some(member) = self.member(leader) else { return };
-        let handing = async move {
-            let _ = member.transfer_leadership(Some(to)).await;
-        };
-        self.spawn_on(leader, handing.boxed());
+        self.hand_over(leader, Some(to));
         for _ in 0..20 {
             if self.leader() == Some(to) {
                 return;
             }
             self.sleep(Duration::from_millis(50)).await;
         }
+    }
+
+    /// Asks a leader to hand over to a member, or to any.
+    pub fn hand_over(&self, leader: MemberId, to: Option<MemberId>) {
+        let Some(member) = self.member(leader) else { return };
+        self.spawn_on(
+            leader,
+            async move { member.transfer_leadership(to).await }.map(|_| ()).boxed(),
+        );
     }
 
     /// A member, while it runs.
@@ -285,6 +309,22 @@ impl World {
     /// Stops or resumes all traffic, in both directions, on connections that the first member made to the second.
     pub fn set_mute(&self, made: Way, is_mute: bool) {
         self.state().links.set_mute(made, is_mute);
+    }
+
+    /// Blocks the connections that the first member of each pair opens to the second.
+    pub fn block(&self, ways: &[Way], how: Blocked) {
+        ways.iter().for_each(|way| self.state().links.block(*way, how));
+        let world = self.clone();
+        let breaking = async move {
+            world.sleep(SILENCE_MAX).await;
+            world.state().links.break_silent();
+        };
+        self.spawn(breaking.boxed());
+    }
+
+    /// Undoes one [`World::block`].
+    pub fn unblock(&self, ways: &[Way], how: Blocked) {
+        ways.iter().for_each(|way| self.state().links.unblock(*way, how));
     }
 
     /// Adds a delay to messages in one direction.

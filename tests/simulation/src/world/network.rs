@@ -17,12 +17,13 @@ use futures_util::FutureExt;
 use kvorum_consensus::{Lane, PipeRx, PipeTx, Removed, Transport};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::MemberId;
+use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 use tokio::sync::mpsc;
 
-use super::{SimMember, World, nanos};
+use super::{CLUSTER, SimMember, World, nanos};
+use crate::profile::SILENCE_MAX;
 use crate::runtime::{SimRuntime, scheduler};
 
 /// The number of messages under way in one direction of a connection.
@@ -37,6 +38,25 @@ const REPEATED_BEHIND: u64 = 5;
 /// A link in one direction: from the first member to the second.
 pub type Way = (MemberId, MemberId);
 
+/// The way in which the connections that one member opens to another fail.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Blocked {
+    /// New connections are refused, and open ones break.
+    Refused,
+    /// Nothing passes, and nobody is told. Open connections break after [`SILENCE_MAX`].
+    Dropped,
+}
+
+/// The state of the links between two members.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Contact {
+    /// At least one of them can open connections, and these work.
+    Good,
+    /// Some messages pass.
+    Poor,
+    None,
+}
+
 /// The state of all links.
 #[derive(Debug)]
 pub(super) struct Links {
@@ -44,6 +64,8 @@ pub(super) struct Links {
     cut: BTreeMap<Way, u32>,
     /// Connections without traffic, by the member that made them and its peer.
     mute: BTreeSet<Way>,
+    /// One entry for each fault that blocks the connections of a caller to a callee, with the time at which it began.
+    blocked: Vec<(Way, Blocked, u64)>,
     /// The added delay of each link, the sum of all faults.
     slow: BTreeMap<Way, Duration>,
     /// The least and the greatest delay of a message, in nanoseconds.
@@ -59,8 +81,8 @@ struct Connection {
 
 impl Links {
     pub fn new(delay: (u64, u64)) -> Links {
-        let (cut, mute, slow) = Default::default();
-        Links { cut, mute, slow, delay, connections: Vec::new() }
+        let (cut, mute, blocked, slow) = Default::default();
+        Links { cut, mute, blocked, slow, delay, connections: Vec::new() }
     }
 
     /// Cuts a link in one direction. A link that was cut twice has to be mended twice.
@@ -89,7 +111,65 @@ impl Links {
     /// True while nothing passes in one direction of a connection. The first member of `between` has made the
     /// connection.
     fn is_cut(&self, way: Way, between: Way) -> bool {
-        self.cut.contains_key(&way) || self.mute.contains(&between)
+        self.cut.contains_key(&way)
+            || self.mute.contains(&between)
+            || self.blocked_since(between, Blocked::Dropped).is_some()
+    }
+
+    /// Blocks the connections that the first member opens to the second.
+    pub fn block(&mut self, made: Way, how: Blocked) {
+        self.blocked.push((made, how, scheduler::now()));
+        if how == Blocked::Refused {
+            self.break_where(|between| between == made);
+        }
+    }
+
+    /// Undoes one [`Links::block`].
+    pub fn unblock(&mut self, made: Way, how: Blocked) {
+        if let Some(at) = self.blocked.iter().position(|it| (it.0, it.1) == (made, how)) {
+            self.blocked.remove(at);
+        }
+    }
+
+    fn blocked_since(&self, made: Way, how: Blocked) -> Option<u64> {
+        self.blocked.iter().find(|it| (it.0, it.1) == (made, how)).map(|(.., since)| *since)
+    }
+
+    /// True if the first member can open no connection to the second, whatever the link carries.
+    pub fn is_blocked(&self, made: Way) -> bool {
+        self.mute.contains(&made) || self.blocked.iter().any(|(way, ..)| *way == made)
+    }
+
+    /// Breaks the connections whose packets have been dropped for too long.
+    pub fn break_silent(&mut self) {
+        let is_over = |since: u64| since + nanos(SILENCE_MAX) <= scheduler::now();
+        let silent = self
+            .blocked
+            .iter()
+            .filter(|(_, how, since)| *how == Blocked::Dropped && is_over(*since));
+        let silent: Vec<Way> = silent.map(|(way, ..)| *way).collect();
+        self.break_where(|between| silent.contains(&between));
+    }
+
+    pub fn contact(&self, one: MemberId, other: MemberId) -> Contact {
+        let ways = [(one, other), (other, one)];
+        let is_slow = |way: &Way| self.slow.get(way).is_some_and(|by| !by.is_zero());
+        let is_poor =
+            |way: &Way| self.cut.contains_key(way) || self.mute.contains(way) || is_slow(way);
+        if ways.iter().all(|way| self.cut.contains_key(way))
+            || ways.iter().all(|way| self.is_blocked(*way))
+        {
+            Contact::None
+        } else if ways.iter().any(is_poor) {
+            Contact::Poor
+        } else {
+            Contact::Good
+        }
+    }
+
+    /// Removes all added delay.
+    pub fn speed_up_all(&mut self) {
+        self.slow.clear();
     }
 
     /// Adds a delay to messages in one direction.
@@ -108,12 +188,16 @@ impl Links {
     pub fn heal(&mut self) {
         self.cut.clear();
         self.mute.clear();
+        self.blocked.clear();
         self.slow.clear();
     }
 
     /// Breaks every connection between two members, with the messages under way.
     pub fn break_between(&mut self, one: MemberId, other: MemberId) {
-        let is_meant = |way: Way| way == (one, other) || way == (other, one);
+        self.break_where(|way| way == (one, other) || way == (other, one));
+    }
+
+    fn break_where(&mut self, is_meant: impl Fn(Way) -> bool) {
         for connection in self.connections.iter().filter(|connection| is_meant(connection.between))
         {
             connection.is_broken.store(true, Ordering::Relaxed);
@@ -139,19 +223,27 @@ impl Links {
 /// A member's access to the network.
 pub struct Endpoint {
     pub(super) me: MemberId,
+    /// The cluster that the member takes itself to be in. The members of any other refuse it.
+    pub(super) cluster: ClusterId,
     pub(super) world: World,
 }
 
-impl Endpoint {
-    fn reach(&self, to: MemberId) -> io::Result<SimMember> {
-        let state = self.world.state();
-        let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-        let member =
-            state.nodes.get(&to).and_then(|node| node.member.clone()).ok_or_else(refused)?;
-        if member.has_removed(self.me) {
-            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, Removed));
+impl World {
+    /// Opens a connection of the first member to the second, which takes a round trip. Returns the callee.
+    pub(super) async fn reach(&self, (from, to): Way) -> io::Result<SimMember> {
+        let there = (from, to);
+        for way in [there, (to, from)] {
+            let (is_cut, delay) = {
+                let links = &self.state().links;
+                (links.is_cut(way, there), links.delay(way, scheduler::random()))
+            };
+            if is_cut {
+                return pending().await;
+            }
+            SimRuntime::sleep(Duration::from_nanos(delay)).await;
         }
-        Ok(member)
+        let is_refused = self.state().links.blocked_since(there, Blocked::Refused).is_some();
+        self.member(to).filter(|_| !is_refused).ok_or(io::ErrorKind::ConnectionRefused.into())
     }
 }
 
@@ -161,17 +253,16 @@ impl Transport for Endpoint {
 
     async fn connect(&self, to: MemberId, _urls: &[String], lane: Lane) -> io::Result<(Tx, Rx)> {
         let (there, back) = ((self.me, to), (to, self.me));
-        for way in [there, back] {
-            let (is_cut, delay) = {
-                let links = &self.world.state().links;
-                (links.is_cut(way, there), links.delay(way, scheduler::random()))
-            };
-            if is_cut {
-                return pending().await;
-            }
-            SimRuntime::sleep(Duration::from_nanos(delay)).await;
+        if to == self.me {
+            self.world.note_wrong(format_args!("a member calls itself: {to}"));
         }
-        let member = self.reach(to)?;
+        let member = self.world.reach(there).await?;
+        if self.cluster != CLUSTER {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        if member.has_removed(self.me) {
+            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, Removed));
+        }
         let (connection, group) = {
             let mut state = self.world.state();
             let group = state.nodes.get(&to).map(|node| node.group).unwrap_or_default();

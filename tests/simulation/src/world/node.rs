@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{
-    Clock, FatalError, InitialMember, ProposeError, Settings, Start, StartError, Step, Worker,
+    Clock, FatalError, Identity, IdentityError, ProposeError, Settings, Start, StartError, Step,
+    Worker,
 };
 use kvorum_disk::{Disk, FaultyDisk, Op};
 use kvorum_judges::cluster::Observation;
@@ -18,7 +19,7 @@ use kvorum_machine::{BackendKind, KeptStores};
 use kvorum_mvcc::Backend;
 use kvorum_pool::BufferPool;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
-use kvorum_types::{ClusterId, MemberId};
+use kvorum_types::MemberId;
 use kvorum_wal::OpenError;
 use kvorum_watch::Hub;
 use openraft_rt::AsyncRuntime;
@@ -29,12 +30,11 @@ use super::disk_layout::{DATA_DIR, WAL_DIR};
 use super::excuse;
 use super::network::Endpoint;
 use super::rot::Rot;
-use super::{SimMember, World};
+use super::{CLUSTER, SimMember, World};
 use crate::profile::Profile;
 use crate::runtime::{GroupId, SimRuntime, scheduler};
 use crate::workload::connection::{ClientWorld, MemberConnection};
 
-pub(super) const CLUSTER: ClusterId = ClusterId(0x51);
 const POOL_BYTES: usize = 1 << 20;
 
 /// The capacity of a healthy disk. A smaller one means that a fault filled the disk.
@@ -49,24 +49,16 @@ const TOLD_AGAIN: Duration = Duration::from_millis(100);
 /// One loss of power in this many leaves the store as it was.
 const STORES_KEPT: u64 = 3;
 
-/// The URLs at which other members reach a member.
-pub(super) fn peer_urls(id: MemberId) -> Vec<String> {
-    vec![format!("http://m{}:2380", id.0)]
-}
-
-/// The initial members of a cluster of this size.
-fn founders(count: u64) -> Vec<InitialMember> {
-    let ids = (1..=count).map(MemberId);
-    ids.map(|id| InitialMember { id, name: format!("m{}", id.0), peer_urls: peer_urls(id) })
-        .collect()
-}
-
 /// A machine.
 pub(super) struct Node {
     pub id: MemberId,
-    cluster: ClusterId,
-    /// The peer list given to a joining member. None for the initial members.
-    joins: Option<Vec<InitialMember>>,
+    /// An initial member is told to join, or an added one to bootstrap.
+    pub has_wrong_flags: bool,
+    /// The directory was wiped, so the member has to be refused.
+    pub is_wiped: bool,
+    /// The operator works on the machine, and nothing starts the member.
+    pub is_switched_off: bool,
+    is_halted: bool,
     /// The group of the current or last run.
     pub group: GroupId,
     pub disk: FaultyDisk,
@@ -96,9 +88,11 @@ impl Node {
     pub fn new(id: MemberId) -> Node {
         Node {
             id,
-            cluster: CLUSTER,
-            joins: None,
-            group: GroupId::default(),
+            has_wrong_flags: false,
+            is_wiped: false,
+            is_switched_off: false,
+            is_halted: false,
+            group: scheduler::new_group(),
             disk: FaultyDisk::new(),
             stores: KeptStores::default(),
             is_up: false,
@@ -115,31 +109,26 @@ impl Node {
         }
     }
 
-    /// The machine of a member that joins a cluster; `told` is its peer list.
-    pub fn joining(id: MemberId, told: Vec<InitialMember>) -> Node {
-        Node { joins: Some(told), ..Node::new(id) }
-    }
-
     /// The machine of the only member of a cluster that was restored from a backup onto `disk`.
-    pub fn restored(
-        id: MemberId,
-        (cluster, disk, group): (ClusterId, FaultyDisk, GroupId),
-    ) -> Node {
-        Node { cluster, disk, group, ..Node::joining(id, Vec::new()) }
+    pub fn restored(id: MemberId, disk: FaultyDisk, group: GroupId) -> Node {
+        Node { disk, group, ..Node::new(id) }
     }
 
-    /// The peer list for the next start. A joined member that has a log needs none.
-    fn initial_members(&self, profile: &Profile) -> Vec<InitialMember> {
-        let Some(told) = &self.joins else { return founders(profile.member_count) };
-        match kvorum_wal::identity(&self.disk, Path::new(WAL_DIR)) {
-            Ok(None) => told.clone(),
-            Ok(Some(_)) | Err(_) => Vec::new(),
-        }
+    /// True if the member runs or starts, and need not be refused.
+    pub fn takes_part(&self) -> bool {
+        self.is_up && !self.is_halted && !self.is_wiped
     }
 
-    fn settings(&self, profile: &Profile) -> Settings {
-        let mut settings = Settings::new(self.id, self.cluster, self.initial_members(profile));
-        settings.initialise = self.joins.is_none();
+    /// True if nothing on the machine keeps the member from working.
+    pub fn is_healthy(&self) -> bool {
+        let is_slow = self.slow.load(Ordering::Relaxed) > 0;
+        !(self.may_fail || self.rot.is_some() || self.has_wrong_flags || is_slow)
+    }
+
+    fn settings(&self, identity: Identity, profile: &Profile) -> Settings {
+        let mut settings =
+            Settings::new(identity.member, identity.cluster, identity.initial_members);
+        settings.initialise = identity.initialise;
         settings.health_interval = profile.health_interval;
         settings.auto_promote = profile.auto_promote;
         settings.pre_vote = profile.pre_vote;
@@ -154,20 +143,21 @@ impl Node {
         settings
     }
 
-    pub fn start_with(&self, profile: &Profile, world: &World) -> Start<Endpoint> {
+    pub fn start_with(&self, identity: Identity, world: &World) -> Start<Endpoint> {
+        let (profile, cluster) = (world.profile(), identity.cluster);
         let (group, leapt) = (self.group, self.leapt.clone());
         let clock = Clock::new(move || {
             scheduler::shown(group) + Duration::from_nanos(leapt.load(Ordering::Relaxed))
         });
         Start {
-            settings: self.settings(profile),
+            settings: self.settings(identity, profile),
             disk: Arc::new(self.disk.clone()),
             data_dir: PathBuf::from(DATA_DIR),
             wal_dir: PathBuf::from(WAL_DIR),
             backend: BackendKind::Kept(self.stores.clone()),
             mvcc: profile.mvcc.clone(),
             wal: profile.wal.clone(),
-            transport: Arc::new(Endpoint { me: self.id, world: world.clone() }),
+            transport: Arc::new(Endpoint { me: self.id, cluster, world: world.clone() }),
             pool: BufferPool::new(POOL_BYTES),
             clock: Some(clock),
         }
@@ -178,8 +168,9 @@ impl World {
     /// Starts a stopped member with the data on its disk.
     pub fn start(&self, id: MemberId) {
         let mut state = self.state();
-        let Some(node) = state.nodes.get_mut(&id).filter(|node| !node.is_up) else { return };
-        node.is_up = true;
+        let is_stopped = |node: &&mut Node| !node.is_up && !node.is_switched_off;
+        let Some(node) = state.nodes.get_mut(&id).filter(is_stopped) else { return };
+        (node.is_up, node.is_halted) = (true, false);
         // The machine's clock goes on between two processes.
         let shown = if mem::take(&mut node.is_rebooted) {
             node.leapt = Arc::default();
@@ -192,15 +183,26 @@ impl World {
         node.closed = watch::Sender::new(false);
         node.disk.set_hook(note_op);
         node.rot = node.rot.take().filter(|rot| rot.is_on(&node.disk));
-        let (group, start) = (node.group, node.start_with(self.profile(), self));
+        let group = node.group;
         drop(state);
         self.note(format_args!("{id} starts"));
         let world = self.clone();
-        let starting = async move { world.run_member(id, start).await };
+        let starting = async move { world.run_member(id).await };
         scheduler::spawn_in(group, starting.boxed());
     }
 
-    async fn run_member(&self, id: MemberId, start: Start<Endpoint>) {
+    async fn run_member(&self, id: MemberId) {
+        let identity = match self.identify(id).await {
+            Ok(identity) => identity,
+            Err(IdentityError::Log(error)) => return self.not_started(id, &StartError::Log(error)),
+            Err(IdentityError::List(_)) => return self.not_started(id, &StartError::Removed),
+            Err(error) => return self.refused(id, format!("{error:?}"), self.is_wiped(id), false),
+        };
+        let is_foreign = identity.cluster != CLUSTER;
+        let Some(start) = self.state().nodes.get(&id).map(|it| it.start_with(identity, self))
+        else {
+            return;
+        };
         let (member, workers) = match SimMember::start(start).await {
             Ok(started) => started,
             Err(error) => return self.not_started(id, &error),
@@ -208,6 +210,11 @@ impl World {
         let slow = self.state().nodes.get(&id).map(|node| node.slow.clone()).unwrap_or_default();
         for worker in workers.all {
             drop(SimRuntime::spawn(run_worker(self.clone(), id, worker, slow.clone())));
+        }
+        if is_foreign {
+            // Neither peers nor clients reach a member of another cluster.
+            self.note(format_args!("{id} runs as a member of another cluster"));
+            return self.failed(id, &member.fatal().await);
         }
         let reader = member.reader().clone();
         let hub = Hub::new(reader.store().clone(), self.profile().hub.clone());
@@ -240,11 +247,12 @@ impl World {
             StartError::Log(OpenError::Corrupt { .. }) => self.found(id),
             _ => self.may_fail(id) && excuse::explains_start(error),
         };
-        self.note_end(id, is_excused, format_args!("does not start: {error}"));
-        self.record_observation(
-            id,
-            Observation::StartFailed { why: error.to_string(), is_excused },
-        );
+        self.refused(id, error.to_string(), is_excused, is_removed);
+    }
+
+    fn refused(&self, id: MemberId, why: String, is_excused: bool, is_removed: bool) {
+        self.note_end(id, is_excused, format_args!("does not start: {why}"));
+        self.record_observation(id, Observation::StartFailed { why, is_excused });
         self.end_run(
             id,
             move |world| if is_removed { world.destroy_machine(id) } else { world.kill(id) },
@@ -257,7 +265,8 @@ impl World {
         let is_excused = match failure {
             FatalError::Removed => self.is_removal(id),
             FatalError::Log(_) if is_rotten() => true,
-            FatalError::Outdated { .. } => self.is_put_back(id),
+            FatalError::Outdated { .. } => self.is_put_back(id) || self.is_wiped(id),
+            FatalError::LogLost { .. } => self.is_wiped(id),
             _ => self.may_fail(id) && excuse::explains_stop(failure),
         };
         self.note_end(id, is_excused, format_args!("stops: {failure}"));
@@ -356,6 +365,14 @@ impl World {
         }
     }
 
+    pub(super) fn change_node(&self, id: MemberId, change: impl FnOnce(&mut Node)) {
+        self.state().nodes.get_mut(&id).map(change);
+    }
+
+    fn is_wiped(&self, id: MemberId) -> bool {
+        self.state().nodes.get(&id).is_some_and(|node| node.is_wiped)
+    }
+
     fn is_put_back(&self, id: MemberId) -> bool {
         self.state().nodes.get(&id).is_some_and(|node| node.is_put_back)
     }
@@ -385,6 +402,7 @@ impl World {
     /// Halts or resumes a machine.
     pub fn set_halted(&self, id: MemberId, is_halted: bool) {
         let Some(group) = self.state().nodes.get(&id).map(|node| node.group) else { return };
+        self.change_node(id, |node| node.is_halted = is_halted);
         if is_halted { scheduler::halt(group) } else { scheduler::resume(group) }
     }
 

@@ -2,15 +2,18 @@
 //!
 //! The member has forgotten votes that it gave and entries that it acknowledged, so it must not vote again under its
 //! id. It asks its peers for the last state that they saw of it, stops if that is ahead of its disk, and another member
-//! replaces it.
+//! replaces it. If all peers have been restarted since, it goes on, with the number of a run that it has had before.
 
+use std::path::Path;
 use std::time::Duration;
 
 use kvorum_consensus::Reconfiguration;
 use kvorum_disk::FaultyDisk;
 use kvorum_types::MemberId;
+use kvorum_wal::inspect;
 
-use super::{World, nanos};
+use super::disk_layout::WAL_DIR;
+use super::{SimMember, World, nanos};
 use crate::workload::connection::ClientWorld;
 
 /// The least age of the copy, and the range above it, in milliseconds.
@@ -43,5 +46,56 @@ impl World {
             self.sleep(LOOK).await;
         }
         self.note_wrong(format_args!("a member goes on with an older copy of its disk: {id}"));
+    }
+
+    /// Copies a member's disk, lets the member run once more, and starts it on the copy when no other member counts on that
+    /// run any more. It stays if the others were restarted, because none of them knows of that run. Otherwise it is replaced.
+    pub async fn revert_disk(&self, id: MemberId, rules: Reconfiguration) {
+        self.kill(id);
+        let Some(copy) = self.on_disk(id, FaultyDisk::fork) else { return };
+        copy.power_loss(self.random(u64::MAX));
+        self.start(id);
+        self.sleep(Duration::from_millis(self.random(AGE_MILLIS.1 / 2))).await;
+        self.cut_power(id);
+        self.change_node(id, |node| node.is_switched_off = true);
+        let are_others_restarted = self.random(3) != 0;
+        for other in self.members().into_iter().filter(|_| are_others_restarted) {
+            self.kill(other);
+            self.start(other);
+        }
+        let is_reverted = self.supersede(id).await;
+        if is_reverted {
+            self.lose_store(id);
+            self.give_old_disk(id, copy);
+            self.note(format_args!("{id}: its disk is an older copy"));
+        }
+        self.change_node(id, |node| node.is_switched_off = false);
+        self.start(id);
+        if is_reverted && !are_others_restarted {
+            self.sleep(Duration::from_millis(self.random(AGE_MILLIS.1))).await;
+            self.replace(id, rules).await;
+        }
+    }
+
+    /// Waits until all other members have applied an entry of a term that the stopped member `id` has not seen. Its votes and
+    /// acknowledgements count for nothing then. False if that takes too long.
+    async fn supersede(&self, id: MemberId) -> bool {
+        let log = self.on_disk(id, |disk| inspect::verify(&disk.fork(), Path::new(WAL_DIR)));
+        let Some(Ok(log)) = log else { return false };
+        let term = log.vote.map_or(0, |vote| vote.term);
+        let is_ahead =
+            |member: SimMember| member.reader().applied().is_some_and(|at| at.term > term);
+        let deadline = self.now() + nanos(NOTICED / 2);
+        while self.now() < deadline {
+            let mut others = self.members().into_iter().filter(|other| *other != id);
+            if others.all(|other| self.member(other).is_some_and(is_ahead)) {
+                return true;
+            }
+            if let Some(leader) = self.leader().filter(|_| self.newest_term() <= term) {
+                self.hand_over(leader, None);
+            }
+            self.sleep(4 * LOOK).await;
+        }
+        false
     }
 }

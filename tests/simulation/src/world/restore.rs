@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_consensus::{BackupError, BackupRules, Founding, InitialMember, found};
+use kvorum_consensus::{BackupError, BackupRules, Founding, Identity, InitialMember, found};
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::{BackupCheck, BackupFile};
 use kvorum_mvcc::Read;
@@ -94,7 +94,7 @@ impl World {
         let group = scheduler::new_group();
         let (answer, answered) = oneshot::channel();
         let (world, source) = (self.clone(), source.clone());
-        let node = Node::restored(ALONE, (RESTORED, disk, group));
+        let node = Node::restored(ALONE, disk, group);
         let running = async move {
             let _ = answer.send(world.run_restored(&node, &source, revision).await);
         };
@@ -115,7 +115,13 @@ impl World {
         source: &SimMember,
         revision: i64,
     ) -> Result<(), String> {
-        let started = SimMember::start(node.start_with(self.profile(), self)).await;
+        let identity = Identity {
+            cluster: RESTORED,
+            member: ALONE,
+            initial_members: Vec::new(),
+            initialise: false,
+        };
+        let started = SimMember::start(node.start_with(identity, self)).await;
         let (member, workers) = started.map_err(|error| error.to_string())?;
         let here = member.reader().store().view();
         let there = source.reader().store().view();

@@ -16,8 +16,8 @@ use kvorum_types::MemberId;
 use kvorum_wal::Recovered;
 
 use super::disk_layout::{WAL_DIR, checkpoints};
-use super::node::{CLUSTER, Node};
-use super::{SimMember, World};
+use super::node::Node;
+use super::{CLUSTER, SimMember, World};
 use crate::workload::connection::{ClientWorld, MemberConnection};
 
 /// The interval at which members are observed.
@@ -75,6 +75,9 @@ impl World {
     pub(super) fn see_log(&self, id: MemberId) {
         let Some(member) = self.member(id) else { return };
         let (durable, voters) = (member.durable_index(), member.voters());
+        if member.has_vote() {
+            self.state().answered.record_vote(id);
+        }
         let news = {
             let logs = &mut self.state().logs;
             let is_durable_news = logs.durable.get(&id).copied() != durable;

@@ -1,0 +1,137 @@
+//! Holds the faults as they are when their time is over, to see whether a majority that is left takes writes.
+//!
+//! Machines that are down stay down, and links stay cut. Only slow disks and links recover. The hold ends when every voter
+//! of the majority has taken a write, or when there is no majority, or after the judge's bound.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvorum_consensus::ProposeError;
+use kvorum_judges::quorum::{Event, Situation};
+use kvorum_machine::CommandError;
+use kvorum_proto::entry::CommandKind;
+use kvorum_proto::wire::PutRequest;
+use kvorum_types::MemberId;
+use openraft_rt::AsyncRuntime;
+use prost::Message;
+
+use super::network::Contact;
+use super::node::Node;
+use super::{State, World, nanos};
+use crate::runtime::{GroupId, SimRuntime};
+use crate::workload::connection::ClientWorld;
+
+/// The pause between two rounds of writes.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// The time limit of a write, in election timeouts.
+const WRITE_ELECTIONS: u32 = 2;
+
+/// A lease that does not exist. A put with it goes through the log like any other, and changes nothing that clients see.
+const NO_LEASE: i64 = 0x7472_6961;
+
+impl World {
+    /// Holds the faults, and records for the judge which members take writes.
+    pub async fn hold(&self) {
+        self.shared.is_held.send_replace(true);
+        self.state().links.speed_up_all();
+        self.members().into_iter().for_each(|id| self.set_slow(id, Duration::ZERO));
+        while self.write_until_change().await {}
+        self.record_for_quorum(Event::Began(Situation::default()));
+        self.shared.is_held.send_replace(false);
+    }
+
+    /// Returns at once unless the faults are held.
+    pub async fn wait_while_held(&self) {
+        // The world keeps the sender.
+        let _ = self.shared.is_held.subscribe().wait_for(|is_held| !is_held).await;
+    }
+
+    /// Sends a write through a member that changes nothing.
+    pub async fn test_write(
+        &self,
+        via: MemberId,
+        bytes: usize,
+        time_max: Duration,
+    ) -> Result<(), String> {
+        let connection = self.connection(via).ok_or("the member does not run")?;
+        let (key, value) = ("trial".into(), vec![b'x'; bytes].into());
+        let request = PutRequest { key, value, lease: NO_LEASE, ..PutRequest::default() };
+        let putting = connection.served.propose(CommandKind::Put, request.encode_to_vec().into());
+        match SimRuntime::timeout(time_max, putting).await {
+            Ok(Ok(_) | Err(ProposeError::Command(CommandError::LeaseNotFound))) => Ok(()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err(format!("no answer within {time_max:?}")),
+        }
+    }
+
+    /// Writes through each voter of the majority until it has succeeded. True if the situation changes before.
+    async fn write_until_change(&self) -> bool {
+        let first = self.state().majority();
+        let (situation, _) = &first;
+        self.note(format_args!("the faults are held: {situation:?}"));
+        self.record_for_quorum(Event::Began(situation.clone()));
+        let mut waiting = situation.obliged();
+        if !waiting.is_empty() {
+            self.count_fault("majority held");
+        }
+        let deadline = self.now() + nanos(self.profile().writes_resume_within());
+        let time_max = WRITE_ELECTIONS * self.profile().election_timeout;
+        while !waiting.is_empty() && self.now() <= deadline {
+            let writes = waiting.iter().map(|id| async move {
+                self.test_write(MemberId(*id), 0, time_max).await.ok().map(|()| *id)
+            });
+            for id in join_all(writes).await.into_iter().flatten() {
+                self.record_for_quorum(Event::Wrote(id));
+                waiting.remove(&id);
+            }
+            self.sleep(LOOK).await;
+            if self.state().majority() != first {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn record_for_quorum(&self, event: Event) {
+        let now = self.now();
+        self.state().quorum_events.push((now, event));
+    }
+}
+
+impl State {
+    /// The situation of the group that has to take writes, with the runs of its members. No group if none has to.
+    fn majority(&self) -> (Situation, Vec<GroupId>) {
+        let groups =
+            self.nodes.values().filter(|node| node.takes_part()).map(|node| self.group_of(node));
+        let mut found = groups.filter(|group| self.is_sound(group)).map(|group| {
+            let situation = self.answered.situation(group.iter().map(|node| node.id.0).collect());
+            (situation, group.iter().map(|node| node.group).collect())
+        });
+        found.find(|(situation, _)| !situation.obliged().is_empty()).unwrap_or_default()
+    }
+
+    /// The members that have any contact with one, directly or through others.
+    fn group_of(&self, first: &Node) -> Vec<&Node> {
+        let mut ids = BTreeSet::from([first.id]);
+        for _ in 0..self.nodes.len() {
+            for node in self.nodes.values().filter(|node| node.takes_part()) {
+                if ids.iter().any(|id| self.links.contact(*id, node.id) != Contact::None) {
+                    ids.insert(node.id);
+                }
+            }
+        }
+        self.nodes.values().filter(|node| ids.contains(&node.id)).collect()
+    }
+
+    /// True if all members of a group are healthy and connected to each other. One that is still starting takes no
+    /// connections, so it has to be able to open its own.
+    fn is_sound(&self, group: &[&Node]) -> bool {
+        let reaches = |node: &Node, other: &Node| {
+            self.links.contact(node.id, other.id) == Contact::Good
+                && (node.member.is_some() || !self.links.is_blocked((node.id, other.id)))
+        };
+        group.iter().all(|node| node.is_healthy() && group.iter().all(|other| reaches(node, other)))
+    }
+}

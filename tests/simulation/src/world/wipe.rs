@@ -1,0 +1,50 @@
+//! The fault of a directory that is wiped, after which the operator tries one flag and the other.
+//!
+//! The member has forgotten its votes and entries. No start may let it vote or acknowledge under its id, whatever the starts
+//! before have left in the directory.
+
+use std::path::Path;
+use std::time::Duration;
+
+use kvorum_consensus::Reconfiguration;
+use kvorum_disk::FaultyDisk;
+use kvorum_types::MemberId;
+
+use super::World;
+use super::disk_layout::WAL_DIR;
+use crate::workload::connection::ClientWorld;
+
+/// The most starts after a wipe.
+const STARTS_MAX: u64 = 4;
+
+/// The longest time for which one of them runs, in microseconds. Some are killed in their first moments.
+const RUN_MICROS_MAX: [u64; 3] = [2_000, 200_000, 4_000_000];
+
+impl World {
+    /// True if every other machine has saved that a member has started. Only then can any majority refuse it.
+    pub fn is_known_to_all(&self, id: MemberId) -> bool {
+        let mut others = self.members().into_iter().filter(|other| *other != id);
+        others.all(|other| self.member(other).is_some_and(|it| it.has_recorded_start(id)))
+    }
+
+    /// Wipes a member's directory, starts the member a few times, and replaces it.
+    pub async fn wipe(&self, id: MemberId, rules: Reconfiguration) {
+        self.cut_power(id);
+        self.lose_store(id);
+        self.change_node(id, |node| (node.disk, node.is_wiped) = (FaultyDisk::new(), true));
+        for _ in 0..=self.random(STARTS_MAX) {
+            self.restart_with_flags(id, self.random(2) == 0);
+            let micros_max = RUN_MICROS_MAX[self.random(3) as usize];
+            self.sleep(Duration::from_micros(self.random(micros_max))).await;
+            let is_unused =
+                |disk: &FaultyDisk| kvorum_wal::is_unused(&disk.fork(), Path::new(WAL_DIR));
+            if let Some(Ok(false)) = self.on_disk(id, is_unused) {
+                self.note_wrong(format_args!("a wiped member has voted or taken entries: {id}"));
+            }
+            if self.random(3) == 0 {
+                self.cut_power(id);
+            }
+        }
+        self.replace(id, rules).await;
+    }
+}
