@@ -7,6 +7,7 @@
 //! | slow follower | a disk stands still for up to 20 s, again and again | the same, and the leader's log stays short |
 //! | full disk | the disk of one member is full | writes go on |
 //! | addition | a member is added while one of five is down | it is added |
+//! | replacement | a member is replaced, and the leader dies when that is answered | the other two take writes |
 //! | old disk | a disk is replaced by an older copy of it | the member stops |
 //! | restarts | members are killed and started again | the judges' rules for every cluster |
 //! | late answers | a leader gets old answers after it was replaced | the same |
@@ -67,6 +68,8 @@ pub enum Trial {
     FullDisk,
     /// A member is added while another is down.
     Addition,
+    /// The leader dies right after a replacement.
+    Replacement,
     /// A disk is replaced by an older copy of it.
     OldDisk,
     /// Members are killed and started again.
@@ -76,7 +79,7 @@ pub enum Trial {
 }
 
 impl Trial {
-    const ALL: [Trial; 7] = [
+    const ALL: [Trial; 8] = [
         Trial::Distance,
         Trial::SlowFollower,
         Trial::FullDisk,
@@ -84,6 +87,7 @@ impl Trial {
         Trial::OldDisk,
         Trial::Restarts,
         Trial::LateAnswers,
+        Trial::Replacement,
     ];
 
     /// The trial of a seed, if the seed is one.
@@ -99,6 +103,7 @@ impl Trial {
             Trial::SlowFollower => "trial: slow follower",
             Trial::FullDisk => "trial: full disk",
             Trial::Addition => "trial: addition",
+            Trial::Replacement => "trial: replacement",
             Trial::OldDisk => "trial: old disk",
             Trial::Restarts => "trial: restarts",
             Trial::LateAnswers => "trial: late answers",
@@ -140,6 +145,7 @@ impl Trial {
             Trial::SlowFollower => slow_follower(&world).await,
             Trial::FullDisk => full_disk(&world).await,
             Trial::Addition => addition(&world).await,
+            Trial::Replacement => replacement(&world).await,
             Trial::OldDisk => old_disk(&world).await,
             Trial::Restarts => restarts(&world).await,
             Trial::LateAnswers => late_answers(&world, recorder).await,
@@ -222,6 +228,19 @@ async fn addition(world: &World) {
             return world.note_wrong("no member can be added in a trial while one of five is down");
         }
         world.sleep(LOOK).await;
+    }
+}
+
+/// Trial: the leader stays down until the faults are held, so the judge of the quorum sees whether the new member counts.
+async fn replacement(world: &World) {
+    let Some((_, lost)) = leader_and_other(world).await else { return };
+    let _operator = world.try_operate();
+    let rules = Reconfiguration { strict: true, learners_max: 1 };
+    world.kill(lost);
+    world.retire(lost, rules).await;
+    world.grow(false, rules).await;
+    if let Some(leader) = world.leader().filter(|_| !world.is_over()) {
+        world.cut_power(leader);
     }
 }
 

@@ -55,6 +55,10 @@ impl World {
         let Some(copy) = self.on_disk(id, FaultyDisk::fork) else { return };
         copy.power_loss(self.random(u64::MAX));
         self.start(id);
+        if kvorum_wal::is_unused(&copy.fork(), Path::new(WAL_DIR)).unwrap_or(true) {
+            // A return to this copy would be a wipe.
+            return;
+        }
         self.sleep(Duration::from_millis(self.random(AGE_MILLIS.1 / 2))).await;
         self.cut_power(id);
         self.change_node(id, |node| node.is_switched_off = true);
