@@ -28,7 +28,7 @@ use openraft::async_runtime::Select2;
 use super::ChangeContext;
 use crate::environment::Environment;
 use crate::errors::{FatalError, StartError};
-use crate::health::member_probe;
+use crate::health::{member_probe, peer_health};
 use crate::messages::membership;
 
 /// The name of the marker file in the member's directory.
@@ -105,8 +105,8 @@ async fn can_stop<E: Environment>(shared: &ChangeContext<E>) -> bool {
     if has_applied && shared.has_removed(shared.settings.id) {
         return true;
     }
-    let others = shared.reader.members();
-    let others = others.iter().map(|member| member.id);
+    // A member that is removed before its first entry knows its peers only from the list that it joined with.
+    let others = peer_health::others(shared).into_iter();
     let replies = member_probe::ask_all(shared, others, shared.settings.id).await;
     replies.iter().any(|(_, reply)| reply.removed)
 }

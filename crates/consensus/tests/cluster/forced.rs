@@ -176,8 +176,12 @@ async fn a_removed_member_cannot_force_a_new_cluster() {
                 to != gone || !is_bare(body_of(message))
             });
         }
-        cluster.change(leader, remove(gone), NOT_STRICT).await.expect_err("it is still needed");
-        let last = cluster.node(leader).member.status().last_index;
+        // The answer does not come while the member is needed.
+        let member = cluster.node(leader).member.clone();
+        let asked = member.clone();
+        tokio::spawn(async move { asked.change_members(remove(gone), NOT_STRICT).await });
+        eventually("it is removed", || member.reader().removed().contains(&gone)).await;
+        let last = member.status().last_index;
         let node = cluster.node(gone);
         eventually("it holds that", || node.member.status().last_index >= last).await;
         let knows = || node.member.reader().removed().contains(&gone);

@@ -116,6 +116,23 @@ async fn a_member_that_was_removed_before_it_heard_anything_stops() {
     }
 }
 
+/// Its connections are open, so none is refused, and it has no member list to ask by.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_is_removed_between_its_admission_and_its_first_entry_stops() {
+    let mut cluster = Cluster::announced(Plan::members(1)).await;
+    let (leader, gone) = (MemberId(1), MemberId(2));
+    cluster.network.set_filter(move |_, to, lane, _| to != gone || lane != Lane::Append);
+    cluster
+        .change(leader, crate::harness::add(gone.0, true), NOT_STRICT)
+        .await
+        .expect("it is added");
+    cluster.restart(gone, FaultyDisk::new()).await;
+    eventually("its admission", || cluster.node(leader).member.has_recorded_start(gone)).await;
+    cluster.change(leader, remove(gone), NOT_STRICT).await.expect("it is removed");
+    cluster.wait_for_end(gone).await;
+    cluster.stop().await;
+}
+
 /// The member was running but unreachable, so it still considers itself a member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_removed_while_it_was_cut_off_stops_once_it_hears_of_it() {

@@ -360,6 +360,8 @@ impl World {
     /// Replaces the disk of a stopped member by an older copy.
     pub(super) fn give_old_disk(&self, id: MemberId, copy: FaultyDisk) {
         if let Some(node) = self.state().nodes.get_mut(&id) {
+            // The copy may have been taken while a fault filled the disk.
+            copy.set_capacity(None);
             node.disk = copy;
             node.is_put_back = true;
         }
