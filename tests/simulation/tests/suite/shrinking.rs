@@ -16,13 +16,16 @@ const RULE: &str = "planted: every put is answered";
 /// The number of faults in a run to shorten: few enough that the runs suffice for its clients as well.
 const FAULTS: RangeInclusive<usize> = 4..=8;
 
+/// The least number of puts without an answer in a run to shorten. A single one may be luck, which any change of the run ends.
+const UNANSWERED_MIN: usize = 4;
+
 /// A judge of a rule that no cluster can keep.
 fn judge(history: &History) -> Vec<Found> {
     let is_unknown_put = |(asked, told): (&ClientRequest, &ClientResponse)| {
         matches!(asked, ClientRequest::Put(_)) && *told == ClientResponse::Unknown
     };
     let unknown = history.requests.iter().map(|request| (&request.asked, &request.told));
-    let found = unknown.filter(|request| is_unknown_put(*request)).take(1);
+    let found = unknown.filter(|request| is_unknown_put(*request));
     found.map(|(asked, _)| Found { rule: RULE.to_owned(), what: format!("{asked:?}") }).collect()
 }
 
@@ -38,7 +41,7 @@ fn shrunk(runs_max: usize) -> (Plan, Shrunk) {
             continue;
         }
         let outcome = run(&plan);
-        if outcome.wrong.first().is_some_and(|found| found.rule == RULE) {
+        if outcome.wrong.len() >= UNANSWERED_MIN && outcome.wrong[0].rule == RULE {
             let shrunk = shrink(&plan, &outcome, runs_max, run).expect("it failed");
             return (plan, shrunk);
         }
