@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
 
@@ -97,6 +98,12 @@ async fn choose_target<E: Environment>(
         let chosen = candidates.find(|candidate| to.is_none_or(|to| **candidate == to));
         if let Some(chosen) = chosen {
             return Ok(*chosen);
+        }
+        // A voter that has just stopped still counts as heard, and will never catch up.
+        let all_stop = || join_all(others(shared).into_iter().map(|id| stops(shared, id)));
+        let time_limit = shared.settings.heartbeat_interval / 2;
+        if to.is_none() && E::timeout(time_limit, all_stop()).await.is_ok() {
+            return Err(TransferError::BadTransferee);
         }
         E::sleep(INTERVAL).await;
     }
