@@ -189,12 +189,13 @@ async fn commands_that_add_data_are_refused_while_no_majority_has_space() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_stays_away_does_not_count_as_having_space() {
     let mut cluster = Cluster::start(plan(3)).await;
-    let full = cluster.nodes[0].id;
+    // A leader with a full disk would hand over, and only a leader judges by silence.
+    let leader = cluster.leader().await;
+    let full = cluster.other_than(leader).id;
+    let away = cluster.third(leader, full);
     cluster.node(full).member.set_disk_full(true);
     know(&cluster, &[full], false).await;
-    let away = cluster.nodes[2].id;
     let disk = cluster.take(away).stop(&cluster.network).await;
-    let leader = cluster.leader().await;
     cluster.node(leader).put("key", "value").await.expect("it may be back soon");
     eventually("writes to stop", || cluster.node(leader).member.is_refusing_for_room()).await;
     for node in &cluster.nodes {
@@ -203,7 +204,7 @@ async fn a_voter_that_stays_away_does_not_count_as_having_space() {
     }
     cluster.restart(away, disk).await;
     know(&cluster, &[full], false).await;
-    cluster.nodes[0].put("key", "other").await.expect("a majority has room");
+    cluster.node(full).put("key", "other").await.expect("a majority has room");
     cluster.stop().await;
 }
 
