@@ -51,7 +51,9 @@ use crate::space;
 use crate::threads::{END_TIME_MAX, WorkerThreads};
 use crate::{CoreMember, attributes, compactor, corruption, etcd_data, srv};
 
-/// Time limit for transferring the leadership during a shutdown.
+/// Time limit for transferring the leadership during a shutdown, at the default election timeout of 1 s or less.
+///
+/// It grows with a longer election timeout, as the outage does that a transfer avoids.
 const TRANSFER_TIME_MAX: Duration = Duration::from_millis(800);
 
 /// Time that open requests may continue during a shutdown.
@@ -145,6 +147,7 @@ struct Running {
     checks_done: Arc<ChecksDone>,
     _memory_monitor: Option<MemoryMonitor>,
     metrics: MetricsThread,
+    transfer_time_max: Duration,
 }
 
 impl Running {
@@ -212,6 +215,8 @@ impl Running {
             checks_done: parts.checks_done.clone(),
             _memory_monitor: memory_monitor,
             metrics,
+            transfer_time_max: TRANSFER_TIME_MAX
+                .mul_f64(parts.config.election_timeout.as_secs_f64().max(1.0)),
         };
         let checks = parts.config.corruption_checks;
         let opened = match all_started {
@@ -369,7 +374,7 @@ impl Running {
 
     async fn transfer_and_drain(&mut self) {
         if self.member.status().is_leader {
-            match timeout(TRANSFER_TIME_MAX, self.member.transfer_leadership(None)).await {
+            match timeout(self.transfer_time_max, self.member.transfer_leadership(None)).await {
                 Ok(Ok(())) => info!("handed over the leadership"),
                 // A single voter has nobody to transfer to, and a member that lost the leadership has nothing to
                 // transfer.
