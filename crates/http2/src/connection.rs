@@ -93,6 +93,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: Service> Connection<T, S> {
         // The streams may have used up the task's budget, and their responses must leave all the same.
         let writing = poll_fn(|cx| self.session.output.poll_write(&mut self.socket, cx));
         let is_written = pin!(unconstrained(writing)).poll(cx)?.is_ready();
+        self.session.report_memory();
         if is_written && self.session.is_drained() {
             return Poll::Ready(Ok(()));
         }

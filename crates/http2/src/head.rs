@@ -9,6 +9,9 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 use crate::hpack::{Field, is_of_http1};
 use crate::{HEAD_BYTES_MAX, HEAD_FIELDS_MAX};
 
+/// Memory for a field in a map, beyond the size that HPACK gives it.
+const FIELD_BYTES: usize = 96;
+
 /// The fields of a header block so far.
 #[derive(Default)]
 pub(crate) struct HeadBuilder {
@@ -71,6 +74,11 @@ impl HeadBuilder {
             self.content_length = length;
         }
         self.headers.try_append(name, value).map(drop).map_err(|_| HeadError::TooLarge)
+    }
+
+    /// The estimated memory of the fields.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes.saturating_add(self.headers.len() * FIELD_BYTES)
     }
 
     /// True if the fields are valid as trailers.

@@ -21,6 +21,7 @@ const WHOLE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 ///
 /// - Each of its bytes is open, held by a request, or freed.
 pub(crate) struct ReceiveWindow {
+    size_bytes: usize,
     /// Bytes that the client may still send.
     open_bytes: usize,
     /// Bytes that are free again, of which the client does not know yet.
@@ -29,7 +30,13 @@ pub(crate) struct ReceiveWindow {
 
 impl ReceiveWindow {
     pub(crate) fn new(bytes: u32) -> ReceiveWindow {
-        ReceiveWindow { open_bytes: usize::try_from(bytes).unwrap_or(usize::MAX), freed_bytes: 0 }
+        let size_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        ReceiveWindow { size_bytes, open_bytes: size_bytes, freed_bytes: 0 }
+    }
+
+    /// Bytes that were received and are not free yet.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.size_bytes - self.open_bytes - self.freed_bytes
     }
 
     /// Counts received bytes. Returns false if the client had no room for them.
@@ -54,6 +61,8 @@ pub(crate) struct Inbound {
     pub(crate) window: ReceiveWindow,
     /// True once the client has ended its side.
     pub(crate) is_ended: bool,
+    /// True once there was no memory for its data. The body is aborted, and further data is dropped.
+    pub(crate) is_refused: bool,
     /// Bytes of the connection's window that this stream has not given back.
     pub(crate) held_bytes: usize,
     /// The part of them that is free, apart from those that the inbox counts.
@@ -71,6 +80,7 @@ impl Inbound {
         Inbound {
             window: ReceiveWindow::new(STREAM_WINDOW_BYTES),
             is_ended: false,
+            is_refused: false,
             held_bytes: 0,
             freed_bytes: 0,
             announced_bytes,
@@ -93,11 +103,21 @@ impl Inbound {
         }
         self.freed_bytes += frame_bytes - data.len();
         match &self.inbox {
+            _ if self.is_refused => self.freed_bytes += data.len(),
             Some(inbox) => inbox.lock().add(data),
             None if self.early.is_empty() => self.early = data.to_vec(),
             None => self.early.extend_from_slice(data),
         }
         Ok(())
+    }
+
+    /// Aborts the body, and frees its data. The handler can still answer.
+    pub(crate) fn refuse(&mut self) {
+        self.is_refused = true;
+        self.freed_bytes += std::mem::take(&mut self.early).len();
+        if let Some(inbox) = &self.inbox {
+            inbox.lock().end(Err(Aborted));
+        }
     }
 
     /// Notes the end of the client's side.
@@ -118,12 +138,14 @@ impl Inbound {
     /// Creates the body for the handler. Reading it wakes `stream`.
     pub(crate) fn start(&mut self, stream: &Waker) -> RequestBody {
         let early = std::mem::take(&mut self.early);
-        if self.is_ended && early.len() <= WHOLE_BYTES_MAX {
+        if self.is_ended && !self.is_refused && early.len() <= WHOLE_BYTES_MAX {
             self.freed_bytes += early.len();
             return RequestBody::whole(early);
         }
         let (body, inbox) = RequestBody::arriving(early, stream.clone());
-        if self.is_ended {
+        if self.is_refused {
+            inbox.lock().end(Err(Aborted));
+        } else if self.is_ended {
             inbox.lock().end(Ok(()));
         }
         self.inbox = Some(inbox);

@@ -17,6 +17,9 @@
 //! | silence of the client | [`Settings::pings`] | closed |
 //! | pings from the client | one in [`Settings::client_ping_interval_min`] | `GOAWAY too_many_pings` |
 //! | open streams | [`Settings::streams_max`] | `REFUSED_STREAM` |
+//! | memory for a new stream | [`Service::try_hold`] | `REFUSED_STREAM` |
+//! | memory for a head in several frames | the same | `GOAWAY` |
+//! | memory for data | the same | the request's body is [`Aborted`] |
 //! | unread data of a stream | [`STREAM_WINDOW_BYTES`] | flow control |
 //! | unread data of all streams, except complete bodies of up to 16 KiB | [`CONNECTION_WINDOW_BYTES`] | flow control |
 //! | frames of one request head | [`HEAD_BYTES_MAX`] | `GOAWAY` |
@@ -40,6 +43,7 @@ mod frame;
 mod head;
 mod hpack;
 mod inbound;
+mod memory;
 mod output;
 mod pings;
 mod receive;

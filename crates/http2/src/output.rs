@@ -35,7 +35,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.pieces_bytes + self.tail.len()
     }
 

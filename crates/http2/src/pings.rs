@@ -36,7 +36,7 @@ impl PingLimit {
     pub(crate) fn count(&mut self, has_requests: bool, now: Instant) -> Result<(), Violation> {
         let last = self.last_ping.replace(now);
         let interval_min = if has_requests { self.interval_min } else { IDLE_INTERVAL_MIN };
-        if std::mem::take(&mut self.has_responded) {
+        if std::mem::take(&mut self.has_responded) || self.interval_min.is_zero() {
             self.strikes = 0;
         } else if last.is_some_and(|last| now.duration_since(last) < interval_min) {
             self.strikes += 1;

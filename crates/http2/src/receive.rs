@@ -7,9 +7,13 @@ use crate::error::{ErrorCode, Violation};
 use crate::frame::{self, Frame, HEADER_BYTES, PRIORITY_BYTES, flag, kind};
 use crate::head::{HeadBuilder, HeadError};
 use crate::inbound::Inbound;
+use crate::memory::{BLOCK_COPIES, STREAM_BYTES};
 use crate::service::Service;
 use crate::session::{BlockStart, OpenBlock, Session, Stage};
 use crate::streams::{Phase, Stream};
+
+/// A header block cannot be skipped, because later ones refer to it. So the connection ends.
+const NO_MEMORY: Violation = ErrorCode::EnhanceYourCalm.because("no memory for a header block");
 
 impl<S: Service> Session<S> {
     /// Handles the complete frames at the start of `bytes`, and removes them.
@@ -61,6 +65,7 @@ impl<S: Service> Session<S> {
         if !self.receive_window.take(frame_bytes) {
             return Err(ErrorCode::FlowControl.because("data exceeds the connection's window"));
         }
+        let has_memory = self.reserve(0);
         let Some((stream, waker)) = self.streams.find(id) else {
             self.receive_window.free(frame_bytes, 0, &mut self.output);
             if !self.ignores(id) {
@@ -68,8 +73,11 @@ impl<S: Service> Session<S> {
             }
             return Ok(());
         };
-        if data.len() < frame_bytes {
-            // Its poll gives the room of the padding back.
+        if !has_memory && !data.is_empty() {
+            stream.inbound.refuse();
+        }
+        if data.len() < frame_bytes || stream.inbound.is_refused {
+            // Its poll gives the window of padding and dropped data back.
             waker.get().wake_by_ref();
         }
         let mut added = stream.inbound.add(data, frame_bytes);
@@ -107,6 +115,9 @@ impl<S: Service> Session<S> {
     }
 
     fn receive_continuation(&mut self, frame: &Frame<'_>) -> Result<(), Violation> {
+        if !self.reserve(frame.payload.len() * BLOCK_COPIES) {
+            return Err(NO_MEMORY);
+        }
         let Some(mut block) = self.open_block.take() else { return Ok(()) };
         let endless = ErrorCode::EnhanceYourCalm.because("a header block is longer than 16 MiB");
         let room_bytes = block.room_bytes.checked_sub(HEADER_BYTES + frame.payload.len());
@@ -153,6 +164,7 @@ impl<S: Service> Session<S> {
         if self.streams.count() >= self.streams_max {
             return Err(ErrorCode::RefusedStream);
         }
+        let bytes = head.memory_bytes().saturating_add(STREAM_BYTES);
         let (request, announced_bytes) = match head.finish() {
             Ok(head) if !start.is_circular => head,
             Ok(_) | Err(HeadError::Malformed) => return Err(ErrorCode::Protocol),
@@ -163,6 +175,9 @@ impl<S: Service> Session<S> {
                 return if start.ends_stream { Ok(()) } else { Err(ErrorCode::NoError) };
             }
         };
+        if !self.reserve(bytes) {
+            return Err(ErrorCode::RefusedStream);
+        }
         let mut inbound = Inbound::new(announced_bytes);
         if start.ends_stream {
             inbound.end()?;
@@ -174,6 +189,7 @@ impl<S: Service> Session<S> {
             inbound,
             send_window: self.initial_send_window,
             reset: None,
+            bytes,
         }));
         Ok(())
     }

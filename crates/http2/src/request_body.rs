@@ -19,7 +19,7 @@ enum Content {
     Arriving(Arc<Mutex<Inbox>>),
 }
 
-/// The error of a body whose stream or connection ended before it was complete.
+/// The error of a body whose stream or connection ended before it was complete, or for whose data there was no memory.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the stream was closed before the end of the request")]
 pub struct Aborted;
@@ -102,7 +102,7 @@ impl Inbox {
     pub(crate) fn end(&mut self, end: Result<(), Aborted>) {
         if self.end.is_none() {
             if end.is_err() {
-                self.unread = BytesMut::new();
+                self.freed_bytes += std::mem::take(&mut self.unread).len();
             }
             self.end = Some(end);
             self.wake_reader();

@@ -21,6 +21,14 @@ pub trait Service {
 
     /// Reports that a handler or a response body has panicked. Its stream is reset, and the connection goes on.
     fn note_panic(&self);
+
+    /// Asks before the connection allocates: true if it may hold `bytes` in all for streams, heads and unread data.
+    fn try_hold(&mut self, _bytes: usize) -> bool {
+        true
+    }
+
+    /// Reports that the connection holds `bytes` in all. That includes its output.
+    fn hold(&mut self, _bytes: usize) {}
 }
 
 /// The limits of a connection that are not constants.
@@ -30,7 +38,7 @@ pub struct Settings {
     pub streams_max: Option<u32>,
     /// Time limit for the client's first frame.
     pub handshake_time_max: Duration,
-    /// Shortest interval at which a client with an open request may ping.
+    /// Shortest interval at which a client with an open request may ping. Zero: any client may ping at any time.
     pub client_ping_interval_min: Duration,
     /// Time without data after which the server pings, and time for the answer. `None`: it never pings.
     pub pings: Option<(Duration, Duration)>,

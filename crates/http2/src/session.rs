@@ -88,6 +88,8 @@ pub(crate) struct Session<S: Service> {
     pub(crate) awaiting_window: SlotQueue,
     /// Responses that wait for room in `output`.
     pub(crate) awaiting_room: SlotQueue,
+    /// The memory that the service knows of.
+    pub(crate) granted_bytes: usize,
 }
 
 impl<S: Service> Session<S> {
@@ -115,6 +117,7 @@ impl<S: Service> Session<S> {
             runnable: VecDeque::new(),
             awaiting_window: SlotQueue::default(),
             awaiting_room: SlotQueue::default(),
+            granted_bytes: 0,
         }
     }
 

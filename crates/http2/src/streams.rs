@@ -21,6 +21,8 @@ pub(crate) struct Stream<S: Service> {
     /// Bytes of the response that the client has room for. Negative after the client has lowered its windows.
     pub(crate) send_window: i64,
     pub(crate) reset: Option<StreamReset>,
+    /// Its estimated memory, with its head.
+    pub(crate) bytes: usize,
 }
 
 impl<S: Service> Stream<S> {
@@ -55,13 +57,25 @@ pub(crate) struct Streams<S: Service> {
     slots: Vec<Slot<S>>,
     slots_by_id: BTreeMap<u32, usize>,
     free: Vec<usize>,
+    /// The estimated memory of all streams.
+    bytes: usize,
     pub(crate) woken: Woken,
 }
 
 impl<S: Service> Streams<S> {
     pub(crate) fn new() -> Streams<S> {
         let woken = Woken::default();
-        Streams { slots: Vec::new(), slots_by_id: BTreeMap::new(), free: Vec::new(), woken }
+        Streams {
+            slots: Vec::new(),
+            slots_by_id: BTreeMap::new(),
+            free: Vec::new(),
+            bytes: 0,
+            woken,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -76,6 +90,7 @@ impl<S: Service> Streams<S> {
         });
         let previous = self.slots_by_id.insert(stream.id, slot);
         debug_assert!(previous.is_none(), "stream {} was opened twice", stream.id);
+        self.bytes += stream.bytes;
         self.slots[slot].stream = Some(stream);
         self.slots[slot].waker.get().wake_by_ref();
     }
@@ -83,7 +98,7 @@ impl<S: Service> Streams<S> {
     pub(crate) fn remove(&mut self, id: u32) -> Option<Box<Stream<S>>> {
         let slot = self.slots_by_id.remove(&id)?;
         self.free.push(slot);
-        self.slots[slot].stream.take()
+        self.slots[slot].stream.take().inspect(|stream| self.bytes -= stream.bytes)
     }
 
     /// An open stream with its waker.
