@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use parking_lot::Mutex;
 
 use crate::inbox::{Inbox, InboxLimits};
+use crate::meter::{Held, Meter};
 use crate::queue::{Queue, QueuedEvents};
 use crate::reply::Reply;
 
@@ -52,6 +53,9 @@ pub(crate) struct StreamChannel {
     /// True if the server's side is closed.
     pub is_closed: bool,
     pub ended: Option<Ended>,
+    pub meter: Option<Box<dyn Meter>>,
+    /// The memory of the stream's watchers.
+    watchers_bytes: usize,
 }
 
 /// The result of pushing something to a stream.
@@ -83,6 +87,7 @@ impl StreamShared {
         }
         let was_empty = channel.queue.is_empty();
         channel.queue.push(reply);
+        channel.update_meter();
         if was_empty { PushResult::First(0) } else { PushResult::Behind(0) }
     }
 
@@ -94,6 +99,7 @@ impl StreamShared {
         }
         let was_empty = channel.queue.is_empty();
         channel.queue.push_canceled(watch_id, revision);
+        channel.update_meter();
         if was_empty { PushResult::First(0) } else { PushResult::Behind(0) }
     }
 
@@ -108,7 +114,22 @@ impl StreamShared {
         }
         let was_empty = channel.queue.is_empty();
         let count = channel.queue.push_events(queued);
+        channel.update_meter();
         if was_empty { PushResult::First(count) } else { PushResult::Behind(count) }
+    }
+
+    /// True if the meter lets the stream's watchers take `bytes` in all.
+    pub fn admits_watchers(&self, bytes: usize) -> bool {
+        let mut channel = self.channel.lock();
+        let bytes = bytes + channel.inbox.bytes();
+        channel.meter.as_mut().is_none_or(|meter| meter.admits_watchers(bytes))
+    }
+
+    /// Notes the memory of the stream's watchers.
+    pub fn set_watchers_bytes(&self, bytes: usize) {
+        let mut channel = self.channel.lock();
+        channel.watchers_bytes = bytes;
+        channel.update_meter();
     }
 
     /// Ends the stream: no more replies will be queued.
@@ -124,9 +145,18 @@ impl StreamShared {
 impl StreamChannel {
     /// Returns true if the queue has room. If not, the stream will be listed when it has.
     pub fn has_queue_room(&mut self, bytes_max: usize) -> bool {
-        let has_room = self.queue.bytes() < bytes_max;
+        let has_room = self.queue.bytes() < bytes_max
+            && self.meter.as_mut().is_none_or(|meter| meter.admits_replies());
         self.is_blocked |= !has_room;
         has_room
+    }
+
+    /// Reports the stream's memory to its meter.
+    pub fn update_meter(&mut self) {
+        let watchers_bytes = self.watchers_bytes + self.inbox.bytes();
+        if let Some(meter) = &mut self.meter {
+            meter.update(Held { watchers_bytes, replies_bytes: self.queue.bytes() });
+        }
     }
 
     /// Returns true once when there is room for requests again after the server was told otherwise.

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use crate::channel::Wake;
 use crate::hub_shared::{HubFigures, Shared};
 use crate::hub_state::{HubState, Step};
+use crate::meter::Meter;
 use crate::options::Options;
 use crate::stream::{Stream, TooManyStreams};
 
@@ -39,6 +40,17 @@ impl Hub {
     /// has ended.
     pub fn open(&self, wake: Wake) -> Result<Stream, TooManyStreams> {
         let end = self.shared.open(wake).ok_or(TooManyStreams)?;
+        Ok(Stream::new(self.shared.clone(), end))
+    }
+
+    /// Like [`Hub::open`], for a stream whose memory `meter` counts and limits.
+    pub fn open_metered(
+        &self,
+        wake: Wake,
+        meter: Box<dyn Meter>,
+    ) -> Result<Stream, TooManyStreams> {
+        let end = self.shared.open(wake).ok_or(TooManyStreams)?;
+        end.channel.lock().meter = Some(meter);
         Ok(Stream::new(self.shared.clone(), end))
     }
 

@@ -43,6 +43,10 @@ impl Inbox {
         self.requests.len() >= limits.count || self.bytes >= limits.bytes
     }
 
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }

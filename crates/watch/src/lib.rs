@@ -52,6 +52,7 @@
 //! The server handles permissions, the cluster's fields in response headers, and streams that require a leader.
 
 mod hub;
+mod meter;
 mod options;
 mod reply;
 mod request;
@@ -72,6 +73,7 @@ pub use channel::{Ended, Wake};
 pub use hub::Hub;
 pub use hub_shared::HubFigures;
 pub use hub_state::Step;
+pub use meter::{Held, Meter};
 pub use options::Options;
 pub use reply::{Events, Reply};
 pub use request::{Create, Filters};

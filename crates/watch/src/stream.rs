@@ -68,6 +68,7 @@ impl Stream {
             return;
         }
         let pushed = channel.inbox.push(request, self.hub.inbox_limits());
+        channel.update_meter();
         drop(channel);
         if let Err(InboxFull) = pushed {
             self.end.end(Ended::TooManyRequests);
@@ -88,6 +89,7 @@ impl Stream {
         let options = &self.hub.options;
         let mut channel = self.end.channel.lock();
         let replies = channel.queue.drain(bytes_max.max(1), options);
+        channel.update_meter();
         let has_room_again =
             channel.is_blocked && channel.queue.bytes() <= self.hub.queue_bytes_max() / 2;
         channel.is_blocked &= !has_room_again;
@@ -106,6 +108,7 @@ impl Stream {
         }
         channel.inbox.clear();
         channel.queue.clear();
+        channel.update_meter();
         drop(channel);
         self.hub.close(&self.end);
     }

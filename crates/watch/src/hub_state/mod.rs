@@ -234,6 +234,7 @@ impl HubState {
         self.watchers_bytes -= bytes;
         let stream = self.stream_mut(slot);
         stream.watchers_bytes -= bytes;
+        stream.end.set_watchers_bytes(stream.watchers_bytes);
         stream.watchers.remove(&watch_id);
         stream.early.remove(&(progress_revision, watch_id));
         if wants_progress {

@@ -55,6 +55,7 @@ impl HubState {
             return self.take_cancels(end, requests_max);
         }
         let requests = channel.inbox.take(requests_max);
+        channel.update_meter();
         let has_room_again = channel.has_room_again(self.shared.inbox_limits());
         channel.is_listed = !channel.inbox.is_empty();
         if channel.is_listed {
@@ -178,7 +179,9 @@ impl HubState {
             let bytes = Watcher::weight(range);
             if stream.watchers_bytes + bytes > self.options().stream_watchers_bytes_max {
                 Some(TOO_LARGE_WATCHERS)
-            } else if self.watchers_bytes + bytes > self.options().watchers_bytes_max {
+            } else if self.watchers_bytes + bytes > self.options().watchers_bytes_max
+                || !stream.end.admits_watchers(stream.watchers_bytes + bytes)
+            {
                 Some(TOO_LARGE_HUB)
             } else {
                 None
@@ -217,6 +220,7 @@ impl HubState {
         let stream = self.stream_mut(slot);
         stream.watchers.insert(watch_id, number);
         stream.watchers_bytes += bytes;
+        stream.end.set_watchers_bytes(stream.watchers_bytes);
         if progress_revision > revision {
             stream.last_start(revision);
             stream.early.insert((progress_revision, watch_id));
