@@ -18,7 +18,7 @@ use crate::dirs::Dirs;
 use crate::failure::StartError;
 use crate::grpc::Watches;
 use crate::identity;
-use crate::memory::{Memory, MemoryError, MemoryMonitor};
+use crate::memory::{Memory, MemoryError, MemoryLimit, MemoryMonitor};
 use crate::metrics::Metrics;
 use crate::parts::Parts;
 use crate::peer::{self, PeerTls, PeerTransport};
@@ -41,7 +41,7 @@ pub(crate) async fn assemble(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
     (sockets, tls): (&Sockets, &MemberTls),
-    metrics: Arc<Metrics>,
+    (metrics, memory_limit): (Arc<Metrics>, MemoryLimit),
 ) -> Result<Assembled, StartError> {
     let config = Arc::new(builder.config.clone());
     let pool = BufferPool::new(builder.sizes.pool_bytes);
@@ -51,9 +51,8 @@ pub(crate) async fn assemble(
     let traffic = metrics.traffic.clone();
     let transport = PeerTransport::new(identity.cluster, identity.member, pool.clone(), traffic);
     let transport = Arc::new(transport.with_tls(peer_tls).with_cuts(builder.cuts.clone()));
-    let (memory, memory_monitor) = start_memory(&builder, &disk, &pool)?.unzip();
-    let limits = |memory: &Memory| (memory.memory_limit().clone(), memory.traffic().clone());
-    let (memory_limit, traffic) = memory.as_ref().map(limits).unwrap_or_default();
+    let (memory, memory_monitor) = start_memory(&builder, &disk, (&pool, &memory_limit))?.unzip();
+    let traffic = memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default();
     let clock = builder.clock.clone().unwrap_or_else(clock::machine);
     let (backup_rate, busy_poll) = (builder.backup_rate, BusyPoll::of(&builder.operations));
     let traces = builder.operations.traces.clone();
@@ -110,11 +109,11 @@ pub(crate) async fn assemble(
 fn start_memory(
     builder: &Builder,
     disk: &Arc<dyn Disk>,
-    pool: &BufferPool,
+    managed: (&BufferPool, &MemoryLimit),
 ) -> Result<Option<(Memory, MemoryMonitor)>, MemoryError> {
     let Some(heap) = builder.heap.clone() else { return Ok(None) };
     let (config, name) = (&builder.config, format!("{}heap", builder.thread_name_prefix));
-    Memory::start(heap, &config.memory, (disk, &config.data_dir), pool, name).map(Some)
+    Memory::start(heap, &config.memory, (disk, &config.data_dir), managed, name).map(Some)
 }
 
 fn load_authenticator(builder: &Builder, clock: &Clock) -> Result<Authenticator, StartError> {

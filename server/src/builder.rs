@@ -30,9 +30,6 @@ use crate::config::{
 use crate::embedding::{HostServices, Logs};
 use crate::progress::StartProgress;
 
-/// Default limit on open client connections.
-const CONNECTIONS_MAX: usize = 16_384;
-
 /// Settings of a member; [`Builder::start`] starts it in this process.
 ///
 /// By default it is the only member of its own cluster and listens on free ports of the loopback interface. The data
@@ -144,7 +141,7 @@ impl Builder {
             client_thread_count: sizes.client_thread_count,
             sizes,
             thread_name_prefix: "kvorum-".to_owned(),
-            connections_max: CONNECTIONS_MAX,
+            connections_max: usize::MAX,
             clock: None,
             backup_rate: MinRate::default(),
             heap: None,
@@ -479,7 +476,8 @@ impl Builder {
         self
     }
 
-    /// Limit on open client connections; further connections are closed as soon as they are accepted.
+    /// Limit on open client connections; further connections are closed as soon as they are accepted. By default
+    /// only open files and memory limit them.
     pub fn connections_max(mut self, connections: usize) -> Builder {
         self.connections_max = connections;
         self

@@ -56,6 +56,7 @@ mod grpc;
 mod http;
 mod identity;
 mod joining;
+mod limits;
 mod listen;
 mod logging;
 mod memory;

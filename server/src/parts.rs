@@ -44,7 +44,7 @@ pub(crate) struct Parts<M = CoreMember, H = Hub> {
     pub(crate) pool: BufferPool,
     /// `None` if the embedding program owns the allocator.
     pub(crate) memory: Option<Memory>,
-    /// The memory limit that large requests must ask before they allocate. There is none without `memory`.
+    /// The memory limit, with the accounts of all connections. Without `memory` the process is not measured.
     pub(crate) memory_limit: MemoryLimit,
     /// Tells the memory management of client activity.
     pub(crate) traffic: Traffic,

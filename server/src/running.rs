@@ -39,7 +39,7 @@ use crate::dirs::Dirs;
 use crate::embedding::Pause;
 use crate::failure::{FatalError, StartError};
 use crate::grpc::{Context, Watches};
-use crate::memory::MemoryMonitor;
+use crate::memory::{MemoryLimit, MemoryMonitor};
 use crate::metrics::{Metrics, MetricsThread, ObservedDisk, Pages, Sources, follow_leaders};
 use crate::parts::Parts;
 use crate::peer::{self, Acceptor, Host, PeerRx, PeerTransport, PeerTx};
@@ -168,14 +168,15 @@ impl Running {
         let metrics_thread = MetricsThread::start(&prefix, &logs).map_err(StartError::Thread)?;
         metrics_thread.spawn(tls.clone().watch(metrics.events.certificate_days.clone()));
         metrics_thread.spawn(progress.clone().report());
-        let serving = Serving::of(&builder);
+        let memory_limit = MemoryLimit::new(metrics.limits.clone());
+        let serving = Serving::of(&builder, memory_limit.clone());
         let mut ports = OpenPorts::open(serving, &metrics_thread, &mut sockets, &progress)?;
         let opening = async {
             progress.measure_etcd(&*disk, &dirs.data);
             etcd_data::take_over(&builder, &disk, &dirs.wal).map_err(etcd_data_error(&dirs))?;
             progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
             srv::discover(&mut builder, &*disk, &dirs).await?;
-            assemble(builder, disk, &dirs, (&sockets, &tls), metrics).await
+            assemble(builder, disk, &dirs, (&sockets, &tls), (metrics, memory_limit)).await
         };
         let opened = opening.await;
         progress.finish();

@@ -1,9 +1,15 @@
 //! Settings of the client port.
 
+use rustix::process::{Resource, getrlimit};
+
 use crate::builder::Builder;
 use crate::config::GatewayOptions;
 use crate::embedding::{HostServices, Logs};
 use crate::listen::ClientPortLimits;
+use crate::memory::MemoryLimit;
+
+/// The most file descriptors that clients leave for the log, the store, peers and TLS handshakes.
+const RESERVED_DESCRIPTORS_MAX: u64 = 4096;
 
 /// Settings of the threads that serve clients.
 pub(crate) struct ClientThreads {
@@ -16,6 +22,7 @@ pub(crate) struct ClientThreads {
 pub(crate) struct Serving {
     pub(crate) threads: ClientThreads,
     pub(crate) limits: ClientPortLimits,
+    pub(crate) memory_limit: MemoryLimit,
     pub(crate) gateway: GatewayOptions,
     /// Services of the embedding program.
     pub(crate) host: HostServices,
@@ -23,7 +30,7 @@ pub(crate) struct Serving {
 
 impl Serving {
     /// Takes the settings from `builder`.
-    pub(crate) fn of(builder: &Builder) -> Serving {
+    pub(crate) fn of(builder: &Builder, memory_limit: MemoryLimit) -> Serving {
         let name = format!("{}client", builder.thread_name_prefix);
         Serving {
             threads: ClientThreads {
@@ -32,12 +39,20 @@ impl Serving {
                 logs: builder.logs.clone(),
             },
             limits: ClientPortLimits {
-                connections_max: builder.connections_max,
+                connections_max: builder.connections_max.min(descriptors_for_clients()),
                 max_concurrent_streams: builder.config.limits.max_concurrent_streams,
                 keep_alive: builder.operations.keep_alive,
             },
+            memory_limit,
             gateway: builder.gateway.clone(),
             host: builder.services.clone(),
         }
     }
+}
+
+/// The number of connections that the limit on open files allows. A quarter is reserved if that is less than
+/// [`RESERVED_DESCRIPTORS_MAX`].
+fn descriptors_for_clients() -> usize {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(i32::MAX as u64);
+    usize::try_from(limit - RESERVED_DESCRIPTORS_MAX.min(limit / 4)).unwrap_or(usize::MAX)
 }

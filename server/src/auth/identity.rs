@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use kvorum_auth::{Claim, Rules};
 
 use super::Name;
+use crate::memory::Account;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
 
@@ -26,6 +27,8 @@ pub(crate) struct Caller {
     common_name: Option<Arc<str>>,
     /// True if the connection uses TLS.
     pub(crate) is_tls: bool,
+    /// The memory that the connection holds.
+    pub(crate) account: Account,
 }
 
 impl Caller {
@@ -34,9 +37,11 @@ impl Caller {
         address: Option<SocketAddr>,
         certificate: Option<&[u8]>,
         is_tls: bool,
+        account: Account,
     ) -> Caller {
         Caller {
             is_tls,
+            account,
             address: address.map(|address| address.ip().to_canonical()),
             common_name: certificate.and_then(kvorum_tls::common_name).map(Into::into),
         }

@@ -137,8 +137,8 @@ pub struct Limits {
     pub max_txn_ops: usize,
     /// Maximum number of concurrent calls on one connection.
     pub max_concurrent_streams: u32,
-    /// Maximum number of open watch streams, over all clients. The default is half of all calls, so that watches leave
-    /// room for other calls. There is no flag for it.
+    /// Maximum number of open watch streams, over all clients. By default only memory limits them. There is no flag for
+    /// it.
     pub max_watch_streams: usize,
 }
 
@@ -156,7 +156,7 @@ impl Default for Limits {
             max_request_bytes: 1536 * 1024,
             max_txn_ops: 128,
             max_concurrent_streams: u32::MAX,
-            max_watch_streams: 32 * 1024,
+            max_watch_streams: usize::MAX,
         }
     }
 }

@@ -76,6 +76,11 @@ pub(crate) enum CallError {
     /// for an overloaded server; the reason is in the [`REASON`] header.
     #[error("etcdserver: too many requests")]
     NoMemory(Shortage),
+    /// The JSON gateway has no memory for a whole response. Its request may have been applied.
+    #[error(
+        "the response is too large for the JSON gateway at this memory limit; the request may have been applied"
+    )]
+    ResponseTooLarge(Shortage),
     /// A write was forwarded to the leader, which is at its memory limit.
     #[error("etcdserver: too many requests")]
     LeaderHasNoMemory,
@@ -195,7 +200,9 @@ impl CallError {
     /// The value of the [`REASON`] header, if the error has one.
     fn reason(&self) -> Option<String> {
         match self {
-            CallError::NoMemory(shortage) => Some(format!("memory: {shortage}")),
+            CallError::NoMemory(shortage) | CallError::ResponseTooLarge(shortage) => {
+                Some(format!("memory: {shortage}"))
+            }
             CallError::LeaderHasNoMemory => Some("memory: the leader is at its limit".to_owned()),
             _ => None,
         }
@@ -217,6 +224,7 @@ impl CallError {
             | CallError::ElectionNoLeader
             | CallError::ElectionNotLeader
             | CallError::NoMemory(_)
+            | CallError::ResponseTooLarge(_)
             | CallError::LeaderHasNoMemory
             | CallError::NoPasswordUser
             | CallError::VerifyOnlyKey

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::HeaderMap;
 use prost::Message;
-use tokio::sync::SemaphorePermit;
 
 use super::context::{Context, Permit, Permitted};
 use super::decode::decode;
 use crate::auth::Caller;
 use crate::errors::CallError;
+use crate::memory::{Account, Charge};
 
 /// A call with one request message, which its client may send.
 pub(super) struct Call<'a> {
@@ -23,24 +23,19 @@ pub(super) struct Call<'a> {
     pub(super) encoded: Bytes,
     /// The proof that the request was checked.
     pub(super) permit: Permit,
-    /// The call's slot among all open calls, free again when this is dropped.
-    pub(super) _slot: SemaphorePermit<'a>,
+    /// The memory of the decoded request, where that is much more than `encoded`.
+    pub(super) _decoded: Option<Charge>,
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn new(
-        context: &'a Arc<Context>,
-        serves_learner: bool,
-        (headers, caller): (&'a HeaderMap, &'a Caller),
-        (encoded, permit): (Bytes, Permit),
-        slot: SemaphorePermit<'a>,
-    ) -> Call<'a> {
-        Call { context, serves_learner, headers, caller, encoded, permit, _slot: slot }
+    /// The account of the call's connection.
+    pub(super) fn account(&self) -> &'a Account {
+        &self.caller.account
     }
 
     /// The context with the permit, for handlers that do several things.
     pub(super) fn permitted(&self) -> Permitted {
-        Permitted::new(self.context, &self.permit)
+        Permitted::new(self.context, &self.permit, self.account())
     }
 
     /// Decodes the request, then makes the checks that all calls have in common.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kvorum_proto::txn::LEVELS_MAX;
 use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use crate::errors::{CallError, MessageError};
 
@@ -10,6 +11,29 @@ use crate::errors::{CallError, MessageError};
 const ERROR_CHARS_MAX: usize = 200;
 /// The reason that the decoder gives for messages that are nested too deep.
 const TOO_DEEP: &str = "recursion limit reached";
+
+/// Memory for each compare and operation of a transaction: decoded twice, and answered.
+const TXN_ITEM_BYTES: usize = 512;
+
+/// The memory that an encoded transaction takes once it is decoded. An operation can be two bytes long.
+pub(super) fn decoded_txn_bytes(encoded: &[u8]) -> usize {
+    // The lengths of `rest` at which the open messages end. Transactions and operations alternate.
+    let (mut rest, mut ends, mut item_count) = (encoded, Vec::new(), 0);
+    while let Ok((field, wire_type)) = decode_key(&mut rest) {
+        let is_txn = ends.len() % 2 == 0;
+        item_count += usize::from(is_txn);
+        let is_nested = if is_txn { matches!(field, 2 | 3) } else { field == 4 };
+        let is_shallow = ends.len() <= 4 * LEVELS_MAX as usize;
+        if is_nested && is_shallow && wire_type == WireType::LengthDelimited {
+            let Ok(length) = decode_varint(&mut rest) else { break };
+            ends.push(rest.len().saturating_sub(usize::try_from(length).unwrap_or(usize::MAX)));
+        } else if skip_field(wire_type, field, &mut rest, DecodeContext::default()).is_err() {
+            break;
+        }
+        while ends.pop_if(|end| rest.len() <= *end).is_some() {}
+    }
+    item_count * TXN_ITEM_BYTES
+}
 
 /// Decodes a request. Keys and values stay slices of the received buffer.
 pub(super) fn decode<M: Message + Default>(encoded: &Bytes) -> Result<M, CallError> {
@@ -78,6 +102,20 @@ mod tests {
             text.starts_with("grpc: error unmarshalling request: RequestOp.request: "),
             "{text}"
         );
+    }
+
+    #[test]
+    fn the_memory_of_a_transaction_counts_compares_and_operations_at_all_levels() {
+        let items = |encoded: &[u8]| decoded_txn_bytes(encoded) / TXN_ITEM_BYTES;
+        // A compare, an operation that gets the key "\x12\0", and an empty one.
+        let three = b"\x0a\x00\x12\x06\x0a\x04\x0a\x02\x12\x00\x1a\x00";
+        assert_eq!((items(b""), items(three)), (0, 3));
+        assert_eq!(items(&[&nested(7, three.to_vec())[..], three].concat()), 13);
+        assert_eq!(
+            items(&nested(LEVELS_MAX, b"\x12\x00".repeat(1000))),
+            1000 + LEVELS_MAX as usize
+        );
+        assert_eq!(items(b"\x12\xff"), 1);
     }
 
     #[test]

@@ -29,15 +29,21 @@ pub(super) fn is_used(headers: &HeaderMap) -> bool {
     headers.get(GRPC_ENCODING) == Some(&GZIP)
 }
 
+/// The length that a compressed message claims for its content, in its last four bytes.
+pub(super) fn inflated_bytes(compressed: &[u8]) -> usize {
+    compressed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize)
+}
+
 /// Decompresses a message of at most `bytes_max` bytes.
 pub(super) fn inflate(compressed: &[u8], bytes_max: usize) -> Result<Bytes, MessageError> {
-    let mut inflated = Vec::new();
+    let mut inflated = Vec::with_capacity(inflated_bytes(compressed).min(bytes_max));
     let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
     let read = GzDecoder::new(compressed).take(limit).read_to_end(&mut inflated);
     read.map_err(|error| MessageError::NotDecompressed(error.to_string()))?;
     if inflated.len() > bytes_max {
         return Err(MessageError::DecompressedTooLarge { bytes_max });
     }
+    inflated.shrink_to_fit();
     Ok(inflated.into())
 }
 

@@ -38,17 +38,12 @@ fn status_of(request: &HealthCheckRequest) -> Result<Bytes, CallError> {
 /// Streams the status of a service. It never changes, so there is only one message.
 pub(super) async fn watch(call: Call<'_>) -> Result<Messages, CallError> {
     let request: HealthCheckRequest = call.accept()?;
-    let slot = call.context.enter_stream()?;
     let status = match request.service.as_str() {
         WHOLE_SERVER => ServingStatus::Serving,
         _ => ServingStatus::ServiceUnknown,
     };
     let first = frame(&response(status));
-    let rest = stream::pending().map(move |never| {
-        let _held = &slot;
-        never
-    });
-    Ok(Box::pin(stream::once(async move { first }).chain(rest)))
+    Ok(Box::pin(stream::once(async move { first }).chain(stream::pending())))
 }
 
 /// The status of all services.

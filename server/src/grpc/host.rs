@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Request, Response};
 use http_body::{Body, Frame};
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tower::ServiceExt;
 use tracing::error;
@@ -24,7 +23,7 @@ use super::reply::{self, ReplyBody};
 use crate::embedding::HostService;
 use crate::errors::CallError;
 
-/// Answers a call of `service`. It counts towards the limit on open calls until its response has been sent.
+/// Answers a call of `service`.
 pub(super) async fn answer<B>(
     context: &Arc<Context>,
     service: HostService,
@@ -34,10 +33,6 @@ where
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let slot = match context.enter_stream() {
-        Ok(slot) => slot,
-        Err(error) => return reply::with_error(error),
-    };
     let timeout = match deadline::timeout(request.headers()) {
         Ok(timeout) => timeout,
         Err(error) => return reply::with_error(error),
@@ -51,7 +46,7 @@ where
     match answered {
         Ok(Ok(response)) => {
             let context = context.clone();
-            let guard = |body| tonic::body::Body::new(Guarded { body, context, _slot: slot });
+            let guard = |body| tonic::body::Body::new(Guarded { body, context });
             reply::from_tonic(response.map(guard))
         }
         Ok(Err(never)) => match never {},
@@ -74,7 +69,6 @@ fn note_panic(context: &Context) -> CallError {
 struct Guarded {
     body: tonic::body::Body,
     context: Arc<Context>,
-    _slot: OwnedSemaphorePermit,
 }
 
 impl Body for Guarded {

@@ -6,14 +6,15 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::Body;
 
-use super::receive::{self, Budget};
+use super::receive;
+use crate::memory::Account;
 
 /// Parses a body with a single message.
 pub(crate) async fn message<B>(body: B, bytes_max: usize) -> Result<Bytes, String>
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let taken = receive::message(body, &HeaderMap::new(), bytes_max, &Budget::default()).await;
+    let taken = receive::message(body, &HeaderMap::new(), bytes_max, &Account::default()).await;
     taken.map_err(|error| error.to_string())
 }
 

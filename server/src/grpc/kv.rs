@@ -18,6 +18,7 @@ use super::context::{Context, Permit};
 use super::reads;
 use super::reply::frame;
 use crate::errors::CallError;
+use crate::memory::Account;
 
 /// Interval at which a physical compaction is checked for completion.
 const SCRUB_INTERVAL: Duration = Duration::from_millis(10);
@@ -30,7 +31,7 @@ pub(super) async fn range(call: Call<'_>) -> Result<Bytes, CallError> {
     validate::range(&request)?;
     context.parts.metrics.events.ranges.increment();
     let since = Instant::now();
-    let answer = read_range(context, &call.permit, request).await;
+    let answer = read_range(context, (&call.permit, call.account()), request).await;
     context.parts.metrics.operations.count_range(since, answer.is_ok());
     context.parts.slow_requests.read(since, || shown_range(&call));
     answer
@@ -48,13 +49,13 @@ fn shown_range(call: &Call<'_>) -> String {
 
 async fn read_range(
     context: &Arc<Context>,
-    permit: &Permit,
+    (permit, account): (&Permit, &Account),
     request: RangeRequest,
 ) -> Result<Bytes, CallError> {
     context.admit_read(request.serializable).await?;
     let view = context.view(permit)?;
     let size = reads::size_of_range(&view, &request);
-    reads::answer_from(context, view, size, move |context, view| {
+    reads::answer_from((context, account), view, size, move |context, view| {
         let mut response = range::range(view, &request)?;
         context.fill(&mut response.header);
         Ok(response)
@@ -65,14 +66,14 @@ async fn read_range(
 /// Sets a key.
 pub(super) async fn put(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: PutRequest = call.accept()?;
-    let (context, encoded) = (call.context, call.encoded);
+    let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::put(&request)?;
     context.parts.memory_limit.admit_put()?;
     context.admit_bytes(encoded.len()).await?;
     match context.propose(&call.permit, CommandKind::Put, encoded).await? {
         Reply::Put(mut response) => {
             context.fill(&mut response.header);
-            frame(&response)
+            reads::encode_applied((context, account), response).await
         }
         _ => Err(CallError::Internal),
     }
@@ -81,20 +82,20 @@ pub(super) async fn put(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Deletes keys.
 pub(super) async fn delete_range(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: DeleteRangeRequest = call.accept()?;
-    let (context, encoded) = (call.context, call.encoded);
+    let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::delete_range(&request)?;
     // The response contains the previous values, which need memory: refuse the request before anything is deleted, or
     // not at all.
     let bytes = reads::previous_bytes(context.parts.member.store(&call.permit), &request);
     let granted = match bytes {
-        Some(bytes) => Some(Box::pin(context.parts.memory_limit.grant(bytes)).await?),
+        Some(bytes) => Some(Box::pin(account.reserve(bytes)).await?),
         None => None,
     };
     match context.propose(&call.permit, CommandKind::DeleteRange, encoded).await? {
         Reply::DeleteRange(mut response) => {
             context.fill(&mut response.header);
             drop(granted);
-            reads::encode_applied(context, response).await
+            reads::encode_applied((context, account), response).await
         }
         _ => Err(CallError::Internal),
     }
@@ -103,11 +104,11 @@ pub(super) async fn delete_range(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Runs a transaction. One that can only read leaves no entry in the log.
 pub(super) async fn txn(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: TxnRequest = call.accept()?;
-    let (context, encoded) = (call.context, call.encoded);
+    let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::txn(&request, context.parts.config.limits.max_txn_ops)?;
     if txn::is_read_only(&request) {
         let since = Instant::now();
-        let answer = read_only_txn(context, &call.permit, request).await;
+        let answer = read_only_txn(context, (&call.permit, account), request).await;
         context.parts.metrics.operations.requests.count_read_only_txn(since, answer.is_ok());
         return answer;
     }
@@ -128,14 +129,14 @@ pub(super) async fn txn(call: Call<'_>) -> Result<Bytes, CallError> {
     // The memory for reads is granted before the transaction writes, so that it is refused as a whole or not at all.
     let granted =
         match reads::bytes_beside_writes(context.parts.member.store(&call.permit), &request) {
-            Some(bytes) => Some(Box::pin(context.parts.memory_limit.grant(bytes)).await?),
+            Some(bytes) => Some(Box::pin(account.reserve(bytes)).await?),
             None => None,
         };
     match context.propose(&call.permit, CommandKind::Txn, encoded).await? {
         Reply::Txn(mut response) => {
             context.fill(&mut response.header);
             drop(granted);
-            reads::encode_applied(context, response).await
+            reads::encode_applied((context, account), response).await
         }
         _ => Err(CallError::Internal),
     }
@@ -160,13 +161,13 @@ async fn admit_nested_puts(context: &Context) -> Result<(), CallError> {
 
 async fn read_only_txn(
     context: &Arc<Context>,
-    permit: &Permit,
+    (permit, account): (&Permit, &Account),
     request: TxnRequest,
 ) -> Result<Bytes, CallError> {
     context.admit_read(txn::is_serializable(&request)).await?;
     let view = context.view(permit)?;
     let size = reads::size_of_txn(&view, &request);
-    reads::answer_from(context, view, size, move |context, view| {
+    reads::answer_from((context, account), view, size, move |context, view| {
         let mut response = txn::read_only(view, &request)?;
         context.fill(&mut response.header);
         Ok(response)

@@ -107,7 +107,7 @@ pub(super) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     context.admit_read(true).await?;
     let view = context.view(&call.permit)?;
-    reads::answer(context, Size::of(true), move |context| {
+    reads::answer((context, call.account()), Size::of(true), move |context| {
         let since = Instant::now();
         let found = hashed(context, &view, 0)?;
         context.parts.metrics.operations.hash.observe(since.elapsed());
@@ -158,7 +158,7 @@ pub(super) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
         return frame(&hash_kv_response(context, context.reader().store().revision(), found));
     }
     let view = context.view(&call.permit)?;
-    reads::answer(context, Size::of(true), move |context| {
+    reads::answer((context, call.account()), Size::of(true), move |context| {
         let since = Instant::now();
         let found = hashed(context, &view, revision)?;
         context.parts.metrics.operations.hash_of_revision.observe(since.elapsed());

@@ -17,6 +17,9 @@ pub(crate) struct Method {
     pub(crate) access: Access,
     /// True if a learner answers it too. KV/Range decides for itself: a learner answers serializable reads.
     pub(super) serves_learner: bool,
+    /// True if it changes nothing and its response may be long, so that the response is refused when memory is short.
+    /// Reads of keys and leases ask for memory before they read.
+    pub(super) is_listing: bool,
     pub(super) handler: Handler,
 }
 
@@ -70,7 +73,7 @@ impl Method {
 }
 
 impl Unary {
-    /// Answers a call.
+    /// Answers a call with a response that is charged to its connection.
     pub(super) async fn answer(&self, call: Call<'_>) -> Result<Bytes, CallError> {
         match self {
             Unary::Range => kv::range(call).await,
@@ -82,7 +85,10 @@ impl Unary {
             Unary::LeaseRevoke => lease::revoke(call).await,
             Unary::LeaseTimeToLive => lease::time_to_live(call).await,
             Unary::LeaseLeases => lease::leases(call).await,
-            Unary::Rare(handler) => handler(call).await,
+            Unary::Rare(handler) => {
+                let account = call.account();
+                handler(call).await.map(|response| account.hold(response))
+            }
         }
     }
 }

@@ -30,6 +30,7 @@ mod deadline;
 mod decode;
 mod defragment;
 mod downgrade;
+mod framing;
 mod gzip;
 mod health;
 mod heap;
@@ -58,7 +59,7 @@ mod watch;
 pub(crate) mod hostile;
 
 pub(crate) use context::Context;
-pub(crate) use receive::Share;
+pub(crate) use framing::broken_off;
 pub(crate) use reply::ReplyBody;
 pub(crate) use service::GrpcService;
 pub(crate) use watch::Watches;

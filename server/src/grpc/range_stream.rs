@@ -9,7 +9,6 @@ use kvorum_machine::stream::Chunks;
 use kvorum_mvcc::View;
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{RangeRequest, RangeStreamResponse};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::call::Call;
 use super::context::{Context, Permit, requires_leader};
@@ -17,13 +16,13 @@ use super::leader_watch::LeaderWatch;
 use super::reads::{self, FEW_KEYS};
 use super::reply::Messages;
 use crate::errors::CallError;
+use crate::memory::Account;
 
 /// Starts a stream. An invalid request fails before the first chunk is read.
 pub(super) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> {
     let request: RangeRequest = call.accept()?;
     let context = call.context.clone();
     kvorum_machine::validate::range_stream(&request)?;
-    let slot = context.enter_stream()?;
     let leader = LeaderWatch::begin(&context, requires_leader(call.headers));
     context.admit_read(request.serializable).await?;
     let view = context.view(&call.permit)?;
@@ -31,9 +30,8 @@ pub(super) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> 
     let chunk_bytes = context.parts.config.limits.max_request_bytes;
     let chunks =
         Chunks::new(view, request, chunk_bytes).map_err(|error| context.range_error(error))?;
-    let permit = call.permit.clone();
-    let streaming =
-        Streaming { context, permit, chunks: Some(chunks), is_large, leader, _slot: slot };
+    let (permit, account) = (call.permit.clone(), call.account().clone());
+    let streaming = Streaming { context, permit, chunks: Some(chunks), is_large, leader, account };
     Ok(Box::pin(stream::unfold(streaming, |mut streaming| async move {
         let read = AssertUnwindSafe(streaming.next()).catch_unwind().await;
         let message = read.unwrap_or_else(|_| Some(Err(streaming.context.note_panic())))?;
@@ -50,12 +48,13 @@ struct Streaming {
     /// True if the next chunk may hold many keys.
     is_large: bool,
     leader: LeaderWatch,
-    _slot: OwnedSemaphorePermit,
+    account: Account,
 }
 
 impl Streaming {
     async fn next(&mut self) -> Option<Result<Bytes, CallError>> {
         let mut chunks = self.chunks.take()?;
+        self.account.wait_for_reader().await;
         self.context.parts.traffic.note();
         if self.leader.take_lost() {
             return Some(Err(EtcdError::NoLeader.into()));
@@ -64,9 +63,9 @@ impl Streaming {
             return Some(Err(error));
         }
         // Memory is requested before reading, so that nobody waits for memory while holding a chunk.
-        let granted = match reads::grant_for(&self.context, chunks.next_bytes()).await {
-            Ok(granted) => granted,
-            Err(error) => return Some(Err(error)),
+        let charge = match self.account.reserve(reads::answer_bytes(chunks.next_bytes())).await {
+            Ok(charge) => charge,
+            Err(shortage) => return Some(Err(shortage.into())),
         };
         let read = reads::run(&self.context, self.is_large, move |context| {
             let Some(mut chunk) =
@@ -88,7 +87,7 @@ impl Streaming {
         };
         // A chunk has at most twice as many keys as the one before it.
         self.is_large = key_count(&chunk) > FEW_KEYS / 2;
-        let framed = reads::encode(&self.context, granted, chunk).await;
+        let framed = reads::encode(&self.context, charge, chunk).await;
         // After an error there is nothing more to send.
         self.chunks = framed.is_ok().then_some(chunks);
         Some(framed)

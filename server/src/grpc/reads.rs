@@ -15,16 +15,23 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use super::context::Context;
-use super::meters::{Allowance, MeteredGrant, READ_COPIES};
+use super::meters::{Allowance, MeteredCharge, READ_COPIES};
+use super::prefix::PREFIX_BYTES;
 use super::reply::frame_pooled;
 use crate::errors::CallError;
-use crate::memory::{Grant, LARGE_BYTES};
+use crate::memory::{Account, COVERED_BYTES, Charge, Use};
 
 /// Maximum number of keys for a read in the call's own task: well below a millisecond.
 pub(super) const FEW_KEYS: usize = 256;
 
 /// Maximum number of bytes to read or encode in the call's own task.
 const FEW_BYTES: usize = 1024 * 1024;
+
+/// The response to a write is estimated before the write if it may be longer than this.
+const LARGE_BYTES: usize = 64 * 1024;
+
+/// Memory for each key of a read, beyond its record, before the copies that are reserved for both.
+const KEY_BYTES: u64 = 48;
 
 /// Estimated cost of a read.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -106,7 +113,9 @@ pub(super) fn estimated_bytes(view: &View, request: &RangeRequest) -> usize {
     let bytes = if range::reads_index_alone(request) {
         view.estimated_key_bytes(&keys, limit)
     } else {
-        view.estimated_bytes(&keys, limit)
+        let key_count = view.count(&keys, 0).unwrap_or(0);
+        let key_count = if limit == 0 { key_count } else { key_count.min(limit) };
+        view.estimated_bytes(&keys, limit) + key_count * KEY_BYTES
     };
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
@@ -154,7 +163,7 @@ pub(super) fn is_large_txn(view: &View, request: &TxnRequest) -> bool {
 /// out to be large, it is aborted and started again on a blocking thread, which requests memory before using it. No
 /// call holds data while it waits for more memory.
 pub(super) async fn answer_from<M: Message + 'static>(
-    context: &Arc<Context>,
+    (context, account): (&Arc<Context>, &Account),
     mut view: View,
     size: Size,
     work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
@@ -162,14 +171,14 @@ pub(super) async fn answer_from<M: Message + 'static>(
     let bytes = match size {
         Size::Small => {
             view = view.metered(Arc::new(Allowance::of(FEW_BYTES)));
-            match answer_inline(context, work(context, &view))? {
+            match answer_inline(context, account, work(context, &view))? {
                 InlineRead::Framed(framed) => return Ok(framed),
                 InlineRead::Large { bytes } => bytes,
             }
         }
         Size::Large { bytes } => bytes,
     };
-    Box::pin(answer_metered(context, view, bytes, work)).await
+    Box::pin(answer_metered((context, account), view, bytes, work)).await
 }
 
 /// Result of a read in the call's own task.
@@ -183,6 +192,7 @@ enum InlineRead {
 
 fn answer_inline<M: Message>(
     context: &Context,
+    account: &Account,
     read: Result<M, RangeError>,
 ) -> Result<InlineRead, CallError> {
     let message = match read {
@@ -193,40 +203,53 @@ fn answer_inline<M: Message>(
         Err(error) => return Err(context.range_error(error)),
     };
     let bytes = message.encoded_len();
-    if bytes <= LARGE_BYTES {
+    if bytes <= COVERED_BYTES {
         return frame_pooled(&context.parts.pool, &message).map(InlineRead::Framed);
     }
-    let grant =
-        (bytes <= FEW_BYTES).then(|| context.parts.memory_limit.grant_now(answer_bytes(bytes)));
-    let Some(grant) = grant.flatten() else { return Ok(InlineRead::Large { bytes }) };
-    let framed = frame_pooled(&context.parts.pool, &message);
-    grant.settle();
-    framed.map(InlineRead::Framed)
+    // The sizes of pooled buffers are powers of two.
+    let mut charge = account.empty(Use::Response);
+    if bytes > FEW_BYTES || charge.try_grow((PREFIX_BYTES + bytes).next_power_of_two()).is_err() {
+        return Ok(InlineRead::Large { bytes });
+    }
+    Ok(InlineRead::Framed(charge.attach(frame_pooled(&context.parts.pool, &message)?)))
 }
 
 /// Reads and encodes a response of about this many bytes, on a blocking thread.
 async fn answer_metered<M: Message + 'static>(
-    context: &Arc<Context>,
+    (context, account): (&Arc<Context>, &Account),
     view: View,
     bytes: usize,
     work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
-    // Take a slot first: a read that cannot start yet must not hold memory.
-    let slot = context.enter_large_read().await?;
-    let grant = context.parts.memory_limit.grant(bytes.saturating_mul(READ_COPIES + 1)).await?;
+    let (slot, charge) = enter(context, account, bytes.saturating_mul(READ_COPIES + 1)).await?;
     run_with_slot(context, slot, move |context| {
-        let metered = Arc::new(MeteredGrant::new(grant));
+        let metered = Arc::new(MeteredCharge::new(charge));
         let view = view.metered(metered.clone());
         let message = match work(context, &view) {
             Err(error) if is_over_allowance(&error) => return Err(metered.refusal()),
             read => read.map_err(|error| context.range_error(error))?,
         };
-        let grant = metered.end(message.encoded_len())?;
-        let framed = frame_pooled(&context.parts.pool, &message);
-        grant.settle();
-        framed
+        let charge = metered.end(message.encoded_len())?;
+        Ok(charge.into_response(frame_pooled(&context.parts.pool, &message)?))
     })
     .await
+}
+
+/// Takes a slot for a large read, and reserves its memory. A read that waits for memory holds no slot, and one that waits
+/// for a slot holds memory only if it had to wait for that before.
+async fn enter(
+    context: &Context,
+    account: &Account,
+    bytes: usize,
+) -> Result<(OwnedSemaphorePermit, Charge), CallError> {
+    let slot = context.enter_large_read().await?;
+    let mut charge = account.empty(Use::Reserved);
+    if charge.try_grow(bytes).is_ok() {
+        return Ok((slot, charge));
+    }
+    drop(slot);
+    charge.grow_to(bytes).await?;
+    Ok((context.enter_large_read().await?, charge))
 }
 
 fn is_over_allowance(error: &RangeError) -> bool {
@@ -235,90 +258,75 @@ fn is_over_allowance(error: &RangeError) -> bool {
 
 /// Runs `work` and encodes its result, in the call's own task or, if `size` is large, on a blocking thread.
 pub(super) async fn answer<M: Message + 'static>(
-    context: &Arc<Context>,
+    (context, account): (&Arc<Context>, &Account),
     size: Size,
     work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
     match size {
-        Size::Small => encode(context, None, work(context)?).await,
+        Size::Small => encode(context, account.empty(Use::Reserved), work(context)?).await,
         // Boxed, so that the tasks of the many small reads stay small.
-        Size::Large { bytes } => Box::pin(answer_blocking(context, bytes, work)).await,
+        Size::Large { bytes } => Box::pin(answer_blocking((context, account), bytes, work)).await,
     }
 }
 
 /// Runs `work` and encodes its result on a blocking thread, with memory for about this many bytes.
 async fn answer_blocking<M: Message + 'static>(
-    context: &Arc<Context>,
+    (context, account): (&Arc<Context>, &Account),
     bytes: usize,
     work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
-    let slot = context.enter_large_read().await?;
-    let mut grant = context.parts.memory_limit.grant(answer_bytes(bytes)).await?;
+    let (slot, mut charge) = enter(context, account, answer_bytes(bytes)).await?;
     run_with_slot(context, slot, move |context| {
         let message = work(context)?;
-        grant.grow_now(answer_bytes(message.encoded_len()))?;
-        let framed = frame_pooled(&context.parts.pool, &message);
-        grant.settle();
-        framed
+        charge.grow_now(answer_bytes(message.encoded_len()))?;
+        Ok(charge.into_response(frame_pooled(&context.parts.pool, &message)?))
     })
     .await
 }
 
-/// Requests memory for a read and its response of about this many bytes; `None` if that is too little to matter.
-pub(super) async fn grant_for(context: &Context, bytes: usize) -> Result<Option<Grant>, CallError> {
-    if bytes <= LARGE_BYTES {
-        return Ok(None);
-    }
-    Ok(Some(Box::pin(context.parts.memory_limit.grant(answer_bytes(bytes))).await?))
-}
-
-/// Encodes a response, on a blocking thread if it is long. Requests more memory if `granted` is not enough.
+/// Encodes a response, on a blocking thread if it is long. The reservation `charge` grows if it is too small.
 pub(super) async fn encode<M: Message + 'static>(
     context: &Arc<Context>,
-    granted: Option<Grant>,
+    mut charge: Charge,
     message: M,
 ) -> Result<Bytes, CallError> {
     let bytes = message.encoded_len();
-    if bytes <= LARGE_BYTES {
+    if bytes <= COVERED_BYTES {
         return frame_pooled(&context.parts.pool, &message);
     }
-    let encoding = async {
-        let mut grant = granted.unwrap_or_else(|| context.parts.memory_limit.grant_unasked(0));
-        grant.grow_to(answer_bytes(bytes)).await?;
-        encode_granted(context, grant, bytes, message).await
-    };
-    Box::pin(encoding).await
+    // No call holds data while it waits for more memory.
+    charge.grow_now(answer_bytes(bytes))?;
+    Box::pin(encode_charged(context, charge, bytes, message)).await
 }
 
 /// Encodes the response to an applied command. It can no longer be refused, so it gets all the memory it needs.
 pub(super) async fn encode_applied<M: Message + 'static>(
-    context: &Arc<Context>,
+    (context, account): (&Arc<Context>, &Account),
     message: M,
 ) -> Result<Bytes, CallError> {
     let bytes = message.encoded_len();
-    if bytes <= LARGE_BYTES {
+    if bytes <= COVERED_BYTES {
         return frame_pooled(&context.parts.pool, &message);
     }
-    let grant = context.parts.memory_limit.grant_unasked(answer_bytes(bytes));
-    Box::pin(encode_granted(context, grant, bytes, message)).await
+    let mut charge = account.empty(Use::Reserved);
+    charge.resize(answer_bytes(bytes));
+    Box::pin(encode_charged(context, charge, bytes, message)).await
 }
 
-async fn encode_granted<M: Message + 'static>(
+async fn encode_charged<M: Message + 'static>(
     context: &Arc<Context>,
-    grant: Grant,
+    charge: Charge,
     bytes: usize,
     message: M,
 ) -> Result<Bytes, CallError> {
     let encode = move |context: &Context| {
-        let framed = frame_pooled(&context.parts.pool, &message);
-        grant.settle();
-        framed
+        Ok(charge.into_response(frame_pooled(&context.parts.pool, &message)?))
     };
     run(context, bytes > FEW_BYTES, encode).await
 }
 
 /// Memory for a response: the data read, and the encoded bytes.
-fn answer_bytes(encoded_bytes: usize) -> usize {
+pub(super) fn answer_bytes(encoded_bytes: usize) -> usize {
     encoded_bytes.saturating_mul(2)
 }
 

@@ -12,6 +12,12 @@ use tower::ServiceExt;
 
 use super::reply::{self, ReplyBody};
 
+/// Estimated memory of a call: its task, the library's buffers, and one request.
+pub(super) const CALL_BYTES: usize = 64 << 10;
+
+/// Maximum size of a request, which holds the name of a file or a symbol.
+const REQUEST_BYTES_MAX: usize = 16 << 10;
+
 const BUILT_IN: &str = "the descriptors are part of the program";
 
 /// The reflection service for etcd's services and gRPC's own, in both versions of the protocol.
@@ -25,8 +31,12 @@ impl Reflection {
                 .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         };
-        let reflection = describe().build_v1().expect(BUILT_IN);
-        let reflection_alpha = describe().build_v1alpha().expect(BUILT_IN);
+        let reflection =
+            describe().build_v1().expect(BUILT_IN).max_decoding_message_size(REQUEST_BYTES_MAX);
+        let reflection_alpha = describe()
+            .build_v1alpha()
+            .expect(BUILT_IN)
+            .max_decoding_message_size(REQUEST_BYTES_MAX);
         let routes = Routes::new(reflection).add_service(reflection_alpha);
         Reflection(routes.prepare())
     }

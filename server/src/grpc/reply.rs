@@ -3,10 +3,10 @@
 use std::convert::Infallible;
 use std::fmt::Write;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
@@ -17,6 +17,7 @@ use tonic::Status;
 use super::gzip::{self, GRPC_ENCODING};
 use super::prefix::{PREFIX_BYTES, prefix};
 use crate::errors::{CallError, MessageError};
+use crate::memory::{Account, Charge, Throttle};
 
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -46,8 +47,8 @@ pub(super) fn frame_pooled(pool: &BufferPool, message: &impl Message) -> Result<
 #[derive(Default)]
 pub(crate) struct ReplyBody {
     content: Content,
-    /// Compresses each message with gzip.
-    is_gzip: bool,
+    /// Set if each message is compressed with gzip: the account for the results.
+    gzip: Option<Account>,
 }
 
 /// The framed messages of one call, as they become ready.
@@ -68,8 +69,8 @@ enum Content {
     Plain(Bytes),
     /// Plain HTTP, as it becomes ready.
     Streamed(Pin<Box<dyn Stream<Item = Bytes> + Send>>),
-    /// The response of a service built with tonic.
-    Tonic(tonic::body::Body),
+    /// The response of a service built with tonic, and the charge of its call once it has one.
+    Tonic(tonic::body::Body, Option<Box<(Charge, Throttle)>>),
 }
 
 /// The response of a call that succeeded with one message.
@@ -97,33 +98,56 @@ pub(super) fn with_error(error: CallError) -> Response<ReplyBody> {
 }
 
 /// Turns on gzip for the messages of `response`.
-pub(super) fn compressed(mut response: Response<ReplyBody>) -> Response<ReplyBody> {
+pub(super) fn compressed(
+    mut response: Response<ReplyBody>,
+    account: &Account,
+) -> Response<ReplyBody> {
     response.headers_mut().insert(GRPC_ENCODING, gzip::GZIP);
-    response.body_mut().is_gzip = true;
+    response.body_mut().gzip = Some(account.clone());
     response
 }
 
 /// The response of a service built with tonic.
 pub(super) fn from_tonic(mut response: Response<tonic::body::Body>) -> Response<ReplyBody> {
     encode_text_again(response.headers_mut());
-    response.map(|body| ReplyBody { content: Content::Tonic(body), is_gzip: false })
+    response.map(|body| ReplyBody { content: Content::Tonic(body, None), gzip: None })
 }
 
 fn respond(content: Content) -> Response<ReplyBody> {
-    let mut response = Response::new(ReplyBody { content, is_gzip: false });
+    let mut response = Response::new(ReplyBody { content, gzip: None });
     response.headers_mut().insert(CONTENT_TYPE, GRPC);
     response
 }
 
 impl ReplyBody {
+    /// Charges a plain HTTP body to `account`.
+    pub(crate) fn charged(self, account: &Account) -> ReplyBody {
+        let account = account.clone();
+        let content = match self.content {
+            Content::Plain(bytes) => Content::Plain(account.hold(bytes)),
+            Content::Streamed(pieces) => {
+                Content::Streamed(Box::pin(pieces.map(move |it| account.hold(it))))
+            }
+            other => other,
+        };
+        ReplyBody { content, ..self }
+    }
+
+    /// Keeps the charge of a call of a service built with tonic, and charges its responses to the same account.
+    pub(super) fn keep(&mut self, charge: Charge) {
+        if let Content::Tonic(_, kept) = &mut self.content {
+            *kept = Some(Box::new((charge, Throttle::default())));
+        }
+    }
+
     /// A plain HTTP body.
     pub(crate) fn plain(bytes: impl Into<Bytes>) -> ReplyBody {
-        ReplyBody { content: Content::Plain(bytes.into()), is_gzip: false }
+        ReplyBody { content: Content::Plain(bytes.into()), gzip: None }
     }
 
     /// A plain HTTP body that is sent as it becomes ready.
     pub(crate) fn streamed(pieces: Pin<Box<dyn Stream<Item = Bytes> + Send>>) -> ReplyBody {
-        ReplyBody { content: Content::Streamed(pieces), is_gzip: false }
+        ReplyBody { content: Content::Streamed(pieces), gzip: None }
     }
 }
 
@@ -201,6 +225,26 @@ impl FrameSplitter {
     }
 }
 
+/// The next frame of a service built with tonic, once its client may get one.
+fn poll_tonic(
+    body: &mut tonic::body::Body,
+    mut kept: Option<&mut (Charge, Throttle)>,
+    cx: &mut Context<'_>,
+) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    if let Some((charge, throttle)) = &mut kept {
+        ready!(throttle.poll(charge.account(), cx));
+    }
+    Pin::new(body).poll_frame(cx).map_ok(|mut frame| {
+        if let Some(trailers) = frame.trailers_mut() {
+            encode_text_again(trailers);
+        }
+        match kept {
+            Some((charge, _)) => frame.map_data(|data| charge.account().hold(data)),
+            None => frame,
+        }
+    })
+}
+
 impl Body for ReplyBody {
     type Data = Bytes;
     type Error = Infallible;
@@ -209,10 +253,10 @@ impl Body for ReplyBody {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let ReplyBody { content, is_gzip } = self.get_mut();
-        let pack = |framed: Bytes| match is_gzip.then(|| gzip::deflate(&framed)).flatten() {
-            Some(compressed) => Frame::data(compressed),
-            None => Frame::data(framed),
+        let ReplyBody { content, gzip } = self.get_mut();
+        let pack = |framed: Bytes| {
+            let compress = |account: &Account| Some(account.hold(gzip::deflate(&framed)?));
+            Frame::data(gzip.as_ref().and_then(compress).unwrap_or(framed))
         };
         let (frame, next) = match std::mem::take(content) {
             Content::Nothing => return Poll::Ready(None),
@@ -241,20 +285,17 @@ impl Body for ReplyBody {
                     }
                 }
             },
-            Content::Tonic(mut body) => match Pin::new(&mut body).poll_frame(cx) {
-                Poll::Ready(Some(Ok(mut frame))) => {
-                    if let Some(trailers) = frame.trailers_mut() {
-                        encode_text_again(trailers);
+            Content::Tonic(mut body, mut kept) => {
+                match poll_tonic(&mut body, kept.as_deref_mut(), cx) {
+                    Poll::Ready(Some(Ok(frame))) => (frame, Content::Tonic(body, kept)),
+                    Poll::Ready(Some(Err(status))) => (failure(status), Content::Nothing),
+                    Poll::Ready(None) => return Poll::Ready(None),
+                    Poll::Pending => {
+                        *content = Content::Tonic(body, kept);
+                        return Poll::Pending;
                     }
-                    (frame, Content::Tonic(body))
                 }
-                Poll::Ready(Some(Err(status))) => (failure(status), Content::Nothing),
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => {
-                    *content = Content::Tonic(body);
-                    return Poll::Pending;
-                }
-            },
+            }
         };
         *content = next;
         Poll::Ready(Some(Ok(frame)))
@@ -264,7 +305,7 @@ impl Body for ReplyBody {
         match &self.content {
             Content::Nothing => true,
             Content::Plain(bytes) => bytes.is_empty(),
-            Content::Tonic(body) => body.is_end_stream(),
+            Content::Tonic(body, _) => body.is_end_stream(),
             _ => false,
         }
     }

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Body;
 use tonic::Code;
 
 use super::call::Call;
-use super::context::{CLIENT_API_VERSION, Context, Permit, Requester};
+use super::context::{Access, CLIENT_API_VERSION, Context, Keys, Permit, Requester};
+use super::decode::decoded_txn_bytes;
 use super::method::{Handler, Method};
-use super::reflection::Reflection;
+use super::reflection::{self, Reflection};
 use super::reply::{self, Messages, ReplyBody};
 use super::requests::Requests;
 use super::table::{self, METHODS};
@@ -23,11 +24,18 @@ use crate::audit::Audited;
 use crate::auth::{Caller, Credentials};
 use crate::embedding::HostServices;
 use crate::errors::CallError;
+use crate::memory::{Account, COVERED_BYTES, Charge};
 use crate::metrics::{MethodMetrics, Metrics, OpenCall};
 use crate::version::VERSIONS;
 
 /// The header of a status response that has this member's version of kvorum. etcd's message has no field for it.
 const VERSION_HEADER: &str = "kvorum-version";
+
+/// Estimated memory of a streaming call, beyond that of its HTTP/2 stream: its state, and the task and queue of a watch.
+const STREAM_BYTES: usize = 4 << 10;
+
+/// Number of copies that a streaming call may keep of its only request.
+const REQUEST_COPIES: usize = 4;
 
 /// Successful response of a call.
 enum Answered {
@@ -88,6 +96,19 @@ impl GrpcService {
         &self.shared.context
     }
 
+    /// Lets the connection leave the share of clients that have not signed in, if a request names a user.
+    pub(crate) fn note_user(&self, headers: &HeaderMap) {
+        let GrpcService { shared, caller } = self;
+        let (parts, auth) = (&shared.context.parts, shared.context.reader().auth());
+        parts.memory_limit.set_has_users(auth.is_enabled());
+        if caller.account.is_anonymous()
+            && let Ok(Some(_)) =
+                parts.authenticator.identify(&Credentials::of(headers, caller), &auth.rules())
+        {
+            caller.account.sign_in();
+        }
+    }
+
     /// Answers one gRPC request, also one that the JSON gateway has made. A panic in its handler fails only this
     /// request.
     ///
@@ -99,22 +120,48 @@ impl GrpcService {
     {
         let GrpcService { shared, caller } = self;
         let (head, body) = request.into_parts();
+        self.note_user(&head.headers);
         if Reflection::takes(head.uri.path()) {
-            return Box::pin(shared.reflection.answer(Request::from_parts(head, body))).await;
+            let answer = shared.reflection.answer(Request::from_parts(head, body));
+            return Box::pin(charged(&caller.account, reflection::CALL_BYTES, answer)).await;
         }
         if let Some(service) = shared.host.find(head.uri.path()) {
-            let request = Request::from_parts(head, body);
-            return Box::pin(host::answer(&shared.context, service, request)).await;
+            let answer = host::answer(&shared.context, service, Request::from_parts(head, body));
+            return Box::pin(charged(&caller.account, STREAM_BYTES, answer)).await;
         }
         let answered =
             AssertUnwindSafe(shared.call(head.uri.path(), (&head.headers, caller), body));
         let answered = answered.catch_unwind().await;
         let answered = answered.unwrap_or_else(|_| Err(shared.context.note_panic()));
         match answered {
-            Ok(response) if gzip::is_used(&head.headers) => reply::compressed(response),
+            Ok(response) if gzip::is_used(&head.headers) => {
+                reply::compressed(response, &caller.account)
+            }
             Ok(response) => response,
             Err(error) => reply::with_error(error),
         }
+    }
+}
+
+/// Answers a call of a service built with tonic, which is charged `bytes` until its response ends.
+async fn charged(
+    account: &Account,
+    bytes: usize,
+    answer: impl Future<Output = Response<ReplyBody>>,
+) -> Response<ReplyBody> {
+    let charge = match account.lasting(bytes) {
+        Ok(charge) => charge,
+        Err(shortage) => return reply::with_error(shortage.into()),
+    };
+    let mut response = answer.await;
+    response.body_mut().keep(charge);
+    response
+}
+
+impl Answered {
+    /// The messages of a streaming call, which keeps `charge` until it ends.
+    fn stream(messages: Messages, charge: Charge) -> Answered {
+        Answered::Many(Box::pin(messages.inspect(move |_| _ = &charge)))
     }
 }
 
@@ -203,38 +250,59 @@ impl Shared {
             Box::pin(starting::wait(context)).await?;
         }
         let requester = || Requester::new((method.path, method.access), headers, caller);
+        let account = &caller.account;
         match &method.handler {
             Handler::Unary(handler) => {
                 let call = self.receive(method, (headers, caller), body, records).await?;
-                handler.answer(call).await.map(Answered::One)
+                if !method.is_listing {
+                    return handler.answer(call).await.map(Answered::One);
+                }
+                // Boxed, to keep the tasks of other calls small.
+                let response = Box::pin(handler.answer(call)).await?;
+                account.admit_response(response.len())?;
+                Ok(Answered::One(response))
             }
             Handler::ResponseStream(handler) => {
                 let call = self.receive(method, (headers, caller), body, records).await?;
-                handler(call).await.map(Answered::Many)
+                let charge = account.lasting(STREAM_BYTES + call.encoded.len() * REQUEST_COPIES)?;
+                Ok(Answered::stream(handler(call).await?, charge))
             }
             Handler::Watch => {
-                let requests = self.requests(counted, headers, body);
-                watch::watch(context.clone(), headers, requests, requester()).map(Answered::Many)
+                let charge = account.lasting(STREAM_BYTES)?;
+                let requests = self.requests(counted, (headers, account), body);
+                Ok(Answered::stream(
+                    watch::watch(context.clone(), headers, requests, requester())?,
+                    charge,
+                ))
             }
             Handler::LeaseKeepAlive => {
-                let requests = self.requests(counted, headers, body);
-                lease::keep_alive(context.clone(), headers, requests, requester())
-                    .map(Answered::Many)
+                let charge = account.lasting(STREAM_BYTES)?;
+                let requests = self.requests(counted, (headers, account), body);
+                Ok(Answered::stream(
+                    lease::keep_alive(context.clone(), headers, requests, requester())?,
+                    charge,
+                ))
             }
         }
     }
 
     /// The requests of a call that streams them.
-    fn requests<B>(&self, counted: &CountedMethod, headers: &HeaderMap, body: B) -> Requests<B>
+    fn requests<B>(
+        &self,
+        counted: &CountedMethod,
+        (headers, account): (&HeaderMap, &Account),
+        body: B,
+    ) -> Requests<B>
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let bytes_max = self.context.parts.config.limits.message_bytes_max();
-        let requests = Requests::new(body, headers, bytes_max, &self.context.receiving);
-        requests.counted(counted.metrics.as_ref())
+        let parts = &self.context.parts;
+        let requests =
+            Requests::new(body, headers, parts.config.limits.message_bytes_max(), account);
+        requests.counted(counted.metrics.as_ref(), &parts.traffic)
     }
 
-    /// Takes a slot for a call, receives its only request message, and checks that its client may send it.
+    /// Receives the only request message of a call, and checks that its client may send it.
     async fn receive<'a, B>(
         &'a self,
         method: &'static Method,
@@ -246,9 +314,16 @@ impl Shared {
         B: Body<Data = Bytes> + Unpin,
     {
         let context = &self.context;
-        let slot = context.enter()?;
+        context.parts.traffic.note();
         let bytes_max = context.parts.config.limits.message_bytes_max();
-        let encoded = receive::message(body, headers, bytes_max, &context.receiving).await?;
+        let encoded = receive::message(body, headers, bytes_max, &caller.account).await?;
+        let is_txn = method.access == Access::Keys(Keys::Txn);
+        let _decoded = match is_txn.then(|| decoded_txn_bytes(&encoded)) {
+            Some(bytes) if bytes > 2 * COVERED_BYTES => {
+                Some(Box::pin(caller.account.reserve(bytes)).await?)
+            }
+            _ => None,
+        };
         open.count_received(encoded.len());
         audited.received(|| encoded.clone());
         let permit = match Permit::while_open(context) {
@@ -259,7 +334,8 @@ impl Shared {
             }
         };
         audited.permitted(|| permit.user());
-        Ok(Call::new(context, method.serves_learner, (headers, caller), (encoded, permit), slot))
+        let serves_learner = method.serves_learner;
+        Ok(Call { context, serves_learner, headers, caller, encoded, permit, _decoded })
     }
 }
 

@@ -22,13 +22,13 @@ use kvorum_machine::BackupBase;
 use kvorum_proto::admin::IncrementRequest;
 use kvorum_proto::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use kvorum_proto::errors::EtcdError;
-use tokio::sync::OwnedSemaphorePermit;
 use tracing::warn;
 
 use super::call::Call;
 use super::context::{Context, Permit};
 use super::reply::{Messages, frame};
 use crate::errors::CallError;
+use crate::memory::Charge;
 use crate::version::VERSIONS;
 
 /// Bytes of state in one message.
@@ -76,11 +76,11 @@ pub(super) async fn increment(call: Call<'_>) -> Result<Messages, CallError> {
 
 async fn send(call: Call<'_>, rules: BackupRules) -> Result<Messages, CallError> {
     let context = call.context.clone();
-    let (slot, since) = (context.enter_stream()?, Instant::now());
+    let (charge, since) = (call.account().reserve(READ_BYTES).await?, Instant::now());
     let backup = back_up(&context, &call.permit, rules).await?;
     let (read, sent_bytes) = (Bytes::new(), 0);
     let permit = call.permit.clone();
-    let streaming = Streaming { context, permit, backup, since, read, sent_bytes, _slot: slot };
+    let streaming = Streaming { context, permit, backup, since, read, sent_bytes, charge };
     Ok(Box::pin(stream::unfold(Some(streaming), |streaming| async move {
         let mut streaming = streaming?;
         let next = AssertUnwindSafe(streaming.next()).catch_unwind().await;
@@ -129,7 +129,8 @@ struct Streaming {
     /// Data read and not sent yet.
     read: Bytes,
     sent_bytes: u64,
-    _slot: OwnedSemaphorePermit,
+    /// The memory of `read`.
+    charge: Charge,
 }
 
 impl Streaming {
@@ -159,12 +160,13 @@ impl Streaming {
         };
         let blob = self.read.split_to(piece_bytes.min(self.read.len()));
         self.sent_bytes += blob.len() as u64;
-        Some(frame(&SnapshotResponse {
+        let framed = frame(&SnapshotResponse {
             header: self.context.header(self.backup.revision()),
             remaining_bytes: state_bytes.saturating_sub(self.sent_bytes),
             blob,
             version: VERSIONS.storage.to_owned(),
-        }))
+        });
+        Some(framed.map(|framed| self.charge.account().hold(framed)))
     }
 }
 

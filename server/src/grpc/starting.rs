@@ -24,7 +24,6 @@ pub(super) fn must_wait(context: &Context, headers: &HeaderMap, serves_learner: 
 
 /// Waits until the member has caught up.
 pub(super) async fn wait(context: &Context) -> Result<(), CallError> {
-    let _slot = context.enter_waiting()?;
     let catching_up = async {
         loop {
             match context.parts.member.caught_up().await {

@@ -39,14 +39,14 @@ pub(crate) static METHODS: &[Method] = &[
 
     unary("/v3electionpb.Election/Campaign", Access::Keys(Keys::Candidates), |call| concurrency::campaign(call).boxed()),
     unary("/v3electionpb.Election/Proclaim", Access::Keys(Keys::Proclaimed), |call| concurrency::proclaim(call).boxed()),
-    unary("/v3electionpb.Election/Leader", Access::Keys(Keys::Leader), |call| concurrency::leader(call).boxed()),
+    unary("/v3electionpb.Election/Leader", Access::Keys(Keys::Leader), |call| concurrency::leader(call).boxed()).listing(),
     response_stream("/v3electionpb.Election/Observe", Access::Keys(Keys::Leader), |call| concurrency::observe(call).boxed()),
     unary("/v3electionpb.Election/Resign", Access::Keys(Keys::Resigned), |call| concurrency::resign(call).boxed()),
 
     unary("/etcdserverpb.Cluster/MemberAdd", Root, |call| cluster::add(call).boxed()),
     unary("/etcdserverpb.Cluster/MemberRemove", Root, |call| cluster::remove(call).boxed()),
     unary("/etcdserverpb.Cluster/MemberUpdate", Root, |call| cluster::update(call).boxed()),
-    unary("/etcdserverpb.Cluster/MemberList", AnyUser, |call| cluster::list(call).boxed()),
+    unary("/etcdserverpb.Cluster/MemberList", AnyUser, |call| cluster::list(call).boxed()).listing(),
     unary("/etcdserverpb.Cluster/MemberPromote", Root, |call| cluster::promote(call).boxed()),
 
     unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners(),
@@ -63,15 +63,15 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/etcdserverpb.Auth/AuthStatus", Open, |call| auth::status(call).boxed()),
     unary("/etcdserverpb.Auth/Authenticate", Open, |call| auth::authenticate(call).boxed()),
     unary("/etcdserverpb.Auth/UserAdd", Root, |call| auth::add_user(call).boxed()),
-    unary("/etcdserverpb.Auth/UserGet", RootOrSelf, |call| auth::get_user(call).boxed()),
-    unary("/etcdserverpb.Auth/UserList", Root, |call| auth::list_users(call).boxed()),
+    unary("/etcdserverpb.Auth/UserGet", RootOrSelf, |call| auth::get_user(call).boxed()).listing(),
+    unary("/etcdserverpb.Auth/UserList", Root, |call| auth::list_users(call).boxed()).listing(),
     unary("/etcdserverpb.Auth/UserDelete", Root, |call| auth::delete_user(call).boxed()),
     unary("/etcdserverpb.Auth/UserChangePassword", Root, |call| auth::change_password(call).boxed()),
     unary("/etcdserverpb.Auth/UserGrantRole", Root, |call| auth::grant_role(call).boxed()),
     unary("/etcdserverpb.Auth/UserRevokeRole", Root, |call| auth::revoke_role(call).boxed()),
     unary("/etcdserverpb.Auth/RoleAdd", Root, |call| auth::add_role(call).boxed()),
-    unary("/etcdserverpb.Auth/RoleGet", RootOrOwnRole, |call| auth::get_role(call).boxed()),
-    unary("/etcdserverpb.Auth/RoleList", Root, |call| auth::list_roles(call).boxed()),
+    unary("/etcdserverpb.Auth/RoleGet", RootOrOwnRole, |call| auth::get_role(call).boxed()).listing(),
+    unary("/etcdserverpb.Auth/RoleList", Root, |call| auth::list_roles(call).boxed()).listing(),
     unary("/etcdserverpb.Auth/RoleDelete", Root, |call| auth::delete_role(call).boxed()),
     unary("/etcdserverpb.Auth/RoleGrantPermission", Root, |call| auth::grant_permission(call).boxed()),
     unary("/etcdserverpb.Auth/RoleRevokePermission", Root, |call| auth::revoke_permission(call).boxed()),
@@ -80,12 +80,12 @@ pub(crate) static METHODS: &[Method] = &[
     response_stream("/grpc.health.v1.Health/Watch", Open, |call| health::watch(call).boxed()),
     unary("/grpc.health.v1.Health/List", Open, |call| health::list(call).boxed()),
 
-    unary("/kvorum.admin.v1.Heap/Stats", Root, |call| heap::stats(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Heap/Stats", Root, |call| heap::stats(call).boxed()).for_learners().listing(),
     unary("/kvorum.admin.v1.Heap/GetPolicy", Root, |call| heap::get_policy(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/SetPolicy", Root, |call| heap::set_policy(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/Set", Root, |call| heap::set(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/Purge", Root, |call| heap::purge(call).boxed()).for_learners(),
-    unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners().listing(),
 
     response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
@@ -93,7 +93,7 @@ pub(crate) static METHODS: &[Method] = &[
 ];
 
 const fn method(path: &'static str, access: Access, handler: Handler) -> Method {
-    Method { path, access, serves_learner: false, handler }
+    Method { path, access, serves_learner: false, is_listing: false, handler }
 }
 
 const fn unary(path: &'static str, access: Access, handler: UnaryHandler) -> Method {
@@ -112,6 +112,11 @@ impl Method {
     /// Lets learners answer it too.
     const fn for_learners(self) -> Method {
         Method { serves_learner: true, ..self }
+    }
+
+    /// Lets its response be refused when memory is short.
+    const fn listing(self) -> Method {
+        Method { is_listing: true, ..self }
     }
 }
 

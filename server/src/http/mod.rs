@@ -44,6 +44,7 @@ use serde_json::json;
 
 use crate::config::{ConsoleAccess, GatewayOptions};
 use crate::grpc::{Context, GrpcService, ReplyBody};
+use crate::memory::Account;
 use crate::version::{VERSIONS, Versions};
 use query::Query;
 
@@ -80,18 +81,18 @@ where
     let page = name_below(console::PREFIX, &path).filter(|_| options.console != ConsoleAccess::Off);
     let is_private = is_gateway || page.is_some() || path.starts_with("/debug/");
     let readable_by = access::readable_by(options, request.headers(), is_private);
-    let method = request.method().clone();
+    let (method, account) = (request.method().clone(), &service.caller().account);
     let profile = name_below(profiles::PREFIX, &path).filter(|_| options.has_profiles);
     let answer = if is_gateway && method != Method::OPTIONS {
         answer_gateway(service, options, &path, request).await
     } else if let Some(name) = page.filter(|_| method != Method::OPTIONS) {
-        console::answer(service.context(), options.console, &method, name)
+        charged(console::answer(service.context(), options.console, &method, name), account)
     } else if let Some(name) = profile.filter(|_| method != Method::OPTIONS) {
         let uri = request.map(drop).uri().clone();
-        profiles::answer(service.context(), &method, name, &Query::of(&uri)).await
+        charged(profiles::answer(service.context(), &method, name, &Query::of(&uri)).await, account)
     } else {
         // The body is dropped first: it cannot be borrowed by a task that may move to another thread.
-        answer_path(service.context(), &request.map(drop), &path).await
+        charged(answer_path(service.context(), &request.map(drop), &path).await, account)
     };
     let answer = match readable_by {
         Some(origin) => respond::to_origin(origin, answer),
@@ -112,18 +113,31 @@ where
     if let Err(refusal) = access::check_page(options, &request) {
         return *refusal;
     }
-    gateway::answer(service, path, request).await
+    gateway::answer(service, path, request)
+        .await
+        .map(|body| body.charged(&service.caller().account))
+}
+
+/// Charges a page to its client, or refuses it if the client has too many unread ones.
+fn charged(page: Response<ReplyBody>, account: &Account) -> Response<ReplyBody> {
+    match account.admit_response(0) {
+        Ok(()) => page.map(|body| body.charged(account)),
+        Err(shortage) => {
+            respond::error(StatusCode::TOO_MANY_REQUESTS, format!("memory: {shortage}"))
+        }
+    }
 }
 
 /// Answers one request on a metrics URL, which serves only metrics and health.
 pub(crate) async fn answer_scrape<B>(
     context: &Context,
+    account: &Account,
     request: &Request<B>,
 ) -> Response<ReplyBody> {
     let path = normalize(request.uri().path());
     let answer = match &*path {
         "/version" | "/debug/vars" => respond::not_found(),
-        _ => answer_path(context, request, &path).await,
+        _ => charged(answer_path(context, request, &path).await, account),
     };
     respond::to_method(request.method(), respond::to_any_origin(answer))
 }

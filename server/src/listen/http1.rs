@@ -1,34 +1,50 @@
 //! Serves an HTTP/1.1 connection. A panic that the service does not catch ends the connection's task.
 
 use std::convert::Infallible;
-use std::io::Cursor;
-use std::pin::pin;
+use std::io::{self, Cursor};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::AsyncReadExt;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tracing::debug;
 
 use super::HTTP1_IDLE_TIME_MAX;
 use super::request::{Answer, Incoming};
+use crate::memory::Charge;
 use crate::socket::Socket;
+
+/// Maximum size of the library's read buffer, and so of a request's head. This is the library's default.
+const BUFFER_BYTES_MAX: usize = 408 * 1024;
+
+/// Memory of the library's buffers on a new connection.
+const IDLE_BYTES: usize = 16 * 1024;
 
 /// Serves a connection from which `first_bytes` have been read. After `closing` it finishes the open request.
 pub(super) async fn serve<S: Answer>(
     socket: Socket,
     first_bytes: Vec<u8>,
-    service: S,
+    (service, mut charge): (S, Charge),
     closing: impl Future<Output = ()>,
 ) {
+    charge.resize(IDLE_BYTES);
+    let buffer = Mutex::new(ReadBuffer { charge, read_bytes: 0, peak_bytes: 0, is_head: true });
     let (reader, writer) = tokio::io::split(socket);
-    let socket = TokioIo::new(tokio::io::join(Cursor::new(first_bytes).chain(reader), writer));
-    let service = &service;
+    let reader = ChargedReader { reader: Cursor::new(first_bytes).chain(reader), buffer: &buffer };
+    let socket = TokioIo::new(tokio::io::join(reader, writer));
+    let (service, buffer) = (&service, &buffer);
     let answer = service_fn(|request: http::Request<_>| async move {
-        Ok::<_, Infallible>(service.answer(request.map(Incoming::Http1)).await)
+        buffer.lock().restart(false);
+        let response = service.answer(request.map(Incoming::Http1)).await;
+        buffer.lock().restart(true);
+        Ok::<_, Infallible>(response)
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HTTP1_IDLE_TIME_MAX);
+    builder.max_buf_size(BUFFER_BYTES_MAX);
     let mut connection = pin!(builder.serve_connection(socket, answer));
     let ended = tokio::select! {
         // A request that has arrived is begun before the connection is shut down.
@@ -41,5 +57,52 @@ pub(super) async fn serve<S: Answer>(
     };
     if let Err(error) = ended {
         debug!(%error, "client connection ended");
+    }
+}
+
+/// The estimated size of the library's read buffer, which grows with the longest head or body and does not shrink.
+struct ReadBuffer {
+    charge: Charge,
+    /// Bytes read for the current head or body.
+    read_bytes: usize,
+    peak_bytes: usize,
+    /// True while no handler runs. A handler charges a body itself, and can say why it refuses one.
+    is_head: bool,
+}
+
+impl ReadBuffer {
+    fn restart(&mut self, is_head: bool) {
+        (self.read_bytes, self.is_head) = (0, is_head);
+    }
+
+    fn add(&mut self, bytes: usize) -> io::Result<()> {
+        self.read_bytes = (self.read_bytes + bytes).min(BUFFER_BYTES_MAX);
+        if self.read_bytes <= self.peak_bytes {
+            return Ok(());
+        }
+        self.peak_bytes = self.read_bytes;
+        if self.is_head {
+            return self.charge.grow_now(IDLE_BYTES + self.peak_bytes).map_err(io::Error::other);
+        }
+        self.charge.resize(IDLE_BYTES + self.peak_bytes);
+        Ok(())
+    }
+}
+
+/// A reader that charges what it reads.
+struct ChargedReader<'a, R> {
+    reader: R,
+    buffer: &'a Mutex<ReadBuffer>,
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for ChargedReader<'_, R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        ready!(Pin::new(&mut self.reader).poll_read(cx, into))?;
+        Poll::Ready(self.buffer.lock().add(into.filled().len() - before))
     }
 }

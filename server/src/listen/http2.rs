@@ -10,6 +10,7 @@ use tracing::{debug, error};
 
 use super::request::{Answer, Incoming};
 use crate::clock;
+use crate::memory::Charge;
 use crate::socket::Socket;
 
 /// Limits the errors about panics.
@@ -18,24 +19,38 @@ static PANICS: LazyLock<RepeatLimit> = LazyLock::new(clock::repeat_limit);
 /// Serves a connection whose preface has been read. After `closing` it finishes the open requests.
 pub(super) async fn serve<S: Answer>(
     socket: Socket,
-    service: S,
+    (service, buffers): (S, Charge),
     settings: Settings,
     closing: impl Future<Output = ()>,
 ) {
-    if let Err(error) = kvorum_http2::serve(socket, Calls(&service), settings, closing).await {
+    if let Err(error) =
+        kvorum_http2::serve(socket, Calls { service: &service, buffers }, settings, closing).await
+    {
         debug!(%error, "client connection ended");
     }
 }
 
 /// The service of a connection, which its requests borrow.
-struct Calls<'a, S>(&'a S);
+struct Calls<'a, S> {
+    service: &'a S,
+    /// The memory of the connection's streams and buffers.
+    buffers: Charge,
+}
 
 impl<'a, S: Answer> Service for Calls<'a, S> {
     type Body = S::Body;
     type Future = BoxFuture<'a, Response<S::Body>>;
 
     fn call(&self, request: Request<RequestBody>) -> Self::Future {
-        Box::pin(self.0.answer(request.map(Incoming::Http2)))
+        Box::pin(self.service.answer(request.map(Incoming::Http2)))
+    }
+
+    fn try_hold(&mut self, bytes: usize) -> bool {
+        self.buffers.grow_now(bytes).is_ok()
+    }
+
+    fn hold(&mut self, bytes: usize) {
+        self.buffers.resize(bytes);
     }
 
     fn note_panic(&self) {

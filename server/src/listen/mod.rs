@@ -5,13 +5,14 @@
 //!
 //! | resource | limit | at the limit |
 //! |---|---|---|
-//! | connections | [`Builder::connections_max`](crate::Builder::connections_max) | closed at once |
+//! | connections | open files, memory, [`Builder::connections_max`](crate::Builder::connections_max) | closed at once |
+//! | memory of a connection | its [`Account`](crate::memory::Account) | slowed, refused, closed |
 //! | TLS handshakes under way | [`TLS_HANDSHAKES_MAX`] | the oldest one is given up |
 //! | TLS handshake | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | preface and settings, or the first bytes of HTTP/1.1 | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | idle time of an HTTP/1.1 connection | [`HTTP1_IDLE_TIME_MAX`] | closed |
 //! | silence on an HTTP/2 connection | [`KeepAlive::pings`](crate::config::KeepAlive) | closed |
-//! | pings from the client | one in [`KeepAlive::client_interval_min`](crate::config::KeepAlive) | `GOAWAY too_many_pings` |
+//! | pings from a client without TLS | one in [`KeepAlive::client_interval_min`](crate::config::KeepAlive) | `GOAWAY too_many_pings` |
 //! | streams of a connection | [`Limits::max_concurrent_streams`](crate::config::Limits) | `REFUSED_STREAM` |
 
 use std::time::Duration;
@@ -24,6 +25,10 @@ mod serve;
 
 pub(crate) use request::{Answer, Incoming};
 pub(crate) use serve::{ClientPort, ClientPortLimits};
+
+/// Estimated memory of an idle connection, without and with TLS.
+const PLAIN_BYTES: u32 = 8 << 10;
+const TLS_BYTES: u32 = 24 << 10;
 
 /// Maximum number of TLS handshakes under way. A client finishes its own within a few round trips.
 const TLS_HANDSHAKES_MAX: usize = 1024;

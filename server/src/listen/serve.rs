@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{AbortRegistration, Abortable};
 use kvorum_consensus::RepeatLimit;
 use kvorum_http2::Settings;
 use kvorum_tls::{Refusal, Tls, is_tls};
@@ -14,10 +15,12 @@ use tracing::{debug, warn};
 
 use super::opening::Opening;
 use super::request::Answer;
-use super::{HANDSHAKE_TIME_MAX, TLS_HANDSHAKES_MAX, http1, http2};
+use super::{HANDSHAKE_TIME_MAX, PLAIN_BYTES, TLS_BYTES, TLS_HANDSHAKES_MAX, http1, http2};
 use crate::auth::Caller;
 use crate::clock;
 use crate::config::KeepAlive;
+use crate::limits::Limit;
+use crate::memory::{Account, MemoryLimit, Use};
 use crate::socket::{Handshake, Handshakes, Listener, Socket};
 
 /// Pause after a failed accept, for example when the process has run out of file descriptors.
@@ -38,24 +41,33 @@ pub(crate) struct ClientPortLimits {
 pub(crate) struct ClientPort<S> {
     service: S,
     limits: ClientPortLimits,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
+    memory_limit: MemoryLimit,
     handshakes: Arc<Handshakes>,
     warnings: RepeatLimit,
     closing: watch::Receiver<bool>,
+}
+
+/// A connection that the limits have let in.
+struct Admitted {
+    _permit: OwnedSemaphorePermit,
+    account: Account,
+    /// Aborted if the connection must give up its memory.
+    evicted: AbortRegistration,
 }
 
 impl<S: Answer> ClientPort<S> {
     /// Creates a port that serves `service` until `closing` becomes true.
     pub(crate) fn new(
         service: S,
-        limits: ClientPortLimits,
+        (limits, memory_limit): (ClientPortLimits, &MemoryLimit),
         closing: watch::Receiver<bool>,
     ) -> Arc<ClientPort<S>> {
-        let places = Arc::new(Semaphore::new(limits.connections_max));
         Arc::new(ClientPort {
             service,
             limits,
-            places,
+            permits: Arc::new(Semaphore::new(limits.connections_max)),
+            memory_limit: memory_limit.clone(),
             handshakes: Handshakes::new(TLS_HANDSHAKES_MAX),
             warnings: clock::repeat_limit(),
             closing,
@@ -93,8 +105,8 @@ impl<S: Answer> ClientPort<S> {
                     tasks.spawn(self.clone().secure(socket, tls.clone(), handshake));
                 }
                 None => {
-                    if let Some(place) = self.place() {
-                        tasks.spawn(self.clone().drive(socket, place));
+                    if let Some(admitted) = self.admit(&socket, PLAIN_BYTES) {
+                        tasks.spawn(self.clone().drive(socket, admitted));
                     }
                 }
             }
@@ -103,16 +115,21 @@ impl<S: Answer> ClientPort<S> {
         while tasks.join_next().await.is_some() {}
     }
 
-    /// A place for one more connection, if there is one.
-    fn place(&self) -> Option<OwnedSemaphorePermit> {
-        let place = self.places.clone().try_acquire_owned().ok();
-        if place.is_none() {
-            debug!("client connection closed: the limit on open connections is reached");
+    /// Lets in one more connection, which takes `bytes` while it is idle.
+    fn admit(&self, socket: &Socket, bytes: u32) -> Option<Admitted> {
+        let from = socket.remote_address();
+        let permit = self.permits.clone().try_acquire_owned().ok();
+        let admitted = permit.and_then(|_permit| {
+            let (account, evicted) = self.memory_limit.connect(from, bytes)?;
+            Some(Admitted { _permit, account, evicted })
+        });
+        if admitted.is_none() {
+            self.memory_limit.alerts().reached(Limit::Connections, || shown(from));
         }
-        place
+        admitted
     }
 
-    /// Performs the TLS handshake, and then drives the connection. It takes a place only then: connections that never
+    /// Performs the TLS handshake, and then drives the connection. It is admitted only then: connections that never
     /// finish their handshake keep nobody out.
     async fn secure(self: Arc<Self>, socket: Socket, tls: Arc<Tls>, handshake: Handshake) {
         let from = socket.remote_address();
@@ -123,21 +140,21 @@ impl<S: Answer> ClientPort<S> {
         };
         let refusal = match shaken {
             Some(Ok(Ok(socket))) => {
-                if let Some(place) = self.place() {
-                    self.drive(socket, place).await;
+                if let Some(admitted) = self.admit(&socket, TLS_BYTES) {
+                    self.drive(socket, admitted).await;
                 }
                 return;
             }
             Some(Ok(Err(error))) => Refusal::of(&error),
             Some(Err(_)) => Refusal::Lost("no handshake in time".to_owned()),
-            None => Refusal::Lost("too many handshakes are under way".to_owned()),
+            None => return self.memory_limit.alerts().reached(Limit::Handshakes, || shown(from)),
         };
         self.log_refusal(from, &refusal);
     }
 
     /// Logs why a client was refused, but not more often than once a minute for the same reason.
     fn log_refusal(&self, from: Option<SocketAddr>, refusal: &Refusal) {
-        let from = from.map_or("unix".to_owned(), |from| from.to_string());
+        let from = shown(from);
         if !refusal.is_worth_a_warning() {
             debug!(from, reason = %refusal, "TLS handshake of a client failed");
         } else if let Some(suppressed) = self.warnings.pass(&refusal.to_string()) {
@@ -148,7 +165,7 @@ impl<S: Answer> ClientPort<S> {
     /// Logs that a client speaks TLS on a plain URL.
     fn log_tls_on_plain(&self, from: Option<SocketAddr>) {
         if let Some(suppressed) = self.warnings.pass("plain") {
-            let from = from.map_or("unix".to_owned(), |from| from.to_string());
+            let from = shown(from);
             warn!(
                 from,
                 suppressed,
@@ -158,15 +175,22 @@ impl<S: Answer> ClientPort<S> {
         }
     }
 
-    async fn drive(self: Arc<Self>, mut socket: Socket, _place: OwnedSemaphorePermit) {
+    /// Serves a connection until it ends or is evicted.
+    async fn drive(self: Arc<Self>, socket: Socket, admitted: Admitted) {
+        let Admitted { _permit, account, evicted } = admitted;
+        // An eviction has been logged.
+        let _ = Abortable::new(self.serve(socket, account), evicted).await;
+    }
+
+    async fn serve(&self, mut socket: Socket, account: Account) {
         if let Err(error) = socket.set_nodelay() {
             debug!(%error, "client connection lost before its first byte");
             return;
         }
         let from = socket.remote_address();
         let certificate = socket.peer_certificate().map(AsRef::as_ref);
-        let caller = Caller::new(from, certificate, matches!(socket, Socket::Tls(_)));
-        let service = self.service.on_connection(&caller);
+        let caller = Caller::new(from, certificate, matches!(socket, Socket::Tls(_)), account);
+        let service = (self.service.on_connection(&caller), caller.account.empty(Use::Buffer));
         let mut closing = self.closing.clone();
         let handshake_end = Instant::now() + HANDSHAKE_TIME_MAX;
         let opening = tokio::select! {
@@ -177,7 +201,8 @@ impl<S: Answer> ClientPort<S> {
         match opening {
             Ok(Ok(Opening::Http2)) => {
                 let time_left = handshake_end.saturating_duration_since(Instant::now());
-                http2::serve(socket, service, self.limits.http2(time_left), closing).await;
+                let settings = self.limits.http2(time_left, caller.is_tls);
+                http2::serve(socket, service, settings, closing).await;
             }
             Ok(Ok(Opening::Other(bytes))) => {
                 if is_tls(&bytes) {
@@ -195,14 +220,22 @@ impl<S: Answer> ClientPort<S> {
 }
 
 impl ClientPortLimits {
-    fn http2(&self, handshake_time_max: Duration) -> Settings {
+    fn http2(&self, handshake_time_max: Duration, is_tls: bool) -> Settings {
+        // etcd does not limit pings on a TLS port, and clients rely on that.
+        let client_ping_interval_min =
+            if is_tls { Duration::ZERO } else { self.keep_alive.client_interval_min };
         Settings {
             streams_max: Some(self.max_concurrent_streams).filter(|count| *count != u32::MAX),
             handshake_time_max,
-            client_ping_interval_min: self.keep_alive.client_interval_min,
+            client_ping_interval_min,
             pings: self.keep_alive.pings,
         }
     }
+}
+
+/// The address of a client, for the log.
+fn shown(from: Option<SocketAddr>) -> String {
+    from.map_or("unix".to_owned(), |from| from.to_string())
 }
 
 /// Waits until the port is closing, or the member is gone.

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use super::request::{Answer, Incoming};
 use super::{ClientPort, ClientPortLimits};
 use crate::config::{Address, KeepAlive};
+use crate::memory::MemoryLimit;
 use crate::socket::{BoundListener, Listener};
 
 struct Text(Option<Bytes>);
@@ -71,7 +72,11 @@ fn port(connections_max: usize) -> Port {
         max_concurrent_streams: u32::MAX,
         keep_alive: KeepAlive::default(),
     };
-    let port = ClientPort::new(Echo { let_go: let_go.clone() }, limits, is_closing);
+    let port = ClientPort::new(
+        Echo { let_go: let_go.clone() },
+        (limits, &MemoryLimit::default()),
+        is_closing,
+    );
     let task = tokio::spawn(port.run(Listener::new(bound).unwrap()));
     Port { address, let_go, closing, task }
 }

@@ -108,7 +108,6 @@ pub(crate) struct Memory(Arc<Inner>);
 
 struct Inner {
     resources: Resources,
-    memory_limit: MemoryLimit,
     monitor_state: Arc<MonitorState>,
     /// Settings of the flags, which the next start applies again.
     flags: Settings,
@@ -124,6 +123,7 @@ struct Resources {
     heap: Arc<dyn Allocator>,
     machine: Machine,
     pool: BufferPool,
+    memory_limit: MemoryLimit,
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
 }
@@ -141,13 +141,14 @@ impl Memory {
         heap: Heap,
         flags: &Settings,
         (disk, data_dir): (&Arc<dyn Disk>, &Path),
-        pool: &BufferPool,
+        (pool, memory_limit): (&BufferPool, &MemoryLimit),
         monitor_name: String,
     ) -> Result<(Memory, MemoryMonitor), MemoryError> {
         let resources = Resources {
             heap: Arc::new(heap),
             machine: Machine::default(),
             pool: pool.clone(),
+            memory_limit: memory_limit.clone(),
             disk: disk.clone(),
             data_dir: data_dir.to_owned(),
         };
@@ -171,7 +172,7 @@ impl Memory {
         })?;
         resources.heap.change(&startup_change(&settings, &rules))?;
         let (memory_limit, monitor_state) =
-            (MemoryLimit::default(), Arc::<MonitorState>::default());
+            (resources.memory_limit.clone(), Arc::<MonitorState>::default());
         memory_limit.set_hard_limit(rules.hard_limit_bytes);
         let own = OwnProcess {
             heap: resources.heap.clone(),
@@ -186,30 +187,17 @@ impl Memory {
             MemoryMonitor::start(steps, rules_seen, monitor_name).map_err(MemoryError::Thread)?;
         let current = Mutex::new(CurrentSettings { settings, persisted });
         let changes = Mutex::new(());
-        let inner = Inner {
-            resources,
-            memory_limit,
-            monitor_state,
-            flags: *flags,
-            rules,
-            changes,
-            current,
-        };
+        let inner = Inner { resources, monitor_state, flags: *flags, rules, changes, current };
         Ok((Memory(Arc::new(inner)), memory_monitor))
     }
 
     /// Connects a member: as leader it checks forwarded writes against this limit, and commands that it applies count
     /// as activity.
     pub(crate) fn follow(&self, member: &CoreMember) {
-        let memory_limit = self.0.memory_limit.clone();
+        let memory_limit = self.0.resources.memory_limit.clone();
         member.judge_forwarded(Box::new(move |entry| memory_limit.judge_forwarded(entry)));
         // A process serves one member, so the cell is set only once.
         let _ = self.0.monitor_state.applied.set(member.reader().applied_reader());
-    }
-
-    /// The memory limit for requests.
-    pub(crate) fn memory_limit(&self) -> &MemoryLimit {
-        &self.0.memory_limit
     }
 
     /// The detector of client activity.
@@ -226,7 +214,7 @@ impl Memory {
             settings,
             persisted,
             readings: self.0.resources.heap.readings()?,
-            memory_limit: self.0.memory_limit.figures(),
+            memory_limit: self.0.resources.memory_limit.figures(),
             purges: self.0.monitor_state.purges.figures(),
             memory_bytes: self.0.resources.machine.memory_bytes(),
         })
@@ -274,7 +262,7 @@ impl Memory {
                 false => error.into(),
             });
         }
-        self.0.memory_limit.set_hard_limit(rules.hard_limit_bytes);
+        self.0.resources.memory_limit.set_hard_limit(rules.hard_limit_bytes);
         self.0.rules.send_replace(rules);
         *self.0.current.lock() = CurrentSettings { settings, persisted };
         tracing::info!(settings = ?settings_change.settings, arena = settings_change.arena, persist = settings_change.persist, "memory settings changed");
@@ -466,6 +454,7 @@ mod tests {
                 heap: Arc::new(heap),
                 machine: Machine::at(self.system.path()),
                 pool: BufferPool::new(0),
+                memory_limit: MemoryLimit::default(),
                 disk: Arc::new(self.disk.clone()),
                 data_dir: PathBuf::from(DATA_DIR),
             };

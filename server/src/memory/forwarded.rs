@@ -7,15 +7,19 @@ use kvorum_consensus::RefusedCommands;
 use kvorum_proto::entry::{Command, CommandKind, Entry};
 use kvorum_proto::wire::TxnRequest;
 use prost::Message;
+use tokio::time::Instant;
 
-use super::memory_limit::{LARGE_BYTES, MemoryLimit};
+use super::{Account, MemoryLimit, Use};
+
+/// Forwarded writes of more bytes than this are charged.
+const LARGE_BYTES: usize = 64 * 1024;
 
 /// Time limit for a write forwarded by a follower, which must be answered well within an election timeout.
 const FORWARDED_VERDICT_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl MemoryLimit {
     /// Finds the commands in a follower's entry that must not go into the log. The follower has checked them against
-    /// its own memory, but this leader has to hold them too. Large writes need a grant, like those of this member's
+    /// its own memory, but this leader has to hold them too. Large writes are charged, like those of this member's
     /// clients.
     pub(crate) fn judge_forwarded(&self, entry: &Bytes) -> Option<RefusedCommands> {
         if !self.is_far_above() && entry.len() <= LARGE_BYTES {
@@ -31,18 +35,18 @@ impl MemoryLimit {
         let batches = Entry::decode(entry).map(|entry| entry.batches).unwrap_or_default();
         let commands = (0..).zip(batches.into_iter().flat_map(|batch| batch.commands));
         let mut refused = Vec::new();
-        // All commands share one waiting time, and so at most one verdict.
-        let mut wait = FORWARDED_VERDICT_TIME_MAX;
+        let deadline = Instant::now() + FORWARDED_VERDICT_TIME_MAX;
+        let account = Account::new(self.clone());
         for (place, command) in commands.filter(|(_, command)| may_write(command)) {
             let bytes = command.request.len();
-            let mut grant = self.grant_unasked(0);
+            let mut charge = account.empty(Use::Reserved);
             let admitted = if bytes <= LARGE_BYTES {
                 self.admit_put()
             } else {
-                grant.grow_within(bytes, &mut wait).await
+                charge.grow_until(bytes, deadline).await
             };
             match admitted {
-                Ok(()) => grant.settle(),
+                Ok(()) => charge.settle(),
                 Err(_) => refused.push(place),
             }
         }
@@ -64,7 +68,7 @@ mod tests {
     use kvorum_proto::entry::Batch;
     use kvorum_proto::wire::{PutRequest, RequestOp, request_op::Request};
 
-    use super::super::memory_limit::tests::{memory_limit, promised_mib};
+    use super::super::memory_limit::tests::promised_mib;
     use super::*;
 
     const MIB: usize = 1 << 20;
@@ -101,12 +105,12 @@ mod tests {
             Some(judging) => judging.await,
             None => Vec::new(),
         };
-        assert!(refused(&memory_limit(50)).await.is_empty());
+        assert!(refused(&MemoryLimit::using(50)).await.is_empty());
         // Memory is below the limit, but not with the wanted bytes.
-        let short = memory_limit(98);
+        let short = MemoryLimit::using(98);
         assert_eq!(refused(&short).await, [4]);
         assert_eq!(promised_mib(&short), 1);
-        assert_eq!(refused(&memory_limit(100)).await, [3, 4]);
-        assert_eq!(refused(&memory_limit(105)).await, [1, 2, 3, 4]);
+        assert_eq!(refused(&MemoryLimit::using(100)).await, [3, 4]);
+        assert_eq!(refused(&MemoryLimit::using(105)).await, [1, 2, 3, 4]);
     }
 }

@@ -5,6 +5,7 @@
 //! | always | measure the process, and check the limits |
 //! | twice a second | return freed pages whose decay time is over |
 //! | at the hard limit, or when a request would be refused | purge, measure again, then decide |
+//! | memory stays short | close the connections that hold the most: [`eviction`](super::eviction) |
 //! | above the soft limit | purge; with the policy `latency` only while there are no requests |
 //! | no activity for the quiet time | purge once |
 //!
@@ -30,6 +31,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::allocator::Allocator;
+use super::eviction::Evictor;
 use super::figures::{Purges, Reason};
 use super::machine::Machine;
 use super::memory_limit::{MemoryLimit, MemoryLimitFigures};
@@ -123,6 +125,7 @@ pub(super) struct Steps<P> {
     /// A request was short of memory, and nothing was purged since.
     is_short: bool,
     soft_pause: Duration,
+    evictor: Evictor,
     warnings: RepeatLimit,
 }
 
@@ -145,6 +148,7 @@ impl<P: Process> Steps<P> {
             last_refusal: None,
             is_short: false,
             soft_pause: SOFT_PAUSE_MIN,
+            evictor: Evictor::default(),
             warnings: clock::repeat_limit(),
         }
     }
@@ -169,6 +173,7 @@ impl<P: Process> Steps<P> {
         }
         // A waiting request gets its verdict only after the purge made for it.
         let is_at_limit = self.memory_limit.judge(if self.is_short { 0 } else { wanted });
+        self.evictor.step(&self.memory_limit, now);
         if self.memory_limit.take_refused() {
             self.last_refusal = Some(now);
         }
@@ -339,6 +344,7 @@ mod tests {
 
     use kvorum_heap::Policy;
 
+    use super::super::{Account, Use};
     use super::*;
 
     const MIB: u64 = 1 << 20;
@@ -522,11 +528,11 @@ mod tests {
     fn refusals_below_the_limit_are_reported_until_they_end() {
         let mut kept = Kept::new(Policy::Balanced);
         let memory_limit = kept.steps.memory_limit.clone();
-        let mut grant = memory_limit.grant_unasked(0);
-        assert!(grant.grow_now(160 << 20).is_err(), "50 of 200 MiB are in use");
+        let mut charge = Account::new(memory_limit.clone()).empty(Use::Reserved);
+        assert!(charge.grow_now(160 << 20).is_err(), "50 of 200 MiB are in use");
         kept.pass(PAUSE, true);
         assert!(memory_limit.figures().is_refusing);
-        assert!(grant.grow_now(160 << 20).is_err());
+        assert!(charge.grow_now(160 << 20).is_err());
         kept.pass(REFUSING_TIME, true);
         assert!(memory_limit.figures().is_refusing);
         kept.pass(REFUSING_TIME, true);
@@ -558,7 +564,8 @@ mod tests {
         for _ in 0..2 {
             kept.steps.process.kept_mib = 100;
             kept.pass(SHORT_PAUSE, true);
-            let mut asking = pin!(memory_limit.grant(100 << 20));
+            let account = Account::new(memory_limit.clone());
+            let mut asking = pin!(account.reserve(100 << 20));
             assert!(asking.as_mut().poll(&mut context).is_pending(), "150 of 200 MiB are in use");
             while kept.steps.process.kept_mib > 0 {
                 assert!(asking.as_mut().poll(&mut context).is_pending());
@@ -580,9 +587,10 @@ mod tests {
         let (_rules, seen) = watch::channel(hard);
         let memory_monitor = MemoryMonitor::start(steps, seen, "test-heap".to_owned()).unwrap();
         let waiting = runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        let granted = waiting.block_on(memory_limit.grant(100 << 20));
+        let account = Account::new(memory_limit);
+        let granted = waiting.block_on(account.reserve(100 << 20));
         assert!(granted.is_ok(), "a purge makes room");
-        assert!(waiting.block_on(memory_limit.grant(100 << 20)).is_err());
+        assert!(waiting.block_on(account.reserve(200 << 20)).is_err());
         drop(memory_monitor);
     }
 }

@@ -4,14 +4,19 @@
 //! flags, environment, heap.settings --> control --> the allocator (kvorum-heap)
 //!                                          |
 //!                                          v rules
-//!     monitor: measure, purge, decide ---> limit <--- grants for large requests --- grpc
+//!     monitor: measure, purge, decide ---> limit <--- share <--- account <--- charges --- listen, grpc, http
+//!        |                                                          ^
+//!        +--------------------------> eviction ---------------------+
 //! ```
 //!
 //! A program that embeds the library passes no [`Heap`](kvorum_heap::Heap): it manages its own allocator and memory.
-//! Then nothing here runs, no request is refused because of memory, and calls of the Heap service return an error.
+//! Then nothing is measured, only the sum of all charges is limited, and calls of the Heap service return an error.
 
+mod account;
 mod allocator;
+mod charge;
 mod control;
+mod eviction;
 mod figures;
 mod file;
 mod forwarded;
@@ -20,13 +25,17 @@ mod memory_limit;
 mod memory_monitor;
 mod restart;
 mod rules;
+mod share;
 
+pub(crate) use account::{Account, COVERED_BYTES, Throttle};
+pub(crate) use charge::Charge;
 pub use control::MemoryError;
 pub(crate) use control::{Memory, SettingsChange, State};
 pub(crate) use figures::PurgeFigures;
 pub use file::SettingsFileError;
-pub(crate) use memory_limit::{Grant, LARGE_BYTES, MemoryLimit, Shortage};
+pub(crate) use memory_limit::{MemoryLimit, Shortage};
 pub(crate) use memory_monitor::{MemoryMonitor, Traffic};
 pub(crate) use restart::restart_if_wanted;
 pub use rules::RulesError;
 pub(crate) use rules::{LIMIT_BYTES_MIN, QUIET_PURGE_MAX, QUIET_PURGE_MIN};
+pub(crate) use share::Use;

@@ -29,6 +29,7 @@ struct Limits {
     hard_bytes: Gauge,
     at_hard_limit: Gauge,
     promised_bytes: Gauge,
+    client_bytes: Gauge,
     granted: Counter,
     refused: Counter,
 }
@@ -126,6 +127,7 @@ impl Heap {
         self.limits.hard_bytes.set(rules.hard_limit_bytes.unwrap_or(0));
         self.limits.at_hard_limit.set(memory_limit.is_refusing);
         self.limits.promised_bytes.set(memory_limit.promised_bytes);
+        self.limits.client_bytes.set(memory_limit.held_bytes);
         self.limits.granted.raise_to(memory_limit.granted_count);
         self.limits.refused.raise_to(memory_limit.refused_count);
         self.purges.update(purges);
@@ -149,13 +151,23 @@ impl Limits {
         );
         let promised_bytes =
             gauge("kvorum_heap_promised_bytes", "Bytes reserved by requests and not allocated yet");
+        let client_bytes =
+            gauge("kvorum_heap_client_bytes", "Bytes charged to the connections of clients");
         let granted =
             registry.counter("kvorum_heap_granted_total", "Requests that reserved memory");
         let refused = registry.counter(
             "kvorum_heap_refused_total",
             "Requests refused because memory was at its hard limit",
         );
-        Limits { soft_bytes, hard_bytes, at_hard_limit, promised_bytes, granted, refused }
+        Limits {
+            soft_bytes,
+            hard_bytes,
+            at_hard_limit,
+            promised_bytes,
+            client_bytes,
+            granted,
+            refused,
+        }
     }
 }
 

@@ -49,12 +49,14 @@ use self::clients::ClientMetrics;
 use self::features::Features;
 use self::observed::Observed;
 use self::operations::Operations;
+use crate::limits::LimitAlerts;
 
 /// Metrics that are updated when something happens.
 pub(crate) struct Metrics {
     pub(crate) calls: CallMetrics,
     pub(crate) clients: ClientMetrics,
     pub(crate) events: Events,
+    pub(crate) limits: Arc<LimitAlerts>,
     pub(crate) operations: Operations,
     pub(crate) observed: Observed,
     pub(crate) features: Features,
@@ -70,6 +72,7 @@ impl Metrics {
             calls: CallMetrics::new(&mut registry),
             clients: ClientMetrics::new(&mut registry),
             events: Events::new(&mut registry),
+            limits: Arc::new(LimitAlerts::new(&mut registry)),
             operations: Operations::new(&mut registry),
             observed: Observed::new(&mut registry),
             features: Features::new(&mut registry),

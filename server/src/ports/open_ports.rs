@@ -41,7 +41,7 @@ pub(crate) struct OpenPorts {
 impl OpenPorts {
     /// Accepts connections of clients, and scrapes on the metrics thread.
     pub(crate) fn open(
-        Serving { threads, limits, gateway, host }: Serving,
+        Serving { threads, limits, memory_limit, gateway, host }: Serving,
         metrics: &MetricsThread,
         sockets: &mut Sockets,
         progress: &Arc<StartProgress>,
@@ -74,7 +74,7 @@ impl OpenPorts {
         let runtime = ports_opened.threads.insert(runtime);
         for (protocols, listeners) in ports {
             let gate = Gate::new(progress.clone());
-            let port = ClientPort::new(gate.clone(), limits, is_closing.clone());
+            let port = ClientPort::new(gate.clone(), (limits, &memory_limit), is_closing.clone());
             ports_opened.clients.push((gate, protocols));
             for bound in listeners {
                 let _in_clients = runtime.enter();
@@ -83,7 +83,8 @@ impl OpenPorts {
                     .spawn_on(port.clone().run(listen(bound)?), runtime.handle());
             }
         }
-        let port = ClientPort::new(ports_opened.scrapes.clone(), limits, is_closing);
+        let port =
+            ClientPort::new(ports_opened.scrapes.clone(), (limits, &memory_limit), is_closing);
         for bound in take(&mut sockets.metrics) {
             let _in_metrics = metrics.enter();
             ports_opened.metrics_port.spawn(port.clone().run(listen(bound)?));

@@ -26,7 +26,8 @@ impl KeyWatch {
     pub(super) fn open(context: &Permitted) -> Result<KeyWatch, CallError> {
         let woken = Arc::new(AtomicWaker::new());
         let waker = woken.clone();
-        let opened = context.parts.hub.open(Arc::new(move || waker.wake()));
+        let opened =
+            context.parts.hub.open_single(context.account(), Arc::new(move || waker.wake()));
         let stream = opened.map_err(|TooManyStreams| CallError::TooManyWatchStreams)?;
         Ok(KeyWatch { stream, permit: context.permit().clone(), woken })
     }

@@ -19,7 +19,7 @@ use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_proto::api::v3electionpb::{LeaderRequest, LeaderResponse};
 use kvorum_proto::wire::Event;
 use kvorum_watch::{Filters, Reply};
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 
 use super::super::call::Call;
 use super::super::call_end::CallEnd;
@@ -36,7 +36,6 @@ pub(in super::super) async fn observe(call: Call<'_>) -> Result<Messages, CallEr
     let request: LeaderRequest = call.accept()?;
     let context = call.permitted();
     let rules_changed = context.rules_changed.clone();
-    let slot = context.enter_stream()?;
     let end = CallEnd::watch(&context, call.headers);
     let queue = QueueRange::below(&request.name);
     let observing = Observing {
@@ -47,7 +46,6 @@ pub(in super::super) async fn observe(call: Call<'_>) -> Result<Messages, CallEr
         found: VecDeque::new(),
         end,
         is_over: false,
-        _slot: slot,
     };
     Ok(Box::pin(stream::unfold(observing, |mut observing| async move {
         if observing.is_over {
@@ -71,7 +69,6 @@ struct Observing {
     found: VecDeque<LeaderResponse>,
     end: CallEnd,
     is_over: bool,
-    _slot: OwnedSemaphorePermit,
 }
 
 enum Phase {
@@ -88,6 +85,7 @@ impl Observing {
         while self.found.is_empty() {
             let Observing { context, rules_changed, queue, phase, end, .. } = self;
             let replies = async {
+                context.account().wait_for_reader().await;
                 match phase {
                     Phase::Looking => look(context, queue).await,
                     Phase::Vacant(key_watch) | Phase::Led(key_watch) => {
@@ -114,7 +112,7 @@ impl Observing {
             }
         }
         match self.found.pop_front() {
-            Some(found) => frame(&found),
+            Some(found) => Ok(self.context.account().hold(frame(&found)?)),
             None => Err(CallError::Internal),
         }
     }

@@ -11,6 +11,7 @@ use super::super::context::Permitted;
 use super::super::reads;
 use super::relayed;
 use crate::errors::CallError;
+use crate::memory::Use;
 
 /// Separator between the name and the lease id in a key.
 const SEPARATOR: u8 = b'/';
@@ -97,10 +98,10 @@ async fn find_one(
     request: RangeRequest,
 ) -> Result<Option<KeyValue>, CallError> {
     let is_large = reads::is_large_range(&view, &request);
+    let mut charge = context.account().empty(Use::Reserved);
     let found = reads::run(context, is_large, move |context| {
-        // Granted without a check: a refused caller would lose its place in the queue.
-        let _grant =
-            context.parts.memory_limit.grant_unasked(reads::estimated_bytes(&view, &request));
+        // Charged without a check: a refused caller would lose its place in the queue.
+        charge.resize(reads::estimated_bytes(&view, &request));
         range::range(&view, &request).map_err(|error| context.range_error(error))
     });
     Ok(found.await.map_err(relayed)?.kvs.into_iter().next())

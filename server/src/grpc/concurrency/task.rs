@@ -9,6 +9,9 @@ use tokio::sync::oneshot::error::TryRecvError;
 use super::super::context::Permitted;
 use crate::errors::CallError;
 
+/// Estimated memory of the task of a call that waits for other clients, and of its watcher.
+const WAITING_BYTES: usize = 8 << 10;
+
 /// Tells the work that its call has ended.
 pub(super) struct CallEnded(oneshot::Receiver<Infallible>);
 
@@ -33,11 +36,11 @@ pub(super) async fn run<T: Send + 'static, W>(
 where
     W: Future<Output = Result<T, CallError>> + Send + 'static,
 {
-    let slot = context.enter_waiting()?;
+    let charge = context.account().lasting(WAITING_BYTES)?;
     let (_here, ended) = oneshot::channel();
     let working = work(context.clone(), CallEnded(ended));
     let task = tokio::spawn(async move {
-        let _slot = slot;
+        let _charge = charge;
         working.await
     });
     match task.await {

@@ -14,6 +14,7 @@ use kvorum_proto::errors::EtcdError;
 use super::permit::Permit;
 use super::shared::Context;
 use crate::errors::CallError;
+use crate::limits::Limit;
 use crate::traces::{self, Trace};
 
 /// Number of times that a command is proposed whose rules change before it is applied.
@@ -83,6 +84,9 @@ impl Context {
         self.parts.metrics.operations.requests.count_proposed(kind, since, outcome.is_ok());
         if outcome.is_err() {
             events.proposals_failed.increment();
+        }
+        if matches!(outcome, Err(ProposeError::TooManyRequests)) {
+            self.parts.metrics.limits.reached(Limit::Proposals, || "all");
         }
         Ok(outcome?)
     }

@@ -22,6 +22,7 @@ mod permit;
 
 mod member;
 mod public;
+mod watch_meter;
 mod watches;
 
 mod shared;

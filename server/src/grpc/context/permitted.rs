@@ -11,12 +11,14 @@ use kvorum_proto::entry::CommandKind;
 use super::permit::Permit;
 use super::shared::Context;
 use crate::errors::CallError;
+use crate::memory::Account;
 
 /// The context of one permitted request.
 #[derive(Clone)]
 pub(crate) struct Permitted {
     context: Arc<Context>,
     permit: Permit,
+    account: Account,
 }
 
 impl Deref for Permitted {
@@ -28,8 +30,13 @@ impl Deref for Permitted {
 }
 
 impl Permitted {
-    pub(crate) fn new(context: &Arc<Context>, permit: &Permit) -> Permitted {
-        Permitted { context: context.clone(), permit: permit.clone() }
+    pub(crate) fn new(context: &Arc<Context>, permit: &Permit, account: &Account) -> Permitted {
+        Permitted { context: context.clone(), permit: permit.clone(), account: account.clone() }
+    }
+
+    /// The account of the request's connection.
+    pub(crate) fn account(&self) -> &Account {
+        &self.account
     }
 
     /// The permit, for everything that asks for one.
@@ -59,6 +66,6 @@ impl Permitted {
     /// Returns the context for the member's own part in the request: to clean up after it, also when its user may do nothing
     /// any more, or to prepare what it needs.
     pub(crate) fn as_member(&self) -> Permitted {
-        Permitted { context: self.context.clone(), permit: self.permit.of_member() }
+        Permitted { permit: self.permit.of_member(), ..self.clone() }
     }
 }

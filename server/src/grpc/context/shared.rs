@@ -1,4 +1,4 @@
-//! The rules that all client calls have in common: how many there may be, which of them this member may answer, what
+//! The rules that all client calls have in common: which of them this member may answer, what
 //! must be known before a read, and which error a client gets.
 
 use std::sync::Arc;
@@ -13,12 +13,11 @@ use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::ResponseHeader;
 use kvorum_types::{ClusterId, MemberId};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tracing::error;
 
 use super::super::queue_keys::QueueKeys;
-use super::super::receive::{Budget, Share};
 use super::super::shared_runs::SharedRuns;
 use super::member::GuardedMember;
 use super::public::PublicState;
@@ -28,13 +27,6 @@ use crate::errors::CallError;
 use crate::metrics::Pages;
 use crate::parts::Parts;
 use crate::traces;
-
-/// Maximum number of open calls, over all clients. Each holds a task and its buffers.
-const CALLS_MAX: usize = 65_536;
-
-/// Maximum number of calls that wait for a lock or a leadership. They may wait for ever, and must leave room for the
-/// calls that end their wait.
-const WAITING_CALLS_MAX: usize = CALLS_MAX / 4;
 
 /// Maximum number of concurrent reads of many keys. Each has its own thread.
 const LARGE_READS_MAX: usize = 8;
@@ -56,10 +48,7 @@ pub(crate) struct Context {
     pub(in super::super) core: Handle,
     /// Becomes true when the member stops accepting calls, and streams must end.
     pub(in super::super) is_closing: watch::Receiver<bool>,
-    calls: Arc<Semaphore>,
-    waiting_calls: Arc<Semaphore>,
     large_reads: Arc<Semaphore>,
-    pub(in super::super) receiving: Budget,
     /// Defragmentations; concurrent calls share one.
     pub(in super::super) defragmentations: SharedRuns<Result<(), CallError>>,
     /// Comparisons of all members' data; concurrent calls share one.
@@ -82,6 +71,7 @@ impl Context {
         let (changed, rules_changed) = watch::channel(());
         let listener = Box::new(move || changed.send_replace(()));
         parts.member.reader().auth().on_change(listener);
+        parts.memory_limit.set_has_users(parts.member.reader().auth().is_enabled());
         let parts = parts.guarded(GuardedMember, GuardedHub);
         Context {
             member_id: status.id,
@@ -89,10 +79,7 @@ impl Context {
             leadership: parts.member.watch_status(),
             core,
             is_closing,
-            calls: Arc::new(Semaphore::new(CALLS_MAX)),
-            waiting_calls: Arc::new(Semaphore::new(WAITING_CALLS_MAX)),
             large_reads: Arc::new(Semaphore::new(LARGE_READS_MAX)),
-            receiving: Budget::default().under(parts.memory_limit.clone(), parts.traffic.clone()),
             defragmentations: SharedRuns::default(),
             comparisons: SharedRuns::default(),
             queue_keys: QueueKeys::default(),
@@ -159,28 +146,6 @@ impl Context {
             Err(ended) if ended.is_panic() => Err(self.note_panic()),
             Err(_) => Err(EtcdError::Stopped.into()),
         }
-    }
-
-    /// An empty part of the budget for requests that are being received.
-    pub(crate) fn receiving_share(&self) -> Share {
-        self.receiving.share()
-    }
-
-    /// Takes a slot for one more call, held until it is answered.
-    pub(in super::super) fn enter(&self) -> Result<SemaphorePermit<'_>, CallError> {
-        self.parts.traffic.note();
-        self.calls.try_acquire().map_err(|_| EtcdError::RequestTooManyRequests.into())
-    }
-
-    /// Takes a slot for a call whose messages continue after its handler has returned.
-    pub(in super::super) fn enter_stream(&self) -> Result<OwnedSemaphorePermit, CallError> {
-        self.calls.clone().try_acquire_owned().map_err(|_| EtcdError::RequestTooManyRequests.into())
-    }
-
-    /// Takes a slot for one more call that waits for other clients.
-    pub(in super::super) fn enter_waiting(&self) -> Result<OwnedSemaphorePermit, CallError> {
-        let slot = self.waiting_calls.clone().try_acquire_owned();
-        slot.map_err(|_| EtcdError::RequestTooManyRequests.into())
     }
 
     /// Waits for a slot for one more read of many keys.

@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use kvorum_watch::{Create, Ended, Hub, Reply, Stream, TooManyStreams, Wake};
 
 use super::permit::Permit;
+use super::watch_meter::WatchMeter;
+use crate::memory::Account;
 
 /// The hub of all watchers.
 #[derive(Clone)]
@@ -14,9 +16,24 @@ pub(crate) struct GuardedHub(pub(super) Hub);
 pub(crate) struct WatchStream(Stream);
 
 impl GuardedHub {
-    /// Opens a stream. `wake` is called when there are replies, or room for requests.
-    pub(crate) fn open(&self, wake: Wake) -> Result<WatchStream, TooManyStreams> {
-        self.0.open(wake).map(WatchStream)
+    /// Opens a stream for a client. `wake` is called when there are replies, or room for requests.
+    pub(crate) fn open(
+        &self,
+        account: &Account,
+        wake: Wake,
+    ) -> Result<WatchStream, TooManyStreams> {
+        let meter = WatchMeter::new(account, true, wake.clone());
+        self.0.open_metered(wake, Box::new(meter)).map(WatchStream)
+    }
+
+    /// Opens a stream for the one watcher of a lock or an election, which is never refused for memory.
+    pub(crate) fn open_single(
+        &self,
+        account: &Account,
+        wake: Wake,
+    ) -> Result<WatchStream, TooManyStreams> {
+        let meter = WatchMeter::new(account, false, wake.clone());
+        self.0.open_metered(wake, Box::new(meter)).map(WatchStream)
     }
 }
 

@@ -23,7 +23,6 @@ use kvorum_proto::api::etcdserverpb::{
 };
 use kvorum_types::LeaseId;
 use prost::Message;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::super::call_end::CallEnd;
 use super::super::context::{Context, Permit, Requester};
@@ -34,9 +33,13 @@ use super::super::requests::Requests;
 use super::renew::{renew, renew_now};
 use crate::audit::Audited;
 use crate::errors::CallError;
+use crate::memory::{Charge, Throttle, Use};
 
 /// Maximum number of pending requests of a call; the next one is read when the first has been answered.
 const PENDING_MAX: usize = 1024;
+
+/// Estimated memory of a pending request.
+const PENDING_BYTES: usize = 1024;
 
 /// Maximum number of requests read before other calls of the connection are polled.
 const REQUESTS_PER_TURN_MAX: usize = 256;
@@ -57,8 +60,9 @@ where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
 {
     context.admit(headers, false)?;
-    let slot = context.enter_stream()?;
     Ok(Box::pin(Call {
+        charge: requests.account().empty(Use::Buffer),
+        throttle: Throttle::default(),
         requests: Some(requests),
         requester,
         pending: FuturesOrdered::new(),
@@ -66,7 +70,6 @@ where
         last_error: None,
         is_over: false,
         context,
-        _slot: slot,
     }))
 }
 
@@ -83,7 +86,9 @@ struct Call<B> {
     last_error: Option<CallError>,
     is_over: bool,
     context: Arc<Context>,
-    _slot: OwnedSemaphorePermit,
+    /// The memory of `pending`.
+    charge: Charge,
+    throttle: Throttle,
 }
 
 impl<B: Body<Data = Bytes> + Send + Unpin> Stream for Call<B> {
@@ -107,6 +112,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
         &mut self,
         cx: &mut task::Context<'_>,
     ) -> Poll<Option<Result<Bytes, CallError>>> {
+        if self.throttle.poll(self.charge.account(), cx).is_pending() {
+            return self.end.poll(cx).map(|error| Some(Err(error)));
+        }
         let mut answers = BytesMut::new();
         // Read requests first: those read in one turn share one round to the leader.
         if let Err(error) = self.take_requests(cx, &mut answers) {
@@ -118,8 +126,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
             self.pending = FuturesOrdered::new();
             self.last_error = Some(error);
         }
+        self.charge.resize(self.pending.len().saturating_sub(1) * PENDING_BYTES);
         if !answers.is_empty() {
-            return Poll::Ready(Some(Ok(answers.freeze())));
+            return Poll::Ready(Some(Ok(self.charge.account().hold(answers.freeze()))));
         }
         if self.requests.is_none() && self.pending.is_empty() {
             return Poll::Ready(self.last_error.take().map(Err));
@@ -135,7 +144,11 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
     ) -> Result<(), CallError> {
         for _ in 0..REQUESTS_PER_TURN_MAX {
             let Some(requests) = &mut self.requests else { return Ok(()) };
-            if self.pending.len() >= PENDING_MAX {
+            // The call's own charge covers one pending request, so it goes on when memory is short.
+            let pending_count = self.pending.len();
+            if pending_count >= PENDING_MAX
+                || self.charge.try_grow(pending_count * PENDING_BYTES).is_err()
+            {
                 return Ok(());
             }
             match requests.poll_next(cx)? {

@@ -32,7 +32,7 @@ pub(in super::super) async fn time_to_live(call: Call<'_>) -> Result<Bytes, Call
     }
     call.permit.confirm(context)?;
     let is_large = wants_keys && found.keys().nth(FEW_KEYS).is_some();
-    reads::answer(context, Size::of(is_large), move |context| {
+    reads::answer((context, call.account()), Size::of(is_large), move |context| {
         let keys = if wants_keys {
             found.keys().map(Bytes::copy_from_slice).collect()
         } else {
@@ -57,7 +57,7 @@ pub(in super::super) async fn leases(call: Call<'_>) -> Result<Bytes, CallError>
     call.permit.confirm(context)?;
     let is_large = context.reader().lease_count() > FEW_KEYS;
     let permit = call.permit.clone();
-    reads::answer(context, Size::of(is_large), move |context| {
+    reads::answer((context, call.account()), Size::of(is_large), move |context| {
         let leases = context.parts.member.leases(&permit);
         let leases = leases.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
         let header = context.header(context.reader().store().revision());

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{self, Poll};
+use std::task::{self, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -13,7 +13,6 @@ use http_body::Body;
 use kvorum_http2::StreamReset;
 use kvorum_proto::errors::EtcdError;
 use kvorum_watch::{Ended, TooManyStreams};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::AbortHandle;
 
 use super::super::context::{Context, Requester, requires_leader};
@@ -26,6 +25,7 @@ use super::request_task::RequestTask;
 use super::shared::{Shared, Wakers};
 use super::{CHUNK_BYTES_MAX, response};
 use crate::errors::CallError;
+use crate::memory::{Account, Throttle};
 
 /// Starts a call.
 pub(in super::super) fn watch<B>(
@@ -39,10 +39,10 @@ where
 {
     let timeout = deadline::timeout(headers)?;
     context.admit(headers, false)?;
-    let slot = context.enter_stream()?;
+    let account = requests.account().clone();
     let wakers = Arc::<Wakers>::default();
     let woken = wakers.clone();
-    let opened = context.parts.hub.open(Arc::new(move || woken.wake()));
+    let opened = context.parts.hub.open(&account, Arc::new(move || woken.wake()));
     let stream = opened.map_err(|TooManyStreams| CallError::TooManyWatchStreams)?;
     let guard = WatchGuard::new(requester);
     let shared = Arc::new(Shared { stream, guard, wakers, end: OnceLock::new() });
@@ -61,7 +61,8 @@ where
         pieces,
         context,
         request_task: request_task.abort_handle(),
-        _slot: slot,
+        account,
+        throttle: Throttle::default(),
     }))
 }
 
@@ -73,7 +74,8 @@ struct Call {
     context: Arc<Context>,
     /// The task of the request side.
     request_task: AbortHandle,
-    _slot: OwnedSemaphorePermit,
+    account: Account,
+    throttle: Throttle,
 }
 
 impl Stream for Call {
@@ -98,11 +100,12 @@ impl Call {
         if let Some(error) = self.shared.end.get() {
             return Poll::Ready(Err(error.clone()));
         }
+        ready!(self.throttle.poll(&self.account, cx));
         let mut replies = self.shared.stream.drain(CHUNK_BYTES_MAX);
         self.shared.guard.filter(&self.context, &mut replies, &self.shared.stream)?;
         if !replies.is_empty() {
             let header = self.context.header(0).unwrap_or_default();
-            response::encode(replies, header, &mut self.pieces)?;
+            response::encode(replies, header, &self.account, &mut self.pieces)?;
         }
         if let Some(piece) = self.pieces.pop_front() {
             return Poll::Ready(Ok(piece));

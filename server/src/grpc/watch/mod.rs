@@ -28,7 +28,8 @@
 //! | the client's deadline | `context deadline exceeded` |
 //! | no leader for three election timeouts, if the client requires one (`hasleader`) | `etcdserver: no leader` |
 //! | the member stops | `etcdserver: server stopped` |
-//! | the limit on open streams is reached | `etcdserver: too many watch streams`, for the new one |
+//! | the connection has no memory for another stream | `etcdserver: too many requests`, for the new one |
+//! | an embedding program's limit on streams is reached | `etcdserver: too many watch streams`, for the new one |
 //!
 //! A client that does not read the end of its stream within three election timeouts gets a stream reset instead. When
 //! the member stops, such a client sees its connection close.

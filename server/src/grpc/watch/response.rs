@@ -18,6 +18,7 @@ use prost::Message;
 
 use super::super::prefix::{PREFIX_BYTES, prefix};
 use crate::errors::CallError;
+use crate::memory::{Account, Use};
 
 /// Minimum size of a part of events that is shared instead of copied.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
@@ -25,10 +26,11 @@ const SHARED_BYTES_MIN: usize = 16 * 1024;
 /// Usual size of a message without its events; a cancel reason may need more.
 const HEAD_BYTES: usize = PREFIX_BYTES + 64;
 
-/// Appends the messages of `replies` to `pieces`. Each message gets `header` with its own revision.
+/// Appends the messages of `replies` to `pieces`, charged to `account`. Each message gets `header` with its own revision.
 pub(super) fn encode(
     replies: Vec<Reply>,
     header: ResponseHeader,
+    account: &Account,
     pieces: &mut VecDeque<Bytes>,
 ) -> Result<(), CallError> {
     let copied = |reply: &Reply| {
@@ -49,9 +51,9 @@ pub(super) fn encode(
             events: Vec::new(),
             state_complete: reply.state_complete,
         };
-        put(&head, reply.events.parts(), events_bytes, &mut buffer, pieces)?;
+        put(&head, reply.events.parts(), events_bytes, &mut buffer, (account, pieces))?;
     }
-    cut(&mut buffer, pieces);
+    cut(&mut buffer, account, pieces);
     Ok(())
 }
 
@@ -61,7 +63,7 @@ fn put<'a>(
     events: impl Iterator<Item = &'a Bytes>,
     events_bytes: usize,
     buffer: &mut BytesMut,
-    pieces: &mut VecDeque<Bytes>,
+    (account, pieces): (&Account, &mut VecDeque<Bytes>),
 ) -> Result<(), CallError> {
     buffer.put_slice(&prefix(head.encoded_len().saturating_add(events_bytes))?);
     head.encode_raw(buffer);
@@ -69,17 +71,17 @@ fn put<'a>(
         if part.len() < SHARED_BYTES_MIN {
             buffer.put_slice(part);
         } else {
-            cut(buffer, pieces);
-            pieces.push_back(part.clone());
+            cut(buffer, account, pieces);
+            pieces.push_back(account.hold_as(Use::Events, part.clone()));
         }
     }
     Ok(())
 }
 
 /// Ends the current piece.
-fn cut(buffer: &mut BytesMut, pieces: &mut VecDeque<Bytes>) {
+fn cut(buffer: &mut BytesMut, account: &Account, pieces: &mut VecDeque<Bytes>) {
     if !buffer.is_empty() {
-        pieces.push_back(buffer.split().freeze());
+        pieces.push_back(account.hold(buffer.split().freeze()));
     }
 }
 
@@ -130,7 +132,7 @@ mod tests {
         };
         let complete = Reply { state_complete: true, revision: i64::MAX, ..Reply::default() };
         let mut pieces = VecDeque::new();
-        encode(vec![created, refused, complete], HEADER, &mut pieces).unwrap();
+        encode(vec![created, refused, complete], HEADER, &Account::default(), &mut pieces).unwrap();
         let header = |revision| Some(ResponseHeader { revision, ..HEADER });
         let wanted = [
             pb::WatchResponse {
@@ -173,8 +175,9 @@ mod tests {
             };
             let events_bytes = parts.iter().map(Bytes::len).sum();
             let (mut buffer, mut pieces) = (BytesMut::new(), VecDeque::new());
-            put(&head, parts.iter(), events_bytes, &mut buffer, &mut pieces).unwrap();
-            cut(&mut buffer, &mut pieces);
+            put(&head, parts.iter(), events_bytes, &mut buffer, (&Account::default(), &mut pieces))
+                .unwrap();
+            cut(&mut buffer, &Account::default(), &mut pieces);
             let wanted = pb::WatchResponse {
                 header: Some(HEADER),
                 watch_id: 2,
@@ -195,7 +198,8 @@ mod tests {
         let (mut buffer, mut pieces) = (BytesMut::new(), VecDeque::new());
         let head = WatchResponse::default();
         let bytes = i32::MAX as usize + 1;
-        let refused = put(&head, [].iter(), bytes, &mut buffer, &mut pieces).unwrap_err();
+        let refused = put(&head, [].iter(), bytes, &mut buffer, (&Account::default(), &mut pieces))
+            .unwrap_err();
         assert_eq!(
             refused.to_string(),
             "grpc: trying to send message larger than max (2147483648 vs. 2147483647)"

@@ -32,6 +32,10 @@ impl Watches {
             progress_interval: config.watch_progress_notify_interval,
             fragment_bytes: config.limits.message_bytes_max(),
             streams_max: config.limits.max_watch_streams,
+            // Each stream's meter limits these by the memory of the process.
+            watchers_per_stream_max: usize::MAX,
+            stream_watchers_bytes_max: usize::MAX,
+            watchers_bytes_max: usize::MAX,
             ..Options::default()
         };
         let hub = Hub::new(member.reader().store().clone(), options);

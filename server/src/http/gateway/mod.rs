@@ -82,7 +82,9 @@ where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
 {
     let headers = headers::translate(request.headers())?;
-    let values = Values::new(request.into_body(), service.context());
+    service.note_user(&headers);
+    let account = &service.caller().account;
+    let values = Values::new(request.into_body(), service.context(), account);
     let to_method = |requests: Requests| {
         let mut request = Request::new(requests);
         *request.method_mut() = Method::POST;
@@ -95,20 +97,20 @@ where
         let failure = Arc::<Failure>::default();
         let requests = Requests::many(values, &route.request, failure.clone());
         let response = service.call(to_method(requests)).await;
-        return Ok(match Responses::new(response, Some(failure)) {
+        return Ok(match Responses::new(response, account, Some(failure)) {
             Ok(responses) => reply::many(responses, &route.response).await,
             Err(status) => reply::stream_error(&status),
         });
     }
-    // The value holds the memory granted for both, so it lives as long as the call.
     let value = values.only().await?.unwrap_or_default();
     let message = decode(&value, &route.request).map_err(invalid)?;
-    let response = service.call(to_method(Requests::One(Some(message)))).await;
+    // The call charges the message.
     drop(value);
+    let response = service.call(to_method(Requests::One(Some(message)))).await;
     if !route.streams_responses {
-        return reply::one(Responses::new(response, None)?, &route.response).await;
+        return reply::one(Responses::new(response, account, None)?, &route.response).await;
     }
-    Ok(match Responses::new(response, None) {
+    Ok(match Responses::new(response, account, None) {
         Ok(responses) => reply::many(responses, &route.response).await,
         Err(status) => reply::stream_error(&status),
     })

@@ -13,7 +13,9 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 
 use super::requests::Failure;
+use crate::errors::CallError;
 use crate::grpc::ReplyBody;
+use crate::memory::{Account, Charge, Use};
 
 /// Length of the prefix of a message: a compression flag and the length.
 const PREFIX_BYTES: usize = 1 + size_of::<u32>();
@@ -28,6 +30,8 @@ pub(super) struct Responses {
     received: Bytes,
     /// A message that comes in several pieces. While it is not empty, `received` is.
     joined: BytesMut,
+    /// The memory of `joined`.
+    charge: Charge,
     /// Set if the call streams its requests.
     failure: Option<Arc<Failure>>,
     /// Time that is left for responses after the requests have failed.
@@ -38,12 +42,14 @@ impl Responses {
     /// Reads the messages of `response`. Fails if the call has failed without any.
     pub(super) fn new(
         response: Response<ReplyBody>,
+        account: &Account,
         failure: Option<Arc<Failure>>,
     ) -> Result<Responses, Status> {
         failed(response.headers())?;
         let body = response.into_body();
         let (received, joined) = (Bytes::new(), BytesMut::new());
-        Ok(Responses { body, received, joined, failure, last: None })
+        let charge = account.empty(Use::Reserved);
+        Ok(Responses { body, received, joined, charge, failure, last: None })
     }
 
     /// The next message; `None` if the call has ended well.
@@ -66,7 +72,7 @@ impl Responses {
             };
             let Some(Ok(frame)) = frame else { return Poll::Ready(self.end(cx)) };
             match frame.into_data() {
-                Ok(data) => self.add(data),
+                Ok(data) => self.add(data)?,
                 Err(frame) => {
                     let trailers = frame.into_trailers().unwrap_or_default();
                     return Poll::Ready(match failed(&trailers) {
@@ -98,20 +104,28 @@ impl Responses {
         }
     }
 
-    fn add(&mut self, data: Bytes) {
+    fn add(&mut self, data: Bytes) -> Result<(), Status> {
         if self.received.is_empty() && self.joined.is_empty() {
             self.received = data;
-            return;
+            return Ok(());
+        }
+        if self.joined.is_empty() {
+            let bytes = announced_length(&self.received).unwrap_or(0);
+            let refused = |shortage| CallError::ResponseTooLarge(shortage);
+            self.charge.grow_now(bytes).map_err(refused)?;
+            self.joined.reserve(bytes);
         }
         self.joined.extend_from_slice(&std::mem::take(&mut self.received));
         self.joined.extend_from_slice(&data);
+        Ok(())
     }
 
     /// Removes the first message from the received data, if it is complete.
     fn take_whole(&mut self) -> Option<Bytes> {
         if !self.joined.is_empty() {
             length(&self.joined)?;
-            self.received = std::mem::take(&mut self.joined).freeze();
+            self.received =
+                self.charge.take().into_response(std::mem::take(&mut self.joined).freeze());
         }
         let end = length(&self.received)?;
         Some(self.received.split_to(end).slice(PREFIX_BYTES..))
@@ -120,9 +134,12 @@ impl Responses {
 
 /// The length of the message at the start of `data` with its prefix; `None` while it is incomplete.
 fn length(data: &[u8]) -> Option<usize> {
+    announced_length(data).filter(|end| *end <= data.len())
+}
+
+fn announced_length(data: &[u8]) -> Option<usize> {
     let [_, length @ ..] = *data.first_chunk::<PREFIX_BYTES>()?;
-    let end = PREFIX_BYTES.checked_add(usize::try_from(u32::from_be_bytes(length)).ok()?)?;
-    (end <= data.len()).then_some(end)
+    PREFIX_BYTES.checked_add(usize::try_from(u32::from_be_bytes(length)).ok()?)
 }
 
 /// The error of a call, from its headers or trailers.

@@ -4,15 +4,13 @@
 //! |---|---|---|
 //! | one JSON value | [`JSON_PER_MESSAGE_MAX`] gRPC messages, or [`JSON_BYTES_MAX`] | `message larger than max` |
 //! | time that a value takes to arrive | [`RECEIVE_TIME_MAX`] | `context deadline exceeded` |
-//! | all values that are being received | those of unfinished gRPC messages | `too many requests` |
-//! | memory for large values | that of the process | `too many requests` |
+//! | memory for a value and its translation | the share of the connection | `too many requests` |
 //! | arrays and objects within each other | 10,000, as in Go | `exceeded max depth` |
 //!
 //! The next value is received when the one before has been handled, so a client cannot send faster than that.
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -23,8 +21,8 @@ use tonic::Status;
 use super::error::JsonError;
 use super::syntax::Scanner;
 use crate::errors::{CallError, MessageError};
-use crate::grpc::{Context, Share};
-use crate::memory::{Grant, LARGE_BYTES};
+use crate::grpc::{Context, broken_off};
+use crate::memory::{Account, COVERED_BYTES, Charge, Use};
 
 /// Maximum length of a JSON value, in lengths of a gRPC message. Base64 takes a third more; the rest is for the names
 /// of fields, of which a transaction of many tiny operations has the most.
@@ -42,6 +40,9 @@ const IGNORE_TIME_MAX: Duration = Duration::from_secs(1);
 /// Memory for a value: once for the text, once for the message in pieces, and once for the message.
 const COPIES: usize = 3;
 
+/// Memory for each object of a value, whose place and length the translation notes.
+const OBJECT_BYTES: usize = 32;
+
 /// The JSON values of a request body.
 pub(super) struct Values<B> {
     body: B,
@@ -53,16 +54,14 @@ pub(super) struct Values<B> {
     value_bytes_max: usize,
     /// Deadline of the value that is arriving.
     deadline: Option<Instant>,
-    /// The received data's part of the budget for all calls.
-    share: Share,
-    /// Memory for a large value.
-    grant: Grant,
-    context: Arc<Context>,
+    /// The most objects that the received data may hold.
+    object_count: usize,
+    charge: Charge,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Values<B> {
     /// Reads values from `body`.
-    pub(super) fn new(body: B, context: &Arc<Context>) -> Values<B> {
+    pub(super) fn new(body: B, context: &Context, account: &Account) -> Values<B> {
         let message_bytes_max = context.parts.config.limits.message_bytes_max();
         Values {
             body,
@@ -73,9 +72,8 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
                 .saturating_mul(JSON_PER_MESSAGE_MAX)
                 .min(JSON_BYTES_MAX),
             deadline: None,
-            share: context.receiving_share(),
-            grant: context.parts.memory_limit.grant_unasked(0),
-            context: context.clone(),
+            object_count: 0,
+            charge: account.empty(Use::Reserved),
         }
     }
 
@@ -87,7 +85,7 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
         let time_max = if value.is_ok() { RECEIVE_TIME_MAX } else { IGNORE_TIME_MAX };
         self.deadline = Some(Instant::now() + time_max);
         let mut ignored_bytes = self.received.len();
-        self.received.clear();
+        (self.received, _) = (BytesMut::new(), self.charge.take());
         while ignored_bytes <= JSON_BYTES_MAX
             && let Ok(Some(data)) = self.next_data().await
         {
@@ -130,13 +128,16 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
         self.scanner = Scanner::default();
         self.scanned_bytes = 0;
         self.deadline = None;
-        self.share = self.context.receiving_share();
         let value = value.slice_ref(value.trim_ascii());
         let space = self.received.len() - self.received.trim_ascii_start().len();
         drop(self.received.split_to(space));
-        let grant =
-            std::mem::replace(&mut self.grant, self.context.parts.memory_limit.grant_unasked(0));
-        if value.len() > LARGE_BYTES { grant.hold(value) } else { value }
+        if self.received.is_empty() {
+            // Releases the buffer, which an idle stream would keep.
+            (self.received, self.object_count) = (BytesMut::new(), 0);
+            return self.charge.take().attach(value);
+        }
+        // The next value has begun in the same buffer, so the charge stays.
+        value
     }
 
     async fn add(&mut self, data: &Bytes) -> Result<(), Status> {
@@ -152,10 +153,10 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
             let too_large = MessageError::ReceivedTooLarge { bytes, bytes_max };
             return Err(CallError::from(too_large).into());
         }
-        self.share.grow(data.len())?;
-        if bytes > LARGE_BYTES {
-            let grown = self.grant.grow_to(bytes.saturating_mul(COPIES)).await;
-            grown.map_err(CallError::from)?;
+        self.object_count += data.iter().filter(|byte| **byte == b'{').count();
+        if bytes > COVERED_BYTES {
+            let needed = bytes * COPIES + self.object_count.min(bytes) * OBJECT_BYTES;
+            self.charge.grow_to(needed).await.map_err(CallError::from)?;
         }
         self.deadline.get_or_insert_with(|| Instant::now() + RECEIVE_TIME_MAX);
         self.received.extend_from_slice(data);
@@ -163,10 +164,10 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
     }
 
     async fn next_data(&mut self) -> Result<Option<Bytes>, Status> {
-        let body = &mut self.body;
+        let (body, account) = (&mut self.body, self.charge.account());
         let receiving = async {
             while let Some(frame) = poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await {
-                let failed = |_| Status::from(CallError::from(MessageError::ConnectionFailed));
+                let failed = |_| Status::from(broken_off(account));
                 if let Ok(data) = frame.map_err(failed)?.into_data() {
                     return Ok(Some(data));
                 }

@@ -1,0 +1,196 @@
+//! Closes the connections that hold the most memory, when refusing their requests has not been enough.
+//!
+//! | state | closed | when |
+//! |---|---|---|
+//! | a connection lacks memory | one that keeps four times what it wants, and more than the reserve | after [`GRACE_TIME`] |
+//! | the process is at its limit | those that keep the most, until it would be a reserve below | after [`GRACE_TIME`] |
+//! | it is 10 % above | those that hold the most, likewise | at once |
+//!
+//! A connection **keeps** the least that it has held during the grace. So one that reads its responses keeps little.
+//! Nothing is closed for the memory of the member's own data: clients may always hold the reserve.
+
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
+
+use super::account::Account;
+use super::memory_limit::MemoryLimit;
+use super::share::Totals;
+
+/// Time for which a connection may keep memory that others need.
+const GRACE_TIME: Duration = Duration::from_secs(2);
+
+/// A shortage counts for this long after it was last seen.
+const STARVED_TIME: Duration = Duration::from_secs(1);
+
+/// Time for the memory of closed connections to leave the measurement.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
+
+/// Maximum number of connections that are observed during a grace.
+const SUSPECTS_MAX: usize = 1024;
+
+/// A connection is closed for another one if it keeps this many times what that one wants.
+const STARVED_FACTOR: u64 = 4;
+
+/// Decides after each measurement which connections are closed.
+#[derive(Default)]
+pub(super) struct Evictor {
+    /// The start of the grace, and the largest accounts with what they keep.
+    grace: Option<(Instant, Vec<(Account, u64)>)>,
+    /// The least that a connection wanted to hold and could not, and when.
+    starved: Option<(u64, Instant)>,
+    last_closed: Option<Instant>,
+}
+
+impl Evictor {
+    pub(super) fn step(&mut self, memory_limit: &MemoryLimit, now: Instant) {
+        let is_within = |since: Instant, time| now.saturating_duration_since(since) < time;
+        self.starved.take_if(|(_, since)| !is_within(*since, STARVED_TIME));
+        if let Some(bytes) = memory_limit.take_starved()
+            && self.starved.is_none_or(|(least, _)| bytes <= least)
+        {
+            self.starved = Some((bytes, now));
+        }
+        let totals = memory_limit.totals();
+        let resident_bytes = memory_limit.figures().resident_bytes;
+        let excess_bytes = excess_bytes(&totals, resident_bytes);
+        if memory_limit.hard_limit_bytes().is_none() || excess_bytes == 0 && self.starved.is_none()
+        {
+            self.grace = None;
+            return;
+        }
+        if self.last_closed.is_some_and(|since| is_within(since, SETTLE_TIME)) {
+            return;
+        }
+        let is_critical =
+            resident_bytes.saturating_sub(totals.limit_bytes) >= totals.limit_bytes / 10;
+        let suspects = if is_critical && excess_bytes > 0 {
+            Some(memory_limit.largest_accounts())
+        } else {
+            self.observe(memory_limit, now)
+        };
+        let Some(suspects) = suspects else { return };
+        let hog_bytes = self.starved.map_or(u64::MAX, |(bytes, _)| {
+            bytes.saturating_mul(STARVED_FACTOR).max(totals.reserve_bytes())
+        });
+        let is_hog = suspects.first().is_some_and(|(_, kept_bytes)| *kept_bytes >= hog_bytes);
+        if close(memory_limit, suspects, excess_bytes.max(is_hog.into())) {
+            *self = Evictor { last_closed: Some(now), ..Evictor::default() };
+        }
+    }
+
+    /// Notes what the largest accounts hold. At the end of the grace it returns what they keep, the largest first.
+    fn observe(&mut self, memory_limit: &MemoryLimit, now: Instant) -> Option<Vec<(Account, u64)>> {
+        let (since, suspects) = self.grace.get_or_insert_with(|| {
+            let mut suspects = memory_limit.largest_accounts();
+            suspects.truncate(SUSPECTS_MAX);
+            (now, suspects)
+        });
+        for (account, kept_bytes) in suspects {
+            *kept_bytes = account.held_bytes().min(*kept_bytes);
+        }
+        if now.saturating_duration_since(*since) < GRACE_TIME {
+            return None;
+        }
+        let (_, mut suspects) = self.grace.take()?;
+        suspects.sort_unstable_by_key(|(_, kept_bytes)| Reverse(*kept_bytes));
+        Some(suspects)
+    }
+}
+
+/// The memory that clients must give up. 0 below the limit.
+fn excess_bytes(totals: &Totals, resident_bytes: u64) -> u64 {
+    let reserve_bytes = totals.reserve_bytes();
+    let Some(above_bytes) = resident_bytes.checked_sub(totals.limit_bytes) else { return 0 };
+    (above_bytes + reserve_bytes).min(totals.held_bytes.saturating_sub(reserve_bytes))
+}
+
+/// Closes the first suspects until `wanted_bytes` are freed. Returns true if any was closed.
+fn close(memory_limit: &MemoryLimit, suspects: Vec<(Account, u64)>, wanted_bytes: u64) -> bool {
+    // Closing a connection that keeps a small part of what the largest keeps would hit a client that behaves.
+    let kept_bytes_min = suspects.first().map_or(0, |(_, bytes)| bytes / STARVED_FACTOR).max(1);
+    let mut freed_bytes = 0;
+    for (account, kept_bytes) in suspects {
+        if freed_bytes >= wanted_bytes || kept_bytes < kept_bytes_min {
+            break;
+        }
+        if account.close() {
+            memory_limit.alerts().evicted(&account, kept_bytes);
+        }
+        freed_bytes += kept_bytes;
+    }
+    freed_bytes > 0
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::AbortRegistration;
+
+    use super::super::memory_limit::tests::{MIB, look};
+    use super::super::{Charge, Use};
+    use super::*;
+
+    /// Connections that hold memory under a limit of 100 MiB.
+    struct Bench {
+        memory_limit: MemoryLimit,
+        evictor: Evictor,
+        now: Instant,
+        connections: Vec<(Charge, AbortRegistration)>,
+    }
+
+    impl Bench {
+        fn new(held_mib: &[usize]) -> Bench {
+            let memory_limit = MemoryLimit::using(0);
+            let connect = |mib: &usize| {
+                let (account, closed) = memory_limit.connect(None, 0).unwrap();
+                let mut charge = account.empty(Use::Response);
+                charge.resize(mib * MIB);
+                (charge, closed)
+            };
+            let connections = held_mib.iter().map(connect).collect();
+            Bench { memory_limit, evictor: Evictor::default(), now: Instant::now(), connections }
+        }
+
+        /// Runs the evictor for some tenths of a second. Returns the connections that are closed.
+        fn run(&mut self, tenths: u32, resident_mib: usize, wanted_mib: usize) -> Vec<usize> {
+            for _ in 0..tenths {
+                look(&self.memory_limit, resident_mib);
+                let other = Account::new(self.memory_limit.clone());
+                let _ = other.empty(Use::Reserved).grow_now(wanted_mib * MIB);
+                self.evictor.step(&self.memory_limit, self.now);
+                self.now += Duration::from_millis(100);
+            }
+            let closed = self.connections.iter().map(|(_, closed)| closed.handle().is_aborted());
+            closed.enumerate().filter_map(|(number, is)| is.then_some(number)).collect()
+        }
+    }
+
+    #[test]
+    fn the_largest_connection_is_closed_for_a_starved_one_after_the_grace() {
+        let mut bench = Bench::new(&[10, 60, 20]);
+        assert_eq!(bench.run(100, 99, 0), [0; 0], "nobody needs its memory");
+        assert_eq!(bench.run(100, 99, 30), [0; 0], "a large request has no better claim");
+        assert_eq!(bench.run(20, 99, 0), [0; 0]);
+        assert_eq!(bench.run(20, 99, 3), [0; 0]);
+        assert_eq!(bench.run(1, 99, 3), [1]);
+    }
+
+    #[test]
+    fn a_connection_that_reads_its_responses_stays() {
+        let mut bench = Bench::new(&[60, 30]);
+        bench.run(10, 101, 0);
+        bench.connections[0].0.resize(0);
+        bench.run(1, 101, 0);
+        bench.connections[0].0.resize(60 * MIB);
+        assert_eq!(bench.run(10, 101, 0), [1]);
+    }
+
+    #[test]
+    fn far_above_the_limit_connections_are_closed_at_once() {
+        assert_eq!(Bench::new(&[9, 1, 10, 8, 11]).run(1, 110, 0), [2, 4]);
+    }
+
+    #[test]
+    fn nothing_is_closed_for_the_members_own_data() {
+        assert_eq!(Bench::new(&[4, 2]).run(100, 200, 1), [0; 0]);
+    }
+}
