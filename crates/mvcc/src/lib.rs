@@ -49,6 +49,7 @@ mod export;
 mod hash;
 mod read;
 mod txn;
+mod txn_point;
 mod view;
 
 mod engine;
@@ -87,4 +88,5 @@ pub use splice::Splice;
 pub use state::Meter;
 pub use store::{Meta, Opened, Sizes, Store, StoreReader};
 pub use txn::{Committed, WriteTxn, Written};
+pub use txn_point::{NextView, TxnPoint};
 pub use view::View;

@@ -82,6 +82,10 @@ pub(crate) trait Lookup {
     fn history(&self) -> &History;
     fn newest_revision(&self) -> i64;
     fn oldest_revision(&self) -> i64;
+    /// The number of the first change that the tree has and reads must not see. `None` if they see all.
+    fn end_change(&self) -> Option<u64> {
+        None
+    }
     /// Calls `visit` with the record of each change, in the given order. Several changes must be given in ascending
     /// order.
     fn resolve(
@@ -156,11 +160,15 @@ pub(crate) fn check_revision(lookup: &impl Lookup, at: i64) -> Result<i64, ReadE
 
 /// The version of a key that is live at a revision.
 fn live_at(lookup: &impl Lookup, head: Option<&Head>, at: i64) -> Option<Head> {
-    lookup.history().at(head?, at).filter(|head| !head.is_tombstone())
+    let mut head = lookup.history().at(head?, at)?;
+    while lookup.end_change().is_some_and(|end| head.change() >= end) {
+        head = lookup.history().link(head.change())?.replaced?;
+    }
+    (!head.is_tombstone()).then_some(head)
 }
 
 fn count_at(lookup: &impl Lookup, range: &KeyRange, at: i64) -> u64 {
-    if at >= lookup.newest_revision() {
+    if at >= lookup.newest_revision() && lookup.end_change().is_none() {
         return lookup.tree().count(range);
     }
     let mut count = 0;

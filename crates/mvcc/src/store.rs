@@ -16,6 +16,7 @@ use crate::maintainer::{Maintainer, UnpausedMaintenance};
 use crate::relocation::{RelocateError, Relocation};
 use crate::state::State;
 use crate::txn::WriteTxn;
+use crate::txn_point::NextView;
 use crate::view::View;
 use crate::writer::Writer;
 
@@ -39,6 +40,8 @@ pub struct Store {
 struct Batch {
     writer: Box<Writer>,
     base: Arc<State>,
+    /// Set if somebody wants the view of the next publish.
+    next_view: Option<NextView>,
 }
 
 impl fmt::Debug for Store {
@@ -61,7 +64,7 @@ impl Store {
         let engine = &self.engine;
         self.batch.get_or_insert_with(|| {
             let writer = engine.writer.take();
-            Batch { writer, base: engine.state() }
+            Batch { writer, base: engine.state(), next_view: None }
         })
     }
 
@@ -69,6 +72,11 @@ impl Store {
     pub fn begin(&mut self) -> WriteTxn<'_> {
         let batch = self.batch();
         WriteTxn::new(&mut batch.writer, &batch.base)
+    }
+
+    /// The view that the next publish makes, for reads at points of the transactions before it.
+    pub fn next_view(&mut self) -> NextView {
+        self.batch().next_view.get_or_insert_default().clone()
     }
 
     /// Raises the compaction revision. It applies to new transactions at once, and to new views from the next publish
@@ -92,7 +100,7 @@ impl Store {
     /// log index and `meta` the caller's own state at that index; both are stored with the changes.
     pub fn publish(&mut self, index: u64, meta: Bytes) {
         self.batch();
-        let Some(Batch { mut writer, base }) = self.batch.take() else { return };
+        let Some(Batch { mut writer, base, next_view }) = self.batch.take() else { return };
         let mut pending = writer.take_pending();
         let was_compacted = writer.compact_revision > self.compact_revision;
         let cut = was_compacted.then(|| self.hub.followers.cut());
@@ -110,6 +118,10 @@ impl Store {
                 deletions_after: before.deletions_after,
             }
         });
+        // Before the writer is put back: then the maintainer may remove what a compaction in this batch has freed.
+        if let Some(NextView(view)) = next_view {
+            view.get_or_init(|| View::new(state.clone()));
+        }
         let uncut = cut.is_some().then(|| {
             let compact_revision = self.compact_revision;
             View::new(Arc::new(State { compact_revision, ..State::clone(&state) }))

@@ -11,6 +11,7 @@ use crate::index::{History, Tree};
 use crate::read::Lookup;
 use crate::record::Record;
 use crate::state::{Resolver, State};
+use crate::txn_point::TxnPoint;
 use crate::writer::Writer;
 
 /// A write transaction. Its changes become visible together, at the next revision.
@@ -78,6 +79,15 @@ impl<'a> WriteTxn<'a> {
             self.writer.delete(revision, key);
         }
         keys
+    }
+
+    /// The state that reads see now. See [`View::at_point`](crate::View::at_point).
+    pub fn point(&self) -> TxnPoint {
+        TxnPoint {
+            revision: self.newest_revision(),
+            compact_revision: self.oldest_revision(),
+            end_change: self.writer.next_change(),
+        }
     }
 
     /// Commits the changes. Readers see them after [`Store::publish`](crate::Store::publish).

@@ -11,6 +11,7 @@ use crate::index::{Head, History, Tree};
 use crate::read::Lookup;
 use crate::record::Record;
 use crate::state::{Meter, Resolver, State};
+use crate::txn_point::TxnPoint;
 
 /// The number of keys visited to estimate the size of a whole range.
 const SAMPLED_KEYS: usize = 256;
@@ -28,11 +29,20 @@ pub struct View {
     state: Arc<State>,
     _kept: Option<Arc<()>>,
     meter: Option<Arc<dyn Meter>>,
+    /// `None`: it reads everything that `state` has.
+    point: Option<TxnPoint>,
 }
 
 impl View {
     pub(crate) fn new(state: Arc<State>) -> View {
-        View { state, _kept: None, meter: None }
+        View { state, _kept: None, meter: None, point: None }
+    }
+
+    /// Returns a view whose [`Read`](crate::Read) methods see what a committed transaction saw at `point`. This must be
+    /// the [`NextView`](crate::NextView) of that transaction.
+    pub fn at_point(&self, point: TxnPoint) -> View {
+        assert!(point.revision <= self.state.revision, "{point:?} is not in {self:?}");
+        View { point: Some(point), ..self.clone() }
     }
 
     /// Returns the same view, for which no block is freed until it is dropped. Use it for reads that must finish and
@@ -111,11 +121,15 @@ impl Lookup for View {
     }
 
     fn newest_revision(&self) -> i64 {
-        self.state.revision
+        self.point.map_or(self.state.revision, |point| point.revision)
     }
 
     fn oldest_revision(&self) -> i64 {
-        self.state.compact_revision
+        self.point.map_or(self.state.compact_revision, |point| point.compact_revision)
+    }
+
+    fn end_change(&self) -> Option<u64> {
+        self.point.map(|point| point.end_change).filter(|end| *end < self.state.tail.end())
     }
 
     fn resolve(
