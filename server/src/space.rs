@@ -307,7 +307,7 @@ fn log_change(is_full: bool, check: Option<&DiskCheck>) {
 async fn keep_quota(member: &CoreMember, space: &Space, room: DiskRoom, auto_disarm: bool) {
     let own = Alarm { member: member.status().id, kind: AlarmKind::NoSpace };
     let is_raised = member.reader().alarms().contains(&own);
-    let in_use_bytes = member.reader().store().sizes().in_use_bytes;
+    let in_use_bytes = member.reader().sizes().in_use_bytes;
     match space.judge(in_use_bytes, room) {
         Verdict::Raise if !is_raised => {
             if let Some(suppressed) = space.warnings.pass("quota") {

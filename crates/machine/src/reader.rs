@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kvorum_lease::LeaseView;
-use kvorum_mvcc::StoreReader;
+use kvorum_mvcc::{Sizes, StoreReader};
 use kvorum_types::{MemberId, Position};
 use parking_lot::RwLock;
 
@@ -14,6 +14,9 @@ use crate::auth_reader::AuthReader;
 use crate::counts::Counts;
 use crate::member::Member;
 use crate::state::State;
+
+/// The size of a lease for the quota: about what it takes in etcd's database.
+const LEASE_BYTES: u64 = 64;
 
 /// Reads the state as of the machine's last publish.
 ///
@@ -65,6 +68,22 @@ impl MachineReader {
     /// Read access to the keys.
     pub fn store(&self) -> &StoreReader {
         &self.store
+    }
+
+    /// The sizes of the store. Leases count as in use, as in etcd.
+    pub fn sizes(&self) -> Sizes {
+        let mut sizes = self.store().sizes();
+        sizes.in_use_bytes += self.lease_bytes();
+        sizes
+    }
+
+    /// The bytes of keys, history and leases, which count against the quota.
+    pub fn in_use_bytes(&self) -> u64 {
+        self.store().in_use_bytes() + self.lease_bytes()
+    }
+
+    fn lease_bytes(&self) -> u64 {
+        self.published.read().leases.len() as u64 * LEASE_BYTES
     }
 
     /// Users, roles and permissions.

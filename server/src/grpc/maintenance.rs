@@ -27,7 +27,7 @@ pub(super) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     let status = context.parts.member.status();
     let store = context.reader().store();
-    let sizes = store.sizes();
+    let sizes = context.reader().sizes();
     let in_use_bytes = i64::try_from(sizes.in_use_bytes).unwrap_or(i64::MAX);
     let disk_bytes = i64::try_from(sizes.disk_bytes).unwrap_or(i64::MAX);
     // Never 0, because tools divide by it. Data that is still in memory counts as used.

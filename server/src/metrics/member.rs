@@ -172,7 +172,7 @@ impl Store {
 
     pub(super) fn update(&self, member: &CoreMember) {
         let store = member.reader().store();
-        let sizes = store.sizes();
+        let sizes = member.reader().sizes();
         self.bytes.set(sizes.disk_bytes.max(sizes.in_use_bytes));
         self.in_use_bytes.set(sizes.in_use_bytes);
         self.revision.set(store.revision());

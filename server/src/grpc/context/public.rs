@@ -29,6 +29,16 @@ impl<'a> PublicState<'a> {
         self.0.auth()
     }
 
+    /// The sizes of the store, with the leases.
+    pub(crate) fn sizes(self) -> Sizes {
+        self.0.sizes()
+    }
+
+    /// The bytes that count against the quota.
+    pub(crate) fn in_use_bytes(self) -> u64 {
+        self.0.in_use_bytes()
+    }
+
     pub(crate) fn lease_count(self) -> usize {
         self.0.leases().len()
     }
@@ -60,14 +70,6 @@ impl<'a> PublicState<'a> {
 impl StoreFigures<'_> {
     pub(crate) fn revision(self) -> i64 {
         self.0.revision()
-    }
-
-    pub(crate) fn sizes(self) -> Sizes {
-        self.0.sizes()
-    }
-
-    pub(crate) fn in_use_bytes(self) -> u64 {
-        self.0.in_use_bytes()
     }
 
     /// Progress of a defragmentation: moved bytes, and all bytes.

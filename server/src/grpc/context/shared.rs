@@ -117,7 +117,7 @@ impl Context {
     /// Refuses a write that would exceed the quota.
     pub(in super::super) async fn admit_bytes(&self, bytes: usize) -> Result<(), CallError> {
         let space = &self.parts.space;
-        if space.admits(self.reader().store().in_use_bytes(), bytes) {
+        if space.admits(self.reader().in_use_bytes(), bytes) {
             return Ok(());
         }
         let own = Alarm { member: self.member_id, kind: AlarmKind::NoSpace };
