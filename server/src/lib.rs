@@ -63,6 +63,7 @@ mod memory;
 mod metrics;
 mod parts;
 mod ports;
+mod printable;
 mod process;
 mod progress;
 mod running;

@@ -7,15 +7,13 @@ use chrono::{SecondsFormat, Utc};
 use serde_json::Value;
 
 use super::content::{Content, KeyUse};
+use crate::printable;
 
 /// Maximum length of a key in a line. Longer ones are written as hashes.
 const KEY_BYTES_MAX: usize = 1024;
 
 /// Maximum length of all keys of a line together. Further ones are only counted.
 const KEYS_BYTES_MAX: usize = 64 << 10;
-
-/// Maximum length of a name or an error in a line. The rest is cut off.
-const TEXT_CHARS_MAX: usize = 256;
 
 /// The end of a range that has none.
 const NO_END: &[u8] = &[0];
@@ -33,13 +31,14 @@ impl Line {
     /// Adds a field.
     pub(super) fn add(&mut self, name: &str, value: impl Into<Value>) {
         // Writing to a string cannot fail.
-        let _ = write!(self.0, ",\"{name}\":{}", value.into());
+        let _ = write!(self.0, ",\"{name}\":");
+        printable::escape(&value.into().to_string(), &mut self.0);
     }
 
     /// Adds a text, if there is one. Clients choose some of them, and may choose long ones.
     pub(super) fn add_text(&mut self, name: &str, text: Option<&str>) {
         if let Some(text) = text {
-            self.add(name, text.chars().take(TEXT_CHARS_MAX).collect::<String>());
+            self.add(name, printable::cut(text));
         }
     }
 

@@ -12,6 +12,7 @@ use super::file::AuditFile;
 use super::line::Line;
 use crate::auth::{Authenticator, Credentials, Name};
 use crate::config::RequestKind;
+use crate::printable;
 
 /// Maximum number of a user's roles in a line.
 const ROLES_MAX: usize = 32;
@@ -95,7 +96,7 @@ impl AuditLog {
         line.add_text("user", user);
         if !roles.is_empty() {
             let roles = roles.iter().take(ROLES_MAX).map(|role| role.as_ref());
-            line.add("roles", roles.collect::<Vec<&str>>());
+            line.add("roles", roles.map(printable::cut).collect::<Vec<&str>>());
         }
         line.add("kind", kind.name());
         line.add("method", method.trim_start_matches('/'));

@@ -13,6 +13,7 @@
 //! | JWT | until it expires, or users, roles or permissions change |
 //! | certificate | as long as the connection, with `--client-cert-auth`; a token in the request counts more |
 
+mod guesses;
 mod identity;
 mod jwt;
 mod passwords;

@@ -4,19 +4,25 @@
 //!
 //! - At most [`HASHES_MAX`] hashes are computed at a time, never on a thread that serves clients or applies commands.
 //! - Each address has at most one of them. The others queue up behind addresses, not behind requests.
-//! - After some wrong passwords for a user, the address that sent them waits longer each time. Others do not.
+//! - After some different wrong passwords for a user, the address that sent them waits longer each time
+//!   ([`guesses`](super::guesses)). Others do not.
+//! - No hash is computed for a user that does not exist, or for a wrong password that is repeated. The answer takes as
+//!   long as a hash, so its time tells nothing.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use aws_lc_rs::hmac;
 use bcrypt::Version;
 use kvorum_consensus::Clock;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
+
+use super::guesses::{Digest, Guesses};
 
 /// The most hashes computed at a time.
 const HASHES_MAX: usize = 2;
@@ -24,17 +30,8 @@ const HASHES_MAX: usize = 2;
 /// The longest password that bcrypt takes in.
 const PASSWORD_BYTES_MAX: usize = 72;
 
-/// The number of wrong passwords without a delay.
-const FREE_FAILURES: u32 = 3;
-/// The delay after the next one. It doubles with each further one.
-const FIRST_DELAY: Duration = Duration::from_millis(250);
-const DELAY_MAX: Duration = Duration::from_secs(16);
-/// The time after which failures are forgotten.
-const FAILURES_KEPT: Duration = Duration::from_secs(600);
 /// The number of addresses from which those without requests are dropped.
 const ADDRESSES_KEPT: usize = 1024;
-/// The most pairs of address and user with failures that are remembered.
-const FAILURES_MAX: usize = 16_384;
 
 /// The password is longer than bcrypt can tell apart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -47,13 +44,12 @@ pub(crate) struct Passwords {
     hashing: Arc<Semaphore>,
     /// Addresses, each with the place that its requests wait for.
     waiting: Mutex<HashMap<Option<IpAddr>, Arc<Semaphore>>>,
-    failures: Mutex<HashMap<(Option<IpAddr>, String), Failures>>,
-}
-
-#[derive(Clone, Copy)]
-struct Failures {
-    count: u32,
-    last: Duration,
+    /// Guesses for users that exist, and for others. Those cost nothing, and must not crowd the first out.
+    guesses: [Mutex<Guesses>; 2],
+    /// The key of all digests, random in each process.
+    key: hmac::Key,
+    /// The time that one hash takes, once it was needed.
+    hash_time: OnceCell<Duration>,
 }
 
 impl Passwords {
@@ -63,7 +59,9 @@ impl Passwords {
             clock,
             hashing: Arc::new(Semaphore::new(HASHES_MAX)),
             waiting: Mutex::default(),
-            failures: Mutex::default(),
+            guesses: Default::default(),
+            key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
+            hash_time: OnceCell::new(),
         }
     }
 
@@ -88,33 +86,61 @@ impl Passwords {
     pub(crate) async fn verify(
         &self,
         (from, user): (Option<IpAddr>, &str),
-        password: String,
+        password: &str,
         hash: Option<&[u8]>,
     ) -> bool {
+        let guesses = &self.guesses[usize::from(hash.is_none())];
+        let guesser = (from, self.digest(&[user.as_bytes()]));
+        let password = password.as_bytes().get(..PASSWORD_BYTES_MAX).unwrap_or(password.as_bytes());
+        // With the hash, so that a wrong password is checked again once the user has a new one.
+        let guess = self.digest(&[hash.unwrap_or_default(), password]);
         let place = loop {
             let place = self.place(from).await;
+            if guesses.lock().is_repeated(&guesser, &guess) {
+                break None;
+            }
             // Asked only now, so that attempts at the same time do not share one wait.
-            let wait = self.delay(from, user);
-            if wait.is_zero() {
+            let delay = guesses.lock().delay(&guesser, self.clock.now());
+            if delay.is_zero() {
                 break place;
             }
             drop(place);
-            sleep(wait).await;
+            sleep(delay).await;
         };
-        let hash = hash.map(|hash| String::from_utf8_lossy(hash).into_owned());
-        let cost = self.cost;
-        let checked = self.run(place, move || match hash {
-            Some(hash) => bcrypt::verify(password, &hash).unwrap_or(false),
-            None => {
-                // The time must not tell that there is no such user.
-                let _ = bcrypt::hash_with_result(password, cost);
-                false
+        let Some(hash) = hash.filter(|_| place.is_some()) else {
+            if let Some(_place) = place {
+                guesses.lock().add(guesser, guess, self.clock.now());
             }
-        });
+            sleep(self.hash_time().await).await;
+            return false;
+        };
+        let (password, hash) = (password.to_vec(), String::from_utf8_lossy(hash).into_owned());
+        let checked = self.run(place, move || bcrypt::verify(password, &hash).unwrap_or(false));
         // The next attempt of this address waits until this one is counted.
-        let (is_right, _place) = checked.await.unwrap_or_default();
-        self.count(from, user, is_right);
+        let Some((is_right, _place)) = checked.await else { return false };
+        match is_right {
+            true => guesses.lock().forgive(&guesser),
+            false => guesses.lock().add(guesser, guess, self.clock.now()),
+        }
         is_right
+    }
+
+    fn digest(&self, parts: &[&[u8]]) -> Digest {
+        let mut context = hmac::Context::with_key(&self.key);
+        parts.iter().for_each(|part| context.update(part));
+        *context.sign().as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+    }
+
+    /// The time that one hash takes.
+    async fn hash_time(&self) -> Duration {
+        let cost = self.cost;
+        let measure = move || {
+            let start = Instant::now();
+            let _ = bcrypt::hash_with_result("", cost);
+            start.elapsed()
+        };
+        let measuring = async || self.run(None, measure).await.unwrap_or_default().0;
+        *self.hash_time.get_or_init(measuring).await
     }
 
     /// Waits for the earlier requests of the same address.
@@ -143,36 +169,6 @@ impl Passwords {
         });
         done.await.ok()
     }
-
-    /// The time to wait before the next attempt.
-    fn delay(&self, from: Option<IpAddr>, user: &str) -> Duration {
-        let failures = self.failures.lock().get(&(from, user.to_owned())).copied();
-        let Some(Failures { count, last }) = failures else { return Duration::ZERO };
-        let wait = match count.checked_sub(FREE_FAILURES) {
-            None => Duration::ZERO,
-            Some(more) => FIRST_DELAY.saturating_mul(1 << more.min(10)).min(DELAY_MAX),
-        };
-        last.saturating_add(wait).saturating_sub(self.clock.now())
-    }
-
-    fn count(&self, from: Option<IpAddr>, user: &str, is_right: bool) {
-        let (now, key) = (self.clock.now(), (from, user.to_owned()));
-        let mut all = self.failures.lock();
-        if is_right {
-            all.remove(&key);
-            return;
-        }
-        if all.len() >= FAILURES_MAX {
-            all.retain(|_, failures| now.saturating_sub(failures.last) < FAILURES_KEPT);
-        }
-        if all.len() >= FAILURES_MAX && !all.contains_key(&key) {
-            return;
-        }
-        let failures = all.entry(key).or_insert(Failures { count: 0, last: now });
-        let is_old = now.saturating_sub(failures.last) >= FAILURES_KEPT;
-        let count = if is_old { 0 } else { failures.count };
-        *failures = Failures { count: count.saturating_add(1), last: now };
-    }
 }
 
 #[cfg(test)]
@@ -189,26 +185,43 @@ mod tests {
         let hash = passwords.hash(None, "secret".to_owned()).await.unwrap();
         assert!(hash.starts_with(b"$2a$04$"));
         for (password, is_right) in [("secret", true), ("Secret", false), ("", false)] {
-            let checked = passwords.verify((None, "ada"), password.to_owned(), Some(&hash)).await;
+            let checked = passwords.verify((None, "ada"), password, Some(&hash)).await;
             assert_eq!(checked, is_right, "{password}");
         }
-        assert!(!passwords.verify((None, "bob"), "secret".to_owned(), None).await);
+        assert!(!passwords.verify((None, "bob"), "secret", None).await);
         assert!(passwords.hash(None, "a".repeat(72)).await.is_ok());
         assert_eq!(passwords.hash(None, "a".repeat(73)).await, Err(PasswordTooLong));
     }
 
-    /// Regression test for CVE-2020-15115: short passwords could be found by trying.
-    #[test]
-    fn cve_2020_15115_wrong_passwords_delay_only_who_sends_them() {
+    /// The clock stands still, so a delay would never end.
+    #[tokio::test]
+    async fn an_old_password_and_unknown_users_delay_nobody() {
         let passwords = passwords();
-        let (attacker, other) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
-        for _ in 0..40 {
-            passwords.count(attacker, "root", false);
+        let hash = passwords.hash(None, "new".to_owned()).await.unwrap();
+        let attempts = async {
+            for number in 0..20 {
+                assert!(!passwords.verify((None, "ada"), "old", Some(&hash)).await);
+                assert!(!passwords.verify((None, &number.to_string()), "old", None).await);
+            }
+            assert!(passwords.verify((None, "ada"), "new", Some(&hash)).await);
+            let changed_back = passwords.hash(None, "old".to_owned()).await.unwrap();
+            assert!(passwords.verify((None, "ada"), "old", Some(&changed_back)).await);
+        };
+        tokio::time::timeout(Duration::from_secs(60), attempts).await.expect("nothing waits");
+    }
+
+    #[tokio::test]
+    async fn unknown_users_need_no_hash_and_new_guesses_wait() {
+        let passwords = passwords();
+        let hash = passwords.hash(None, "right".to_owned()).await.unwrap();
+        for guess in ["a", "b", "c"] {
+            assert!(!passwords.verify((None, "ada"), guess, Some(&hash)).await);
         }
-        assert_eq!(passwords.delay(attacker, "root"), DELAY_MAX);
-        assert_eq!(passwords.delay(other, "root"), Duration::ZERO);
-        assert_eq!(passwords.delay(attacker, "ada"), Duration::ZERO);
-        passwords.count(attacker, "root", true);
-        assert_eq!(passwords.delay(attacker, "root"), Duration::ZERO);
+        let guesser = (None, passwords.digest(&[b"ada"]));
+        assert!(!passwords.guesses[0].lock().delay(&guesser, passwords.clock.now()).is_zero());
+        passwords.hash_time().await;
+        let _all_busy = passwords.hashing.acquire_many(HASHES_MAX as u32).await.unwrap();
+        let unknown = passwords.verify((None, "bob"), "a", None);
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), unknown).await, Ok(false));
     }
 }

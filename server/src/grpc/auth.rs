@@ -36,6 +36,7 @@ use super::call::Call;
 use super::reply::frame;
 use crate::auth::{NotIssued, PasswordTooLong, new_token_key};
 use crate::errors::CallError;
+use crate::printable;
 
 /// Number of times that a password is checked whose user changes meanwhile.
 const CHECKS_MAX: usize = 8;
@@ -81,8 +82,8 @@ pub(super) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
             None => None,
         };
         let from = (call.caller.address, name.as_str());
-        if !authenticator.passwords.verify(from, password.clone(), hash).await {
-            info!(user = name, from = ?call.caller.address, "wrong user name or password");
+        if !authenticator.passwords.verify(from, &password, hash).await {
+            info!(user = printable::name(&name), from = ?call.caller.address, "wrong user name or password");
             return Err(EtcdError::AuthFailed.into());
         }
         let newest = token_rules(&call).await?;
