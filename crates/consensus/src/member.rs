@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_machine as machine;
-use kvorum_machine::{Defragmenter, MachineReader, Reply};
+use kvorum_machine::{Defragmenter, MachineReader, PartialReply, Reply};
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::peer::DiscoverReply;
 use kvorum_types::{Incarnation, LeaseId, MemberId};
@@ -64,8 +64,7 @@ impl<E: Environment> Member<E> {
         kind: CommandKind,
         request: Bytes,
     ) -> Result<Reply, ProposeError> {
-        room::admit(&self.shared, kind, &request)?;
-        level::propose(&self.shared.writing, sender, kind, request, None).await
+        complete(self.propose_deferred(sender, kind, request, None).await?)
     }
 
     /// Proposes a command as [`Member::propose_for`] does, and records when it reaches each stage.
@@ -76,8 +75,19 @@ impl<E: Environment> Member<E> {
         request: Bytes,
         milestones: Arc<MilestoneRecorder>,
     ) -> Result<Reply, ProposeError> {
+        complete(self.propose_deferred(sender, kind, request, Some(milestones)).await?)
+    }
+
+    /// Proposes a command as [`Member::propose_for`] does, and leaves it to the caller to read the values of the reply.
+    pub async fn propose_deferred(
+        &self,
+        sender: Sender,
+        kind: CommandKind,
+        request: Bytes,
+        milestones: Option<Arc<MilestoneRecorder>>,
+    ) -> Result<PartialReply, ProposeError> {
         room::admit(&self.shared, kind, &request)?;
-        level::propose(&self.shared.writing, sender, kind, request, Some(milestones)).await
+        level::propose(&self.shared.writing, sender, kind, request, milestones).await
     }
 
     /// Appends an encoded entry to the log of this leader. Its commands are applied together: no other command comes
@@ -350,4 +360,9 @@ impl<E: Environment> Member<E> {
         let stop = self.shared.stop.clone();
         async move { stop.wait_for_fatal().await }
     }
+}
+
+/// Reads the values of a reply. The command has been applied, so a failure must not look like a refusal.
+fn complete(reply: PartialReply) -> Result<Reply, ProposeError> {
+    reply.complete().map_err(|_| ProposeError::Timeout)
 }

@@ -19,12 +19,13 @@ use prost::Message;
 use crate::auth::{self, Refused};
 use crate::command_error::CommandError;
 use crate::counts::Counts;
+use crate::deferred::{DeferredReads, PartialReply, ReadList};
 use crate::failure::Failure;
 use crate::fatal::FatalError;
 use crate::leases::{Attachments, Leases};
 use crate::level::LEVEL;
 use crate::observer::CommandObserver;
-use crate::outcome::{BatchOutcome, Outcome, Reply};
+use crate::outcome::{BatchOutcome, Reply};
 use crate::state::State;
 use crate::txn::{self, delete_range, put};
 use crate::{cluster, compaction, range, validate};
@@ -48,6 +49,8 @@ pub(crate) struct Target<'a> {
     /// The position of the entry being applied.
     pub(crate) position: Position,
     pub(crate) observer: &'a mut Option<Box<dyn CommandObserver>>,
+    /// The reads for the reply to the command being applied.
+    pub(crate) reads: ReadList,
 }
 
 /// Applies the commands of one entry. Returns the outcomes of the batches that the run `mine` of this member proposed.
@@ -55,7 +58,7 @@ pub(crate) fn apply_entry(
     mut target: Target<'_>,
     payload: Bytes,
     mine: Option<(MemberId, Incarnation)>,
-) -> Result<Vec<BatchOutcome>, FatalError> {
+) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
     let position = target.position;
     let entry =
         Entry::decode(payload).map_err(|source| FatalError::MalformedEntry { position, source })?;
@@ -83,11 +86,20 @@ pub(crate) fn apply_entry(
     Ok(outcomes)
 }
 
-fn apply_own(target: &mut Target<'_>, batch: Batch) -> Result<Vec<Outcome>, FatalError> {
+fn apply_own(
+    target: &mut Target<'_>,
+    batch: Batch,
+) -> Result<Vec<Result<PartialReply, CommandError>>, FatalError> {
     let mut outcomes = Vec::with_capacity(batch.commands.len());
     for command in batch.commands {
-        let outcome = match apply_command(target, command, true)? {
-            Ok(Some(reply)) => Ok(reply),
+        let applied = apply_command(target, command, true)?;
+        let ReadList { reads, .. } = std::mem::take(&mut target.reads);
+        let outcome = match applied {
+            Ok(Some(reply)) if reads.is_empty() => Ok(reply.into()),
+            Ok(Some(reply)) => {
+                let reads = DeferredReads { view: target.store.next_view(), reads };
+                Ok(PartialReply { reply, reads: Some(Box::new(reads)) })
+            }
             Ok(None) => panic!("a command of this member's own batch has no reply"),
             Err(error) => Err(error),
         };
@@ -221,7 +233,8 @@ fn apply_put(
     let table = &mut target.leases.table;
     let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
     put::check(&txn, table, &request)?;
-    let response = put::execute(&mut txn, &mut attachments, &request, answers)?;
+    let reads = answers.then_some(&mut target.reads);
+    let response = put::execute(&mut txn, &mut attachments, &request, reads)?;
     target.counts.add(&txn.commit());
     attachments.commit(table);
     Ok(response.map(Reply::Put))
@@ -236,7 +249,8 @@ fn apply_delete_range(
     validate::delete_range(&request)?;
     let table = &mut target.leases.table;
     let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
-    let response = delete_range::execute(&mut txn, &mut attachments, &request, answers)?;
+    let reads = answers.then_some(&mut target.reads);
+    let response = delete_range::execute(&mut txn, &mut attachments, &request, reads);
     target.counts.add(&txn.commit());
     attachments.commit(table);
     Ok(response.map(Reply::DeleteRange))
@@ -251,7 +265,8 @@ fn apply_txn(
     validate::txn(&request, usize::MAX)?;
     let table = &mut target.leases.table;
     let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
-    let response = txn::execute(&mut txn, table, &mut attachments, &request, answers)?;
+    let reads = answers.then_some(&mut target.reads);
+    let response = txn::execute(&mut txn, table, &mut attachments, &request, reads)?;
     let committed = txn.commit();
     target.counts.add(&committed);
     target.counts.txns += 1;

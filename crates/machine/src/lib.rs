@@ -34,6 +34,7 @@ mod command;
 mod command_error;
 mod compaction;
 mod counts;
+mod deferred;
 mod defragment;
 mod evidence;
 mod failure;
@@ -72,6 +73,7 @@ pub use checkpoint::{
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};
 pub use command_error::CommandError;
 pub use counts::Counts;
+pub use deferred::{DeferredRead, DeferredReads, PartialReply};
 pub use defragment::{DefragmentError, Defragmenter};
 pub use evidence::LogEvidence;
 pub use fatal::FatalError;

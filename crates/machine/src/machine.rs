@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::command::{self, Target};
 use crate::counts::Counts;
+use crate::deferred::{self, PartialReply, ReadList};
 use crate::defragment::Defragmenter;
 use crate::fatal::FatalError;
 use crate::leases::{LeaseListener, Leases};
@@ -159,13 +160,30 @@ impl Machine {
     }
 
     /// Applies the next entry. Returns the outcomes of the batches that the run `mine` of this member proposed, in
-    /// order. Call [`Machine::publish`] before answering clients.
+    /// order. Call [`Machine::publish`] before answering clients. If a reply has values, this publishes and reads them.
     pub fn apply(
         &mut self,
         position: Position,
         payload: Payload,
         mine: Option<(MemberId, Incarnation)>,
     ) -> Result<Vec<BatchOutcome>, FatalError> {
+        let batches = self.apply_deferred(position, payload, mine)?;
+        if batches.iter().flat_map(|batch| &batch.outcomes).flatten().any(|it| it.reads.is_some()) {
+            self.publish();
+        }
+        let completed: Result<_, _> = batches.into_iter().map(deferred::complete_batch).collect();
+        self.stopped = completed.is_err();
+        completed
+    }
+
+    /// Like [`Machine::apply`], but reads no values for replies. They can be read after [`Machine::publish`], on any
+    /// thread.
+    pub fn apply_deferred(
+        &mut self,
+        position: Position,
+        payload: Payload,
+        mine: Option<(MemberId, Incarnation)>,
+    ) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
         if self.stopped {
             return Err(FatalError::Stopped);
         }
@@ -179,7 +197,7 @@ impl Machine {
         position: Position,
         payload: Payload,
         mine: Option<(MemberId, Incarnation)>,
-    ) -> Result<Vec<BatchOutcome>, FatalError> {
+    ) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
         let next = self.state.applied.map_or(0, |applied| applied.index + 1);
         let expected = self.leases.pending_replay().map_or(next, |entries| entries.start);
         if position.index != expected {
@@ -204,9 +222,10 @@ impl Machine {
         position: Position,
         bytes: Bytes,
         mine: Option<(MemberId, Incarnation)>,
-    ) -> Result<Vec<BatchOutcome>, FatalError> {
+    ) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
         let Machine { store, state, leases, counts, observer, .. } = self;
-        let target = Target { store, state, leases, counts, position, observer };
+        let reads = ReadList::default();
+        let target = Target { store, state, leases, counts, position, observer, reads };
         command::apply_entry(target, bytes, mine)
     }
 

@@ -11,13 +11,13 @@ pub type Outcome = Result<Reply, CommandError>;
 
 /// The outcomes of one batch that this member proposed.
 #[derive(Debug)]
-pub struct BatchOutcome {
+pub struct BatchOutcome<R = Reply> {
     /// The incarnation of this member that proposed the batch.
     pub incarnation: Incarnation,
     /// The batch's number within that incarnation.
     pub sequence: u64,
     /// One outcome per command, in the order of the batch.
-    pub outcomes: Vec<Outcome>,
+    pub outcomes: Vec<Result<R, CommandError>>,
 }
 
 /// The response to a command that succeeded. Headers contain only the revision; the server adds ids and term.

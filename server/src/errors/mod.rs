@@ -208,6 +208,16 @@ impl CallError {
         }
     }
 
+    /// The error for a write that was applied and whose response cannot be made. It must not look like a refusal.
+    pub(crate) fn after_write(self) -> CallError {
+        match self {
+            CallError::Etcd(EtcdError::Stopped) | CallError::Internal | CallError::Message(_) => {
+                self
+            }
+            _ => EtcdError::Timeout.into(),
+        }
+    }
+
     /// The gRPC code sent to the client.
     pub(crate) fn code(&self) -> Code {
         match self {

@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use super::call::Call;
 use super::context::{Context, Permit};
-use super::reads;
-use super::reply::frame;
+use super::reply::{Answered, frame};
+use super::{reads, written};
 use crate::errors::CallError;
 use crate::memory::Account;
 
@@ -64,45 +64,32 @@ async fn read_range(
 }
 
 /// Sets a key.
-pub(super) async fn put(call: Call<'_>) -> Result<Bytes, CallError> {
+pub(super) async fn put(call: Call<'_>) -> Result<Answered, CallError> {
     let request: PutRequest = call.accept()?;
     let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::put(&request)?;
     context.parts.memory_limit.admit_put()?;
     context.admit_bytes(encoded.len()).await?;
-    match context.propose(&call.permit, CommandKind::Put, encoded).await? {
-        Reply::Put(mut response) => {
-            context.fill(&mut response.header);
-            reads::encode_applied((context, account), response).await
-        }
-        _ => Err(CallError::Internal),
-    }
+    let reply = context.propose_deferred(&call.permit, CommandKind::Put, encoded).await?;
+    let select = |reply| if let Reply::Put(response) = reply { Some(response) } else { None };
+    written::answer((context, account), reply, select).await
 }
 
 /// Deletes keys.
-pub(super) async fn delete_range(call: Call<'_>) -> Result<Bytes, CallError> {
+pub(super) async fn delete_range(call: Call<'_>) -> Result<Answered, CallError> {
     let request: DeleteRangeRequest = call.accept()?;
     let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::delete_range(&request)?;
-    // The response contains the previous values, which need memory: refuse the request before anything is deleted, or
-    // not at all.
     let bytes = reads::previous_bytes(context.parts.member.store(&call.permit), &request);
-    let granted = match bytes {
-        Some(bytes) => Some(Box::pin(account.reserve(bytes)).await?),
-        None => None,
-    };
-    match context.propose(&call.permit, CommandKind::DeleteRange, encoded).await? {
-        Reply::DeleteRange(mut response) => {
-            context.fill(&mut response.header);
-            drop(granted);
-            reads::encode_applied((context, account), response).await
-        }
-        _ => Err(CallError::Internal),
-    }
+    admit_response(account, bytes).await?;
+    let reply = context.propose_deferred(&call.permit, CommandKind::DeleteRange, encoded).await?;
+    let select =
+        |reply| if let Reply::DeleteRange(response) = reply { Some(response) } else { None };
+    written::answer((context, account), reply, select).await
 }
 
 /// Runs a transaction. One that can only read leaves no entry in the log.
-pub(super) async fn txn(call: Call<'_>) -> Result<Bytes, CallError> {
+pub(super) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
     let request: TxnRequest = call.accept()?;
     let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::txn(&request, context.parts.config.limits.max_txn_ops)?;
@@ -110,7 +97,7 @@ pub(super) async fn txn(call: Call<'_>) -> Result<Bytes, CallError> {
         let since = Instant::now();
         let answer = read_only_txn(context, (&call.permit, account), request).await;
         context.parts.metrics.operations.requests.count_read_only_txn(since, answer.is_ok());
-        return answer;
+        return answer.map(Answered::One);
     }
     if txn::may_put(&request) {
         context.parts.memory_limit.admit_put()?;
@@ -126,20 +113,21 @@ pub(super) async fn txn(call: Call<'_>) -> Result<Bytes, CallError> {
             .propose(&call.permit, CommandKind::RaiseLevel, raise.encode_to_vec().into())
             .await?;
     }
-    // The memory for reads is granted before the transaction writes, so that it is refused as a whole or not at all.
-    let granted =
-        match reads::bytes_beside_writes(context.parts.member.store(&call.permit), &request) {
-            Some(bytes) => Some(Box::pin(account.reserve(bytes)).await?),
-            None => None,
-        };
-    match context.propose(&call.permit, CommandKind::Txn, encoded).await? {
-        Reply::Txn(mut response) => {
-            context.fill(&mut response.header);
-            drop(granted);
-            reads::encode_applied((context, account), response).await
-        }
-        _ => Err(CallError::Internal),
+    let bytes = reads::bytes_beside_writes(context.parts.member.store(&call.permit), &request);
+    admit_response(account, bytes).await?;
+    let reply = context.propose_deferred(&call.permit, CommandKind::Txn, encoded).await?;
+    let select = |reply| if let Reply::Txn(response) = reply { Some(response) } else { None };
+    written::answer((context, account), reply, select).await
+}
+
+/// Refuses a write whose response of about this many bytes would not fit into memory now. Once it is proposed, it is
+/// answered in any case.
+async fn admit_response(account: &Account, bytes: Option<usize>) -> Result<(), CallError> {
+    if let Some(bytes) = bytes {
+        // Boxed, to keep the tasks of other writes small.
+        Box::pin(account.reserve(bytes)).await?;
     }
+    Ok(())
 }
 
 /// Refuses a transaction that has puts in nested transactions only, while the alarm NOSPACE stands. The state machine

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 
 use super::call::Call;
 use super::context::Access;
-use super::reply::Messages;
+use super::reply::{Answered, Messages};
 use super::{kv, lease};
 use crate::errors::CallError;
 
@@ -74,12 +74,12 @@ impl Method {
 
 impl Unary {
     /// Answers a call with a response that is charged to its connection.
-    pub(super) async fn answer(&self, call: Call<'_>) -> Result<Bytes, CallError> {
-        match self {
+    pub(super) async fn answer(&self, call: Call<'_>) -> Result<Answered, CallError> {
+        let response = match self {
             Unary::Range => kv::range(call).await,
-            Unary::Put => kv::put(call).await,
-            Unary::Txn => kv::txn(call).await,
-            Unary::DeleteRange => kv::delete_range(call).await,
+            Unary::Put => return kv::put(call).await,
+            Unary::Txn => return kv::txn(call).await,
+            Unary::DeleteRange => return kv::delete_range(call).await,
             Unary::Compact => kv::compact(call).await,
             Unary::LeaseGrant => lease::grant(call).await,
             Unary::LeaseRevoke => lease::revoke(call).await,
@@ -89,6 +89,7 @@ impl Unary {
                 let account = call.account();
                 handler(call).await.map(|response| account.hold(response))
             }
-        }
+        };
+        response.map(Answered::One)
     }
 }

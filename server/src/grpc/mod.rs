@@ -55,6 +55,7 @@ mod snapshot;
 mod starting;
 mod table;
 mod watch;
+mod written;
 
 pub(crate) mod hostile;
 

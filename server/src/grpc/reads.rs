@@ -30,6 +30,9 @@ const FEW_BYTES: usize = 1024 * 1024;
 /// The response to a write is estimated before the write if it may be longer than this.
 const LARGE_BYTES: usize = 64 * 1024;
 
+/// The values of single keys count for that estimate in a transaction of more operations than this.
+const FEW_OPERATIONS: usize = 8;
+
 /// Memory for each key of a read, beyond its record, before the copies that are reserved for both.
 const KEY_BYTES: u64 = 48;
 
@@ -65,6 +68,16 @@ impl Size {
     pub(super) fn of(is_large: bool) -> Size {
         if is_large { Size::Large { bytes: 0 } } else { Size::Small }
     }
+
+    /// The cost of two reads together.
+    pub(super) fn plus(self, other: Size) -> Size {
+        match (self, other) {
+            (Size::Large { bytes }, Size::Large { bytes: more }) => {
+                Size::Large { bytes: bytes.saturating_add(more) }
+            }
+            (Size::Small, size) | (size, Size::Small) => size,
+        }
+    }
 }
 
 /// Estimated response bytes of a transaction that also writes, if they are many: ranges that it reads, and previous
@@ -72,11 +85,16 @@ impl Size {
 pub(super) fn bytes_beside_writes(store: &StoreReader, request: &TxnRequest) -> Option<usize> {
     let pinned = OnceCell::new();
     let view = || pinned.get_or_init(|| store.view());
+    let has_many = txn::operations(request).nth(FEW_OPERATIONS).is_some();
     let mut bytes: usize = 0;
     for operation in txn::operations(request) {
         bytes = bytes.saturating_add(match operation {
             Request::RequestRange(range) if !range.range_end.is_empty() => {
                 estimated_bytes(view(), range)
+            }
+            Request::RequestRange(range) if has_many && !range.count_only && !range.keys_only => {
+                let key = KeyRange::point(range.key.clone());
+                usize::try_from(view().estimated_bytes(&key, 0)).unwrap_or(usize::MAX)
             }
             Request::RequestDeleteRange(request) if returns_previous_range(request) => {
                 previous_bytes_in(view(), request)
@@ -221,16 +239,42 @@ async fn answer_metered<M: Message + 'static>(
     bytes: usize,
     work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
+    let encode = |context: &Context, message: M, metered: &MeteredCharge| {
+        let charge = metered.end(message.encoded_len())?;
+        Ok(charge.into_response(frame_pooled(&context.parts.pool, &message)?))
+    };
+    with_metered((context, account), view, bytes, work, encode).await
+}
+
+/// Reads about this many bytes on a blocking thread. Returns the result with the reservation for it.
+pub(super) async fn read_metered<T: Send + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    view: View,
+    bytes: usize,
+    work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
+) -> Result<(T, Charge), CallError> {
+    with_metered((context, account), view, bytes, work, |_, read, metered| {
+        Ok((read, metered.end(0)?))
+    })
+    .await
+}
+
+/// Runs `work` on a blocking thread, charging each block before it is read, and then `finish`.
+async fn with_metered<T, R: Send + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    view: View,
+    bytes: usize,
+    work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
+    finish: impl FnOnce(&Context, T, &MeteredCharge) -> Result<R, CallError> + Send + 'static,
+) -> Result<R, CallError> {
     let (slot, charge) = enter(context, account, bytes.saturating_mul(READ_COPIES + 1)).await?;
     run_with_slot(context, slot, move |context| {
         let metered = Arc::new(MeteredCharge::new(charge));
-        let view = view.metered(metered.clone());
-        let message = match work(context, &view) {
-            Err(error) if is_over_allowance(&error) => return Err(metered.refusal()),
-            read => read.map_err(|error| context.range_error(error))?,
-        };
-        let charge = metered.end(message.encoded_len())?;
-        Ok(charge.into_response(frame_pooled(&context.parts.pool, &message)?))
+        match work(context, &view.metered(metered.clone())) {
+            Ok(read) => finish(context, read, &metered),
+            Err(error) if is_over_allowance(&error) => Err(metered.refusal()),
+            Err(error) => Err(context.range_error(error)),
+        }
     })
     .await
 }
@@ -299,7 +343,8 @@ pub(super) async fn encode<M: Message + 'static>(
     Box::pin(encode_charged(context, charge, bytes, message)).await
 }
 
-/// Encodes the response to an applied command. It can no longer be refused, so it gets all the memory it needs.
+/// Encodes a response without values to an applied command. It can no longer be refused, and is about as long as its
+/// request.
 pub(super) async fn encode_applied<M: Message + 'static>(
     (context, account): (&Arc<Context>, &Account),
     message: M,

@@ -54,6 +54,23 @@ pub(crate) struct ReplyBody {
 /// The framed messages of one call, as they become ready.
 pub(super) type Messages = Pin<Box<dyn Stream<Item = Result<Bytes, CallError>> + Send>>;
 
+/// Successful response of a call.
+pub(super) enum Answered {
+    /// One framed message.
+    One(Bytes),
+    /// Framed messages, or the pieces of one, as they become ready.
+    Many(Messages),
+}
+
+impl Answered {
+    /// The messages of a streaming call, which keeps `charge` until it ends.
+    pub(super) fn stream(messages: Messages, charge: Charge) -> Answered {
+        Answered::Many(Box::pin(messages.inspect(move |_| {
+            let _kept = &charge;
+        })))
+    }
+}
+
 #[derive(Default)]
 enum Content {
     /// Nothing is left to send.

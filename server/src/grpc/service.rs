@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::FutureExt;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Body;
 use tonic::Code;
@@ -16,7 +16,7 @@ use super::context::{Access, CLIENT_API_VERSION, Context, Keys, Permit, Requeste
 use super::decode::decoded_txn_bytes;
 use super::method::{Handler, Method};
 use super::reflection::{self, Reflection};
-use super::reply::{self, Messages, ReplyBody};
+use super::reply::{self, Answered, ReplyBody};
 use super::requests::Requests;
 use super::table::{self, METHODS};
 use super::{admission, deadline, gzip, host, lease, receive, starting, watch};
@@ -24,7 +24,7 @@ use crate::audit::Audited;
 use crate::auth::{Caller, Credentials};
 use crate::embedding::HostServices;
 use crate::errors::CallError;
-use crate::memory::{Account, COVERED_BYTES, Charge};
+use crate::memory::{Account, COVERED_BYTES};
 use crate::metrics::{MethodMetrics, Metrics, OpenCall};
 use crate::version::VERSIONS;
 
@@ -36,14 +36,6 @@ const STREAM_BYTES: usize = 4 << 10;
 
 /// Number of copies that a streaming call may keep of its only request.
 const REQUEST_COPIES: usize = 4;
-
-/// Successful response of a call.
-enum Answered {
-    /// One framed message.
-    One(Bytes),
-    /// Framed messages, as they become ready.
-    Many(Messages),
-}
 
 /// The service of the gRPC methods, for one client.
 #[derive(Clone)]
@@ -158,13 +150,6 @@ async fn charged(
     response
 }
 
-impl Answered {
-    /// The messages of a streaming call, which keeps `charge` until it ends.
-    fn stream(messages: Messages, charge: Charge) -> Answered {
-        Answered::Many(Box::pin(messages.inspect(move |_| _ = &charge)))
-    }
-}
-
 impl Shared {
     async fn call<B>(
         &self,
@@ -254,13 +239,13 @@ impl Shared {
         match &method.handler {
             Handler::Unary(handler) => {
                 let call = self.receive(method, (headers, caller), body, records).await?;
-                if !method.is_listing {
-                    return handler.answer(call).await.map(Answered::One);
+                let answered = handler.answer(call).await?;
+                if method.is_listing
+                    && let Answered::One(response) = &answered
+                {
+                    account.admit_response(response.len())?;
                 }
-                // Boxed, to keep the tasks of other calls small.
-                let response = Box::pin(handler.answer(call)).await?;
-                account.admit_response(response.len())?;
-                Ok(Answered::One(response))
+                Ok(answered)
             }
             Handler::ResponseStream(handler) => {
                 let call = self.receive(method, (headers, caller), body, records).await?;

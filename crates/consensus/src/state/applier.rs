@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_machine as machine;
-use kvorum_machine::{BatchOutcome, Checkpoint, Machine, MachineReader, Pin};
+use kvorum_machine::{BatchOutcome, Checkpoint, Machine, MachineReader, PartialReply, Pin};
 use kvorum_types::{Incarnation, MemberId, Position};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -108,7 +108,7 @@ impl ApplierHandle {
 /// Entries that were applied together, and published.
 pub(crate) struct Applied {
     /// The outcomes of this member's batches.
-    pub(crate) outcomes: Vec<BatchOutcome>,
+    pub(crate) outcomes: Vec<BatchOutcome<PartialReply>>,
     /// The term of the last entry if it is the first of its term.
     pub(crate) newer_term: Option<u64>,
     pub(crate) last_index: u64,
@@ -215,13 +215,17 @@ impl Applier {
 
     fn apply(&mut self, entries: Vec<Entry>) -> Result<(), machine::FatalError> {
         let before = self.machine.applied();
-        let mut outcomes: Vec<BatchOutcome> = Vec::new();
+        let mut outcomes = Vec::new();
         let began = self.clock.now();
         let mut since = began;
         for entry in entries {
             let (position, payload) = (entry.position(), to_machine(entry.payload));
             self.policy.bytes += payload_bytes(&payload) + ENTRY_OVERHEAD_BYTES;
-            outcomes.append(&mut self.machine.apply(position, payload, Some(self.own_run))?);
+            outcomes.append(&mut self.machine.apply_deferred(
+                position,
+                payload,
+                Some(self.own_run),
+            )?);
             let now = self.clock.now();
             self.handle.counters.applied(now.saturating_sub(since));
             since = now;

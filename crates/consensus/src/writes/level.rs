@@ -29,7 +29,7 @@ pub(crate) async fn propose<E: Environment>(
     if kind == CommandKind::RaiseLevel {
         let wanted = RaiseLevel::decode(request).map_err(|_| CommandError::Malformed)?;
         raise(shared, wanted.level).await?;
-        return Ok(Reply::LevelRaised);
+        return Ok(Reply::LevelRaised.into());
     }
     let level = level::of_command(kind);
     if level > 0 {

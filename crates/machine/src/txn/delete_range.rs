@@ -1,36 +1,30 @@
 //! The delete-range command, alone or in a transaction.
 
-use kvorum_mvcc::{RangeOptions, Read, WriteTxn};
-use kvorum_proto::wire::{DeleteRangeRequest, DeleteRangeResponse, KeyValue};
+use kvorum_mvcc::{Read, WriteTxn};
+use kvorum_proto::wire::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest};
 use kvorum_types::KeyRange;
 
-use crate::failure::Failure;
+use crate::deferred::ReadList;
 use crate::leases::Attachments;
 use crate::range;
 
-/// Deletes the keys and returns a response if `answers` is true. The revision changes only if a key was deleted.
+/// Deletes the keys, and returns a response if there is a list for its `reads`. The revision changes only if a key was
+/// deleted.
 pub(crate) fn execute(
     txn: &mut WriteTxn<'_>,
     attachments: &mut Attachments,
     request: &DeleteRangeRequest,
-    answers: bool,
-) -> Result<Option<DeleteRangeResponse>, Failure> {
-    let keys = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
-    let prev_kvs = match answers && request.prev_kv {
-        true => previous(txn, &keys)?,
-        false => Vec::new(),
-    };
+    mut reads: Option<&mut ReadList>,
+) -> Option<DeleteRangeResponse> {
+    let (key, range_end) = (request.key.clone(), request.range_end.clone());
+    let keys = KeyRange::from_wire(key.clone(), range_end.clone());
+    if let Some(reads) = &mut reads {
+        let previous = RangeRequest { key, range_end, ..RangeRequest::default() };
+        reads.add(txn, request.prev_kv.then_some(previous));
+    }
     let deleted_keys = txn.delete_range(&keys);
     let deleted = i64::try_from(deleted_keys.len()).unwrap_or(i64::MAX);
     attachments.deleted(deleted_keys);
-    if !answers {
-        return Ok(None);
-    }
-    Ok(Some(DeleteRangeResponse { header: range::header(txn.revision()), deleted, prev_kvs }))
-}
-
-fn previous(txn: &WriteTxn<'_>, keys: &KeyRange) -> Result<Vec<KeyValue>, Failure> {
-    let options = RangeOptions { limit: 0, keys_only: false, count: false };
-    let records = txn.range(keys, 0, &options).map_err(Failure::store)?.records;
-    Ok(records.into_iter().map(|record| KeyValue::from_trusted(record.into_bytes())).collect())
+    let header = range::header(txn.revision());
+    reads.map(|_| DeleteRangeResponse { header, deleted, prev_kvs: Vec::new() })
 }

@@ -3,9 +3,10 @@
 use kvorum_lease::Table;
 use kvorum_mvcc::{Read, WriteTxn};
 use kvorum_proto::wire::response_op::Response;
-use kvorum_proto::wire::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
+use kvorum_proto::wire::{RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse};
 
 use crate::command_error::CommandError;
+use crate::deferred::ReadList;
 use crate::failure::Failure;
 use crate::leases::Attachments;
 use crate::range::{self, RangeError};
@@ -40,13 +41,13 @@ pub fn read_only(read: &impl Read, request: &TxnRequest) -> Result<TxnResponse, 
 }
 
 /// Executes a transaction inside `txn`. The caller commits `txn` on success and drops it on an error, and fills in the
-/// revision of the response header after the commit.
+/// revision of the response header after the commit. There is a response only if there is a list for its `reads`.
 pub(crate) fn execute(
     txn: &mut WriteTxn<'_>,
     leases: &Table,
     attachments: &mut Attachments,
     request: &TxnRequest,
-    answers: bool,
+    mut reads: Option<&mut ReadList>,
 ) -> Result<Option<TxnResponse>, Failure> {
     let steps = plan(txn, request).map_err(Failure::store)?;
     for step in &steps {
@@ -60,26 +61,33 @@ pub(crate) fn execute(
     for step in steps {
         match step {
             Step::Enter { succeeded, operation_count } => answer.enter(succeeded, operation_count),
-            Step::Range(_) if !answers => {}
             Step::Range(request) => {
-                // The range passed its checks, so only a store failure can make it fail.
-                let response = range::range(txn, request).map_err(Failure::range)?;
-                answer.add(Response::ResponseRange(response));
+                let Some(reads) = &mut reads else { continue };
+                // A count takes no memory, and is quicker now than at a point of a later view.
+                reads.add(txn, (!request.count_only).then(|| request.clone()));
+                answer.add(Response::ResponseRange(match request.count_only {
+                    true => range::range(txn, request).map_err(Failure::range)?,
+                    false => RangeResponse::default(),
+                }));
             }
             Step::Put(request) => {
-                if let Some(response) = put::execute(txn, attachments, request, answers)? {
+                if let Some(response) =
+                    put::execute(txn, attachments, request, reads.as_deref_mut())?
+                {
                     answer.add(Response::ResponsePut(response));
                 }
             }
             Step::DeleteRange(request) => {
-                if let Some(response) = delete_range::execute(txn, attachments, request, answers)? {
+                if let Some(response) =
+                    delete_range::execute(txn, attachments, request, reads.as_deref_mut())
+                {
                     answer.add(Response::ResponseDeleteRange(response));
                 }
             }
             Step::Leave => answer.leave(),
         }
     }
-    Ok(answers.then(|| answer.finish(0)))
+    Ok(reads.map(|_| answer.finish(0)))
 }
 
 /// Checks the revision of a range before anything is written. Unlike outside a transaction, a negative revision can be

@@ -8,6 +8,7 @@
 //!    ranges. These checks also use the state before the transaction.
 //! 3. **Execute.** The steps run in order in one write transaction and see the writes of earlier steps. If a step still
 //!    fails, the write transaction is dropped with all its writes, so a transaction is never applied in part.
+//!    Values for the response are not read: see [`DeferredReads`](crate::DeferredReads).
 //!
 //! An example, with `a = 1` in the store:
 //!

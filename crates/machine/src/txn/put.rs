@@ -2,10 +2,11 @@
 
 use kvorum_lease::Table;
 use kvorum_mvcc::{Read, WriteTxn};
-use kvorum_proto::wire::{KeyValue, PutRequest, PutResponse};
+use kvorum_proto::wire::{PutRequest, PutResponse, RangeRequest};
 use kvorum_types::LeaseId;
 
 use crate::command_error::CommandError;
+use crate::deferred::ReadList;
 use crate::failure::Failure;
 use crate::leases::Attachments;
 use crate::range;
@@ -23,15 +24,15 @@ pub(crate) fn check(read: &impl Read, leases: &Table, request: &PutRequest) -> R
     Ok(())
 }
 
-/// Writes the key and returns a response if `answers` is true.
+/// Writes the key and returns a response if there is a list for its `reads`.
 pub(crate) fn execute(
     txn: &mut WriteTxn<'_>,
     attachments: &mut Attachments,
     request: &PutRequest,
-    answers: bool,
+    mut reads: Option<&mut ReadList>,
 ) -> Result<Option<PutResponse>, Failure> {
     let keeps = request.ignore_value || request.ignore_lease;
-    let previous = match keeps || (answers && request.prev_kv) {
+    let previous = match keeps {
         true => txn.get(&request.key, 0).map_err(Failure::store)?,
         false => None,
     };
@@ -48,13 +49,11 @@ pub(crate) fn execute(
             lease = previous.lease();
         }
     }
+    if let Some(reads) = &mut reads {
+        let previous = || RangeRequest { key: request.key.clone(), ..RangeRequest::default() };
+        reads.add(txn, request.prev_kv.then(previous));
+    }
     txn.put(&request.key, value, lease);
     attachments.put(&request.key, lease);
-    if !answers {
-        return Ok(None);
-    }
-    let prev_kv = previous
-        .filter(|_| request.prev_kv)
-        .map(|previous| KeyValue::from_trusted(previous.into_bytes()));
-    Ok(Some(PutResponse { header: range::header(txn.revision()), prev_kv }))
+    Ok(reads.map(|_| PutResponse { header: range::header(txn.revision()), prev_kv: None }))
 }

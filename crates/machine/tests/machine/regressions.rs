@@ -9,7 +9,8 @@ use kvorum_mvcc::Read;
 use kvorum_proto::entry::{Batch, Command, CommandKind, Entry};
 use kvorum_proto::txn::LEVELS_MAX;
 use kvorum_proto::wire::{
-    RangeRequest, RequestOp, TxnRequest, request_op::Request, response_op::Response,
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    request_op::Request, response_op::Response,
 };
 use kvorum_types::Revision;
 use prost::Message;
@@ -107,6 +108,64 @@ fn etcd_18667_a_compacted_read_within_a_txn_has_one_outcome_on_every_member() {
         states.push((view.revision(), view.hash(0).unwrap().hash));
     }
     assert!(states.iter().all(|state| *state == states[0]), "{states:?}");
+}
+
+/// The values are read after other commands of the batch have changed and compacted the keys, and those are swept.
+#[test]
+fn deferred_values_are_those_that_the_transaction_saw() {
+    let all = |revision| {
+        let (key, range_end) = (bytes("a"), bytes("z"));
+        op(Request::RequestRange(RangeRequest {
+            key,
+            range_end,
+            revision,
+            limit: 1,
+            ..Default::default()
+        }))
+    };
+    let request = then(vec![
+        all(0),
+        op(Request::RequestPut(PutRequest { prev_kv: true, ..put("a", "3") })),
+        all(0),
+        op(Request::RequestDeleteRange(DeleteRangeRequest { prev_kv: true, ..delete("b", "d") })),
+        all(0),
+        all(2),
+    ]);
+    let [mut alone, mut batched] = [Fixture::new(), Fixture::new()];
+    for fixture in [&mut alone, &mut batched] {
+        for (key, value) in [("a", "1"), ("a", "2"), ("b", "1"), ("c", "1")] {
+            fixture.put(key, value).unwrap();
+        }
+    }
+    let batch = commands([
+        (CommandKind::Txn, request.encode_to_vec().into()),
+        (CommandKind::DeleteRange, delete("a", "z").encode_to_vec().into()),
+        (CommandKind::Put, put("d", "1").encode_to_vec().into()),
+        (
+            CommandKind::Compaction,
+            CompactionRequest { revision: 8, physical: false }.encode_to_vec().into(),
+        ),
+    ]);
+    let mut outcomes = batched
+        .machine
+        .apply_deferred(position(batched.log.len() as u64), batch, Some(ME))
+        .unwrap();
+    batched.machine.publish();
+    batched.maintain();
+    assert_eq!(batched.view().compact_revision(), 8);
+    let reply = outcomes.remove(0).outcomes.remove(0).unwrap().complete().unwrap();
+    assert_eq!(reply, alone.txn(&request).unwrap());
+    let Reply::Txn(response) = reply else { panic!("it is a transaction") };
+    let seen =
+        response.responses.iter().map(|operation| match operation.response.as_ref().unwrap() {
+            Response::ResponseRange(range) => (range.kvs[0].value(), range.count),
+            Response::ResponsePut(put) => (put.prev_kv.as_ref().unwrap().value(), 1),
+            Response::ResponseDeleteRange(delete) => (delete.prev_kvs[1].key(), delete.deleted),
+            Response::ResponseTxn(_) => panic!("nothing is nested"),
+        });
+    let wanted: [(&[u8], i64); 6] =
+        [(b"2", 3), (b"2", 1), (b"3", 3), (b"c", 2), (b"3", 1), (b"1", 1)];
+    assert_eq!(seen.collect::<Vec<_>>(), wanted);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::{Instant, SystemTime};
 use bytes::Bytes;
 use kvorum_auth::AuthError;
 use kvorum_consensus::{MilestoneRecorder, ProposeError};
-use kvorum_machine::Reply;
+use kvorum_machine::{PartialReply, Reply};
 use kvorum_mvcc::View;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::errors::EtcdError;
@@ -32,13 +32,24 @@ impl Context {
         Ok(view)
     }
 
-    /// Proposes a request, encoded as the client sent it.
+    /// Proposes a request whose reply has few values or none.
     pub(in super::super) async fn propose(
         &self,
         permit: &Permit,
         kind: CommandKind,
         request: Bytes,
     ) -> Result<Reply, CallError> {
+        let reply = self.propose_deferred(permit, kind, request).await?;
+        reply.complete().map_err(|error| self.range_error(error).after_write())
+    }
+
+    /// Proposes a request, encoded as the client sent it. The caller reads the values of the reply.
+    pub(in super::super) async fn propose_deferred(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, CallError> {
         if permit.is_open() {
             return self.propose_once(permit, kind, request).await;
         }
@@ -51,7 +62,7 @@ impl Context {
         permit: &Permit,
         kind: CommandKind,
         request: Bytes,
-    ) -> Result<Reply, CallError> {
+    ) -> Result<PartialReply, CallError> {
         let old = CallError::from(AuthError::OldRevision);
         let mut permit = permit.clone();
         for _ in 1..PROPOSALS_MAX {
@@ -69,7 +80,7 @@ impl Context {
         permit: &Permit,
         kind: CommandKind,
         request: Bytes,
-    ) -> Result<Reply, CallError> {
+    ) -> Result<PartialReply, CallError> {
         let bytes = request.len().saturating_add(REQUEST_OVERHEAD_BYTES);
         if bytes > self.parts.config.limits.max_request_bytes {
             return Err(EtcdError::RequestTooLarge.into());
@@ -78,7 +89,9 @@ impl Context {
         let _pending = events.propose();
         let _write = self.parts.busy_poll.as_ref().map(|busy_poll| busy_poll.begin_write(since));
         let outcome = match self.parts.tracer.as_ref().and_then(|_| traces::current()) {
-            None => self.parts.member.0.propose_for(permit.sender(), kind, request).await,
+            None => {
+                self.parts.member.0.propose_deferred(permit.sender(), kind, request, None).await
+            }
             Some(trace) => Box::pin(self.propose_traced(&trace, permit, kind, request)).await,
         };
         self.parts.metrics.operations.requests.count_proposed(kind, since, outcome.is_ok());
@@ -97,11 +110,11 @@ impl Context {
         permit: &Permit,
         kind: CommandKind,
         request: Bytes,
-    ) -> Result<Reply, ProposeError> {
+    ) -> Result<PartialReply, ProposeError> {
         let (began, milestones) = (SystemTime::now(), Arc::<MilestoneRecorder>::default());
         let member = &self.parts.member.0;
         let outcome =
-            member.propose_traced(permit.sender(), kind, request, milestones.clone()).await;
+            member.propose_deferred(permit.sender(), kind, request, Some(milestones.clone())).await;
         trace.add_write(began, milestones.read());
         outcome
     }

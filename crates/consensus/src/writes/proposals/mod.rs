@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_machine::{BatchOutcome, level};
+use kvorum_machine::{BatchOutcome, PartialReply, level};
 use kvorum_pool::BufferPool;
 use kvorum_proto::entry::CommandKind;
 use kvorum_types::{Incarnation, MemberId, Position};
@@ -420,7 +420,7 @@ impl Proposals {
     /// which applying began.
     pub(crate) fn applied(
         &self,
-        outcomes: Vec<BatchOutcome>,
+        outcomes: Vec<BatchOutcome<PartialReply>>,
         newer_term: Option<u64>,
         committed: Duration,
     ) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_machine::{Outcome, Reply};
+use kvorum_machine::{CommandError, PartialReply};
 use kvorum_proto::entry::{CommandKind, Entry};
 use kvorum_types::Position;
 use prost::Message;
@@ -21,7 +21,7 @@ use crate::settings::Limits;
 use crate::writes::milestones::{MilestoneRecorder, Milestones};
 use crate::writes::senders::{AppendRefusal, Forwarded};
 
-pub(crate) type Answer = Result<Reply, ProposeError>;
+pub(crate) type Answer = Result<PartialReply, ProposeError>;
 
 /// The most waiting requests of this leader's own. Each of their sources waits for one to end before it makes the next.
 const LEADERS_REQUESTS_MAX: usize = 16;
@@ -436,7 +436,7 @@ impl Queue {
     pub(super) fn complete(
         &mut self,
         sequence: u64,
-        outcomes: Vec<Outcome>,
+        outcomes: Vec<Result<PartialReply, CommandError>>,
         (committed, applied): (Duration, Duration),
         answers: &mut Answers,
     ) {
