@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::account::Account;
 use super::memory_limit::{Shortage, load};
-use super::share::{Demand, SMALL_CHARGE_BYTES, Use};
+use super::share::{Demand, SMALL_ACCOUNT_BYTES, SMALL_CHARGE_BYTES, Use};
 use crate::limits::Limit;
 
 /// Time limit for a request to wait for memory. It is longer than the grace of a connection that holds too much.
@@ -140,10 +140,13 @@ impl Charge {
         let (account, more_bytes) = (&self.account, more.unsigned_abs());
         let (is_anonymous, held_bytes) = (account.is_anonymous(), account.held_bytes());
         let size = if self.is_one_piece() { self.bytes + more } else { more };
+        // The buffers carry messages whose memory is reserved already. Those must not count against them.
+        let own_bytes = (self.bytes + more).unsigned_abs();
+        let is_few_buffers = self.purpose == Use::Buffer && own_bytes <= SMALL_ACCOUNT_BYTES;
         let demand = Demand {
             purpose: self.purpose,
             is_small: size.unsigned_abs() <= SMALL_CHARGE_BYTES,
-            account_bytes: held_bytes + more_bytes,
+            account_bytes: if is_few_buffers { own_bytes } else { held_bytes + more_bytes },
             anonymous_bytes: is_anonymous.then(|| load(&account.0.anonymous_bytes) + more_bytes),
         };
         let before = account.0.memory_limit.totals();
@@ -270,6 +273,18 @@ mod tests {
         };
         assert_eq!(charge.grow_until(60 * MIB, Instant::now()).await, Err(shortage));
         assert_eq!((promised_mib(&memory_limit), memory_limit.figures().granted_count), (20, 1));
+    }
+
+    #[tokio::test]
+    async fn the_data_of_a_reserved_message_is_taken_at_the_limit() {
+        let (memory_limit, account) = account(50);
+        let _message = account.reserve(10 * MIB).await.unwrap();
+        look(&memory_limit, 90);
+        let mut buffers = account.empty(Use::Buffer);
+        for kib in (16..=512).step_by(16) {
+            buffers.try_grow(kib << 10).unwrap();
+        }
+        assert!(buffers.try_grow(528 << 10).is_err());
     }
 
     #[tokio::test]

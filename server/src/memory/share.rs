@@ -22,7 +22,7 @@ pub(super) const ALLOWANCE_BYTES: u64 = 32 << 10;
 pub(super) const SMALL_CHARGE_BYTES: u64 = 128 << 10;
 
 /// A connection holds little up to this size: the flow-control window of one request, and some calls.
-const SMALL_ACCOUNT_BYTES: u64 = 512 << 10;
+pub(super) const SMALL_ACCOUNT_BYTES: u64 = 512 << 10;
 
 /// The multiple of the free memory that a connection may hold for requests and responses.
 const SHARE_FACTOR: u64 = 8;
@@ -35,7 +35,7 @@ const ANONYMOUS_BYTES_MAX: u64 = 64 << 20;
 pub(crate) enum Use {
     /// Memory that a call may allocate at any time. No measurement is assumed to include it.
     Reserved,
-    /// The buffers of a connection.
+    /// The buffers of a connection, which has one such charge.
     Buffer,
     /// A response that waits for its client.
     Response,

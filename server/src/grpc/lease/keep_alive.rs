@@ -61,7 +61,7 @@ where
 {
     context.admit(headers, false)?;
     Ok(Box::pin(Call {
-        charge: requests.account().empty(Use::Buffer),
+        charge: requests.account().empty(Use::Lasting),
         throttle: Throttle::default(),
         requests: Some(requests),
         requester,
