@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_client::admin::{SetRequest, Settings};
 use kvorum_client::api::etcdserverpb::request_op::Request;
-use kvorum_client::api::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-};
+use kvorum_client::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::Status;
 
+use crate::loads::then;
 use crate::{MIB, client_of};
 
 /// Keys stay in memory for good, unlike values. These take 90 MiB.
@@ -52,11 +51,6 @@ fn assert_is_for_memory(status: &Status) {
     assert_eq!(status.message(), "etcdserver: too many requests");
     let reason = status.metadata().get("kvorum-reason").expect("why stands beside it");
     assert!(reason.to_str().unwrap().starts_with("memory: "), "{reason:?}");
-}
-
-fn then(operations: impl IntoIterator<Item = Request>) -> TxnRequest {
-    let operations = operations.into_iter().map(|request| RequestOp { request: Some(request) });
-    TxnRequest { success: operations.collect(), ..TxnRequest::default() }
 }
 
 fn all_long() -> RangeRequest {

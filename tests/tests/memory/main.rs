@@ -3,9 +3,13 @@
 mod commands;
 mod embedded;
 mod flood;
+mod hostile;
 mod limit;
+mod loads;
 mod metrics;
+mod raw;
 mod settings;
+mod shares;
 mod small;
 
 use kvorum_client::{Client, Config};
@@ -20,8 +24,17 @@ fn client_of(cluster: &Cluster, member: usize) -> Client {
 
 /// The resident memory of a process.
 fn resident_bytes(process: u32) -> u64 {
+    status_bytes(process, "VmRSS:")
+}
+
+/// The most resident memory that a process has had.
+fn peak_bytes(process: u32) -> u64 {
+    status_bytes(process, "VmHWM:")
+}
+
+fn status_bytes(process: u32, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kib = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = kib.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
     kib.unwrap_or(0) * 1024
 }

@@ -15,9 +15,10 @@ async fn page(cluster: &Cluster) -> String {
     let url = &cluster.client_urls()[0];
     let mut stream = TcpStream::connect(url.strip_prefix("http://").unwrap()).await.unwrap();
     let request = "GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-    stream.write_all(request.as_bytes()).await.unwrap();
     let mut said = String::new();
-    stream.read_to_string(&mut said).await.unwrap();
+    // A member at its limit closes the connection, and the page is empty.
+    let _ = stream.write_all(request.as_bytes()).await;
+    let _ = stream.read_to_string(&mut said).await;
     said
 }
 
@@ -25,6 +26,11 @@ async fn page(cluster: &Cluster) -> String {
 fn value(page: &str, series: &str) -> Option<f64> {
     let line = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     line.map(|value| value.trim().parse().unwrap())
+}
+
+/// The value of a series on the next page that the member serves.
+pub(crate) async fn metric(cluster: &Cluster, series: &str) -> f64 {
+    eventually(series, async || value(&page(cluster).await, series).ok_or(())).await
 }
 
 /// The idle bytes of all size classes of buffers.

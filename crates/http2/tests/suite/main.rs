@@ -3,5 +3,6 @@
 mod clients;
 mod flow;
 mod limits;
+mod memory;
 mod raw;
 mod service;

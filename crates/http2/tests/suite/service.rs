@@ -1,7 +1,7 @@
 //! A service for tests, and a connection that it serves.
 
 use std::convert::Infallible;
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::{Body, Frame};
 use kvorum_http2::{ConnectionError, PREFACE, RequestBody, Service, Settings, StreamReset, serve};
 use parking_lot::Mutex;
@@ -31,6 +31,7 @@ pub const PIECE_BYTES: usize = 8192;
 ///
 /// - `/echo` returns the request's headers and body, and the trailers of a successful gRPC call;
 /// - `/empty` returns no body, and does not read that of the request;
+/// - `/drain` reads the request, and returns status 429 if it is aborted;
 /// - `/endless` returns a body without an end;
 /// - `/hang` neither reads nor answers;
 /// - `/tiring` is answered like `/empty` after it has used a part of the task's budget;
@@ -44,6 +45,9 @@ pub struct Probe {
     pub pieces: AtomicUsize,
     /// The longest piece that an echo has read.
     pub piece_bytes_max: AtomicUsize,
+    /// The memory that the connection holds, and the most that it is granted. 0: no limit.
+    pub held_bytes: AtomicUsize,
+    pub held_bytes_max: AtomicUsize,
     /// The handle of the last endless response.
     pub reset: Mutex<Option<StreamReset>>,
     /// Each request that has not been dropped has a clone of this.
@@ -118,10 +122,20 @@ impl Service for Handlers {
         let (probe, alive) = (self.0.clone(), self.0.alive.clone());
         probe.started.fetch_add(1, Ordering::SeqCst);
         Box::pin(async move {
-            let (head, body) = request.into_parts();
+            let (head, mut body) = request.into_parts();
+            let mut status = StatusCode::OK;
             let content = match head.uri.path() {
                 "/echo" => Content::Echo(body),
                 "/empty" => Content::Empty,
+                "/drain" => {
+                    while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
+                        if frame.is_err() {
+                            status = StatusCode::TOO_MANY_REQUESTS;
+                            break;
+                        }
+                    }
+                    Content::Empty
+                }
                 "/tiring" => {
                     tokio::task::coop::consume_budget().await;
                     Content::Empty
@@ -135,12 +149,22 @@ impl Service for Handlers {
             };
             let mut response = Response::new(Reply { content, probe, _alive: alive });
             *response.headers_mut() = head.headers;
+            *response.status_mut() = status;
             response
         })
     }
 
     fn note_panic(&self) {
         self.0.panics.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn try_hold(&mut self, bytes: usize) -> bool {
+        let bytes_max = self.0.held_bytes_max.load(Ordering::SeqCst);
+        (bytes_max == 0 || bytes <= bytes_max).then(|| self.hold(bytes)).is_some()
+    }
+
+    fn hold(&mut self, bytes: usize) {
+        self.0.held_bytes.store(bytes, Ordering::SeqCst);
     }
 }
 

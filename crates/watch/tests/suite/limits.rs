@@ -1,12 +1,12 @@
 //! Tests of the behaviour at every limit.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{ALL, Bench, from, small_blocks, watch, watch_all};
 use bytes::Bytes;
 use kvorum_mvcc::{Backend, BackendError, BlockKey, MemBackend, Opened, Store, create};
-use kvorum_watch::{Create, Ended, Hub, Options, Reply, Step, TooManyStreams};
+use kvorum_watch::{Create, Ended, Held, Hub, Meter, Options, Reply, Step, TooManyStreams};
 
 #[test]
 fn a_stream_that_never_reads_stays_within_its_limit_and_delays_no_other() {
@@ -153,6 +153,50 @@ fn streams_and_watchers_beyond_the_limits_are_refused() {
         "2 created at 1",
     ];
     assert_eq!(bench.told(&one), wanted);
+}
+
+/// A meter that the test can read and set.
+#[derive(Clone, Debug, Default)]
+struct SharedMeter(Arc<Mutex<(Held, bool)>>);
+
+impl Meter for SharedMeter {
+    fn update(&mut self, held: Held) {
+        self.0.lock().unwrap().0 = held;
+    }
+
+    fn admits_watchers(&mut self, bytes: usize) -> bool {
+        bytes < 5000
+    }
+
+    fn admits_replies(&mut self) -> bool {
+        !self.0.lock().unwrap().1
+    }
+}
+
+#[test]
+fn a_meter_counts_all_memory_refuses_watchers_and_holds_events_back() {
+    let (mut bench, meter) = (Bench::new(Options::default()), SharedMeter::default());
+    let held = || meter.0.lock().unwrap().0;
+    let stream = bench.hub.open_metered(Arc::new(|| {}), Box::new(meter.clone())).unwrap();
+    stream.create(watch("a"));
+    stream.create(Create { key: "b".repeat(5000).into(), ..watch("b") });
+    assert!(held().watchers_bytes > 5000, "pending requests count");
+    bench.settle();
+    assert!((1..5000).contains(&held().watchers_bytes) && held().replies_bytes > 0);
+    let canceled: Vec<bool> = stream.drain(ALL).iter().map(|reply| reply.canceled).collect();
+    assert_eq!((canceled, held().replies_bytes), (vec![false, true], 0));
+
+    meter.0.lock().unwrap().1 = true;
+    bench.commit(&[("a", Some("1"))]);
+    bench.publish();
+    bench.settle();
+    meter.0.lock().unwrap().1 = false;
+    assert!(stream.drain(ALL).is_empty());
+    bench.settle();
+    assert_eq!(stream.drain(ALL)[0].events.len(), 1);
+    drop(stream);
+    bench.settle();
+    assert_eq!(held(), Held::default());
 }
 
 #[test]
