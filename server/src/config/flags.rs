@@ -162,7 +162,7 @@ pub(super) static FLAGS: &[Flag] = &[
     Flag::new(Limits, Number, "max-request-bytes", "1572864", "Maximum size of a client request in bytes, at most 33554432."),
     Flag::new(Limits, Number, "max-txn-ops", "128", "Maximum number of operations in a transaction. Above 512 it allows no deeper nesting: that ends at 512 levels."),
     Flag::new(Limits, Number, "max-concurrent-streams", "4294967295", "Maximum number of concurrent calls on one client connection."),
-    Flag::new(Limits, Time, "grpc-keepalive-min-time", "5s", "Shortest interval at which a client may ping; one that pings more often is disconnected."),
+    Flag::new(Limits, Time, "grpc-keepalive-min-time", "5s", "Shortest interval at which a client without TLS may ping; one that pings more often is disconnected; 0: no limit."),
     Flag::new(Limits, Time, "grpc-keepalive-interval", "2h", "Time without data after which the member pings a client; 0: never."),
     Flag::new(Limits, Time, "grpc-keepalive-timeout", "20s", "Time that a client has to answer such a ping; 0: no pings."),
     Flag::new(Limits, Text, "quota-backend-bytes", "0", "Quota in bytes for keys and their history; 0: 2147483648, below 0: no limit."),

@@ -31,7 +31,7 @@ pub struct Operations {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct KeepAlive {
-    /// Shortest interval at which a client with an open request may ping.
+    /// Shortest interval at which a client without TLS may ping while it has an open request. Zero: no limit.
     pub client_interval_min: Duration,
     /// Time without data after which the member pings, and time for the answer. `None`: it never pings.
     pub pings: Option<(Duration, Duration)>,
