@@ -7,12 +7,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::x509::X509;
+
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A certificate that is in use, and the file it is from.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Certificate {
-    /// The file. Empty for a certificate that was received.
+    /// The file.
     pub file: PathBuf,
     /// The subject: `O=etcd, CN=server-1`.
     pub subject: String,
@@ -64,7 +66,7 @@ impl Certificate {
 
 /// The common name of a certificate in DER.
 pub fn common_name(der: &[u8]) -> Option<String> {
-    Certificate::parse(der, Path::new(""))?.common_name
+    X509::parse(der).ok()?.common_name
 }
 
 /// The public key of a certificate in DER: a `SubjectPublicKeyInfo`, in DER as well.

@@ -1,28 +1,27 @@
 //! The TLS of a port or a client, with files that may change.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, HandshakeKind};
+use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use crate::certificate::Certificate;
-use crate::der::{algorithm_and_bits, element};
+use crate::certificate::{Certificate, public_key};
 use crate::error::TlsError;
 use crate::files::{File, Files, KeyPairFiles};
 use crate::refusal::of_server;
 use crate::revocation::Revoked;
 use crate::server::Server;
 use crate::settings::Settings;
-use crate::verifier::{Verifier, public_key};
+use crate::verifier::Verifier;
+use crate::x509::PublicKey;
 
 /// Number of attempts to read files that do not fit together: they may have changed between two reads.
 const READS_MAX: usize = 3;
@@ -39,6 +38,7 @@ struct Loaded {
     /// `None`: there is no certificate, so no connections can be accepted.
     server: Option<Server>,
     connector: TlsConnector,
+    verifier: Arc<Verifier>,
     certificates: Vec<Certificate>,
 }
 
@@ -104,18 +104,30 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let server = self.loaded.load().server.clone();
+        self.accept_with_clock(stream, UnixTime::now).await
+    }
+
+    /// Performs the handshake of a server. `now` is the clock for the check of a resumed session.
+    pub(crate) async fn accept_with_clock<S>(
+        &self,
+        stream: S,
+        now: fn() -> UnixTime,
+    ) -> io::Result<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let loaded = self.loaded.load_full();
+        let server = loaded.server.as_ref();
         let server =
             server.ok_or_else(|| io::Error::other("no certificate is set for this port"))?;
         let stream = server.accept(stream).await?;
         let (_, connection) = stream.get_ref();
-        // A resumed session skips the check of the client's certificate, which may have expired since.
+        // A resumed session skips the check of the client's chain, of which any certificate may have expired since.
         if connection.handshake_kind() == Some(HandshakeKind::Resumed)
-            && let Some(certificate) = connection.peer_certificates().and_then(<[_]>::first)
-            && has_expired(certificate)
+            && let Some([leaf, intermediates @ ..]) = connection.peer_certificates()
         {
-            let expired = rustls::Error::from(CertificateError::Expired);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, expired));
+            let verified = loaded.verifier.verify_client_cert(leaf, intermediates, now());
+            verified.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         }
         Ok(TlsStream::Server(stream))
     }
@@ -136,11 +148,6 @@ impl Tls {
         let connected = connector.connect(name, stream).await;
         connected.map(TlsStream::Client).map_err(of_server)
     }
-}
-
-fn has_expired(certificate: &CertificateDer<'_>) -> bool {
-    Certificate::parse(certificate, Path::new(""))
-        .is_none_or(|certificate| certificate.not_after < SystemTime::now())
 }
 
 /// Reads the files until they fit together, or until they stay as they are. Returns what was read last as well.
@@ -183,15 +190,16 @@ impl Loaded {
         let listed = pairs.map(|pair| &pair.certificate).chain(&files.trusted_ca);
         let certificates = listed.map(facts).collect::<Result<Vec<_>, _>>()?.concat();
         let verifier = Arc::new(Verifier::new(
-            trusted,
+            &trusted,
             revoked,
             settings.allowed.clone(),
             settings.skip_verification,
             &provider,
-        )?);
+        ));
         let server = own.map(|own| Server::new(settings, own, &verifier)).transpose()?;
-        let connector = client_config(settings, &provider, client, verifier)?;
-        Ok(Loaded { server, connector: TlsConnector::from(Arc::new(connector)), certificates })
+        let connector = client_config(settings, &provider, client, verifier.clone())?;
+        let connector = TlsConnector::from(Arc::new(connector));
+        Ok(Loaded { server, connector, verifier, certificates })
     }
 }
 
@@ -233,13 +241,15 @@ fn certified_key(
 ) -> Result<Arc<CertifiedKey>, TlsError> {
     let chain = pair.certificate.certificates()?;
     let path = &pair.key.path;
-    let key = provider.key_provider.load_private_key(pair.key.key()?);
-    let key =
-        key.map_err(|error| TlsError::BadKey { path: path.clone(), reason: error.to_string() })?;
-    let bits = |key: &[u8]| Some(algorithm_and_bits(element(key)?.0)?.1.to_vec());
-    let certified = chain.first().and_then(public_key).and_then(|key| bits(key.as_ref()));
-    let own = key.public_key().and_then(|key| bits(key.as_ref()));
-    if own != certified {
+    let certified = chain.first().and_then(|leaf| PublicKey::parse(&public_key(leaf)?));
+    let key = provider.key_provider.load_private_key(pair.key.key()?).map_err(|error| {
+        // The library does not say why it refuses a key.
+        let unsupported = certified.as_ref().and_then(PublicKey::unsupported);
+        let reason = unsupported.map(|key| format!("its certificate has {key}"));
+        TlsError::BadKey { path: path.clone(), reason: reason.unwrap_or_else(|| error.to_string()) }
+    })?;
+    let own = key.public_key().and_then(|key| PublicKey::parse(&key));
+    if own.zip(certified).is_none_or(|(own, certified)| own.bytes != certified.bytes) {
         let certificate = pair.certificate.path.clone();
         return Err(TlsError::OtherKey { certificate, key: path.clone() });
     }

@@ -11,9 +11,8 @@
 //! | hold other certificates, keys or lists | new connections use them; open ones are left alone |
 //! | cannot be read, or do not fit together | what was read before stays in use, and the reason is returned once |
 //!
-//! Certificates are checked by webpki. Go's library accepts some that webpki refuses, and etcd's users have them:
-//! `direct` accepts those too, by Go's rules, if a trusted certificate has signed them or if they are trusted
-//! themselves.
+//! Certificates are parsed (`x509`) and verified (`chain`) by the rules of Go's library, because etcd's users have
+//! certificates that stricter libraries refuse. Signatures are checked by AWS-LC.
 //!
 //! ```
 //! # fn example() -> Result<(), kvorum_tls::TlsError> {
@@ -30,9 +29,9 @@
 //! ```
 
 mod certificate;
+mod chain;
 mod context;
 mod der;
-mod direct;
 mod error;
 mod files;
 mod issue;
@@ -44,6 +43,7 @@ mod revocation;
 mod server;
 mod settings;
 mod verifier;
+mod x509;
 
 pub use certificate::{Certificate, common_name, public_key};
 pub use context::{Refreshed, Tls};

@@ -1,34 +1,50 @@
 //! Names within certificates: those that are allowed, and those that belong to the address a member calls from.
 
 use std::net::IpAddr;
-use std::path::Path;
 
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
+use rustls::pki_types::CertificateDer;
 
-use crate::certificate::Certificate;
 use crate::settings::Allowed;
+use crate::x509::{AltNames, X509};
 
 impl Allowed {
     /// True if the certificate has one of the allowed names.
-    pub(crate) fn allows(&self, certificate: &CertificateDer<'_>) -> bool {
+    pub(crate) fn allows(&self, certificate: &X509) -> bool {
         match self {
             Allowed::Any => true,
-            Allowed::CommonNames(names) => Certificate::parse(certificate, Path::new(""))
-                .and_then(|certificate| certificate.common_name)
-                .is_some_and(|name| names.contains(&name)),
-            Allowed::Hostnames(names) => names.iter().any(|name| has_name(certificate, name)),
+            Allowed::CommonNames(names) => {
+                certificate.common_name.as_ref().is_some_and(|name| names.contains(name))
+            }
+            Allowed::Hostnames(names) => {
+                names.iter().any(|name| has_name(&certificate.extensions.alt_names, name))
+            }
         }
     }
 }
 
-fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
-    let (Ok(certificate), Ok(name)) =
-        (ParsedCertificate::try_from(certificate), ServerName::try_from(name))
-    else {
-        return false;
+/// True if the alternative names cover a host name or an IP address. A wildcard stands for the whole first label.
+pub(crate) fn has_name(names: &AltNames, wanted: &str) -> bool {
+    let in_brackets = wanted.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    if let Ok(wanted) = in_brackets.unwrap_or(wanted).parse::<IpAddr>() {
+        return names.addresses.iter().any(|own| own.to_canonical() == wanted.to_canonical());
+    }
+    let host = wanted.strip_suffix('.').unwrap_or(wanted);
+    let is_regular = is_host_name(host);
+    let parent = host.split_once('.').map(|(_, parent)| parent);
+    let matches = |name: &String| {
+        let is_covered = match name.strip_prefix("*.") {
+            Some(domain) => parent.is_some_and(|parent| parent.eq_ignore_ascii_case(domain)),
+            None => name.eq_ignore_ascii_case(host),
+        };
+        (is_regular && is_covered) || name.eq_ignore_ascii_case(wanted)
     };
-    rustls::client::verify_server_name(&certificate, &name).is_ok()
+    !host.is_empty() && names.hosts.iter().any(matches)
+}
+
+fn is_host_name(host: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    let is_label = |label: &str| !label.is_empty() && !label.starts_with('-');
+    host.split('.').all(|label| is_label(label) && label.chars().all(is_allowed))
 }
 
 /// Checks, as etcd does for its peers, that a certificate belongs to the address that it came from.
@@ -36,10 +52,10 @@ fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
 /// - A certificate without host names and IP addresses belongs to any address.
 /// - Host names are looked up, and the address as well if a name begins with `*.`. The caller limits the time.
 pub async fn check_address(certificate: &CertificateDer<'_>, from: IpAddr) -> Result<(), String> {
-    let Some(found) = Certificate::parse(certificate, Path::new("")) else {
+    let Ok(found) = X509::parse(certificate) else {
         return Err("the certificate is damaged".to_owned());
     };
-    let (ips, names) = (found.ip_addresses, found.dns_names);
+    let AltNames { addresses: ips, hosts: names, .. } = found.extensions.alt_names;
     let from = from.to_canonical();
     if (ips.is_empty() && names.is_empty()) || ips.iter().any(|ip| ip.to_canonical() == from) {
         return Ok(());

@@ -57,9 +57,10 @@ impl Refusal {
 
     fn of_certificate(error: &CertificateError) -> Refusal {
         match error {
-            CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                Refusal::UnknownAuthority
-            }
+            CertificateError::UnknownIssuer => Refusal::UnknownAuthority,
+            CertificateError::BadSignature => Refusal::Other(
+                "its handshake is not signed with the key of its certificate".to_owned(),
+            ),
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => Refusal::Expired,
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 Refusal::NotValidYet
@@ -69,13 +70,14 @@ impl Refusal {
                 Refusal::WrongName("it has none of the allowed names".to_owned())
             }
             CertificateError::NotValidForNameContext { expected, presented } => {
-                let names: Vec<&str> = presented.iter().map(|name| bare_name(name)).collect();
-                let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
+                let names =
+                    if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") };
                 Refusal::WrongName(format!("wanted {}, it is for {names}", expected.to_str()))
             }
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
                 Refusal::WrongUsage
             }
+            CertificateError::Other(fault) => Refusal::Other(fault.to_string()),
             error => Refusal::Other(error.to_string()),
         }
     }
@@ -136,12 +138,6 @@ pub(crate) fn of_server(error: io::Error) -> io::Error {
         Refusal::Lost(_) if is_closed => io::Error::new(error.kind(), ClosedByServer),
         _ => error,
     }
-}
-
-/// The name alone, which the library presents as `DnsName("a")` or `IpAddress(127.0.0.1)`.
-fn bare_name(presented: &str) -> &str {
-    let name = presented.split_once('(').map_or(presented, |(_, name)| name);
-    name.trim_end_matches(')').trim_matches('"')
 }
 
 /// The name that Go gives an alert about certificates, versions or protocols. Others keep that of the library.

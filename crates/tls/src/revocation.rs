@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use crate::error::TlsError;
 use crate::files::File;
+use crate::x509::X509;
 
 /// Issuer and serial number of every revoked certificate.
 ///
@@ -29,14 +30,9 @@ impl Revoked {
         Ok(Revoked { serials })
     }
 
-    /// True if a certificate in DER was revoked.
-    pub(crate) fn contains(&self, der: &[u8]) -> bool {
-        if self.serials.is_empty() {
-            return false;
-        }
-        let Ok((_, parsed)) = X509Certificate::from_der(der) else { return false };
-        let serial = without_zeros(parsed.raw_serial());
-        self.serials.contains(&(parsed.issuer().as_raw().to_vec(), serial))
+    /// True if a certificate was revoked.
+    pub(crate) fn contains(&self, certificate: &X509) -> bool {
+        self.serials.contains(&(certificate.issuer.clone(), certificate.serial.clone()))
     }
 }
 

@@ -76,7 +76,7 @@ fn read(certificate: &Path) -> CertificateDer<'static> {
 }
 
 /// Connects a client to a server, and sends a byte in both directions.
-async fn meet(server: &Tls, client: &Tls) -> (io::Result<()>, io::Result<()>) {
+pub(crate) async fn meet(server: &Tls, client: &Tls) -> (io::Result<()>, io::Result<()>) {
     let (near, far) = duplex(1 << 16);
     let served = async {
         let mut stream = server.accept(near).await?;
@@ -379,4 +379,24 @@ async fn a_certificate_belongs_to_the_address_it_came_from() {
     assert!(refused.ends_with("not for 192.0.2.1"), "{refused}");
     let any = KeyPair::new(data("client-v1.pem"), "");
     check_address(&read(&any), "192.0.2.1".parse().unwrap()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_session_is_not_resumed_once_the_authority_has_expired() {
+    let files = Files::new();
+    let server = Tls::load(files.server()).unwrap();
+    let client = files.settings(Some(files.issue("client", Purpose::Client, -1, 3)));
+    let client = Tls::load(client).unwrap();
+    for _ in 0..2 {
+        meet(&server, &client).await.0.unwrap();
+    }
+    let later = || {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap();
+        rustls::pki_types::UnixTime::since_unix_epoch(now + HOUR * 2)
+    };
+    let (near, far) = duplex(1 << 16);
+    let (served, _) =
+        tokio::join!(server.accept_with_clock(near, later), client.connect("localhost", far));
+    let reason = Refusal::of(&served.err().unwrap()).to_string();
+    assert_eq!(reason, "the issuer \"first\" in its chain has expired");
 }

@@ -1,39 +1,27 @@
 //! The decision whether the other side's certificate is accepted.
 
-use std::sync::Arc;
-
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-    verify_tls13_signature_with_raw_key,
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
-};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use crate::der::{algorithm_and_bits, element};
-use crate::direct::{self, Usage};
-use crate::error::TlsError;
+use crate::chain::{Fault, Problem, Trusted, Usage};
+use crate::names::has_name;
 use crate::revocation::Revoked;
 use crate::settings::Allowed;
+use crate::x509::X509;
 
 /// Checks the certificates of clients, and those of servers.
 ///
-/// - A certificate is accepted if a trusted authority has signed it for this usage, it is valid now, nobody has revoked
-///   it or an intermediate one, and it has an allowed name.
+/// - A certificate is accepted if it has a valid chain for this usage, nobody has revoked it or an intermediate one, and
+///   it has an allowed name.
 /// - The name of a server must be the one that was connected to.
 #[derive(Debug)]
 pub(crate) struct Verifier {
-    trusted: Vec<CertificateDer<'static>>,
-    roots: Arc<RootCertStore>,
-    /// `None`: nobody is trusted.
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    trusted: Trusted,
     algorithms: WebPkiSupportedAlgorithms,
     revoked: Revoked,
     allowed: Allowed,
@@ -43,69 +31,36 @@ pub(crate) struct Verifier {
 impl Verifier {
     /// A verifier that trusts these authorities. With `skip_servers`, every server is accepted.
     pub(crate) fn new(
-        trusted: Vec<CertificateDer<'static>>,
+        trusted: &[CertificateDer<'_>],
         revoked: Revoked,
         allowed: Allowed,
         skip_servers: bool,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Verifier, TlsError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let roots = Arc::new(roots);
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let clients = (!roots.is_empty()).then(|| clients.build()).transpose();
-        let clients = clients.map_err(|error| Error::General(error.to_string()))?;
+        provider: &CryptoProvider,
+    ) -> Verifier {
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Verifier { trusted, roots, clients, algorithms, revoked, allowed, skip_servers })
+        let trusted = Trusted::new(trusted, algorithms.all);
+        Verifier { trusted, algorithms, revoked, allowed, skip_servers }
     }
 
-    /// Looks again at a certificate that webpki has refused.
-    fn or_directly(
-        &self,
-        refused: Error,
-        certificate: &CertificateDer<'_>,
-        usage: Usage,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        // Other errors, such as an expired certificate, are errors by Go's rules too.
-        let is_final = !matches!(
-            &refused,
-            Error::InvalidCertificate(
-                CertificateError::Other(_)
-                    | CertificateError::BadEncoding
-                    | CertificateError::UnknownIssuer
-                    | CertificateError::InvalidPurpose
-                    | CertificateError::InvalidPurposeContext { .. }
-            )
-        );
-        if is_final {
-            return Err(refused);
-        }
-        match direct::verify(certificate, usage, &self.trusted, now, &self.algorithms) {
-            Ok(()) => Ok(()),
-            // webpki has more to say about this one: it has looked at the intermediate certificates as well.
-            Err(CertificateError::UnknownIssuer)
-                if !matches!(&refused, Error::InvalidCertificate(CertificateError::Other(_))) =>
-            {
-                Err(refused)
-            }
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    fn check_names_and_lists(
+    /// Checks everything but the name of a server. Returns the parsed certificate.
+    fn verify(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-    ) -> Result<(), Error> {
-        let mut shown = std::iter::once(certificate).chain(intermediates);
-        if shown.any(|certificate| self.revoked.contains(certificate)) {
+        usage: Usage,
+        now: UnixTime,
+    ) -> Result<X509, Error> {
+        let leaf = parse(certificate)?;
+        let sent: Result<Vec<X509>, _> = intermediates.iter().map(|der| X509::parse(der)).collect();
+        let sent = sent.map_err(|reason| Fault::from(Problem::MalformedIntermediate(reason)))?;
+        self.trusted.verify(&leaf, &sent, usage, now)?;
+        if sent.iter().chain([&leaf]).any(|certificate| self.revoked.contains(certificate)) {
             return Err(CertificateError::Revoked.into());
         }
-        if !self.allowed.allows(certificate) {
+        if !self.allowed.allows(&leaf) {
             return Err(CertificateError::NotValidForName.into());
         }
-        Ok(())
+        Ok(leaf)
     }
 
     fn verify_tls12(
@@ -114,18 +69,10 @@ impl Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let refused = match verify_tls12_signature(message, certificate, signed, &self.algorithms) {
-            Err(error) if is_unreadable(&error) => error,
-            outcome => return outcome,
-        };
-        let Some(key) = public_key(certificate) else { return Err(refused) };
-        let key = element(key.as_ref()).and_then(|(key, _)| algorithm_and_bits(key));
-        let Some((algorithm, key)) = key else { return Err(refused) };
-        let schemes = self.algorithms.mapping.iter();
-        let known =
-            schemes.filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);
-        let mut fitting = known.filter(|known| known.public_key_alg_id().as_ref() == algorithm);
-        if fitting.any(|known| known.verify_signature(key, message, signed.signature()).is_ok()) {
+        // In TLS 1.2 a scheme does not fix the curve, so it has several algorithms.
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
+        if parse(certificate)?.key.has_signed(message, signed.signature(), algorithms) {
             return Ok(HandshakeSignatureValid::assertion());
         }
         Err(CertificateError::BadSignature.into())
@@ -137,30 +84,13 @@ impl Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match verify_tls13_signature(message, certificate, signed, &self.algorithms) {
-            Err(error) if is_unreadable(&error) => {
-                let Some(key) = public_key(certificate) else { return Err(error) };
-                verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
-            }
-            outcome => outcome,
-        }
+        let key = parse(certificate)?.key.der.into();
+        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
     }
 }
 
-/// True if webpki cannot read a certificate, as with those of version 1.
-fn is_unreadable(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadEncoding)
-    )
-}
-
-/// The public key within a certificate, in DER.
-pub(crate) fn public_key(
-    certificate: &CertificateDer<'_>,
-) -> Option<SubjectPublicKeyInfoDer<'static>> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    Some(parsed.public_key().raw.to_vec().into())
+fn parse(leaf: &CertificateDer<'_>) -> Result<X509, Fault> {
+    X509::parse(leaf).map_err(|reason| Problem::Malformed(reason).into())
 }
 
 impl ClientCertVerifier for Verifier {
@@ -176,11 +106,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let clients = self.clients.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        if let Err(refused) = clients.verify_client_cert(certificate, intermediates, now) {
-            self.or_directly(refused, certificate, Usage::Client, now)?;
-        }
-        self.check_names_and_lists(certificate, intermediates)?;
+        self.verify(certificate, intermediates, Usage::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -219,20 +145,15 @@ impl ServerCertVerifier for Verifier {
         if self.skip_servers {
             return Ok(ServerCertVerified::assertion());
         }
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        let algorithms = self.algorithms.all;
-        if let Err(refused) = verify_server_cert_signed_by_trust_anchor(
-            &parsed,
-            &self.roots,
-            intermediates,
-            now,
-            algorithms,
-        ) {
-            self.or_directly(refused, certificate, Usage::Server, now)?;
+        let names =
+            self.verify(certificate, intermediates, Usage::Server, now)?.extensions.alt_names;
+        if has_name(&names, &server_name.to_str()) {
+            return Ok(ServerCertVerified::assertion());
         }
-        verify_server_name(&parsed, server_name)?;
-        self.check_names_and_lists(certificate, intermediates)?;
-        Ok(ServerCertVerified::assertion())
+        let hosts = names.hosts.iter().map(|host| host.escape_debug().to_string());
+        let presented = hosts.chain(names.addresses.iter().map(ToString::to_string)).collect();
+        let expected = server_name.to_owned();
+        Err(CertificateError::NotValidForNameContext { expected, presented }.into())
     }
 
     fn verify_tls12_signature(

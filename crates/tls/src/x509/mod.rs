@@ -1,0 +1,16 @@
+//! Parser of X.509 certificates (RFC 5280), for every decision about the other side of a connection.
+//!
+//! It refuses what Go's parser refuses, and a few rare encodings more. As in Go, certificates of version 1 and 2 are
+//! read, and their extensions are ignored.
+
+mod certificate;
+mod error;
+mod extensions;
+mod key;
+mod names;
+
+pub(crate) use certificate::X509;
+pub(crate) use error::Malformed;
+pub(crate) use extensions::Extensions;
+pub(crate) use key::PublicKey;
+pub(crate) use names::{AltNames, NameConstraints, Subtrees, is_domain, mailbox, uri_host};
