@@ -400,3 +400,19 @@ async fn a_session_is_not_resumed_once_the_authority_has_expired() {
     let reason = Refusal::of(&served.err().unwrap()).to_string();
     assert_eq!(reason, "the issuer \"first\" in its chain has expired");
 }
+
+#[test]
+fn a_key_is_judged_by_its_content_and_not_by_its_label() {
+    let dir = TempDir::new().unwrap();
+    for name in ["client-v1", "server-ca-true"] {
+        let text = fs::read_to_string(data(&format!("{name}-key.pem"))).unwrap();
+        let (_, block) = text.rsplit_once("-----BEGIN ").unwrap();
+        let (own_label, _) = block.split_once('-').unwrap();
+        for label in ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "ECDSA PRIVATE KEY"] {
+            let pair = KeyPair::new(data(&format!("{name}.pem")), dir.path().join("key"));
+            fs::write(&pair.key, text.replace(own_label, label)).unwrap();
+            let loaded = Tls::load(Settings { certificate: Some(pair), ..Settings::default() });
+            assert!(loaded.is_ok(), "{name} as {label}: {:?}", loaded.err());
+        }
+    }
+}
