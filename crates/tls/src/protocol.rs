@@ -10,6 +10,30 @@ static BOTH: [&SupportedProtocolVersion; 2] = [&TLS13, &TLS12];
 static ONLY_TLS12: [&SupportedProtocolVersion; 1] = [&TLS12];
 static ONLY_TLS13: [&SupportedProtocolVersion; 1] = [&TLS13];
 
+/// The suites that Go knows and that may be missing here. ChaCha20 is missing in the FIPS build only; the others lack
+/// forward secrecy or authenticated encryption.
+const OPTIONAL_SUITES: [&str; 19] = [
+    "TLS_CHACHA20_POLY1305_SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
+    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
+    "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
+    "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
+    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
+    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
+    "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
+    "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
+    "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
+    "TLS_RSA_WITH_AES_128_CBC_SHA",
+    "TLS_RSA_WITH_AES_128_CBC_SHA256",
+    "TLS_RSA_WITH_AES_128_GCM_SHA256",
+    "TLS_RSA_WITH_AES_256_CBC_SHA",
+    "TLS_RSA_WITH_AES_256_GCM_SHA384",
+    "TLS_RSA_WITH_RC4_128_SHA",
+];
+
 /// A version of TLS.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Version {
@@ -39,11 +63,17 @@ pub struct Protocol {
     min: Version,
     max: Version,
     cipher_suites: Vec<String>,
+    left_out_suites: Vec<String>,
 }
 
 impl Default for Protocol {
     fn default() -> Protocol {
-        Protocol { min: Version::Tls12, max: Version::Tls13, cipher_suites: Vec::new() }
+        Protocol {
+            min: Version::Tls12,
+            max: Version::Tls13,
+            cipher_suites: Vec::new(),
+            left_out_suites: Vec::new(),
+        }
     }
 }
 
@@ -56,7 +86,7 @@ pub enum ProtocolError {
     /// The lowest version is above the highest.
     #[error("min version (TLS1.3) is greater than max version (TLS1.2)")]
     Order,
-    /// A cipher suite that is unknown, or too weak to be offered.
+    /// A cipher suite that is unknown, or the first of a list of which none can be offered.
     #[error("unexpected TLS cipher suite {name:?} (must be one of: {})", .known.join(", "))]
     CipherSuite {
         /// The name as given.
@@ -70,7 +100,8 @@ pub enum ProtocolError {
 }
 
 impl Protocol {
-    /// Checks a choice. Without `cipher_suites`, all are allowed; those of TLS 1.3 always are.
+    /// Checks a choice. Without `cipher_suites`, all are allowed; those of TLS 1.3 always are. Suites that Go
+    /// knows and that are not offered here are left out, if another one remains.
     pub fn new(
         min: Version,
         max: Version,
@@ -82,12 +113,23 @@ impl Protocol {
         if min == Version::Tls13 && !cipher_suites.is_empty() {
             return Err(ProtocolError::FixedSuites);
         }
-        let known = known_suites();
-        if let Some(name) = cipher_suites.iter().find(|name| !known.contains(&full_name(name))) {
+        let mut known = known_suites();
+        let names = cipher_suites.iter().map(|name| full_name(name));
+        let (offered, left_out_suites): (Vec<_>, Vec<_>) =
+            names.partition(|name| known.contains(name));
+        let unknown = left_out_suites.iter().find(|name| !OPTIONAL_SUITES.contains(&name.as_str()));
+        // Only the names of TLS 1.2 say what the key exchange is combined with.
+        known.retain(|name| max == Version::Tls13 || name.contains("_WITH_"));
+        let has_usable = offered.iter().any(|name| known.contains(name));
+        if let Some(name) = unknown.or(cipher_suites.first().filter(|_| !has_usable)) {
             return Err(ProtocolError::CipherSuite { name: name.clone(), known });
         }
-        let cipher_suites = cipher_suites.iter().map(|name| full_name(name)).collect();
-        Ok(Protocol { min, max, cipher_suites })
+        Ok(Protocol { min, max, cipher_suites: offered, left_out_suites })
+    }
+
+    /// The cipher suites that were chosen and are not offered.
+    pub fn left_out_suites(&self) -> &[String] {
+        &self.left_out_suites
     }
 
     /// The cryptography, reduced to the chosen cipher suites. As in Go, those with AES-128 come first: they need less work.
@@ -175,12 +217,31 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_that_is_missing_is_refused_with_those_that_work() {
-        let refused = suites(&["TLS_RSA_WITH_AES_128_CBC_SHA"]).unwrap_err().to_string();
-        assert!(
-            refused.starts_with("unexpected TLS cipher suite \"TLS_RSA_WITH_AES_128_CBC_SHA\"")
-        );
-        assert!(refused.contains("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, "), "{refused}");
+    fn weak_suites_are_left_out() {
+        const SAFE: &str = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
+        let list = ["TLS_RSA_WITH_AES_256_GCM_SHA384", SAFE, "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA"];
+        assert_eq!(remaining(&list).1, [SAFE]);
+        assert_eq!(suites(&list).unwrap().left_out_suites(), [list[0], list[2]]);
+    }
+
+    #[test]
+    fn a_list_with_an_unknown_suite_or_no_usable_one_is_refused() {
+        const WEAK: &str = "TLS_RSA_WITH_AES_128_CBC_SHA";
+        let only_tls12 = |names: [&str; 2]| {
+            Protocol::new(Version::Tls12, Version::Tls12, names.map(str::to_owned).to_vec())
+        };
+        for (refused, name) in [
+            (suites(&[WEAK]), WEAK),
+            (suites(&["TLS_AES_128_GCM_SHA256", "TLS_TYPO"]), "TLS_TYPO"),
+            (only_tls12([WEAK, "TLS_AES_128_GCM_SHA256"]), WEAK),
+        ] {
+            let refused = refused.unwrap_err().to_string();
+            assert!(
+                refused.starts_with(&format!("unexpected TLS cipher suite {name:?}")),
+                "{refused}"
+            );
+            assert!(refused.contains("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, "), "{refused}");
+        }
     }
 
     #[test]

@@ -199,7 +199,16 @@ pub(super) fn warnings(config: &Config, security: &Security) -> Vec<String> {
     ];
     let of_ports =
         ports.into_iter().flat_map(|(urls, port, flags)| port_warnings(urls, port, flags));
-    of_ports.chain(unreachable_peer(config, peers)).collect()
+    of_ports.chain(unreachable_peer(config, peers)).chain(left_out_suites(security)).collect()
+}
+
+/// Both ports have the same cipher suites, so one warning is enough.
+fn left_out_suites(security: &Security) -> Option<String> {
+    let tls = security.clients.tls.as_ref().or(security.peers.tls.as_ref())?;
+    let suites = tls.protocol.left_out_suites().join(", ");
+    (!suites.is_empty()).then(|| {
+        format!("--cipher-suites has suites that are not supported, leaving them out: {suites}")
+    })
 }
 
 /// A member without any file for TLS cannot connect to peers with `https` URLs.
