@@ -12,6 +12,7 @@
 //! |---|---|---|
 //! | connecting to one address | `CONNECT_TIME_MAX` | an error, unless another address answered |
 //! | a handshake | `HANDSHAKE_TIME_MAX`, `HANDSHAKE_BYTES_MAX` | closed |
+//! | lookups of the names in a certificate | `LOOKUP_TIME_MAX`, `LOOKUPS_MAX` at once | refused with a warning |
 //! | progress within a frame | `STALL_TIME_MAX` | closed |
 //! | a dead connection | `DEAD_TIME_MAX`, by the kernel's probes | closed |
 //! | accepted connections | `CONNECTIONS_MAX`, `CONNECTIONS_PER_MEMBER_MAX` of one member | refused with a reason |
@@ -24,6 +25,7 @@ use std::time::Duration;
 mod member;
 
 mod accept;
+mod address;
 mod attempts;
 mod discovery;
 mod frame;

@@ -1,16 +1,15 @@
 //! TLS between members: etcd's rules for their certificates, and log lines for those that are refused.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kvorum_consensus::RepeatLimit;
-use kvorum_tls::{CertificateDer, Refusal, Tls, check_address};
+use kvorum_tls::{Refusal, Tls};
 use tracing::{debug, warn};
 
-use crate::clock;
 use crate::socket::Socket;
 use crate::url::ServerUrl;
+use crate::{address, clock};
 
 /// Certificates and rules for connections with other members.
 pub struct PeerTls {
@@ -56,29 +55,20 @@ impl PeerTls {
         let from = socket.remote_address();
         let refused = match socket.accept_tls(tls).await {
             Ok(socket) => {
-                let certificate = socket.peer_certificate().cloned();
-                match self.check_address(certificate, from).await {
+                let certificate =
+                    socket.peer_certificate().filter(|_| !self.skips_addresses).cloned();
+                let (Some(certificate), Some(from)) = (certificate, from) else {
+                    return Ok(socket);
+                };
+                match address::check(&certificate, from.ip()).await {
                     Ok(()) => return Ok(socket),
-                    Err(reason) => Refusal::WrongName(reason),
+                    Err(refusal) => refusal,
                 }
             }
             Err(error) => Refusal::of(&error),
         };
         self.log_refusal(from.map_or("unix".to_owned(), |from| from.to_string()), &refused);
         Err(io::Error::new(io::ErrorKind::PermissionDenied, refused.to_string()))
-    }
-
-    async fn check_address(
-        &self,
-        certificate: Option<CertificateDer<'static>>,
-        from: Option<SocketAddr>,
-    ) -> Result<(), String> {
-        match (certificate, from) {
-            (Some(certificate), Some(from)) if !self.skips_addresses => {
-                check_address(&certificate, from.ip()).await
-            }
-            _ => Ok(()),
-        }
     }
 
     fn log_refusal(&self, from: String, refusal: &Refusal) {

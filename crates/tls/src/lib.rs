@@ -49,7 +49,7 @@ pub use certificate::{Certificate, common_name, public_key};
 pub use context::{Refreshed, Tls};
 pub use error::TlsError;
 pub use issue::{Authority, Issued, Purpose, self_signed};
-pub use names::check_address;
+pub use names::{HostNames, check_address};
 pub use protocol::{Protocol, ProtocolError, Version, is_fips};
 pub use refusal::{Refusal, is_tls};
 pub use settings::{Allowed, KeyPair, Settings};

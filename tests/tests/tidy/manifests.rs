@@ -158,7 +158,7 @@ const PACKAGES: [Package; 26] = [
     Package {
         folder: "crates/peer",
         workspace: &["consensus", "machine", "metrics", "pool", "proto", "tls", "types"],
-        layers: &[CORE, RUNTIME, &["prost", "rustix", "socket2"]],
+        layers: &[CORE, RUNTIME, &["hickory-resolver", "prost", "rustix", "socket2"]],
     },
     Package {
         folder: "server",
