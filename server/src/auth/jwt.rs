@@ -2,26 +2,33 @@
 //!
 //! A token names its user and the auth revision at which it was made. It ends with the next change of users, roles or
 //! permissions, as in etcd. A member with only a public key accepts tokens and makes none.
+//!
+//! Unlike in etcd, a token must have an expiry, and a secret that anybody can know stops the start.
 
 use std::collections::HashMap;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
-    self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaEncoding, RsaKeyPair,
-    UnparsedPublicKey, VerificationAlgorithm,
+    self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, ParsedPublicKey,
+    RsaEncoding, RsaKeyPair, RsaParameters, RsaSubjectPublicKey, VerificationAlgorithm,
 };
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use parking_lot::RwLock;
 use serde_json::{Value, json};
+use tracing::warn;
 
 use super::KNOWN_TOKENS_MAX;
 use super::identity::{Identity, Proof};
 use crate::config::JwtOptions;
+
+/// The sizes of RSA keys that the signing methods work with.
+const RSA_BITS: RangeInclusive<u32> = 2048..=8192;
 
 /// The member has only a public key, so it cannot make tokens.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -46,13 +53,13 @@ pub(super) struct JwtTokens {
 }
 
 /// Users by token, with the end of the token's life.
-type KnownTokens = HashMap<Box<[u8]>, (Identity, Option<Duration>)>;
+type KnownTokens = HashMap<Box<[u8]>, (Identity, Duration)>;
 
 enum Key {
     /// One key for both.
     Hmac(hmac::Key),
     Pair {
-        public: UnparsedPublicKey<Vec<u8>>,
+        public: ParsedPublicKey,
         /// `None`: tokens are only checked.
         private: Option<PrivateKey>,
     },
@@ -104,29 +111,20 @@ fn method(name: &str) -> Option<(&'static str, Method)> {
 impl JwtTokens {
     /// Reads the keys.
     pub(super) fn load(options: &JwtOptions) -> Result<JwtTokens, KeyError> {
-        let read = |path: &Option<PathBuf>| match path {
-            Some(path) => std::fs::read(path).map(Some).map_err(|error| wrong(path, error)),
-            None => Ok(None),
-        };
-        let (public, private) = (read(&options.public_key)?, read(&options.private_key)?);
-        let path = options.private_key.as_ref().or(options.public_key.as_ref());
-        let path = path.cloned().unwrap_or_default();
-        let error = |reason: &str| KeyError { path: path.clone(), reason: reason.to_owned() };
+        let (public, private) = (options.public_key.as_deref(), options.private_key.as_deref());
+        let error = |reason: &str| wrong(private.or(public).unwrap_or(Path::new("")), reason);
         let (name, found) =
             method(&options.sign_method).ok_or_else(|| error("unknown signing method"))?;
         let key = match (found, private) {
-            (Method::Hmac(algorithm), Some(secret)) => {
-                Key::Hmac(hmac::Key::new(algorithm, &secret))
+            (Method::Hmac(algorithm), Some(path)) => {
+                Key::Hmac(read(path, |secret| hmac_key(path, secret, algorithm))?)
             }
             (Method::Hmac(_), None) => return Err(error("missing key data")),
             (found, private) => {
-                let private = private.map(|pem| PrivateKey::parse(&pem, &found)).transpose();
-                let private = private.map_err(|reason| error(&reason))?;
-                let public = match public {
-                    Some(pem) => Some(public_key(&pem).map_err(|reason| error(&reason))?),
-                    None => None,
-                };
-                pair(&found, public, private).map_err(error)?
+                let private = private.map(|path| read(path, |pem| PrivateKey::parse(pem, &found)));
+                let public = public.map(|path| read(path, |pem| public_key(pem, &found)));
+                let (private, public) = (private.transpose()?, public.transpose()?);
+                pair(&found, public, private).map_err(|reason| error(&reason))?
             }
         };
         Ok(JwtTokens { method: name, ttl: options.ttl, key, known: RwLock::default() })
@@ -155,13 +153,13 @@ impl JwtTokens {
             Some(known) => known,
             None => self.open(token, now)?,
         };
-        if end.is_some_and(|end| now >= end) {
+        if now >= end {
             return None;
         }
         if is_new {
             let mut all = self.known.write();
             if all.len() >= KNOWN_TOKENS_MAX {
-                all.retain(|_, (_, end)| end.is_some_and(|end| now < end));
+                all.retain(|_, (_, end)| now < *end);
             }
             if all.len() < KNOWN_TOKENS_MAX {
                 all.insert(token.into(), (identity.clone(), end));
@@ -171,7 +169,7 @@ impl JwtTokens {
     }
 
     /// Checks signature and content. Returns the user, and the end of the token's life.
-    fn open(&self, token: &[u8], now: Duration) -> Option<(Identity, Option<Duration>)> {
+    fn open(&self, token: &[u8], now: Duration) -> Option<(Identity, Duration)> {
         let token = str::from_utf8(token).ok()?;
         let (signed, signature) = token.rsplit_once('.')?;
         let (head, claims) = signed.split_once('.')?;
@@ -186,7 +184,7 @@ impl JwtTokens {
             None | Some(Value::Null) => Some(None),
             Some(value) => Duration::try_from_secs_f64(value.as_f64()?).ok().map(Some),
         };
-        let (end, begin) = (time("exp")?, time("nbf")?);
+        let (end, begin) = (time("exp")??, time("nbf")?);
         if begin.is_some_and(|begin| now < begin) {
             return None;
         }
@@ -221,7 +219,7 @@ impl Key {
     fn verify(&self, text: &[u8], signature: &[u8]) -> Option<()> {
         match self {
             Key::Hmac(key) => hmac::verify(key, text, signature).ok(),
-            Key::Pair { public, .. } => public.verify(text, signature).ok(),
+            Key::Pair { public, .. } => public.verify_sig(text, signature).ok(),
         }
     }
 }
@@ -257,33 +255,81 @@ impl PrivateKey {
     }
 }
 
+/// Reads a file with a key. An error names the file.
+fn read<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, KeyError> {
+    let bytes = std::fs::read(path).map_err(|error| wrong(path, error))?;
+    parse(&bytes).map_err(|reason| wrong(path, reason))
+}
+
+/// Makes the key of an `HS` method from the bytes of a file, unless anybody could sign with them.
+fn hmac_key(path: &Path, secret: &[u8], algorithm: hmac::Algorithm) -> Result<hmac::Key, String> {
+    // HMAC pads a key with zeros, so zeros are an empty key too.
+    if secret.iter().all(|byte| *byte == 0 || byte.is_ascii_whitespace()) {
+        return Err("the secret of --auth-token is empty: anybody could sign tokens".to_owned());
+    }
+    let blocks = pem::parse_many(secret).unwrap_or_default();
+    let has = |suffix| blocks.iter().any(|block| block.tag().ends_with(suffix));
+    if (has("PUBLIC KEY") || has("CERTIFICATE")) && !has("PRIVATE KEY") {
+        let reason = "the secret of --auth-token is a public key or a certificate: anybody could sign tokens";
+        return Err(reason.to_owned());
+    }
+    // RFC 7518, 3.2.
+    let bytes_min = algorithm.digest_algorithm().output_len();
+    if secret.len() < bytes_min {
+        warn!(
+            file = %path.display(),
+            bytes = secret.len(),
+            bytes_min,
+            "the secret of --auth-token is short and may be guessed from a token: replace it with random bytes"
+        );
+    }
+    Ok(hmac::Key::new(algorithm, secret))
+}
+
 /// The key in a PEM file with a public key or a certificate.
-fn public_key(pem: &[u8]) -> Result<Vec<u8>, String> {
+fn public_key(pem: &[u8], method: &Method) -> Result<ParsedPublicKey, String> {
     let blocks = pem::parse_many(pem).map_err(|error| error.to_string())?;
     let found = blocks.iter().find_map(|block| match block.tag() {
         "CERTIFICATE" => kvorum_tls::public_key(block.contents()),
         tag if tag.ends_with("PUBLIC KEY") => Some(block.contents().to_vec()),
         _ => None,
     });
-    found.ok_or_else(|| "the file has no public key in PEM".to_owned())
+    parse_public_key(&found.ok_or("the file has no public key in PEM")?, method)
+}
+
+/// Refuses a key with which no token could be verified.
+fn parse_public_key(key: &[u8], method: &Method) -> Result<ParsedPublicKey, String> {
+    let unusable = "the file has no public key for this signing method";
+    let algorithm: &'static dyn VerificationAlgorithm = match method {
+        Method::Rsa(_, algorithm) => {
+            let key = RsaSubjectPublicKey::from_der(key).map_err(|_| unusable)?;
+            let bits = RsaParameters::public_modulus_len(key.as_ref()).map_err(|_| unusable)?;
+            if !RSA_BITS.contains(&bits) {
+                let (least, most) = RSA_BITS.into_inner();
+                return Err(format!("the RSA key has {bits} bits: {least} to {most} are needed"));
+            }
+            *algorithm
+        }
+        Method::Ecdsa(_, algorithm) => *algorithm,
+        Method::Ed25519 => &signature::ED25519,
+        Method::Hmac(_) => return Err(unusable.to_owned()),
+    };
+    ParsedPublicKey::new(algorithm, key).map_err(|error| format!("{unusable}: {error}"))
 }
 
 /// Puts the two halves together. If both are given, they must belong together.
 fn pair(
     method: &Method,
-    public: Option<Vec<u8>>,
+    public: Option<ParsedPublicKey>,
     private: Option<PrivateKey>,
-) -> Result<Key, &'static str> {
-    let algorithm: &'static dyn VerificationAlgorithm = match method {
-        Method::Rsa(_, algorithm) | Method::Ecdsa(_, algorithm) => *algorithm,
-        Method::Ed25519 => &signature::ED25519,
-        Method::Hmac(_) => return Err("missing key data"),
+) -> Result<Key, String> {
+    let public = match (public, &private) {
+        (Some(public), _) => public,
+        (None, Some(private)) => parse_public_key(&private.public(), method)?,
+        (None, None) => return Err("missing key data".to_owned()),
     };
-    let is_given = public.is_some();
-    let public = public.or_else(|| private.as_ref().map(PrivateKey::public));
-    let public = UnparsedPublicKey::new(algorithm, public.ok_or("missing key data")?);
     let key = Key::Pair { public, private };
-    if is_given && let Some(signature) = key.sign(b"probe") {
+    if let Some(signature) = key.sign(b"probe") {
         key.verify(b"probe", &signature).ok_or("public and private keys don't match")?;
     }
     Ok(key)
@@ -295,20 +341,44 @@ fn wrong(path: &Path, error: impl fmt::Display) -> KeyError {
 
 #[cfg(test)]
 mod tests {
+    use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
+
     use super::*;
 
     const NOW: Duration = Duration::from_secs(1_700_000_000);
 
-    fn tokens(sign_method: &str, secret: &[u8]) -> JwtTokens {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), secret).unwrap();
-        let options = JwtOptions {
-            sign_method: sign_method.to_owned(),
-            public_key: None,
-            private_key: Some(file.path().to_owned()),
-            ttl: Duration::from_secs(300),
+    /// Loads keys from the files `public` and `private`.
+    fn load(
+        sign_method: &str,
+        public: Option<&[u8]>,
+        private: Option<&[u8]>,
+    ) -> Result<JwtTokens, KeyError> {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, key: &[u8]| {
+            std::fs::write(dir.path().join(name), key).unwrap();
+            dir.path().join(name)
         };
-        JwtTokens::load(&options).unwrap_or_else(|error| panic!("{sign_method}: {error:?}"))
+        JwtTokens::load(&JwtOptions {
+            sign_method: sign_method.to_owned(),
+            public_key: public.map(|key| write("public", key)),
+            private_key: private.map(|key| write("private", key)),
+            ttl: Duration::from_secs(300),
+        })
+    }
+
+    fn tokens(sign_method: &str, secret: &[u8]) -> JwtTokens {
+        load(sign_method, None, Some(secret))
+            .unwrap_or_else(|error| panic!("{sign_method}: {error:?}"))
+    }
+
+    fn public_pem(key: &impl AsDer<PublicKeyX509Der<'static>>) -> Vec<u8> {
+        pem::encode(&pem::Pem::new("PUBLIC KEY", key.as_der().unwrap().as_ref())).into_bytes()
+    }
+
+    fn signed(tokens: &JwtTokens, head: &str, claims: &str) -> String {
+        let text = format!("{}.{}", BASE64.encode(head), BASE64.encode(claims));
+        let signature = BASE64.encode(tokens.key.sign(text.as_bytes()).unwrap());
+        format!("{text}.{signature}")
     }
 
     fn pem(pkcs8: &[u8]) -> Vec<u8> {
@@ -318,8 +388,7 @@ mod tests {
     #[test]
     fn every_signing_method_of_etcd_makes_tokens_that_it_accepts() {
         let rsa = RsaKeyPair::generate(aws_lc_rs::rsa::KeySize::Rsa2048).unwrap();
-        let rsa: aws_lc_rs::encoding::Pkcs8V1Der<'_> =
-            aws_lc_rs::encoding::AsDer::as_der(&rsa).unwrap();
+        let rsa: aws_lc_rs::encoding::Pkcs8V1Der<'_> = rsa.as_der().unwrap();
         let random = SystemRandom::new();
         let ecdsa =
             |algorithm| pem(EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap().as_ref());
@@ -351,34 +420,73 @@ mod tests {
     #[test]
     fn issue_15676_tokens_with_other_claims_are_refused() {
         let tokens = tokens("HS256", b"secret");
-        let signed = |head: &str, claims: &str| {
-            let text = format!("{}.{}", BASE64.encode(head), BASE64.encode(claims));
-            let signature = BASE64.encode(tokens.key.sign(text.as_bytes()).unwrap());
-            format!("{text}.{signature}")
-        };
         let head = r#"{"alg":"HS256"}"#;
-        let good = signed(head, r#"{"username":"ada","revision":7.0}"#);
+        let good = signed(&tokens, head, r#"{"username":"ada","revision":7.0,"exp":2e9}"#);
         assert!(tokens.find(good.as_bytes(), NOW).is_some());
         for (head, claims) in [
-            (head, r#"{"username":7,"revision":7}"#),
-            (head, r#"{"username":"ada","revision":"7"}"#),
-            (head, r#"{"username":"ada","revision":-7}"#),
-            (head, r#"{"username":"ada"}"#),
-            (head, r#"{"revision":7}"#),
+            (head, r#"{"username":7,"revision":7,"exp":2e9}"#),
+            (head, r#"{"username":"ada","revision":"7","exp":2e9}"#),
+            (head, r#"{"username":"ada","revision":-7,"exp":2e9}"#),
+            (head, r#"{"username":"ada","exp":2e9}"#),
+            (head, r#"{"revision":7,"exp":2e9}"#),
             (head, r#"{"username":"ada","revision":7,"exp":"soon"}"#),
             (head, r#"{"username":"ada","revision":7,"exp":1}"#),
-            (head, r#"{"username":"ada","revision":7,"nbf":9e99}"#),
+            (head, r#"{"username":"ada","revision":7,"nbf":9e99,"exp":2e9}"#),
             (head, "[]"),
             (head, ""),
-            (r#"{"alg":"none"}"#, r#"{"username":"ada","revision":7}"#),
-            (r#"{"alg":"RS256"}"#, r#"{"username":"ada","revision":7}"#),
-            ("{}", r#"{"username":"ada","revision":7}"#),
+            (r#"{"alg":"none"}"#, r#"{"username":"ada","revision":7,"exp":2e9}"#),
+            (r#"{"alg":"RS256"}"#, r#"{"username":"ada","revision":7,"exp":2e9}"#),
+            ("{}", r#"{"username":"ada","revision":7,"exp":2e9}"#),
         ] {
-            let token = signed(head, claims);
+            let token = signed(&tokens, head, claims);
             assert!(tokens.find(token.as_bytes(), NOW).is_none(), "{head} {claims}");
         }
         for text in ["", ".", "..", "...", "a.b", "a.b.c"] {
             assert!(tokens.find(text.as_bytes(), NOW).is_none(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_token_without_a_usable_expiry_is_refused() {
+        let tokens = tokens("HS256", b"secret");
+        for exp in ["", r#","exp":null"#, r#","exp":0"#, r#","exp":-1"#, r#","exp":1e99"#] {
+            let claims = format!(r#"{{"username":"ada","revision":7{exp}}}"#);
+            let token = signed(&tokens, r#"{"alg":"HS256"}"#, &claims);
+            assert!(tokens.find(token.as_bytes(), NOW).is_none(), "{claims}");
+        }
+    }
+
+    #[test]
+    fn a_secret_that_anybody_knows_is_refused() {
+        let public = public_pem(Ed25519KeyPair::generate().unwrap().public_key());
+        for secret in [&b""[..], b"\n", b" \r\n", &[0; 32], &public] {
+            assert!(load("HS256", None, Some(secret)).is_err(), "{secret:?}");
+        }
+    }
+
+    #[test]
+    fn a_public_key_must_fit_the_signing_method() {
+        let ecdsa = |algorithm| public_pem(EcdsaKeyPair::generate(algorithm).unwrap().public_key());
+        let rsa = RsaKeyPair::generate(aws_lc_rs::rsa::KeySize::Rsa2048).unwrap();
+        let short =
+            [&[0x30, 0x81, 0x89, 2, 0x81, 0x81, 0][..], &[0xff; 128], &[2, 3, 1, 0, 1]].concat();
+        let keys = [
+            ("RS256", public_pem(rsa.public_key())),
+            ("ES256", ecdsa(&signature::ECDSA_P256_SHA256_FIXED_SIGNING)),
+            ("ES384", ecdsa(&signature::ECDSA_P384_SHA384_FIXED_SIGNING)),
+            ("EdDSA", public_pem(Ed25519KeyPair::generate().unwrap().public_key())),
+            ("none", pem::encode(&pem::Pem::new("RSA PUBLIC KEY", short)).into_bytes()),
+            ("none", pem::encode(&pem::Pem::new("PUBLIC KEY", [])).into_bytes()),
+            ("none", Vec::new()),
+        ];
+        for method in ["RS256", "ES256", "ES384", "EdDSA"] {
+            for (number, (own_method, key)) in keys.iter().enumerate() {
+                let loaded = load(method, Some(key), None);
+                assert_eq!(loaded.is_ok(), method == *own_method, "{method} with key {number}");
+            }
+        }
+        let private = pem(Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).unwrap().as_ref());
+        let refused = load("EdDSA", Some(b""), Some(&private)).err().unwrap();
+        assert!(refused.path.ends_with("public"), "{refused:?}");
     }
 }

@@ -85,7 +85,7 @@ async fn an_open_watcher_ends_when_its_user_loses_the_permission() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_watcher_outlives_its_token_but_not_its_permission() {
     let secret = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(secret.path(), "secret").unwrap();
+    std::fs::write(secret.path(), "a secret of more than thirty-two bytes").unwrap();
     let tokens = TokenOptions::Jwt(JwtOptions {
         sign_method: "HS256".to_owned(),
         public_key: None,

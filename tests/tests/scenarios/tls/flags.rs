@@ -73,3 +73,23 @@ async fn certificates_are_made_where_that_is_wanted() {
     eventually("a new connection", async || checking.put("key", "again").await).await;
     drop(process);
 }
+
+/// The lists of hardening guides have suites without forward secrecy among the safe ones.
+#[tokio::test]
+async fn weak_cipher_suites_and_a_short_secret_give_warnings() {
+    let files = Files::new();
+    let place = Place::new("one");
+    std::fs::write(files.path("secret"), "short").unwrap();
+    let flags = format!(
+        "--auto-tls --initial-cluster one={} --tls-max-version TLS1.2 \
+         --cipher-suites TLS_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 \
+         --auth-token jwt,sign-method=HS256,priv-key={}",
+        place.peer_url("http"),
+        files.path("secret").display()
+    );
+    let process = place.start(&files, ["https", "http"], &flags);
+    let skipping = TlsConfig { skip_verification: true, ..TlsConfig::default() };
+    client(vec![place.client_url("https")], Some(skipping)).put("key", "value").await.unwrap();
+    logged(&process, &["leaving them out: TLS_RSA_WITH_AES_256_GCM_SHA384"]).await;
+    logged(&process, &["the secret of --auth-token is short"]).await;
+}
