@@ -84,7 +84,8 @@ async fn a_trusted_leaf_is_admitted_and_cannot_sign() {
 
 #[tokio::test]
 async fn the_limits_of_an_issuer_hold_for_trusted_and_intermediate_ones() {
-    let cases: [(fn() -> Draft, &str); 9] = [
+    type Make = fn() -> Draft;
+    let cases: [(Make, &str); 9] = [
         (|| ca().change(|draft| draft.years = [2000, 2001]), "has expired"),
         (|| ca().change(|draft| draft.years = [8000, 9000]), "is not valid yet"),
         (|| Draft::bare("ca"), "may not sign certificates: it lacks CA:TRUE"),
