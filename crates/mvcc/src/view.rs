@@ -70,6 +70,13 @@ impl View {
         self.estimate(range, limit, |key, _| key.len() as u64 + KEY_OVERHEAD_BYTES)
     }
 
+    /// Estimates the size of the record of `key` at revision `at`; 0 if there is none. No record is read.
+    pub fn estimated_record_bytes(&self, key: &[u8], at: i64) -> u64 {
+        let head = self.state.tree.get(key).and_then(|head| self.state.history.at(head, at));
+        let live = head.filter(|head| !head.is_tombstone());
+        live.map_or(0, |head| self.state.mean_bytes_at(head.change()))
+    }
+
     fn estimate(
         &self,
         range: &KeyRange,

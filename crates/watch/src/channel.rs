@@ -125,6 +125,11 @@ impl StreamShared {
         channel.meter.as_mut().is_none_or(|meter| meter.admits_watchers(bytes))
     }
 
+    /// True if the meter lets the hub read this many bytes of previous values.
+    pub fn admits_previous_values(&self, bytes: usize) -> bool {
+        self.channel.lock().meter.as_mut().is_none_or(|meter| meter.admits_previous_values(bytes))
+    }
+
     /// Notes the memory of the stream's watchers.
     pub fn set_watchers_bytes(&self, bytes: usize) {
         let mut channel = self.channel.lock();

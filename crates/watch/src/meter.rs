@@ -14,6 +14,10 @@ pub trait Meter: Debug + Send {
     /// True if more replies may be queued. Otherwise the stream's watchers are blocked until its next
     /// [`drain`](crate::Stream::drain), also if its queue is empty.
     fn admits_replies(&mut self) -> bool;
+
+    /// True if the hub may read about `bytes` of previous values for one large revision. Otherwise the watcher that wants
+    /// them is cancelled.
+    fn admits_previous_values(&mut self, bytes: usize) -> bool;
 }
 
 /// The memory of a stream.

@@ -13,6 +13,9 @@ use crate::run::Variant;
 /// Approximate memory used by a watcher in addition to its keys.
 const WATCHER_BYTES: usize = 256;
 
+/// Approximate memory of the id of a watcher that has ended.
+const KEPT_ID_BYTES: usize = 24;
+
 /// One watcher.
 ///
 /// - Everything it wants below `next_revision` has been queued.
@@ -148,6 +151,17 @@ impl StreamState {
         if self.ended.len() > count_max {
             self.ended.pop_first();
         }
+        self.update_meter();
+    }
+
+    /// The memory of the watchers, and of the ids that are kept.
+    pub fn held_bytes(&self) -> usize {
+        self.watchers_bytes + self.ended.len() * KEPT_ID_BYTES
+    }
+
+    /// Reports that to the stream's meter.
+    pub fn update_meter(&self) {
+        self.end.set_watchers_bytes(self.held_bytes());
     }
 
     /// Returns a free watch id. Ids only increase, so that an id is not soon reused for another watcher.

@@ -10,7 +10,7 @@ use kvorum_mvcc::{BackendError, Read};
 
 use crate::hub_state::deliver::Match;
 use crate::hub_state::{HubState, damage};
-use crate::run::{ChangeIndexes, Run};
+use crate::run::Run;
 
 impl HubState {
     /// Sends the next run to some of the watchers that have reached it. Returns true if there may be more to do.
@@ -40,9 +40,9 @@ impl HubState {
         }
         let mut matches: Vec<Match> = by_range
             .into_iter()
-            .map(|(range, watchers)| Match { range, watchers, changes: ChangeIndexes::default() })
+            .map(|(range, watchers)| Match { range, watchers, ..Match::default() })
             .collect();
-        self.match_given(&mut run, &mut matches);
+        self.match_given(&mut run, &view, &mut matches);
         // Watchers that begin after a cut are not sent anything from this run.
         group.retain(|number| self.watcher(*number).next_revision <= run.last);
         // Watchers that receive the newest changes also get the current revision in the response, as in etcd.

@@ -13,8 +13,15 @@ use crate::encoder::Encoder;
 use crate::hub_state::HubState;
 use crate::queue::QueuedEvents;
 use crate::ranges::{Ranges, UNMATCHED};
+use crate::reply::Reply;
 use crate::run::{ChangeIndexes, Chunk, Run, Variant};
 use crate::watcher::Watcher;
+
+/// A run is cut after the revision with which its previous values reach this size. Small changes may replace large values.
+const PREVIOUS_BYTES_MAX: u64 = 4 << 20;
+
+/// The reason for cancelling a watcher. etcd has no such limit.
+const TOO_LARGE_REVISION: &str = "the previous values of one revision take too much memory";
 
 /// A range that holds changes of a run.
 #[derive(Debug, Default)]
@@ -24,6 +31,8 @@ pub(super) struct Match {
     pub watchers: Vec<u32>,
     /// The indexes of these changes in the run.
     pub changes: ChangeIndexes,
+    /// The estimated size of their previous values, if any watcher of the hub wants those.
+    pub previous_bytes: u64,
 }
 
 /// A watcher whose queue was full, and the first revision that was not sent to it.
@@ -35,9 +44,9 @@ type Chunks = [Option<Option<Arc<Chunk>>>; Variant::COUNT];
 impl HubState {
     /// Finds the ranges of synced watchers that hold changes of the run. The lists of synced watchers are moved out of
     /// the ranges, and the caller must put them back. A run with too many matches is cut.
-    pub(super) fn match_synced(&mut self, run: &mut Run) -> Vec<Match> {
+    pub(super) fn match_synced(&mut self, run: &mut Run, view: &View) -> Vec<Match> {
         let mut matches = Vec::new();
-        self.match_places(run, |ranges, place, range| {
+        self.match_places(run, view, |ranges, (place, previous_bytes), range| {
             let entry = ranges.entry_mut(range);
             if entry.matched == UNMATCHED {
                 if entry.synced.is_empty() {
@@ -45,10 +54,11 @@ impl HubState {
                 }
                 entry.matched = matches.len() as u32;
                 let watchers = std::mem::take(&mut entry.synced);
-                matches.push(Match { range, watchers, changes: ChangeIndexes::default() });
+                matches.push(Match { range, watchers, ..Match::default() });
             }
             if let Some(matched) = matches.get_mut(entry.matched as usize) {
                 matched.changes.push(place);
+                matched.previous_bytes += previous_bytes;
             }
         });
         self.forget_matched(&matches);
@@ -56,35 +66,49 @@ impl HubState {
     }
 
     /// Finds the changes in the given ranges. A run with too many matches is cut.
-    pub(super) fn match_given(&mut self, run: &mut Run, matches: &mut [Match]) {
+    pub(super) fn match_given(&mut self, run: &mut Run, view: &View, matches: &mut [Match]) {
         for (place, matched) in (0..).zip(&*matches) {
             self.ranges.entry_mut(matched.range).matched = place;
         }
-        self.match_places(run, |ranges, place, range| {
+        self.match_places(run, view, |ranges, (place, previous_bytes), range| {
             let matched = ranges.entry(range).matched as usize;
             if let Some(matched) = matches.get_mut(matched) {
                 matched.changes.push(place);
+                matched.previous_bytes += previous_bytes;
             }
         });
         self.forget_matched(matches);
     }
 
-    /// Calls `visit` with the index of each change and every range that holds it. When the limit of matches is reached,
-    /// the run is cut there, but after at least one revision.
-    fn match_places(&mut self, run: &mut Run, mut visit: impl FnMut(&mut Ranges, u32, u32)) {
+    /// Calls `visit` with the index of each change, the size of its previous value, and every range that holds it. When the
+    /// limit of matches or previous values is reached, the run is cut there, but after at least one revision.
+    fn match_places(
+        &mut self,
+        run: &mut Run,
+        view: &View,
+        mut visit: impl FnMut(&mut Ranges, (u32, u64), u32),
+    ) {
         let matches_max = self.options().step_matches_max;
         let (mut count, mut last, mut found) = (0, None, Vec::new());
-        let mut cut = None;
+        let (mut cut, mut all_previous_bytes) = (None, 0);
         for (place, change) in (0..).zip(&run.changes) {
             let main = Some(change.revision.main);
-            if count >= matches_max && last.is_some() && last != main {
+            let is_full = count >= matches_max || all_previous_bytes >= PREVIOUS_BYTES_MAX;
+            if is_full && last.is_some() && last != main {
                 cut = Some(place);
                 break;
             }
             last = main;
             self.ranges.find_holding(change.record.key(), &mut found);
             count += found.len();
-            found.drain(..).for_each(|range| visit(&mut self.ranges, place, range));
+            let previous_bytes = match self.prev_kv_count > 0 && !found.is_empty() {
+                true => view.estimated_record_bytes(change.record.key(), change.revision.main - 1),
+                false => 0,
+            };
+            all_previous_bytes += previous_bytes;
+            found
+                .drain(..)
+                .for_each(|range| visit(&mut self.ranges, (place, previous_bytes), range));
         }
         if let Some(place) = cut {
             run.cut(place);
@@ -117,7 +141,12 @@ impl HubState {
             for &number in &matched.watchers {
                 let variant = self.watcher(number).variant;
                 let slot = &mut chunks[variant.number()];
-                if slot.is_none() {
+                if slot.is_none()
+                    && variant.prev_kv
+                    && !self.admits_previous_values(number, matched)
+                {
+                    self.oversized.push(number);
+                } else if slot.is_none() {
                     *slot = Some(encoder.chunk(&matched.changes, variant)?.map(Arc::new));
                 }
                 if let Some(Some(chunk)) = slot {
@@ -126,6 +155,26 @@ impl HubState {
             }
         }
         Ok(refused)
+    }
+
+    fn admits_previous_values(&mut self, number: u32, matched: &Match) -> bool {
+        let bytes = usize::try_from(matched.previous_bytes).unwrap_or(usize::MAX);
+        matched.previous_bytes <= 2 * PREVIOUS_BYTES_MAX
+            || self.stream_mut(self.watcher(number).stream).end.admits_previous_values(bytes)
+    }
+
+    /// Cancels the watchers that have missed a revision because its previous values were refused.
+    pub(super) fn cancel_oversized(&mut self) {
+        for number in std::mem::take(&mut self.oversized) {
+            let &Watcher { stream, watch_id, .. } = self.watcher(number);
+            self.remove(number);
+            self.keep_id(stream, watch_id);
+            let (revision, cancel_reason) = (self.revision, TOO_LARGE_REVISION.into());
+            self.reply(
+                stream,
+                Reply { watch_id, revision, canceled: true, cancel_reason, ..Reply::default() },
+            );
+        }
     }
 
     /// Queues the events of a chunk that a watcher still needs.

@@ -65,6 +65,9 @@ pub(crate) struct HubState {
     /// Streams whose watchers are being removed.
     closing: VecDeque<u32>,
     watchers_bytes: usize,
+    /// The number of watchers that want previous values, and those for which they were refused in this step.
+    prev_kv_count: usize,
+    oversized: Vec<u32>,
     synced_count: usize,
     blocked_count: usize,
     /// Watchers that are catching up, by their next revision, and the place to continue from.
@@ -101,6 +104,8 @@ impl HubState {
             listed: VecDeque::new(),
             closing: VecDeque::new(),
             watchers_bytes: 0,
+            prev_kv_count: 0,
+            oversized: Vec::new(),
             synced_count: 0,
             blocked_count: 0,
             catching_up: BTreeSet::new(),
@@ -123,7 +128,9 @@ impl HubState {
         let mut is_busy = self.take_requests();
         is_busy |= self.close_streams();
         is_busy |= self.send_newest()?;
+        self.cancel_oversized();
         is_busy |= self.catch_up()?;
+        self.cancel_oversized();
         is_busy |= self.send_initial_keys()?;
         self.answer_progress_requests();
         is_busy |= self.notify_due_watchers();
@@ -227,6 +234,7 @@ impl HubState {
         self.leave(number);
         self.listings.remove(&number);
         let Some(watcher) = self.watchers.remove(number) else { return };
+        self.prev_kv_count -= usize::from(watcher.variant.prev_kv);
         let Watcher { watch_id, stream: slot, progress_revision, wants_progress, range, .. } =
             watcher;
         let bytes = Watcher::weight(self.ranges.range(range));
@@ -234,7 +242,7 @@ impl HubState {
         self.watchers_bytes -= bytes;
         let stream = self.stream_mut(slot);
         stream.watchers_bytes -= bytes;
-        stream.end.set_watchers_bytes(stream.watchers_bytes);
+        stream.update_meter();
         stream.watchers.remove(&watch_id);
         stream.early.remove(&(progress_revision, watch_id));
         if wants_progress {

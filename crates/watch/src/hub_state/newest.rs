@@ -43,7 +43,7 @@ impl HubState {
     }
 
     fn send_run(&mut self, mut run: Run, view: &View) -> Result<(), BackendError> {
-        let mut matches = self.match_synced(&mut run);
+        let mut matches = self.match_synced(&mut run, view);
         let delivered = self.deliver(&run, view, &matches, 0);
         for matched in &mut matches {
             let watchers = std::mem::take(&mut matched.watchers);

@@ -180,7 +180,7 @@ impl HubState {
             if stream.watchers_bytes + bytes > self.options().stream_watchers_bytes_max {
                 Some(TOO_LARGE_WATCHERS)
             } else if self.watchers_bytes + bytes > self.options().watchers_bytes_max
-                || !stream.end.admits_watchers(stream.watchers_bytes + bytes)
+                || !stream.end.admits_watchers(stream.held_bytes() + bytes)
             {
                 Some(TOO_LARGE_HUB)
             } else {
@@ -216,11 +216,12 @@ impl HubState {
             had_events: false,
         });
         self.watchers_bytes += bytes;
+        self.prev_kv_count += usize::from(create.prev_kv);
         let revision = self.revision;
         let stream = self.stream_mut(slot);
         stream.watchers.insert(watch_id, number);
         stream.watchers_bytes += bytes;
-        stream.end.set_watchers_bytes(stream.watchers_bytes);
+        stream.update_meter();
         if progress_revision > revision {
             stream.last_start(revision);
             stream.early.insert((progress_revision, watch_id));
@@ -240,7 +241,9 @@ impl HubState {
         let stream = self.stream_mut(slot);
         if let Some(&number) = stream.watchers.get(&watch_id) {
             self.remove(number);
-        } else if !stream.ended.remove(&watch_id) {
+        } else if stream.ended.remove(&watch_id) {
+            stream.update_meter();
+        } else {
             return;
         }
         let revision = self.shared.reader.revision();

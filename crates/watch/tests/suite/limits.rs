@@ -171,6 +171,37 @@ impl Meter for SharedMeter {
     fn admits_replies(&mut self) -> bool {
         !self.0.lock().unwrap().1
     }
+
+    fn admits_previous_values(&mut self, _: usize) -> bool {
+        false
+    }
+}
+
+/// Regression: the previous values of a run of small changes were all read in one step.
+#[test]
+fn previous_values_are_read_in_steps_and_a_revision_with_too_many_cancels_its_watcher() {
+    let mut bench = Bench::new(Options::default());
+    let (value, keys) =
+        ("v".repeat(1 << 20), (0..24).map(|key| key.to_string()).collect::<Vec<_>>());
+    keys.iter().for_each(|key| _ = bench.put(key, &value));
+    let stream = bench.hub.open_metered(Arc::new(|| {}), Box::new(SharedMeter::default())).unwrap();
+    stream.create(Create { prev_kv: true, ..watch_all() });
+    stream.create(watch_all());
+    bench.settle();
+    keys[..12].iter().for_each(|key| _ = bench.commit(&[(key, None)]));
+    bench.commit(&keys[12..].iter().map(|key| (key.as_str(), None)).collect::<Vec<_>>());
+    bench.publish();
+    let (mut counts, mut reasons) = ([0; 2], Vec::new());
+    for _ in 0..100 {
+        bench.hub.step(bench.now);
+        assert!(bench.hub.figures().pending_bytes < 6 << 20);
+        for reply in stream.drain(ALL) {
+            counts[reply.watch_id as usize] += reply.events.len();
+            reasons.extend(reply.canceled.then_some((reply.watch_id, reply.cancel_reason)));
+        }
+    }
+    assert_eq!(counts, [12, 24]);
+    assert_eq!(reasons, [(0, "the previous values of one revision take too much memory".into())]);
 }
 
 #[test]

@@ -13,6 +13,9 @@ use crate::memory::{Account, Charge, Use};
 /// Memory is charged in multiples of this, rounded down. The charge of the stream covers the rest.
 const STEP_BYTES: usize = 4096;
 
+/// The hub counts its own memory for a watcher. The check of its permission keeps as much again.
+const WATCHER_COPIES: usize = 2;
+
 /// The meter of one watch stream.
 pub(super) struct WatchMeter {
     watchers: Charge,
@@ -45,12 +48,21 @@ impl WatchMeter {
 
 impl Meter for WatchMeter {
     fn update(&mut self, held: Held) {
-        self.watchers.resize(in_steps(held.watchers_bytes));
+        self.watchers.resize(in_steps(held.watchers_bytes * WATCHER_COPIES));
         self.events.resize(in_steps(held.replies_bytes));
     }
 
     fn admits_watchers(&mut self, bytes: usize) -> bool {
-        !self.may_refuse_watchers || self.watchers.grow_now(in_steps(bytes)).is_ok()
+        !self.may_refuse_watchers
+            || self.watchers.grow_now(in_steps(bytes * WATCHER_COPIES)).is_ok()
+    }
+
+    fn admits_previous_values(&mut self, bytes: usize) -> bool {
+        // The buffer of the events grows by doubling.
+        let mut charge = self.events.account().empty(Use::Reserved);
+        let is_admitted = charge.grow_now(bytes.saturating_mul(2)).is_ok();
+        charge.settle();
+        is_admitted
     }
 
     fn admits_replies(&mut self) -> bool {
