@@ -9,6 +9,7 @@ use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
+    request_op::Request,
 };
 use prost::Message;
 use tokio::time::sleep;
@@ -18,7 +19,7 @@ use super::context::{Context, Permit};
 use super::reply::{Answered, frame};
 use super::{reads, written};
 use crate::errors::CallError;
-use crate::memory::Account;
+use crate::memory::{Account, Charge};
 
 /// Interval at which a physical compaction is checked for completion.
 const SCRUB_INTERVAL: Duration = Duration::from_millis(10);
@@ -69,7 +70,10 @@ pub(super) async fn put(call: Call<'_>) -> Result<Answered, CallError> {
     let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::put(&request)?;
     context.parts.memory_limit.admit_put()?;
-    context.admit_bytes(encoded.len()).await?;
+    let kept_bytes =
+        reads::kept_bytes(context.parts.member.store(&call.permit), [&request].into_iter());
+    let _kept = reserve(account, kept_bytes).await?;
+    context.admit_bytes(encoded.len() + kept_bytes.unwrap_or(0)).await?;
     let reply = context.propose_deferred(&call.permit, CommandKind::Put, encoded).await?;
     let select = |reply| if let Reply::Put(response) = reply { Some(response) } else { None };
     written::answer((context, account), reply, select).await
@@ -99,9 +103,15 @@ pub(super) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
         context.parts.metrics.operations.requests.count_read_only_txn(since, answer.is_ok());
         return answer.map(Answered::One);
     }
+    let puts = txn::operations(&request).filter_map(|operation| match operation {
+        Request::RequestPut(put) => Some(put),
+        _ => None,
+    });
+    let kept_bytes = reads::kept_bytes(context.parts.member.store(&call.permit), puts);
+    let _kept = reserve(account, kept_bytes).await?;
     if txn::may_put(&request) {
         context.parts.memory_limit.admit_put()?;
-        context.admit_bytes(encoded.len()).await?;
+        context.admit_bytes(encoded.len() + kept_bytes.unwrap_or(0)).await?;
         if !txn::has_put(&request) {
             admit_nested_puts(context).await?;
         }
@@ -123,11 +133,14 @@ pub(super) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
 /// Refuses a write whose response of about this many bytes would not fit into memory now. Once it is proposed, it is
 /// answered in any case.
 async fn admit_response(account: &Account, bytes: Option<usize>) -> Result<(), CallError> {
-    if let Some(bytes) = bytes {
-        // Boxed, to keep the tasks of other writes small.
-        Box::pin(account.reserve(bytes)).await?;
-    }
-    Ok(())
+    reserve(account, bytes).await.map(drop)
+}
+
+/// Reserves memory for values of about this many bytes: as they are read, and as they are written or encoded.
+async fn reserve(account: &Account, bytes: Option<usize>) -> Result<Option<Charge>, CallError> {
+    let Some(bytes) = bytes else { return Ok(None) };
+    // Boxed, to keep the tasks of other writes small.
+    Ok(Some(Box::pin(account.reserve(reads::answer_bytes(bytes))).await?))
 }
 
 /// Refuses a transaction that has puts in nested transactions only, while the alarm NOSPACE stands. The state machine

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use kvorum_machine::{RangeError, range, txn, validate};
 use kvorum_mvcc::{Read, ReadError, StoreReader, View};
 use kvorum_proto::errors::EtcdError;
-use kvorum_proto::wire::{DeleteRangeRequest, RangeRequest, TxnRequest, request_op::Request};
+use kvorum_proto::wire::{
+    DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, request_op::Request,
+};
 use kvorum_types::KeyRange;
 use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
@@ -93,8 +95,8 @@ pub(super) fn bytes_beside_writes(store: &StoreReader, request: &TxnRequest) -> 
                 estimated_bytes(view(), range)
             }
             Request::RequestRange(range) if has_many && !range.count_only && !range.keys_only => {
-                let key = KeyRange::point(range.key.clone());
-                usize::try_from(view().estimated_bytes(&key, 0)).unwrap_or(usize::MAX)
+                usize::try_from(view().estimated_record_bytes(&range.key, i64::MAX))
+                    .unwrap_or(usize::MAX)
             }
             Request::RequestDeleteRange(request) if returns_previous_range(request) => {
                 previous_bytes_in(view(), request)
@@ -103,6 +105,18 @@ pub(super) fn bytes_beside_writes(store: &StoreReader, request: &TxnRequest) -> 
         });
     }
     Some(bytes).filter(|bytes| *bytes > LARGE_BYTES)
+}
+
+/// Estimated bytes of the values that puts keep and write again, if they are many. Their requests do not hold them.
+pub(super) fn kept_bytes<'a>(
+    store: &StoreReader,
+    puts: impl Iterator<Item = &'a PutRequest>,
+) -> Option<usize> {
+    let pinned = OnceCell::new();
+    let keeping = puts.filter(|put| put.ignore_value);
+    let bytes = keeping
+        .map(|put| pinned.get_or_init(|| store.view()).estimated_record_bytes(&put.key, i64::MAX));
+    usize::try_from(bytes.sum::<u64>()).ok().filter(|bytes| *bytes > COVERED_BYTES)
 }
 
 /// Estimated response bytes of a deletion that returns the previous values, if they are many.

@@ -118,7 +118,7 @@ fn writes() -> Calls {
     vec![
         ("2,048 nested gets", RawCall::unary(TXN, &nested), 4),
         ("gets beside a put", RawCall::unary(TXN, &beside_put), 200),
-        ("previous values", RawCall::unary(PUT, &previous), 40),
+        ("previous values", RawCall::unary(PUT, &previous), 300),
         ("compressed puts", RawCall::compressed(PUT, &large.encode_to_vec()), 100),
         ("leases", RawCall::unary("/etcdserverpb.Lease/LeaseGrant", &lease), 2000),
     ]

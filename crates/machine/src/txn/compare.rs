@@ -10,8 +10,9 @@ use kvorum_proto::wire::{
 };
 use kvorum_types::{KeyRange, RangeEnd, key_after};
 
-/// The number of records of a compared range held in memory at a time.
-const PAGE_RECORDS: usize = 1024;
+/// The number of keys of a compared range held in memory at a time, and of records, each of which may be megabytes.
+const PAGE_KEYS: usize = 1024;
+const PAGE_RECORDS: usize = 8;
 
 /// True when every compare holds.
 pub(crate) fn all_hold(read: &impl Read, compares: &[Compare]) -> Result<bool, mvcc::ReadError> {
@@ -48,7 +49,8 @@ fn holds_for_range(
     mut keys: KeyRange,
 ) -> Result<bool, mvcc::ReadError> {
     let keys_only = !needs_record(compare);
-    let options = RangeOptions { limit: PAGE_RECORDS, keys_only, count: false };
+    let limit = if keys_only { PAGE_KEYS } else { PAGE_RECORDS };
+    let options = RangeOptions { limit, keys_only, count: false };
     let mut is_empty = true;
     loop {
         let page = read.range(&keys, 0, &options)?.records;
@@ -57,7 +59,7 @@ fn holds_for_range(
         }
         is_empty &= page.is_empty();
         match page.last() {
-            Some(last) if page.len() == PAGE_RECORDS => keys.start = key_after(last.key()),
+            Some(last) if page.len() == limit => keys.start = key_after(last.key()),
             _ => break,
         }
     }
