@@ -120,6 +120,8 @@ pub(crate) fn others<E: Environment>(shared: &HealthContext<E>) -> Vec<MemberId>
     // The log may hold a new voter that cannot be applied before that voter has helped to elect a leader.
     let removed = shared.reader.removed();
     ids.extend(shared.view.nodes().into_iter().filter(|id| !removed.contains(id)));
+    // A removed member may still be needed for its vote, and over a link with one direction.
+    ids.extend(shared.view.voters());
     ids.sort_unstable();
     ids.dedup();
     ids.retain(|id| !shared.is_me(*id));

@@ -1,8 +1,12 @@
 //! Members serve over links on which connections can be opened in one direction only.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Blocked, Cluster, Plan, eventually};
+use crate::harness::{Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, remove};
 
 /// Blocks all connections to a member.
 fn close_port(cluster: &Cluster, id: MemberId, how: Blocked) {
@@ -51,6 +55,33 @@ async fn a_member_that_has_moved_gets_a_snapshot_over_its_own_connections() {
     cluster.restart(moved, disk).await;
     cluster.all_serve().await;
     cluster.agree().await;
+    cluster.stop().await;
+}
+
+/// Regression: the link to a removed member was forgotten, although its vote was needed to elect the next leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_leader_of_two_hands_over_while_its_port_is_closed() {
+    let mut cluster = Cluster::announced(Plan::members(2)).await;
+    let leader = cluster.leader().await;
+    let other = cluster.other_than(leader).id;
+    // The other member applies the removal, and cannot take over yet.
+    let probes = Arc::new(AtomicUsize::new(0));
+    let counted = probes.clone();
+    cluster.network.set_filter(move |from, _, _, message| {
+        let body = body_of(message);
+        let is_probe = from == other && matches!(body, Body::ProbeRequest(_));
+        counted.fetch_add(is_probe.into(), Ordering::Relaxed);
+        from != other || !matches!(body, Body::VoteRequest(_))
+    });
+    drop(cluster.change(leader, remove(leader), NOT_STRICT).await);
+    let is_applied = || cluster.node(other).member.reader().removed().contains(&leader);
+    eventually("the removal", is_applied).await;
+    probes.store(0, Ordering::Relaxed);
+    eventually("probes of the removed voter", || probes.load(Ordering::Relaxed) >= 5).await;
+    close_port(&cluster, leader, Blocked::Dropped);
+    cluster.network.set_filter(|_, _, _, _| true);
+    cluster.wait_for_end(leader).await;
+    cluster.all_serve().await;
     cluster.stop().await;
 }
 
