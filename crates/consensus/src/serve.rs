@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::coop::unconstrained;
 
 use crate::environment::{Environment, Lane, PipeRx, PipeTx, Rx, Tx};
+use crate::errors::FatalError;
 use crate::health::{member_probe, peer_health};
 use crate::leases;
 use crate::members::reconfigure;
@@ -41,7 +42,9 @@ pub(crate) async fn serve<E: Environment>(
         match lane {
             // Closed without an answer: the peer tries again.
             Lane::Append | Lane::Snapshot
-                if !shared.wait_until_admitted().await || shared.has_removed(from) => {}
+                if !shared.wait_until_admitted().await
+                    || shared.has_removed(from)
+                    || stops_as_wiped(&shared, from) => {}
             Lane::Append => serve_appends(&shared, from, tx, rx).await,
             Lane::Control | Lane::Forward => serve_or_keep(&shared, from, tx, rx).await,
             Lane::Snapshot => serve_snapshots(&shared.snapshots, from, tx, rx).await,
@@ -49,6 +52,19 @@ pub(crate) async fn serve<E: Environment>(
         }
     };
     E::select2(Box::pin(shared.stop.stopped()), Box::pin(serving)).await;
+}
+
+/// Stops this member if it is the only voter that it knows, and a stranger sends it a message of Raft. It would have had
+/// to add that member itself. So it began the cluster alone, was wiped, and had no peer to ask when it bootstrapped again.
+fn stops_as_wiped<E: Environment>(shared: &Shared<E>, from: MemberId) -> bool {
+    // A cluster that was forced to one member may have had members that it never saw.
+    let is_wiped = shared.view.nodes().into_iter().all(|id| id != from)
+        && shared.view.voters().into_iter().eq([shared.settings.id])
+        && shared.reader.removed().is_empty();
+    if is_wiped {
+        shared.stop.fail(FatalError::LogLost { peer: from });
+    }
+    is_wiped
 }
 
 type AppendResponse<R> = AppendEntriesResponse<TypeConfig<R>>;
@@ -240,6 +256,11 @@ async fn answer<E: Environment>(
         _ if !shared.wait_until_admitted().await => None,
         // The peer learns the reason when it connects again.
         _ if shared.has_removed(from) => None,
+        Body::VoteRequest(_) | Body::AppendRequest(_) | Body::TransferRequest(_)
+            if stops_as_wiped(shared, from) =>
+        {
+            None
+        }
         Body::VoteRequest(peer::VoteRequest { confirm_leader: true, .. }) => {
             Some(Body::VoteReply(confirmation::answer(shared)))
         }

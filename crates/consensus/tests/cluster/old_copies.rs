@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use kvorum_consensus::{FatalError, Lane};
+use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
 use crate::harness::{Cluster, PATIENCE, Plan, body_of, eventually};
 
 /// Starts a member on an old copy of its disk, and waits until it stops for that reason.
-async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: kvorum_disk::FaultyDisk) {
+async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: FaultyDisk) {
     cluster.restart(id, copy).await;
     let node = cluster.take(id);
     let fatal = tokio::time::timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
@@ -20,7 +21,7 @@ async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: kvorum_disk::Fa
 
 /// Copies a follower's disk while it runs, lets it write more, and stops it. Returns the leader, the follower and the
 /// copy.
-async fn outdate(cluster: &mut Cluster) -> (MemberId, MemberId, kvorum_disk::FaultyDisk) {
+async fn outdate(cluster: &mut Cluster) -> (MemberId, MemberId, FaultyDisk) {
     let leader = cluster.leader().await;
     let id = cluster.other_than(leader).id;
     // A copy without a log would be refused for another reason.
@@ -107,6 +108,27 @@ async fn a_request_is_not_answered_with_the_outcome_of_a_forgotten_run() {
     cluster.leader().await;
     let revision = cluster.node(id).put("key", "new").await.expect("a put");
     assert_eq!(revision, forgotten + 1);
+    cluster.stop().await;
+}
+
+/// Regression: its flags name no peer to ask, so it bootstrapped, and then followed and voted under its old id.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wiped_member_that_was_the_first_of_its_cluster_stops_when_the_others_call() {
+    let mut cluster = Cluster::announced(Plan::members(1)).await;
+    let first = MemberId(1);
+    for id in [2, 3] {
+        cluster.grow(first, id, false).await;
+        cluster.wait_for_vote(MemberId(id)).await;
+    }
+    cluster.agree().await;
+    cluster.take(first).stop(&cluster.network).await;
+    cluster.restart(first, FaultyDisk::new()).await;
+    let wiped = cluster.take(first);
+    let fatal = tokio::time::timeout(PATIENCE, wiped.member.fatal()).await;
+    assert!(matches!(fatal, Ok(FatalError::LogLost { .. })), "{fatal:?}");
+    assert!(wiped.member.status().term <= 1, "it took no term of the others");
+    wiped.stop(&cluster.network).await;
+    cluster.all_serve().await;
     cluster.stop().await;
 }
 

@@ -32,8 +32,10 @@ impl World {
         self.cut_power(id);
         self.lose_store(id);
         self.change_node(id, |node| (node.disk, node.is_wiped) = (FaultyDisk::new(), true));
+        // With its own flags, the only first member begins a cluster of its own, and serves clients until a peer calls.
+        let began_alone = self.profile().member_count == 1 && id == MemberId(1);
         for _ in 0..=self.random(STARTS_MAX) {
-            self.restart_with_flags(id, self.random(2) == 0);
+            self.restart_with_flags(id, self.random(2) == 0 || began_alone);
             let micros_max = RUN_MICROS_MAX[self.random(3) as usize];
             self.sleep(Duration::from_micros(self.random(micros_max))).await;
             let is_unused =
