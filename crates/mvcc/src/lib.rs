@@ -88,5 +88,5 @@ pub use splice::Splice;
 pub use state::Meter;
 pub use store::{Meta, Opened, Sizes, Store, StoreReader};
 pub use txn::{Committed, WriteTxn, Written};
-pub use txn_point::{NextView, TxnPoint};
-pub use view::View;
+pub use txn_point::TxnPoint;
+pub use view::{NextView, View};

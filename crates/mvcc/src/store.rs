@@ -16,8 +16,7 @@ use crate::maintainer::{Maintainer, UnpausedMaintenance};
 use crate::relocation::{RelocateError, Relocation};
 use crate::state::State;
 use crate::txn::WriteTxn;
-use crate::txn_point::NextView;
-use crate::view::View;
+use crate::view::{NextView, View};
 use crate::writer::Writer;
 
 /// The maintainer is woken at least once in this many publishes, however small they are.

@@ -3,10 +3,6 @@
 //! A transaction's response may hold values that the transaction saw between two of its writes. The writer need not read
 //! them: it notes the point, and a reader reads them from the view that the next publish makes.
 
-use std::sync::{Arc, OnceLock};
-
-use crate::view::View;
-
 /// The state that a write transaction sees between two of its changes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct TxnPoint {
@@ -14,15 +10,4 @@ pub struct TxnPoint {
     pub(crate) compact_revision: i64,
     /// The number of the first change that is not visible.
     pub(crate) end_change: u64,
-}
-
-/// The view that the next publish makes. No compaction has removed anything from it that its transactions saw.
-#[derive(Clone, Debug, Default)]
-pub struct NextView(pub(crate) Arc<OnceLock<View>>);
-
-impl NextView {
-    /// The view; `None` before the publish.
-    pub fn get(&self) -> Option<&View> {
-        self.0.get()
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kvorum_types::KeyRange;
 
@@ -33,13 +33,24 @@ pub struct View {
     point: Option<TxnPoint>,
 }
 
+/// The view that the next publish makes. No compaction has removed anything from it that its transactions saw.
+#[derive(Clone, Debug, Default)]
+pub struct NextView(pub(crate) Arc<OnceLock<View>>);
+
+impl NextView {
+    /// The view; `None` before the publish.
+    pub fn get(&self) -> Option<&View> {
+        self.0.get()
+    }
+}
+
 impl View {
     pub(crate) fn new(state: Arc<State>) -> View {
         View { state, _kept: None, meter: None, point: None }
     }
 
     /// Returns a view whose [`Read`](crate::Read) methods see what a committed transaction saw at `point`. This must be
-    /// the [`NextView`](crate::NextView) of that transaction.
+    /// the [`NextView`] of that transaction.
     pub fn at_point(&self, point: TxnPoint) -> View {
         assert!(point.revision <= self.state.revision, "{point:?} is not in {self:?}");
         View { point: Some(point), ..self.clone() }
