@@ -15,6 +15,8 @@ use crate::clock;
 pub(crate) enum Limit {
     /// A connection's share of the free memory.
     Memory,
+    /// The memory that one request could have if there were no others.
+    Size,
     /// The smaller share for streams, watchers and calls that wait for a lock.
     Streams,
     /// The memory of all clients that have not signed in.
@@ -28,8 +30,9 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    const ALL: [Limit; 6] = [
+    const ALL: [Limit; 7] = [
         Limit::Memory,
+        Limit::Size,
         Limit::Streams,
         Limit::Anonymous,
         Limit::Connections,
@@ -41,6 +44,7 @@ impl Limit {
     fn name(self) -> &'static str {
         match self {
             Limit::Memory => "memory",
+            Limit::Size => "size",
             Limit::Streams => "streams",
             Limit::Anonymous => "anonymous",
             Limit::Connections => "connections",
@@ -57,6 +61,7 @@ impl Limit {
             Limit::Streams => {
                 "check that the client closes its streams, or raise --memory-hard-limit"
             }
+            Limit::Size => "read long lists in pages, or raise --memory-hard-limit",
             Limit::Anonymous => "let the client sign in",
             Limit::Connections => {
                 "check that clients close their connections, or raise ulimit -n and --memory-hard-limit"

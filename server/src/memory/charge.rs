@@ -7,12 +7,16 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::account::Account;
-use super::memory_limit::{Shortage, load};
+use super::holder::load;
+use super::memory_limit::Shortage;
 use super::share::{Demand, SMALL_ACCOUNT_BYTES, SMALL_CHARGE_BYTES, Use};
 use crate::limits::Limit;
 
 /// Time limit for a request to wait for memory. It is longer than the grace of a connection that holds too much.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// A message of up to this size needs no charge: that of its stream covers it.
+pub(crate) const COVERED_BYTES: usize = 1024;
 
 /// No charge is larger, so that sums of them cannot overflow.
 const BYTES_MAX: i64 = 1 << 44;
@@ -27,11 +31,43 @@ pub(crate) struct Charge {
     is_anonymous: bool,
 }
 
-impl Charge {
-    pub(super) fn new(account: Account, purpose: Use) -> Charge {
-        Charge { account, purpose, bytes: 0, is_anonymous: false }
+impl Account {
+    /// A charge of no bytes, which can grow.
+    pub(crate) fn empty(&self, purpose: Use) -> Charge {
+        Charge { account: self.clone(), purpose, bytes: 0, is_anonymous: false }
     }
 
+    /// Reserves memory for a call. It waits if there is too little.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Charge, Shortage> {
+        let mut charge = self.empty(Use::Reserved);
+        charge.grow_to(bytes).await?;
+        Ok(charge)
+    }
+
+    /// Charges the state of a stream, or of a call that waits for other clients.
+    pub(crate) fn lasting(&self, bytes: usize) -> Result<Charge, Shortage> {
+        let mut charge = self.empty(Use::Lasting);
+        charge.grow_now(bytes)?;
+        Ok(charge)
+    }
+
+    /// Charges a response in any case, until its last byte has been sent.
+    pub(crate) fn hold(&self, response: Bytes) -> Bytes {
+        self.hold_as(Use::Response, response)
+    }
+
+    /// Charges `bytes` in any case, until their last slice is dropped.
+    pub(crate) fn hold_as(&self, purpose: Use, bytes: Bytes) -> Bytes {
+        if bytes.len() <= COVERED_BYTES {
+            return bytes;
+        }
+        let mut charge = self.empty(purpose);
+        charge.resize(bytes.len());
+        charge.attach(bytes)
+    }
+}
+
+impl Charge {
     pub(crate) fn account(&self) -> &Account {
         &self.account
     }
@@ -147,7 +183,8 @@ impl Charge {
             purpose: self.purpose,
             is_small: size.unsigned_abs() <= SMALL_CHARGE_BYTES,
             account_bytes: if is_few_buffers { own_bytes } else { held_bytes + more_bytes },
-            anonymous_bytes: is_anonymous.then(|| load(&account.0.anonymous_bytes) + more_bytes),
+            anonymous_bytes: is_anonymous
+                .then(|| load(&account.0.holder.anonymous_bytes) + more_bytes),
         };
         let before = account.0.memory_limit.totals();
         let mut after = before;
@@ -177,11 +214,12 @@ impl Charge {
         let others = match self.purpose {
             Use::Reserved => [Some(&sums.reserved_bytes), None],
             Use::Buffer | Use::Lasting => [Some(&sums.fresh_bytes), None],
-            Use::Response => [Some(&sums.fresh_bytes), Some(&account.response_bytes)],
-            Use::Events => [None, Some(&account.event_bytes)],
+            Use::Response => [Some(&sums.fresh_bytes), Some(&account.holder.response_bytes)],
+            Use::Events => [None, Some(&account.holder.event_bytes)],
         };
-        for sum in
-            [&sums.held_bytes, &account.held_bytes].into_iter().chain(others.into_iter().flatten())
+        for sum in [&sums.held_bytes, &account.holder.held_bytes]
+            .into_iter()
+            .chain(others.into_iter().flatten())
         {
             sum.fetch_add(more, Relaxed);
         }
@@ -190,7 +228,7 @@ impl Charge {
             bytes * i64::from(is_anonymous) - self.bytes * i64::from(self.is_anonymous);
         if anonymous_more != 0 {
             sums.anonymous_bytes.fetch_add(anonymous_more, Relaxed);
-            account.anonymous_bytes.fetch_add(anonymous_more, Relaxed);
+            account.holder.anonymous_bytes.fetch_add(anonymous_more, Relaxed);
         }
         (self.bytes, self.is_anonymous) = (bytes, is_anonymous);
     }
@@ -304,5 +342,18 @@ mod tests {
         assert_eq!((promised_mib(&memory_limit), account.held_bytes()), (0, 10 * MIB as u64));
         drop(response);
         assert_eq!(memory_limit.figures().held_bytes, 0);
+    }
+
+    #[tokio::test]
+    async fn a_client_leaves_the_small_share_when_it_signs_in() {
+        let memory_limit = MemoryLimit::using(10);
+        memory_limit.set_has_users(true);
+        let (account, _closed) = memory_limit.connect(None, 0).unwrap();
+        let mut charge = account.reserve(10 * MIB).await.unwrap();
+        let refused = charge.grow_to(20 * MIB).await.unwrap_err();
+        assert!(refused.to_string().starts_with("clients that have not signed in"), "{refused}");
+        account.sign_in();
+        charge.grow_to(20 * MIB).await.unwrap();
+        assert_eq!(memory_limit.totals().anonymous_bytes, 0);
     }
 }

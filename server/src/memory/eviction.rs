@@ -3,6 +3,7 @@
 //! | state | closed | when |
 //! |---|---|---|
 //! | a connection lacks memory | one that keeps four times what it wants, and more than the reserve | after [`GRACE_TIME`] |
+//! | the same | those that keep unread responses, if all these are more than it wants and than the reserve | likewise |
 //! | the process is at its limit | those that keep the most, until it would be a reserve below | after [`GRACE_TIME`] |
 //! | it is 10 % above | those that hold the most, likewise | at once |
 //!
@@ -10,9 +11,10 @@
 //! Nothing is closed for the memory of the member's own data: clients may always hold the reserve.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::account::Account;
+use super::holder::Holder;
 use super::memory_limit::MemoryLimit;
 use super::share::Totals;
 
@@ -34,11 +36,18 @@ const STARVED_FACTOR: u64 = 4;
 /// Decides after each measurement which connections are closed.
 #[derive(Default)]
 pub(super) struct Evictor {
-    /// The start of the grace, and the largest accounts with what they keep.
-    grace: Option<(Instant, Vec<(Account, u64)>)>,
+    /// The start of the grace, and the connections that held the most then.
+    grace: Option<(Instant, Vec<Suspect>)>,
     /// The least that a connection wanted to hold and could not, and when.
     starved: Option<(u64, Instant)>,
     last_closed: Option<Instant>,
+}
+
+/// A connection with the least that it has held during the grace: in all, and for responses.
+struct Suspect {
+    holder: Arc<Holder>,
+    kept_bytes: u64,
+    unread_bytes: u64,
 }
 
 impl Evictor {
@@ -64,37 +73,50 @@ impl Evictor {
         let is_critical =
             resident_bytes.saturating_sub(totals.limit_bytes) >= totals.limit_bytes / 10;
         let suspects = if is_critical && excess_bytes > 0 {
-            Some(memory_limit.largest_accounts())
+            Some(all_suspects(memory_limit))
         } else {
             self.observe(memory_limit, now)
         };
         let Some(suspects) = suspects else { return };
-        let hog_bytes = self.starved.map_or(u64::MAX, |(bytes, _)| {
-            bytes.saturating_mul(STARVED_FACTOR).max(totals.reserve_bytes())
-        });
-        let is_hog = suspects.first().is_some_and(|(_, kept_bytes)| *kept_bytes >= hog_bytes);
-        if close(memory_limit, suspects, excess_bytes.max(is_hog.into())) {
+        let starved_bytes = self.starved.map_or(u64::MAX, |(bytes, _)| bytes);
+        let hog_bytes = starved_bytes.saturating_mul(STARVED_FACTOR).max(totals.reserve_bytes());
+        let has_hog = suspects.iter().any(|suspect| suspect.kept_bytes >= hog_bytes);
+        let unread_bytes: u64 = suspects.iter().map(|suspect| suspect.unread_bytes).sum();
+        let is_closed = if excess_bytes > 0 || has_hog {
+            close(memory_limit, suspects, |suspect| suspect.kept_bytes, excess_bytes.max(1))
+        } else {
+            unread_bytes >= starved_bytes.max(totals.reserve_bytes())
+                && close(memory_limit, suspects, |suspect| suspect.unread_bytes, starved_bytes)
+        };
+        if is_closed {
             *self = Evictor { last_closed: Some(now), ..Evictor::default() };
         }
     }
 
-    /// Notes what the largest accounts hold. At the end of the grace it returns what they keep, the largest first.
-    fn observe(&mut self, memory_limit: &MemoryLimit, now: Instant) -> Option<Vec<(Account, u64)>> {
+    /// Notes what the largest connections hold. Returns them at the end of the grace.
+    fn observe(&mut self, memory_limit: &MemoryLimit, now: Instant) -> Option<Vec<Suspect>> {
         let (since, suspects) = self.grace.get_or_insert_with(|| {
-            let mut suspects = memory_limit.largest_accounts();
+            let mut suspects = all_suspects(memory_limit);
+            suspects.sort_unstable_by_key(|suspect| Reverse(suspect.kept_bytes));
             suspects.truncate(SUSPECTS_MAX);
             (now, suspects)
         });
-        for (account, kept_bytes) in suspects {
-            *kept_bytes = account.held_bytes().min(*kept_bytes);
+        for Suspect { holder, kept_bytes, unread_bytes } in suspects {
+            *kept_bytes = holder.held_bytes().min(*kept_bytes);
+            *unread_bytes = holder.response_bytes().min(*unread_bytes);
         }
-        if now.saturating_duration_since(*since) < GRACE_TIME {
-            return None;
-        }
-        let (_, mut suspects) = self.grace.take()?;
-        suspects.sort_unstable_by_key(|(_, kept_bytes)| Reverse(*kept_bytes));
-        Some(suspects)
+        let is_over = now.saturating_duration_since(*since) >= GRACE_TIME;
+        self.grace.take_if(|_| is_over).map(|(_, suspects)| suspects)
     }
+}
+
+fn all_suspects(memory_limit: &MemoryLimit) -> Vec<Suspect> {
+    let suspect = |holder: Arc<Holder>| Suspect {
+        kept_bytes: holder.held_bytes(),
+        unread_bytes: holder.response_bytes(),
+        holder,
+    };
+    memory_limit.holders().into_iter().map(suspect).collect()
 }
 
 /// The memory that clients must give up. 0 below the limit.
@@ -104,19 +126,25 @@ fn excess_bytes(totals: &Totals, resident_bytes: u64) -> u64 {
     (above_bytes + reserve_bytes).min(totals.held_bytes.saturating_sub(reserve_bytes))
 }
 
-/// Closes the first suspects until `wanted_bytes` are freed. Returns true if any was closed.
-fn close(memory_limit: &MemoryLimit, suspects: Vec<(Account, u64)>, wanted_bytes: u64) -> bool {
+/// Closes the suspects with the most `bytes_of` until `wanted_bytes` are freed. Returns true if any was closed.
+fn close(
+    memory_limit: &MemoryLimit,
+    mut suspects: Vec<Suspect>,
+    bytes_of: fn(&Suspect) -> u64,
+    wanted_bytes: u64,
+) -> bool {
+    suspects.sort_unstable_by_key(|suspect| Reverse(bytes_of(suspect)));
     // Closing a connection that keeps a small part of what the largest keeps would hit a client that behaves.
-    let kept_bytes_min = suspects.first().map_or(0, |(_, bytes)| bytes / STARVED_FACTOR).max(1);
+    let bytes_min = suspects.first().map_or(0, |largest| bytes_of(largest) / STARVED_FACTOR).max(1);
     let mut freed_bytes = 0;
-    for (account, kept_bytes) in suspects {
-        if freed_bytes >= wanted_bytes || kept_bytes < kept_bytes_min {
+    for suspect in suspects {
+        if freed_bytes >= wanted_bytes || bytes_of(&suspect) < bytes_min {
             break;
         }
-        if account.close() {
-            memory_limit.alerts().evicted(&account, kept_bytes);
+        if suspect.holder.close() {
+            memory_limit.alerts().evicted(&suspect.holder, suspect.kept_bytes);
         }
-        freed_bytes += kept_bytes;
+        freed_bytes += bytes_of(&suspect);
     }
     freed_bytes > 0
 }
@@ -126,7 +154,7 @@ mod tests {
     use futures_util::future::AbortRegistration;
 
     use super::super::memory_limit::tests::{MIB, look};
-    use super::super::{Charge, Use};
+    use super::super::{Account, Charge, Use};
     use super::*;
 
     /// Connections that hold memory under a limit of 100 MiB.
@@ -138,11 +166,11 @@ mod tests {
     }
 
     impl Bench {
-        fn new(held_mib: &[usize]) -> Bench {
+        fn new(purpose: Use, held_mib: &[usize]) -> Bench {
             let memory_limit = MemoryLimit::using(0);
             let connect = |mib: &usize| {
                 let (account, closed) = memory_limit.connect(None, 0).unwrap();
-                let mut charge = account.empty(Use::Response);
+                let mut charge = account.empty(purpose);
                 charge.resize(mib * MIB);
                 (charge, closed)
             };
@@ -166,7 +194,7 @@ mod tests {
 
     #[test]
     fn the_largest_connection_is_closed_for_a_starved_one_after_the_grace() {
-        let mut bench = Bench::new(&[10, 60, 20]);
+        let mut bench = Bench::new(Use::Lasting, &[10, 60, 20]);
         assert_eq!(bench.run(100, 99, 0), [0; 0], "nobody needs its memory");
         assert_eq!(bench.run(100, 99, 30), [0; 0], "a large request has no better claim");
         assert_eq!(bench.run(20, 99, 0), [0; 0]);
@@ -174,9 +202,17 @@ mod tests {
         assert_eq!(bench.run(1, 99, 3), [1]);
     }
 
+    /// Regression: connections that each kept less than another one wanted were never closed.
+    #[test]
+    fn many_unread_responses_are_closed_for_one_large_request() {
+        let mut bench = Bench::new(Use::Response, &[9, 12, 10, 13, 11, 8]);
+        assert_eq!(bench.run(100, 80, 90), [0; 0], "it would not fit without them either");
+        assert_eq!(bench.run(21, 80, 30), [1, 3, 4]);
+    }
+
     #[test]
     fn a_connection_that_reads_its_responses_stays() {
-        let mut bench = Bench::new(&[60, 30]);
+        let mut bench = Bench::new(Use::Response, &[60, 30]);
         bench.run(10, 101, 0);
         bench.connections[0].0.resize(0);
         bench.run(1, 101, 0);
@@ -186,11 +222,11 @@ mod tests {
 
     #[test]
     fn far_above_the_limit_connections_are_closed_at_once() {
-        assert_eq!(Bench::new(&[9, 1, 10, 8, 11]).run(1, 110, 0), [2, 4]);
+        assert_eq!(Bench::new(Use::Response, &[9, 1, 10, 8, 11]).run(1, 110, 0), [2, 4]);
     }
 
     #[test]
     fn nothing_is_closed_for_the_members_own_data() {
-        assert_eq!(Bench::new(&[4, 2]).run(100, 200, 1), [0; 0]);
+        assert_eq!(Bench::new(Use::Response, &[4, 2]).run(100, 200, 1), [0; 0]);
     }
 }

@@ -7,7 +7,7 @@
 //!                                                   are refused     are refused    closed at once
 //! ```
 //!
-//! Each connection has an [`Account`], which is charged before memory is allocated for it. Charges are estimates, so the
+//! Each connection has an [`Account`](super::Account), which is charged before memory is allocated for it. Charges are estimates, so the
 //! monitor measures the process as well. Memory that is charged and not part of the last measurement is **promised**;
 //! [`share`](super::share) admits a charge by the sum of both. The measurement includes pages that are free and only
 //! cached by the allocator. So before a request is refused, the monitor purges those and measures again: the request
@@ -17,15 +17,15 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
 
-use futures_util::future::{AbortHandle, AbortRegistration};
+use futures_util::future::AbortHandle;
 use kvorum_metrics::Registry;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::account::{Account, AccountState};
+use super::holder::{Connection, Holder, load};
 use super::share::Totals;
 use crate::limits::{Limit, LimitAlerts};
 
@@ -78,10 +78,10 @@ pub(super) struct Sums {
     pub(super) granted_count: AtomicU64,
 }
 
-/// The accounts of the open connections.
+/// The open connections.
 #[derive(Debug, Default)]
 struct Connections {
-    accounts: HashMap<u64, Weak<AccountState>>,
+    holders: HashMap<u64, Arc<Holder>>,
     last_number: u64,
     /// Memory of the connections themselves, without their charges.
     bytes: u64,
@@ -148,13 +148,13 @@ impl MemoryLimit {
         }))
     }
 
-    /// Opens the account of a connection that takes `bytes` while it is idle. The registration is aborted if the
-    /// connection must be closed. `None` if there is no memory for it.
-    pub(crate) fn connect(
+    /// Registers a connection that takes `bytes` while it is idle. `None` if there is no memory for it.
+    pub(super) fn add_holder(
         &self,
         from: Option<SocketAddr>,
         bytes: u32,
-    ) -> Option<(Account, AbortRegistration)> {
+        close: AbortHandle,
+    ) -> Option<Arc<Holder>> {
         let mut connections = self.0.connections.lock();
         if !self.totals().admits_connection(connections.bytes + u64::from(bytes)) {
             return None;
@@ -163,26 +163,24 @@ impl MemoryLimit {
         connections.last_number += 1;
         let number = connections.last_number;
         self.sums().fresh_bytes.fetch_add(bytes.into(), Relaxed);
-        let (close, closed) = AbortHandle::new_pair();
-        let account = Account::of_connection(self.clone(), (number, bytes), from, close);
-        connections.accounts.insert(number, account.downgrade());
-        Some((account, closed))
+        let connection = Some(Connection { number, bytes, from, close });
+        let holder = Arc::new(Holder { connection, ..Holder::default() });
+        connections.holders.insert(number, holder.clone());
+        Some(holder)
     }
 
-    /// Forgets the account of a connection.
-    pub(super) fn disconnect(&self, number: u64, bytes: u32) {
-        let mut connections = self.0.connections.lock();
-        connections.accounts.remove(&number);
-        connections.bytes -= u64::from(bytes);
+    /// Forgets a connection.
+    pub(super) fn remove_holder(&self, holder: &Holder) {
+        if let Some(Connection { number, bytes, .. }) = holder.connection {
+            let mut connections = self.0.connections.lock();
+            connections.holders.remove(&number);
+            connections.bytes -= u64::from(bytes);
+        }
     }
 
-    /// The accounts of all connections with what they hold, the largest first.
-    pub(super) fn largest_accounts(&self) -> Vec<(Account, u64)> {
-        let accounts: Vec<_> = self.0.connections.lock().accounts.values().cloned().collect();
-        let accounts = accounts.iter().filter_map(Account::upgrade);
-        let mut accounts: Vec<_> = accounts.map(|it| (it.clone(), it.held_bytes())).collect();
-        accounts.sort_unstable_by_key(|(_, held_bytes)| std::cmp::Reverse(*held_bytes));
-        accounts
+    /// All open connections.
+    pub(super) fn holders(&self) -> Vec<Arc<Holder>> {
+        self.0.connections.lock().holders.values().cloned().collect()
     }
 
     /// Sets whether authentication is on.
@@ -285,26 +283,35 @@ impl MemoryLimit {
         has_limit && resident >= totals.limit_bytes
     }
 
-    /// Counts and reports a refusal of `account`. The warning names the connection that holds the most.
-    pub(super) fn refuse(&self, account: &Account, shortage: Shortage) {
-        if shortage.limit == Limit::Memory {
+    /// Counts and reports a refusal of `holder`. If other connections are in its way, the warning names the largest.
+    pub(super) fn refuse(&self, holder: &Holder, shortage: Shortage) {
+        let Shortage { mut limit, wanted_bytes, .. } = shortage;
+        if limit == Limit::Memory {
             self.0.refused_count.fetch_add(1, Relaxed);
+            if !self.totals().could_admit(wanted_bytes) {
+                limit = Limit::Size;
+            }
         }
         self.note_starved(&shortage);
-        self.0.alerts.reached(shortage.limit, || {
-            let largest = self.largest_accounts().into_iter().map(|(largest, _)| largest).next();
-            let largest = largest.filter(|_| shortage.limit != Limit::Anonymous);
-            let named = largest.as_ref().unwrap_or(account);
+        self.0.alerts.reached(limit, || {
+            if matches!(limit, Limit::Size | Limit::Anonymous) {
+                return format!("{holder}, which needs {wanted_bytes} bytes more");
+            }
+            let largest = self.holders().into_iter().max_by_key(|holder| holder.held_bytes());
+            let named = largest.as_deref().unwrap_or(holder);
             format!("{named}, which holds {} bytes", named.held_bytes())
         });
     }
 
     /// Notes that a connection cannot have the memory that it wants.
-    pub(super) fn note_starved(&self, shortage: &Shortage) {
-        if shortage.limit != Limit::Anonymous {
+    fn note_starved(&self, shortage: &Shortage) {
+        if shortage.limit == Limit::Anonymous {
+            return;
+        }
+        self.0.is_short.store(true, Relaxed);
+        if self.totals().could_admit(shortage.wanted_bytes) {
             let bytes = shortage.held_bytes.saturating_add(shortage.wanted_bytes);
             self.0.starved_bytes.fetch_min(bytes, Relaxed);
-            self.0.is_short.store(true, Relaxed);
         }
     }
 
@@ -357,13 +364,9 @@ impl MemoryLimit {
     }
 }
 
-/// Reads a sum of bytes. One that is negative counts as 0.
-pub(super) fn load(bytes: &AtomicI64) -> u64 {
-    u64::try_from(bytes.load(Relaxed)).unwrap_or(0)
-}
-
 #[cfg(test)]
 pub(super) mod tests {
+    use super::super::Account;
     use super::*;
 
     pub(in crate::memory) const MIB: usize = 1 << 20;
@@ -404,10 +407,10 @@ pub(super) mod tests {
         let memory_limit = MemoryLimit::using(10);
         let connect = || memory_limit.connect(None, 1 << 20);
         let mut open: Vec<_> = std::iter::from_fn(connect).collect();
-        assert_eq!((open.len(), memory_limit.largest_accounts().len()), (50, 50));
+        assert_eq!((open.len(), memory_limit.holders().len()), (50, 50));
         open.pop();
         assert!(connect().is_some());
         drop(open);
-        assert!(memory_limit.largest_accounts().is_empty());
+        assert!(memory_limit.holders().is_empty());
     }
 }

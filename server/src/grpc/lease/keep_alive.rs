@@ -33,7 +33,7 @@ use super::super::requests::Requests;
 use super::renew::{renew, renew_now};
 use crate::audit::Audited;
 use crate::errors::CallError;
-use crate::memory::{Charge, Throttle, Use};
+use crate::memory::{COVERED_BYTES, Charge, Use};
 
 /// Maximum number of pending requests of a call; the next one is read when the first has been answered.
 const PENDING_MAX: usize = 1024;
@@ -61,8 +61,7 @@ where
 {
     context.admit(headers, false)?;
     Ok(Box::pin(Call {
-        charge: requests.account().empty(Use::Lasting),
-        throttle: Throttle::default(),
+        charge: requests.account().empty(Use::Reserved),
         requests: Some(requests),
         requester,
         pending: FuturesOrdered::new(),
@@ -88,7 +87,6 @@ struct Call<B> {
     context: Arc<Context>,
     /// The memory of `pending`.
     charge: Charge,
-    throttle: Throttle,
 }
 
 impl<B: Body<Data = Bytes> + Send + Unpin> Stream for Call<B> {
@@ -112,9 +110,6 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
         &mut self,
         cx: &mut task::Context<'_>,
     ) -> Poll<Option<Result<Bytes, CallError>>> {
-        if self.throttle.poll(self.charge.account(), cx).is_pending() {
-            return self.end.poll(cx).map(|error| Some(Err(error)));
-        }
         let mut answers = BytesMut::new();
         // Read requests first: those read in one turn share one round to the leader.
         if let Err(error) = self.take_requests(cx, &mut answers) {
@@ -142,7 +137,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
         cx: &mut task::Context<'_>,
         answers: &mut BytesMut,
     ) -> Result<(), CallError> {
-        for _ in 0..REQUESTS_PER_TURN_MAX {
+        // Leases must not expire because other responses are unread. So these only get shorter.
+        let is_slowed = self.charge.account().is_slowed();
+        for _ in 0..if is_slowed { COVERED_BYTES / ANSWER_BYTES } else { REQUESTS_PER_TURN_MAX } {
             let Some(requests) = &mut self.requests else { return Ok(()) };
             // The call's own charge covers one pending request, so it goes on when memory is short.
             let pending_count = self.pending.len();
