@@ -74,6 +74,17 @@ groups:
           description: >-
             {{ $labels.instance }} is at its memory limit. Large reads are refused until others have ended.
 
+      - alert: KvorumClientLimit
+        expr: |
+          increase(kvorum_limit_reached_total{limit=~"streams|connections"}[10m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: New streams or connections are refused.
+          description: >-
+            {{ $labels.instance }} is at its limit on {{ $labels.limit }}. Its log names the client.
+
       - alert: KvorumHandlerPanic
         expr: |
           increase(kvorum_handler_panics_total[1h]) > 0

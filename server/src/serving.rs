@@ -8,7 +8,8 @@ use crate::embedding::{HostServices, Logs};
 use crate::listen::ClientPortLimits;
 use crate::memory::MemoryLimit;
 
-/// The most file descriptors that clients leave for the log, the store, peers and TLS handshakes.
+/// The fewest and the most file descriptors that clients leave for the log, the store, peers and TLS handshakes.
+const RESERVED_DESCRIPTORS_MIN: u64 = 56;
 const RESERVED_DESCRIPTORS_MAX: u64 = 4096;
 
 /// Settings of the threads that serve clients.
@@ -50,9 +51,9 @@ impl Serving {
     }
 }
 
-/// The number of connections that the limit on open files allows. A quarter is reserved if that is less than
-/// [`RESERVED_DESCRIPTORS_MAX`].
+/// The number of connections that the limit on open files allows. A quarter is reserved, within the bounds above.
 fn descriptors_for_clients() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(i32::MAX as u64);
-    usize::try_from(limit - RESERVED_DESCRIPTORS_MAX.min(limit / 4)).unwrap_or(usize::MAX)
+    let reserved = (limit / 4).clamp(RESERVED_DESCRIPTORS_MIN, RESERVED_DESCRIPTORS_MAX);
+    usize::try_from(limit.saturating_sub(reserved).max(1)).unwrap_or(usize::MAX)
 }

@@ -136,7 +136,7 @@ def signature_algorithm(draft: Draft, issuer: Draft) -> tuple[bytes, list[str]]:
     options = ["-digest", draft.hash]
     if not issuer.key_type.startswith("RSA"):
         return sequence(oid(f"1.2.840.10045.4.{with_ecdsa}")), options
-    # A short key has no room for the padding of PSS.
+    # The key is too short for the padding of PSS.
     if not draft.is_pss or not alone or issuer.key_type in ("RSA-768", "RSA-1024"):
         return sequence(oid(f"1.2.840.113549.1.1.{with_rsa}"), NULL), options
     digest = sequence(oid(f"2.16.840.1.101.3.4.2.{alone}"), NULL)

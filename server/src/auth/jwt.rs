@@ -229,20 +229,21 @@ impl PrivateKey {
         let blocks = pem::parse_many(pem).map_err(|error| error.to_string())?;
         let block = blocks.iter().find(|block| block.tag().ends_with("PRIVATE KEY"));
         let der = block.ok_or("the file has no private key in PEM")?.contents();
-        let unusable = "the file has no key for this signing method";
+        let unusable =
+            |kind| format!("the file has no key for this signing method, which needs {kind}");
         match method {
             Method::Rsa(encoding, _) => RsaKeyPair::from_pkcs8(der)
                 .or_else(|_| RsaKeyPair::from_der(der))
                 .map(|pair| PrivateKey::Rsa(pair, *encoding))
-                .map_err(|error| format!("{unusable}: {error}")),
+                .map_err(|_| unusable("RSA with 2048 to 8192 bits")),
             Method::Ecdsa(algorithm, _) => EcdsaKeyPair::from_pkcs8(algorithm, der)
                 .or_else(|_| EcdsaKeyPair::from_private_key_der(algorithm, der))
                 .map(PrivateKey::Ecdsa)
-                .map_err(|error| format!("{unusable}: {error}")),
+                .map_err(|_| unusable("ECDSA: P-256 for ES256, P-384 for ES384, P-521 for ES512")),
             Method::Ed25519 => Ed25519KeyPair::from_pkcs8_maybe_unchecked(der)
                 .map(PrivateKey::Ed25519)
-                .map_err(|error| format!("{unusable}: {error}")),
-            Method::Hmac(_) => Err(unusable.to_owned()),
+                .map_err(|_| unusable("Ed25519")),
+            Method::Hmac(_) => Err(unusable("a secret")),
         }
     }
 

@@ -83,7 +83,8 @@ pub(super) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
         };
         let from = (call.caller.address, name.as_str());
         if !authenticator.passwords.verify(from, &password, hash).await {
-            info!(user = printable::name(&name), from = ?call.caller.address, "wrong user name or password");
+            let from = call.caller.address.map_or("unix".to_owned(), |from| from.to_string());
+            info!(user = printable::name(&name), from, "wrong user name or password");
             return Err(EtcdError::AuthFailed.into());
         }
         let newest = token_rules(&call).await?;

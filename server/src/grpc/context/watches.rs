@@ -16,7 +16,7 @@ pub(crate) struct GuardedHub(pub(super) Hub);
 pub(crate) struct WatchStream(Stream);
 
 impl GuardedHub {
-    /// Opens a stream for a client. `wake` is called when there are replies, or room for requests.
+    /// Opens a stream for a client. `wake` is called when there are replies, or when it takes requests again.
     pub(crate) fn open(
         &self,
         account: &Account,

@@ -12,6 +12,7 @@ use tonic::{Code, Status};
 
 use super::encode::{Escapes, JsonWriter, Malformed, write_string};
 use super::responses::Responses;
+use crate::errors::REASON;
 use crate::grpc::ReplyBody;
 
 /// Approximate size of a piece of a long response.
@@ -30,6 +31,11 @@ pub(super) fn error(status: &Status) -> Response<ReplyBody> {
         && let Ok(message) = HeaderValue::try_from(status.message())
     {
         response.headers_mut().insert(WWW_AUTHENTICATE, message);
+    }
+    let reason =
+        status.metadata().get(REASON).map(|reason| HeaderValue::from_bytes(reason.as_bytes()));
+    if let Some(Ok(reason)) = reason {
+        response.headers_mut().insert(REASON, reason);
     }
     response
 }
