@@ -47,6 +47,14 @@ pub(crate) async fn raise<E: Environment>(
         if level > LEVEL {
             return Err(CommandError::Malformed.into());
         }
+        // Before the first entry is applied, no members are known, and none would object.
+        let listed = async {
+            while shared.reader.members().is_empty() {
+                E::sleep(shared.settings.heartbeat_interval / 4).await;
+            }
+        };
+        let listed = E::timeout(shared.settings.request_timeout(), Box::pin(listed)).await;
+        listed.map_err(|_| ProposeError::Timeout)?;
         let members = shared.reader.members();
         let others = members.iter().filter(|member| !shared.is_me(member.id)).cloned();
         let age_max = shared.settings.election_timeout * ANNOUNCEMENT_AGE_MAX;
