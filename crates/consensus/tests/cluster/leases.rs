@@ -106,7 +106,8 @@ async fn a_keep_alive_that_comes_too_late_waits_for_the_end() {
         counted(&node.member, id, 100).await;
         clocks.leap_all(seconds(101));
         assert_eq!(keep_alive(&node.member, id).await, 0);
-        assert_eq!(lease_here(&node.member, id), None);
+        // A follower passes the answer on, and may apply the end later.
+        assert_eq!(lease_here(&cluster.node(cluster.leader().await).member, id), None);
     }
     cluster.stop().await;
 }
