@@ -8,6 +8,7 @@
 //! follows after a heartbeat, and finally the timeouts decide as always.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kvorum_proto::peer;
 use kvorum_types::MemberId;
@@ -16,12 +17,19 @@ use crate::environment::Environment;
 use crate::health::HealthContext;
 use crate::messages::Node;
 
+/// The interval for checking whether the engine has reported its first voters.
+const REPORT_INTERVAL: Duration = Duration::from_millis(1);
+
 /// Admits an initial member whose start the peers in `replies` have recorded.
 pub(super) async fn run<E: Environment>(
     shared: &HealthContext<E>,
     replies: &[(MemberId, peer::ProbeReply)],
 ) {
     let is_initialised = !replies.iter().any(|(_, reply)| reply.leads) && initialise(shared).await;
+    // The first message of a peer is judged by the voters, which the engine reports a moment later.
+    while is_initialised && shared.view.voters().into_iter().next().is_none() {
+        E::sleep(REPORT_INTERVAL).await;
+    }
     shared.set_admitted();
     if is_initialised && !replies.iter().any(|(_, reply)| reply.begun) {
         let before = replies.iter().filter(|(peer, _)| *peer < shared.settings.id);
