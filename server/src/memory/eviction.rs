@@ -5,7 +5,7 @@
 //! | a connection lacks memory | one that keeps four times what it wants, and more than the reserve | after [`GRACE_TIME`] |
 //! | the same | those that keep unread responses, if all these are more than it wants and than the reserve | likewise |
 //! | the process is at its limit | those that keep the most, until it would be a reserve below | after [`GRACE_TIME`] |
-//! | it is 10 % above | those that hold the most, likewise | at once |
+//! | it is a reserve, 6 %, above | those that hold the most, likewise | at once |
 //!
 //! A connection **keeps** the least that it has held during the grace. So one that reads its responses keeps little.
 //! Nothing is closed for the memory of the member's own data: clients may always hold the reserve.
@@ -71,7 +71,7 @@ impl Evictor {
             return;
         }
         let is_critical =
-            resident_bytes.saturating_sub(totals.limit_bytes) >= totals.limit_bytes / 10;
+            resident_bytes.saturating_sub(totals.limit_bytes) >= totals.reserve_bytes();
         let suspects = if is_critical && excess_bytes > 0 {
             Some(all_suspects(memory_limit))
         } else {

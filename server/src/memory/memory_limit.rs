@@ -1,7 +1,7 @@
 //! The hard memory limit: the memory of the process, and the sum of what all connections hold.
 //!
 //! ```text
-//! 0             soft limit                       hard limit     + 5 %           + 10 %
+//! 0             soft limit                       hard limit     + 5 %           + 6 %
 //! |--------------|--------------------------------|--------------|---------------|
 //!   no action       freed memory is purged          large requests  puts too       connections are
 //!                                                   are refused     are refused    closed at once

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::account::Account;
 use super::holder::load;
 use super::memory_limit::Shortage;
-use super::share::{ALLOWANCE_BYTES, Use};
+use super::share::{ALLOWANCE_BYTES, SMALL_CHARGE_BYTES, Use};
 
 /// Interval at which a slowed stream checks whether it may send again.
 const SLOWED_INTERVAL: Duration = Duration::from_millis(20);
@@ -21,13 +21,15 @@ impl Account {
     }
 
     /// Returns an error if the client should get no more responses: it is beyond its share, and has unread ones besides
-    /// that of `own_bytes`.
+    /// its own, which is `own_bytes` long and counts too if it is large.
     pub(crate) fn admit_response(&self, own_bytes: usize) -> Result<(), Shortage> {
         self.check_responses(own_bytes).map_err(|shortage| self.refuse(shortage))
     }
 
     fn check_responses(&self, own_bytes: usize) -> Result<(), Shortage> {
-        if load(&self.0.holder.response_bytes) <= ALLOWANCE_BYTES + own_bytes as u64 {
+        if load(&self.0.holder.response_bytes)
+            <= ALLOWANCE_BYTES + SMALL_CHARGE_BYTES.min(own_bytes as u64)
+        {
             return Ok(());
         }
         self.empty(Use::Response).check(0)

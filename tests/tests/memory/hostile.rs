@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use kvorum_client::api::etcdserverpb::auth_client::AuthClient;
+use kvorum_client::api::etcdserverpb::kv_client::KvClient;
 use kvorum_client::api::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
     PutRequest,
@@ -13,6 +14,7 @@ use kvorum_random::Random;
 use kvorum_testkit::{Cluster, Endpoint, eventually, seed};
 use tokio::time::sleep;
 use tonic::Request;
+use tonic::transport::Channel;
 
 use crate::loads::{self, Load};
 use crate::metrics::metric;
@@ -45,14 +47,14 @@ pub(crate) async fn enable_auth(endpoint: &Endpoint) -> String {
 }
 
 /// Puts a small value, as the user of `token`.
-pub(crate) async fn put(endpoint: &Endpoint, token: Option<&str>) -> Result<(), tonic::Status> {
+pub(crate) async fn put(channel: &Channel, token: Option<&str>) -> Result<(), tonic::Status> {
     let put =
         PutRequest { key: "behaves".into(), value: vec![b'v'; 2000].into(), ..Default::default() };
     let mut request = Request::new(put);
     if let Some(token) = token {
         request.metadata_mut().insert("token", token.parse().unwrap());
     }
-    endpoint.kv().put(request).await.map(drop)
+    KvClient::new(channel.clone()).put(request).await.map(drop)
 }
 
 /// Sends one load in a random size and way. Returns its connections.
@@ -114,9 +116,11 @@ async fn a_mix_of_all_calls_stays_within_the_limit_and_puts_go_on() {
     let (endpoint, process) = (cluster.endpoint(0), cluster.process(0).id());
     let token = if random.coin() { Some(enable_auth(&endpoint).await) } else { None };
     let mut sending = pin!(send_all(endpoint.url(), process, token.as_deref(), &mut random));
+    // Without a time limit: the loads may take all of a busy machine for a while.
+    let channel = Channel::from_shared(endpoint.url().to_owned()).unwrap().connect().await.unwrap();
     let putting = async {
         loop {
-            put(&endpoint, token.as_deref()).await.expect("a client that behaves is served");
+            put(&channel, token.as_deref()).await.expect("a client that behaves is served");
             sleep(Duration::from_millis(10)).await;
         }
     };

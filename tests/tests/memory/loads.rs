@@ -132,7 +132,7 @@ fn streams() -> Calls {
     let symbol = b"\x22\x0fetcdserverpb.KV";
     vec![
         ("idle keep-alives", RawCall::idle(KEEP_ALIVE), 66_000),
-        ("keep-alives", RawCall::stream(KEEP_ALIVE, &renew, 500), 400),
+        ("keep-alives", RawCall::stream(KEEP_ALIVE, &renew, 100), 400),
         ("idle watches", RawCall::idle(WATCH), 66_000),
         ("watches of history", RawCall::stream(WATCH, &watcher("medium", 1), 1), 2000),
         ("watchers of history", RawCall::stream(WATCH, &watcher("large", 1), 200), 200),

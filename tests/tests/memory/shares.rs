@@ -31,7 +31,7 @@ async fn idle_streams_are_limited_by_memory_alone() {
         leaking.call_patiently(&RawCall::idle(path), 34_000).await;
     }
     assert_eq!((leaking.answered_count(), leaking.reset_count()), (68_000, 0));
-    put(&endpoint, None).await.unwrap();
+    put(&endpoint.channel(), None).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,7 +59,7 @@ async fn a_client_that_does_not_read_is_closed_when_another_needs_its_memory() {
     while metric(&cluster, "kvorum_limit_reached_total{limit=\"memory\"}").await == 0.0 {
         silent.call_patiently(&RawCall::unary(RANGE, &get("medium/0")), 100).await;
     }
-    put(&endpoint, None).await.unwrap();
+    put(&endpoint.channel(), None).await.unwrap();
     // Each of these takes most of what the one before has left.
     let mut others = Vec::new();
     while !silent.is_closed() {
