@@ -228,7 +228,9 @@ impl Evidence {
     /// True if the key was shown with another create revision than it has after this change.
     fn was_shown_around(&self, change: &Change, revision: i64) -> bool {
         let lives = self.lives.get(&change.kv.key);
-        let next = lives.and_then(|lives| lives.range(revision..).next());
+        // A transaction may put the key in the revision in which it deletes it.
+        let from = revision + i64::from(change.is_delete);
+        let next = lives.and_then(|lives| lives.range(from..).next());
         next.is_some_and(|(_, created)| {
             let is_same = !change.is_delete && change.kv.create_revision == *created;
             *created <= revision && !is_same

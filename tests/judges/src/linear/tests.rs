@@ -6,9 +6,10 @@ use kvorum_proto::api::etcdserverpb::{
 use kvorum_proto::api::mvccpb::Event;
 use kvorum_random::Random;
 
+use super::evidence::{Agreement, Evidence};
 use super::{Limits, Rule, Verdict, check, concerns, partition};
 use crate::history::{History, Input, Moment, Op, Output, Refusal};
-use crate::model::{Effect, Outcome, Store};
+use crate::model::{Change, Effect, Outcome, Store};
 use crate::sample::{
     answered_get, bytes, delete, get, get_request, header, history, kv, leased_put, local_get,
     lost_put, op, put, put_request, told_that_a_is_gone,
@@ -500,4 +501,19 @@ fn undone_effects_leave_nothing() {
     store.take_back(effect);
     assert_eq!((store.hash(), store.revision()), (before, 1));
     assert!(store.at(b"a", 2).is_none());
+}
+
+/// Regression, seed 8550, where the watchers were blamed: a transaction without a response put a key and deleted it.
+#[test]
+fn a_key_may_be_put_and_deleted_in_one_revision() {
+    let mut watchers = told_that_a_is_gone(2);
+    let created = kv("a", "1", (2, 2, 1));
+    let events = &mut watchers[0].heard[0].response.events;
+    events.insert(0, Event { kv: Some(created.clone()), ..Event::default() });
+    let changes = [
+        Change { kv: created, is_delete: false },
+        Change { kv: events[1].kv.clone().unwrap(), is_delete: true },
+    ];
+    let evidence = Evidence::new(&History { watchers, ..History::default() });
+    assert_eq!(evidence.agrees(2, &changes), Some(Agreement::Shown));
 }
