@@ -154,7 +154,11 @@ fn a_member_whose_log_cannot_be_read_back_says_that_it_is_the_log() {
         world.plan_on_disk(id, |disk| {
             disk.fail_nth(Some(OpKind::Read), 1, io::ErrorKind::Other);
         });
-        happen(world, fault(Kind::LeaderMove, 1));
+        // Each new leader appends an entry. One that is committed before this member has synced it is still in memory.
+        for seed in (1..=20).take_while(|_| world.is_running(id)) {
+            happen(world, fault(Kind::LeaderMove, seed));
+            world.sleep(Duration::from_secs(1)).await;
+        }
         until(world, "it stops", || (!world.is_running(id)).then_some(())).await;
         let told = world.take_record().last_events;
         let why = told.iter().find(|line| line.contains("stops:")).expect("it says why");
