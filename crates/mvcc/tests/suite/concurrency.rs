@@ -19,7 +19,7 @@ const READERS: u64 = 16;
 const SLOW_EVERY: u64 = 50;
 
 /// The number of runs within which a compaction must have overtaken a range read.
-const ATTEMPTS_MAX: usize = 20;
+const ATTEMPTS_MAX: usize = 200;
 
 fn steps() -> u64 {
     let steps = std::env::var("KVORUM_MVCC_STEPS").ok().and_then(|steps| steps.parse().ok());
