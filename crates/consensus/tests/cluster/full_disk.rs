@@ -132,7 +132,7 @@ async fn one_full_disk_of_three_stops_no_writes() {
     cluster.node(full).member.set_disk_full(true);
     know(&cluster, &[full], false).await;
     for node in &cluster.nodes {
-        node.put("key", "value").await.expect("a majority has room");
+        node.put("key", "value").await.expect("a majority has free space");
         assert_eq!(node.get("key").await.as_deref(), Some("value"));
     }
     assert_eq!(cluster.leader().await, leader);
@@ -155,7 +155,7 @@ async fn a_leader_with_a_full_disk_hands_over_to_a_voter_with_room() {
     // The leader keeps its leadership, whichever member has space later.
     cluster.node(leader).member.set_disk_full(false);
     know(&cluster, &[other], false).await;
-    cluster.node(leader).put("key", "value").await.expect("a majority has room");
+    cluster.node(leader).put("key", "value").await.expect("a majority has free space");
     assert_eq!(cluster.leader().await, with_room);
     cluster.stop().await;
 }
@@ -180,7 +180,7 @@ async fn commands_that_add_data_are_refused_while_no_majority_has_space() {
     cluster.node(full[1]).member.set_disk_full(false);
     know(&cluster, &full[..1], false).await;
     for node in &cluster.nodes {
-        node.put("key", "value").await.expect("a majority has room");
+        node.put("key", "value").await.expect("a majority has free space");
     }
     cluster.stop().await;
 }
@@ -204,7 +204,7 @@ async fn a_voter_that_stays_away_does_not_count_as_having_space() {
     }
     cluster.restart(away, disk).await;
     know(&cluster, &[full], false).await;
-    cluster.node(full).put("key", "other").await.expect("a majority has room");
+    cluster.node(full).put("key", "other").await.expect("a majority has free space");
     cluster.stop().await;
 }
 

@@ -154,7 +154,7 @@ async fn full_disks_stop_writes_only_while_no_majority_has_room() {
             other => Err(other),
         })
         .await;
-        endpoint.put("big/1", "1").await.expect("a majority has room");
+        endpoint.put("big/1", "1").await.expect("a majority has free space");
         assert!(endpoint.get("big/1").await.unwrap().is_some());
     }
     assert!(alarms(&first).await.is_empty());
