@@ -53,6 +53,16 @@ impl OneWayLinks {
     }
 }
 
+/// Connects to a peer that answers probes, if the last attempt has failed. Otherwise a member that needs no new connection
+/// would go on reporting a fault that has ended.
+pub(super) async fn retry_if_failed<E: Environment>(shared: &HealthContext<E>, id: MemberId) {
+    let dialer = &shared.peers.dialer;
+    if dialer.cannot_connect(id, Duration::ZERO) {
+        // The dialer records the result.
+        drop(dialer.connect::<E::Runtime>(id, Lane::Control).await);
+    }
+}
+
 /// Closes the connections to a peer that has not answered the probe of `asked_at`, if it has sent one of its own since and
 /// takes no new connection either. A firewall that drops packets leaves the old ones open for many seconds.
 pub(super) async fn close_if_blocked<E: Environment>(

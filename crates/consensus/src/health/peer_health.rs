@@ -95,8 +95,9 @@ pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
                 let shared = shared.clone();
                 E::spawn(async move {
                     let asked_at = shared.leadership.now();
-                    if ask_one(&shared, id).await.is_none() {
-                        one_way::close_if_blocked(&shared, id, asked_at).await;
+                    match ask_one(&shared, id).await {
+                        Some(_) => one_way::retry_if_failed(&shared, id).await,
+                        None => one_way::close_if_blocked(&shared, id, asked_at).await,
                     }
                     shared.peer_health.asked.lock().remove(&id);
                 });

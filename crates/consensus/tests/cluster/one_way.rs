@@ -85,6 +85,56 @@ async fn a_removed_leader_of_two_hands_over_while_its_port_is_closed() {
     cluster.stop().await;
 }
 
+/// Regression: a member that needed no new connection went on reporting a failed one. The leader counted those reports, and
+/// handed over after the fault had ended.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_stops_reporting_a_failed_connection_once_it_can_connect() {
+    let cluster = Cluster::announced(Plan::members(3)).await;
+    let leader = cluster.leader().await;
+    let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
+    let (reporter, peer) = (others[0], others[1]);
+    let [probes, replies, reports] = [(); 3].map(|()| Arc::new(AtomicUsize::new(0)));
+    let counters = [probes.clone(), replies.clone(), reports.clone()];
+    cluster.network.set_filter(move |from, to, _, message| {
+        let [probes, replies, reports] = &counters;
+        match body_of(message) {
+            _ if (from, to) != (reporter, peer) => 0,
+            Body::ProbeRequest(_) => probes.fetch_add(1, Ordering::SeqCst),
+            Body::ProbeReply(reply) => {
+                reports.fetch_add(reply.cannot_connect.into(), Ordering::SeqCst);
+                replies.fetch_add(1, Ordering::SeqCst)
+            }
+            _ => 0,
+        };
+        true
+    });
+    let two_more = async |what, counter: &AtomicUsize| {
+        let before = counter.load(Ordering::SeqCst);
+        eventually(what, || counter.load(Ordering::SeqCst) >= before + 2).await;
+    };
+    two_more("probes", &probes).await;
+    two_more("replies", &replies).await;
+    // As a leader it needs a connection for appends, and afterwards none.
+    cluster.network.block(reporter, peer, Blocked::NewRefused);
+    cluster.network.block(peer, reporter, Blocked::NewRefused);
+    let lead = async |to: MemberId| {
+        while !cluster.node(to).member.status().is_leader {
+            let _ = cluster.node(cluster.leader().await).member.transfer_leadership(Some(to)).await;
+        }
+    };
+    lead(reporter).await;
+    eventually("a report", || reports.load(Ordering::SeqCst) > 0).await;
+    lead(leader).await;
+    two_more("probes", &probes).await;
+    cluster.network.unblock();
+    two_more("probes", &probes).await;
+    two_more("probes", &probes).await;
+    reports.store(0, Ordering::SeqCst);
+    two_more("replies", &replies).await;
+    assert_eq!(reports.load(Ordering::SeqCst), 0);
+    cluster.stop().await;
+}
+
 /// The leader keeps its open connections, as when it has run out of file descriptors.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_can_neither_take_nor_open_connections_hands_over() {

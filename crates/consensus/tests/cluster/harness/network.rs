@@ -102,6 +102,11 @@ impl Network {
         self.shared.lock().blocked.insert((caller, callee), how);
     }
 
+    /// Lets all connections pass again.
+    pub fn unblock(&self) {
+        self.shared.lock().blocked.clear();
+    }
+
     pub fn heal(&self) {
         self.shared.lock().cut.clear();
     }
