@@ -14,12 +14,13 @@ use tonic_prost_build::{Config, FileDescriptorSet};
 const PROTO_DIR: &str = "proto";
 
 /// All `.proto` files, in no particular order.
-const PROTO_FILES: [&str; 10] = [
+const PROTO_FILES: [&str; 11] = [
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
     "kvorum/admin/v1/backup.proto",
     "kvorum/admin/v1/data.proto",
     "kvorum/admin/v1/heap.proto",
+    "kvorum/admin/v1/migration.proto",
     "kvorum/entry.proto",
     "kvorum/peer.proto",
     "mvccpb/kv.proto",

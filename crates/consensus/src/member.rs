@@ -16,7 +16,7 @@ use crate::environment::{Environment, Lane, Rx, Tx, Workers};
 use crate::errors::{
     FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
-use crate::handover::transfer;
+use crate::handover::{self, transfer};
 use crate::health::{full_disks, member_probe};
 use crate::leases::{self, TimeToLive};
 use crate::lifecycle::{Started, start};
@@ -94,7 +94,18 @@ impl<E: Environment> Member<E> {
     /// between them. Returns once the entry has been applied here, or never will be because another leader took over: the
     /// state shows which. After an error it is not in the log, unless the member has stopped.
     pub async fn append(&self, entry: Bytes) -> Result<(), ProposeError> {
-        append::append(&self.shared.writing, &self.shared.reading.reads, entry).await
+        self.append_in_term(self.status().term, entry).await
+    }
+
+    /// Appends an entry as [`Member::append`] does, if this member leads in `term`. So no other leader can have written
+    /// since the caller read the state in that term.
+    pub async fn append_in_term(&self, term: u64, entry: Bytes) -> Result<(), ProposeError> {
+        append::append(&self.shared.writing, &self.shared.reading.reads, term, entry).await
+    }
+
+    /// Waits until the entry at `index` is applied here, at most for the time limit of a read. May be called on any runtime.
+    pub async fn applied_up_to(&self, index: u64) -> Result<(), ReadBarrierError> {
+        self.shared.reading.reads.applied_up_to(index).await
     }
 
     /// Sets a check for entries that followers forward while this member leads. Commands that it refuses end with
@@ -304,6 +315,12 @@ impl<E: Environment> Member<E> {
     /// leads. To be called on the runtime the member was started on.
     pub async fn transfer_leadership(&self, to: Option<MemberId>) -> Result<(), TransferError> {
         transfer(&self.shared, to).await
+    }
+
+    /// Asks the leader to transfer the leadership to this member; the status shows the result. To be called on the runtime
+    /// the member was started on.
+    pub async fn request_leadership(&self) {
+        handover::request::ask(&self.shared).await;
     }
 
     /// True if any member has seen `id` with a log, false if none has, none if that is not known now. To be called on

@@ -15,6 +15,7 @@ use tokio::task::coop::unconstrained;
 
 use crate::environment::{Environment, Lane, PipeRx, PipeTx, Rx, Tx};
 use crate::errors::FatalError;
+use crate::handover;
 use crate::health::{member_probe, peer_health};
 use crate::leases;
 use crate::members::reconfigure;
@@ -280,6 +281,9 @@ async fn answer<E: Environment>(
         )),
         Body::LeaseRequest(request) => {
             Some(Body::LeaseReply(leases::answer_follower(&shared.leasing, &request).await))
+        }
+        Body::AdminRequest(peer::AdminRequest { asks_to_lead: true, .. }) => {
+            Some(handover::request::answer(shared, from).await)
         }
         Body::AdminRequest(request) => {
             Some(Body::AdminReply(reconfigure::answer_follower(&shared.changes, request).await))

@@ -1,6 +1,7 @@
 //! Transfers of the leadership: on request, and away from a disk that stalls or is full.
 
 pub(crate) mod full_disk;
+pub(crate) mod request;
 pub(crate) mod stalled;
 mod transfer;
 pub(crate) mod unreachable;

@@ -166,7 +166,8 @@ async fn forward_to_leader<E: Environment>(
     left: Duration,
 ) -> Attempt {
     let (change, kind) = (encoded.request.clone(), encoded.kind as u32);
-    let question = Body::AdminRequest(peer::AdminRequest { change, kind, strict });
+    let request = peer::AdminRequest { change, kind, strict, asks_to_lead: false };
+    let question = Body::AdminRequest(request);
     let peer = shared.peers.get(leader);
     let asking = peer.forward.call::<E::Runtime>(question);
     match E::timeout(left, Box::pin(asking)).await {

@@ -16,18 +16,20 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Appends an entry to this leader's log, and waits until it is known whether it is applied.
 ///
-/// The entry takes the way of one that a follower forwards: it goes to the log in this leader's term, or never.
+/// The entry takes the way of one that a follower forwards: it goes to the log in `term`, or never.
 pub(crate) async fn append<E: Environment>(
     shared: &WriteContext<E>,
     reads: &Reads,
+    term: u64,
     entry: Bytes,
 ) -> Result<(), ProposeError> {
-    let leader = shared.voted_leader().filter(|leader| shared.is_me(leader.id));
-    let Some(leader) = leader else { return Err(ProposeError::NotLeader) };
+    if !shared.voted_leader().is_some_and(|leader| shared.is_me(leader.id) && leader.term == term) {
+        return Err(ProposeError::NotLeader);
+    }
     if !room::refused_of(shared, &entry).is_empty() {
         return Err(ProposeError::NoSpace);
     }
-    let position = match shared.proposals.forwarded(entry, leader.term).await {
+    let position = match shared.proposals.forwarded(entry, term).await {
         Ok(Forwarded::Appended(position)) => position,
         Ok(Forwarded::NotAppended(refusal)) => {
             return Err(match refusal {

@@ -3,13 +3,27 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{FatalError, TransferError};
+use kvorum_consensus::{FatalError, ProposeError, TransferError};
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
 use kvorum_types::MemberId;
 use prost::Message;
 
 use crate::harness::{Cluster, PATIENCE, Plan, eventually};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_asks_leads_and_appends_in_its_own_term_only() {
+    let cluster = Cluster::announced(Plan::members(3)).await;
+    let member = &cluster.other_than(cluster.leader().await).member;
+    let old_term = member.status().term;
+    while !member.status().is_leader {
+        member.request_leadership().await;
+        tokio::task::yield_now().await;
+    }
+    let refused = member.append_in_term(old_term, Bytes::new()).await;
+    assert!(matches!(refused, Err(ProposeError::NotLeader)), "{refused:?}");
+    cluster.stop().await;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_majority_is_none_and_another_is_elected() {
