@@ -168,10 +168,7 @@ impl ClientBuilder {
     pub async fn connect(self) -> Result<Client, Error> {
         let client = self.build()?;
         if !client.connections.reach_one().await {
-            let reasons = client.unreachable_endpoints().into_iter();
-            let reasons: Vec<String> =
-                reasons.map(|(endpoint, reason)| format!("{endpoint}: {reason}")).collect();
-            return Err(Error::Unreachable { reasons: reasons.join("; ") });
+            return Err(client.unreachable());
         }
         client.sign_in().await?;
         Ok(client)

@@ -90,20 +90,26 @@ impl Connections {
     /// callers must apply a deadline.
     pub(crate) async fn next(&self) -> Connection {
         loop {
-            let mut earliest: Option<Instant> = None;
-            for _ in 0..self.slots.len() {
-                let slot = self.turn.fetch_add(1, Ordering::Relaxed) % self.slots.len();
-                match self.slots[slot].connect().await {
-                    Ok(Open { channel, number }) => return Connection { channel, number, slot },
-                    Err(retry_at) => {
-                        earliest = Some(earliest.map_or(retry_at, |at| at.min(retry_at)));
-                    }
-                }
-            }
-            if let Some(at) = earliest {
-                sleep_until(at).await;
+            match self.try_each().await {
+                Ok(connection) => return connection,
+                Err(retry_at) => sleep_until(retry_at).await,
             }
         }
+    }
+
+    /// Returns a connection to the next reachable endpoint, or the instant at which one is tried again.
+    pub(crate) async fn try_each(&self) -> Result<Connection, Instant> {
+        let first = self.turn.fetch_add(1, Ordering::Relaxed);
+        let mut earliest: Option<Instant> = None;
+        for step in 0..self.slots.len() {
+            let slot = first.wrapping_add(step) % self.slots.len();
+            match self.slots[slot].connect().await {
+                Ok(Open { channel, number }) => return Ok(Connection { channel, number, slot }),
+                Err(retry_at) => earliest = Some(earliest.map_or(retry_at, |at| at.min(retry_at))),
+            }
+            self.turn.fetch_add(1, Ordering::Relaxed);
+        }
+        Err(earliest.expect("a client has an endpoint"))
     }
 
     /// Tries the endpoints one after the other, each once. Returns false if none can be reached.

@@ -29,6 +29,7 @@
 //! | work on keys that changed, with retries | [`work_queue`] |
 //! | lock, elect a leader | [`concurrency`] |
 //! | copy keys to another cluster | [`mirror`] |
+//! | pass on the requests of other clients | [`Client::call_encoded`], [`Client::on_behalf_of`] |
 //!
 //! # For users of the crate `etcd-client`
 //!
@@ -110,6 +111,8 @@ pub mod lease;
 mod leases;
 mod mailbox;
 mod maintenance;
+#[doc(hidden)]
+pub mod metrics;
 pub mod mirror;
 mod namespace;
 mod ordering;

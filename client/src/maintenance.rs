@@ -95,6 +95,11 @@ impl Client {
         Ok(ended)
     }
 
+    /// Raises an alarm. While the alarm CORRUPT stands, the cluster refuses every write.
+    pub async fn alarm_raise(&self, alarm: AlarmMember) -> Result<AlarmResponse, Error> {
+        self.alarm(AlarmAction::Activate, alarm).await
+    }
+
     async fn alarm(&self, action: AlarmAction, alarm: AlarmMember) -> Result<AlarmResponse, Error> {
         let AlarmMember { member_id, alarm } = alarm;
         let request = AlarmRequest { action: action.into(), member_id, alarm };

@@ -57,7 +57,10 @@ impl Client {
         // Most calls succeed at once, and need none of this.
         let mut attempts = None;
         loop {
-            let connection = self.connections.next().await;
+            let connection = match self.options.fails_fast {
+                true => self.connections.try_each().await.map_err(|_| self.unreachable())?,
+                false => self.connections.next().await,
+            };
             let token = self.session.token();
             let request = self.request(message.clone(), token.clone(), deadline);
             let status = match send(connection.channel.clone(), request).await {
@@ -100,6 +103,15 @@ impl Client {
         }
         if self.require_leader {
             request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        }
+        if let Some(version) = self.options.api_version {
+            request
+                .metadata_mut()
+                .insert("client-api-version", MetadataValue::from_static(version));
+        }
+        if self.options.is_proxy {
+            // The header of etcd's own JSON gateway, which calls with the server's certificate.
+            request.metadata_mut().insert("grpcgateway-accept", MetadataValue::from_static("*/*"));
         }
         request
     }

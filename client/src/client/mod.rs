@@ -5,8 +5,10 @@
 //! | `settings` | constructors, and clones with other settings |
 //! | `call` | the retry loop behind every call |
 //! | `session` | the token, which calls carry and which is itself the answer to one |
+//! | `proxy` | calls on behalf of other clients |
 
 mod call;
+mod proxy;
 mod session;
 mod settings;
 
@@ -52,9 +54,20 @@ pub struct Client {
     /// Deadline of one call, counted from its start. Set by the configuration or by `with_timeout`.
     timeout: Duration,
     pub(crate) require_leader: bool,
+    options: ProxyOptions,
     pub(crate) namespace: Namespace,
     /// Latest revision seen; `None` without the ordering guard.
     pub(crate) seen: Option<LatestRevision>,
     pub(crate) watches: Arc<watch::Registry>,
     pub(crate) leases: Arc<lease::Registry>,
+}
+
+/// The settings of a client that passes on requests.
+#[derive(Clone, Copy, Default)]
+struct ProxyOptions {
+    /// Calls do not wait for a connection.
+    fails_fast: bool,
+    /// The certificate does not name the user of a request.
+    is_proxy: bool,
+    api_version: Option<&'static str>,
 }

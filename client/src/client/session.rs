@@ -48,13 +48,6 @@ impl Session {
         }
     }
 
-    /// Creates a session with a token that the program supplies. There are no credentials for getting another.
-    fn with_token(token: Token) -> Session {
-        let session = Session::new(None);
-        *session.lock() = Some(token);
-        session
-    }
-
     /// True if requests carry a token, or will after the client has signed in.
     pub(crate) fn uses_token(&self) -> bool {
         self.credentials.is_some() || self.token().is_some()
@@ -154,11 +147,17 @@ impl Client {
     /// # }
     /// ```
     pub fn with_token(&self, token: &str) -> Result<Client, Error> {
+        Ok(self.with_session(Some(checked(token)?)))
+    }
+
+    /// Returns a client with a token that the program supplies, or with none. It has no credentials for getting another.
+    pub(super) fn with_session(&self, token: Option<Token>) -> Client {
         let mut client = self.clone();
-        client.session = Arc::new(Session::with_token(checked(token)?));
+        client.session = Arc::new(Session::new(None));
+        *client.session.lock() = token;
         client.watches = Arc::default();
         client.leases = Arc::default();
-        Ok(client)
+        client
     }
 
     /// Replaces the token of this client and its clones, for all requests from now on. Streams that are open keep the

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::Client;
 use super::session::Session;
+use super::{Client, ProxyOptions};
 use crate::config::Config;
 use crate::connections::Connections;
 use crate::error::Error;
@@ -38,6 +38,7 @@ impl Client {
             timeout: config.request_timeout,
             config: Arc::new(config),
             require_leader: false,
+            options: ProxyOptions::default(),
             namespace: Namespace::default(),
             seen: None,
             watches: Arc::default(),
@@ -99,6 +100,7 @@ impl Client {
         }
         only.timeout = self.timeout;
         only.require_leader = self.require_leader;
+        only.options = self.options;
         only.namespace = self.namespace.clone();
         only.seen = self.seen.clone();
         Ok(only)
@@ -109,6 +111,14 @@ impl Client {
     pub fn unreachable_endpoints(&self) -> Vec<(String, String)> {
         let errors = self.connections.errors().into_iter();
         errors.map(|(slot, error)| (self.config.endpoints[slot].clone(), error)).collect()
+    }
+
+    /// The error for a client that can reach no endpoint.
+    pub(crate) fn unreachable(&self) -> Error {
+        let reasons = self.unreachable_endpoints().into_iter();
+        let reasons: Vec<String> =
+            reasons.map(|(endpoint, reason)| format!("{endpoint}: {reason}")).collect();
+        Error::Unreachable { reasons: reasons.join("; ") }
     }
 
     /// The configuration that the client was created with.

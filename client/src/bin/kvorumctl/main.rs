@@ -7,7 +7,6 @@ mod failure;
 mod flags;
 mod globals;
 mod go;
-mod metrics;
 mod order;
 mod output;
 mod password;

@@ -26,8 +26,8 @@ use super::{connect, report, run_phase};
 use crate::failure::{BAD_ARGUMENTS, BAD_FEATURE, ERROR, Failure, INVALID_INPUT};
 use crate::flags::{self, Flags};
 use crate::go::quote::quoted;
-use crate::metrics::fetch;
 use crate::session::Session;
+use kvorum_client::metrics::fetch;
 
 const PERF_PREFIX: &str = "/etcdctl-check-perf/";
 const DATASCALE_PREFIX: &str = "/etcdctl-check-datascale/";

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::sample::{Answers, Sample};
-use crate::metrics::Page;
+use kvorum_client::metrics::Page;
 
 /// The calls that a client waits for: reads, writes and transactions.
 const KV_CALLS: [&str; 2] = [r#"grpc_type="unary""#, r#"grpc_service="etcdserverpb.KV""#];

@@ -203,7 +203,7 @@ mod tests {
 
     use super::super::changes::Count;
     use super::*;
-    use crate::metrics::Page;
+    use kvorum_client::metrics::Page;
 
     fn answers(endpoint: &str, id: u64, leader: u64, applied: u64) -> Answers {
         let header = ResponseHeader { member_id: id, revision: 40, ..Default::default() };

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use kvorum_client::Client;
 use kvorum_client::api::etcdserverpb::StatusResponse;
 
-use crate::metrics::{Page, fetch};
+use kvorum_client::metrics::{Page, fetch};
 
 /// Time limit for the answers of one endpoint, so that a lost member does not stop the others' figures.
 const TIME_MAX: Duration = Duration::from_secs(2);

@@ -4,4 +4,4 @@ mod fetch;
 mod page;
 
 pub use fetch::fetch;
-pub use page::Page;
+pub use page::{Buckets, Page};

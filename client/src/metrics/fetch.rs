@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use http::{Request, StatusCode};
-use kvorum_client::Client;
+
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::page::Page;
+use crate::Client;
 
 /// Time limit for a page.
 const TIME_MAX: Duration = Duration::from_secs(2);
@@ -101,10 +102,11 @@ fn refused(status: StatusCode) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_client::Config;
+
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::Config;
 
     #[test]
     fn an_endpoint_has_a_host_and_a_port_with_or_without_a_scheme() {
