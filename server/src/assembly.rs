@@ -55,7 +55,7 @@ pub(crate) async fn assemble(
     let traffic = memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default();
     let clock = builder.clock.clone().unwrap_or_else(clock::machine);
     let (backup_rate, busy_poll) = (builder.backup_rate, BusyPoll::of(&builder.operations));
-    let traces = builder.operations.traces.clone();
+    let (traces, relay) = (builder.operations.traces.clone(), builder.relay.clone());
     let slow_requests = Arc::new(SlowRequests::new(builder.operations.slow_requests));
     let authenticator = Arc::new(load_authenticator(&builder, &clock)?);
     let audit_file = open_audit_file(&builder, &metrics)?;
@@ -101,6 +101,7 @@ pub(crate) async fn assemble(
         tracer,
         compaction_hashes,
         busy_poll,
+        relay,
     };
     Ok(Assembled { parts, watches, workers, memory_monitor })
 }

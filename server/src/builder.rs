@@ -29,6 +29,7 @@ use crate::config::{
 };
 use crate::embedding::{HostServices, Logs};
 use crate::progress::StartProgress;
+use crate::relay::Relay;
 
 /// Settings of a member; [`Builder::start`] starts it in this process.
 ///
@@ -63,6 +64,7 @@ pub struct Builder {
     pub(crate) services: HostServices,
     pub(crate) logs: Logs,
     pub(crate) cuts: Option<PeerCuts>,
+    pub(crate) relay: Arc<Relay>,
 }
 
 impl Builder {
@@ -148,6 +150,7 @@ impl Builder {
             services: HostServices::default(),
             logs: Logs::default(),
             cuts: None,
+            relay: Arc::default(),
             security: Security::default(),
             import_etcd_data: false,
             auth: AuthOptions::default(),

@@ -7,9 +7,7 @@
 //! | 1 | a member that did not start or that stopped because of an error; a damaged log |
 //! | 2 | an invalid command line |
 
-use std::convert::Infallible;
 use std::ffi::OsString;
-use std::future::pending;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -24,9 +22,11 @@ use tracing::{info, warn};
 use crate::builder::Builder;
 use crate::config::{
     self, Command, Config, DrillSettings, FollowSettings, MemberOptions, ProcessOptions, Profile,
+    SourceSettings,
 };
-use crate::follow::Ended;
+use crate::follow::MigrateError;
 use crate::process::{Signals, exit, failed, raise_descriptor_limit, removed};
+use crate::relay::Relay;
 use crate::server::Server;
 use crate::{
     dev, drill, etcd_data, follow, logging, memory, snapshot_tool, systemd, version, wal_tool,
@@ -69,7 +69,7 @@ pub fn run(
         }
         Command::Serve(options) => {
             let remarks = (request.notes, request.warnings);
-            run_member(&options, remarks, &environment, serve((*options).clone()))
+            run_member(&options, remarks, &environment, serve(&options))
         }
         Command::Follow(settings) => {
             let remarks = (request.notes, request.warnings);
@@ -136,13 +136,13 @@ async fn run_drill(settings: DrillSettings) -> ExitCode {
     }
 }
 
-async fn serve(options: MemberOptions) -> ExitCode {
+async fn serve(options: &MemberOptions) -> ExitCode {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot listen for signals: {error}")),
     };
-    let served = serve_beside(options, &mut signals, async |_| pending::<Infallible>().await);
-    served.await.unwrap_or_else(|never| match never {})
+    let served = serve_member(options, None, &mut signals).await;
+    served.unwrap_or_else(|error| failed(&error.to_string()))
 }
 
 /// Serves as a member that follows an etcd until it takes over from it.
@@ -161,36 +161,36 @@ async fn serve_after(settings: &FollowSettings) -> ExitCode {
             }
         };
         if let Err(error) = prepared {
-            return failed(&error);
+            return failed(&error.to_string());
         }
-        let following = async |server: &Server| follow::run(settings, server).await;
-        match serve_beside((*settings.member).clone(), &mut signals, following).await {
+        match serve_member(&settings.member, Some(&settings.source), &mut signals).await {
             Ok(code) => return code,
-            Err(Ended::Failed(error)) => return failed(&error),
-            Err(Ended::StartAgain(reason)) => {
+            Err(reason) if reason.needs_backup() => {
                 warn!(%reason, "the new member starts again from another backup of the etcd");
                 if let Err(error) = follow::delete_member(settings) {
-                    return failed(&error);
+                    return failed(&error.to_string());
                 }
             }
+            Err(error) => return failed(&error.to_string()),
         }
     }
 }
 
-/// Starts a member, and serves until it ends. A task runs beside it; if the task ends first, the member is stopped, and
-/// the result of the task is the error.
-async fn serve_beside<T>(
-    options: MemberOptions,
+/// Starts a member, and serves until it ends. `from` is the etcd that it follows. If a migration cannot go on, the member
+/// is stopped.
+async fn serve_member(
+    options: &MemberOptions,
+    from: Option<&SourceSettings>,
     signals: &mut Signals,
-    task: impl AsyncFnOnce(&Server) -> T,
-) -> Result<ExitCode, T> {
+) -> Result<ExitCode, MigrateError> {
     info!(
         name = options.config.name,
         data_dir = %options.config.data_dir.display(),
         version = version::VERSIONS.kvorum,
         "starting"
     );
-    let member = member(options);
+    let (relay, orders) = Relay::with_task();
+    let member = Builder { relay: relay.clone(), ..member(options.clone()) };
     let progress = member.progress.clone();
     let starting = async {
         tokio::select! {
@@ -219,7 +219,7 @@ async fn serve_beside<T>(
             });
         }
         never = systemd::run_watchdog(&server) => match never {},
-        ended = task(&server) => Some(ended),
+        ended = follow::run(&server, (options, from), (&relay, orders)) => Some(ended),
         name = signals.next() => {
             info!(signal = name, "stopping");
             systemd::stopping();
@@ -229,7 +229,7 @@ async fn serve_beside<T>(
     match ended {
         None => Ok(shut_down(server).await),
         Some(ended) => {
-            // The reason to stop is the task's, and more important than a failure on the way.
+            // The reason to stop is the migration's, and more important than a failure on the way.
             let _ = server.stop().await;
             Err(ended)
         }

@@ -66,6 +66,7 @@ mod ports;
 mod printable;
 mod process;
 mod progress;
+mod relay;
 mod running;
 mod server;
 mod serving;

@@ -16,6 +16,7 @@ use crate::corruption::ChecksDone;
 use crate::memory::{Memory, MemoryLimit, Traffic};
 use crate::metrics::Metrics;
 use crate::peer::PeerTransport;
+use crate::relay::Relay;
 use crate::slow::SlowRequests;
 use crate::space::Space;
 use crate::traces::Tracer;
@@ -62,6 +63,8 @@ pub(crate) struct Parts<M = CoreMember, H = Hub> {
     pub(crate) compaction_hashes: Arc<CompactionHashes>,
     /// `None`: threads always sleep while they wait.
     pub(crate) busy_poll: Option<Arc<BusyPoll>>,
+    /// The etcd that requests go to during a live migration.
+    pub(crate) relay: Arc<Relay>,
 }
 
 impl Parts {
@@ -93,6 +96,7 @@ impl Parts {
             tracer,
             compaction_hashes,
             busy_poll,
+            relay,
         } = self;
         Parts {
             member: guard_member(member),
@@ -116,6 +120,7 @@ impl Parts {
             tracer,
             compaction_hashes,
             busy_poll,
+            relay,
         }
     }
 }

@@ -269,6 +269,11 @@ impl Server {
         let _ = self.started.core.spawn(async {}).await;
     }
 
+    /// The runtime of the core thread.
+    pub(crate) fn core(&self) -> &tokio::runtime::Handle {
+        &self.started.core
+    }
+
     /// The consensus member itself, for operations that no client request offers.
     pub fn member(&self) -> &CoreMember {
         &self.started.member

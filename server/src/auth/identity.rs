@@ -64,7 +64,7 @@ impl Credentials {
     }
 
     /// The token, without a prefix.
-    pub(super) fn token(&self) -> Option<&[u8]> {
+    pub(crate) fn token(&self) -> Option<&[u8]> {
         let token = self.token.as_ref()?.as_bytes();
         Some(token.strip_prefix(BEARER).unwrap_or(token))
     }

@@ -85,8 +85,13 @@ impl Authenticator {
             let identity = self.find(token, rules).ok_or(InvalidToken)?;
             return identity.check(rules).map(|()| Some(identity));
         }
-        let name = credentials.common_name().filter(|_| self.uses_certificates);
-        Ok(name.map(Identity::of_certificate))
+        Ok(self.certified_user(credentials))
+    }
+
+    /// The user that a client's certificate names, unless it has sent a token.
+    pub(crate) fn certified_user(&self, credentials: &Credentials) -> Option<Identity> {
+        let is_used = self.uses_certificates && credentials.token().is_none();
+        credentials.common_name().filter(|_| is_used).map(Identity::of_certificate)
     }
 
     /// The name of the user that a client is or was: its token may have ended with a password or an account.

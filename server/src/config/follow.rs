@@ -3,7 +3,7 @@
 //! ```text
 //! kvorum migrate --from https://a:2379,https://b:2379 --data-dir NEW [flags of the member]
 //! kvorum migrate status --data-dir NEW
-//! kvorum migrate take-over --data-dir NEW
+//! kvorum migrate take-over --data-dir NEW [--force] [--stop-etcd COMMAND]
 //! kvorum migrate back --from https://a:2379 --to FILE|URL
 //! ```
 
@@ -53,6 +53,10 @@ pub struct FollowRequest {
     pub data_dir: PathBuf,
     /// The wanted action.
     pub action: FollowAction,
+    /// Takes over although clients may still use the etcd.
+    pub is_forced: bool,
+    /// The shell command that stops the etcd during a take-over.
+    pub stop_etcd: Option<String>,
 }
 
 /// An action of a running `kvorum migrate`.
@@ -75,6 +79,8 @@ pub struct BackSettings {
     pub target: BackTarget,
     /// Lets an etcd take over as soon as it has everything. Otherwise it waits until the operator presses Enter.
     pub is_ready_at_once: bool,
+    /// Lets an etcd take over although a member of the kvorum cannot pass requests on to it.
+    pub is_forced: bool,
 }
 
 /// The place that the data of a kvorum goes to.
@@ -161,24 +167,33 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<Migration, RequestError> {
 }
 
 fn request(arguments: &[String], action: FollowAction) -> Result<Migration, RequestError> {
-    let rest: Vec<&str> = arguments.iter().skip(2).map(String::as_str).collect();
-    let data_dir = match *rest {
-        ["--data-dir" | "-data-dir", dir] => dir,
-        [flag] => flag.trim_start_matches('-').strip_prefix("data-dir=").unwrap_or_default(),
-        _ => "",
-    };
-    if data_dir.is_empty() {
-        return Err(ConfigError::Usage(USAGE).into());
+    let usage = || ConfigError::Usage(USAGE);
+    let (mut data_dir, mut is_forced, mut stop_etcd) = (None, false, None);
+    let mut rest = arguments.iter().skip(2).map(String::as_str);
+    while let Some(argument) = rest.next() {
+        let flag = argument.trim_start_matches('-');
+        let (name, value) =
+            flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
+        let mut text =
+            || value.or_else(|| rest.next()).filter(|text| !text.is_empty()).ok_or_else(usage);
+        match (name, action) {
+            ("data-dir", _) => data_dir = Some(PathBuf::from(text()?)),
+            ("stop-etcd", FollowAction::TakeOver) => stop_etcd = Some(text()?.to_owned()),
+            ("force", FollowAction::TakeOver) if matches!(value, None | Some("true" | "false")) => {
+                is_forced = value != Some("false");
+            }
+            _ => return Err(usage().into()),
+        }
     }
-    let data_dir = PathBuf::from(data_dir);
-    Ok(Migration::Request(FollowRequest { data_dir, action }))
+    let data_dir = data_dir.ok_or_else(usage)?;
+    Ok(Migration::Request(FollowRequest { data_dir, action, is_forced, stop_etcd }))
 }
 
 fn back(arguments: &[String]) -> Result<Migration, RequestError> {
     let (own, mut rest) = MigrateFlags::take(arguments.get(2..).unwrap_or_default())?;
     let mut has =
         |name: &str| rest.extract_if(.., |flag| flag.trim_start_matches('-') == name).count() > 0;
-    let (is_ready_at_once, is_followed) = (has("yes"), has("follow"));
+    let (is_ready_at_once, is_followed, is_forced) = (has("yes"), has("follow"), has("force"));
     let (Some(from), Some(to), []) = (own.get("from"), own.get("to"), &*rest) else {
         return Err(ConfigError::Usage(USAGE).into());
     };
@@ -187,7 +202,8 @@ fn back(arguments: &[String]) -> Result<Migration, RequestError> {
         false if is_followed => BackTarget::Copy(to.into()),
         false => BackTarget::File(to.into()),
     };
-    let settings = BackSettings { source: source(from, &own)?, target, is_ready_at_once };
+    let settings =
+        BackSettings { source: source(from, &own)?, target, is_ready_at_once, is_forced };
     Ok(Migration::Back(settings))
 }
 
@@ -281,9 +297,22 @@ mod tests {
             ("migrate status --data-dir=new", FollowAction::Status),
         ] {
             let Ok(Migration::Request(request)) = parsed(line) else { panic!("{line}") };
-            assert_eq!(request, FollowRequest { data_dir: "new".into(), action });
+            let (is_forced, stop_etcd) = (false, None);
+            assert_eq!(
+                request,
+                FollowRequest { data_dir: "new".into(), action, is_forced, stop_etcd }
+            );
         }
-        for line in ["migrate take-over", "migrate status --data-dir", "migrate take-over new"] {
+        let line = "migrate take-over --force --stop-etcd=a=1;b --data-dir new";
+        let Ok(Migration::Request(request)) = parsed(line) else { panic!("{line}") };
+        assert_eq!((request.is_forced, request.stop_etcd.as_deref()), (true, Some("a=1;b")));
+        for line in [
+            "migrate take-over",
+            "migrate status --data-dir",
+            "migrate take-over new",
+            "migrate take-over --data-dir new --stop-etcd",
+            "migrate status --data-dir new --force",
+        ] {
             assert_eq!(refused(line), USAGE, "{line}");
         }
     }

@@ -17,14 +17,16 @@ DIR is the data directory of an etcd that does not run, FILE a backup from `etcd
 
 usage: kvorum migrate --from URL,... [SOURCE] --data-dir NEW [flags of the new member]
        kvorum migrate status --data-dir NEW
-       kvorum migrate take-over --data-dir NEW
-URL is a client URL of an etcd that runs: the new member follows its changes until told to take over
+       kvorum migrate take-over --data-dir NEW [--force] [--stop-etcd COMMAND]
+URL is a client URL of an etcd that runs: the new cluster follows its changes, and passes requests on to it, until told to take
+over. That is refused while clients use the etcd itself, unless it is forced, or COMMAND stops the etcd during the pause
 
 usage: kvorum migrate back --from URL,... [SOURCE] --to FILE --follow
-       kvorum migrate back --from URL,... [SOURCE] --to URL,... [--yes]
+       kvorum migrate back --from URL,... [SOURCE] --to URL,... [--yes] [--force]
 saves the data of a kvorum for `etcdutl snapshot restore FILE`, and lets the etcd that was restored from it and runs at URL
-follow the kvorum. It takes over after Enter, or with --yes as soon as it has everything. Without --follow the first command
-stops the writes of the kvorum, and the file has everything
+follow the kvorum. It takes over after Enter, or with --yes as soon as it has everything. The kvorum then passes requests on to
+it; with --force it need not be able to. Without --follow the first command stops the writes of the kvorum, and the file has
+everything
 
 SOURCE: [--cacert FILE] [--cert FILE --key FILE] [--server-name NAME]
         [--user NAME:PASSWORD | --user NAME --password-file FILE]";

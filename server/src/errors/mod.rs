@@ -13,6 +13,7 @@ use kvorum_proto::errors::EtcdError;
 use tonic::{Code, Status};
 
 use crate::memory::Shortage;
+use crate::relay::Refusal;
 
 /// Response header with the reason for an error, where etcd's text says less.
 pub(crate) const REASON: &str = "kvorum-reason";
@@ -120,6 +121,19 @@ pub(crate) enum CallError {
     /// Users, roles and permissions have reached their limit.
     #[error("etcdserver: users, roles and permissions need too much memory")]
     RulesTooLarge,
+    /// The request was not sent to the etcd that the cluster follows. After exactly this text, Go's client sends any
+    /// request to its next endpoint.
+    #[error("there is no connection available")]
+    NoUpstream,
+    /// An error of the etcd that the cluster follows, which has no name in its API.
+    #[error("{message}")]
+    Upstream { code: Code, message: String },
+    /// Users or roles have changed, and a watcher's user is known only to the etcd that the cluster has taken over from.
+    #[error("etcdserver: users or roles have changed, watch again")]
+    RulesChanged,
+    /// An order of `kvorum migrate back` was not carried out.
+    #[error(transparent)]
+    Migration(#[from] Refusal),
     /// A bug: a handler panicked, or got a reply of the wrong type.
     #[error("etcdserver: internal error")]
     Internal,
@@ -203,6 +217,9 @@ impl CallError {
             CallError::NoMemory(shortage) | CallError::ResponseTooLarge(shortage) => {
                 Some(format!("memory: {shortage}"))
             }
+            CallError::NoUpstream => {
+                Some("migration: this member cannot reach the etcd that takes writes".to_owned())
+            }
             CallError::LeaderHasNoMemory => Some("memory: the leader is at its limit".to_owned()),
             _ => None,
         }
@@ -245,6 +262,11 @@ impl CallError {
             | CallError::MemberTooOld(_) => Code::FailedPrecondition,
             CallError::BadSetting(_) => Code::InvalidArgument,
             CallError::HealthUnknown => Code::NotFound,
+            CallError::NoUpstream | CallError::RulesChanged => Code::Unavailable,
+            CallError::Upstream { code, .. } => *code,
+            CallError::Migration(Refusal::Unsupported) => Code::Unimplemented,
+            CallError::Migration(Refusal::NotLeader | Refusal::Busy) => Code::Aborted,
+            CallError::Migration(Refusal::Failed(_)) => Code::FailedPrecondition,
             CallError::DeadlineExceeded => Code::DeadlineExceeded,
             CallError::NotDefragmented { is_out_of_space: false, .. } => Code::Unknown,
             CallError::NoBackup { is_too_slow: true, .. } => Code::Aborted,

@@ -14,9 +14,9 @@ use kvorum_proto::entry::{Batch, Command, CommandKind, Entry};
 use kvorum_types::{KeyRange, key_after};
 use prost::Message;
 
-use super::WRITES_BLOCKED;
 use super::changes::Revision;
 use super::leases::Grant;
+use crate::relay::{FOLLOWING, PAUSED, Phase};
 
 /// A command of the member itself, which needs no permission.
 pub(super) fn command(kind: CommandKind, request: &impl Message) -> Command {
@@ -45,18 +45,25 @@ pub(super) fn revoke(id: i64) -> Command {
     command(CommandKind::LeaseRevoke, &pb::LeaseRevokeRequest { id })
 }
 
-/// An entry with these commands, which are applied although the alarm stands. It stands again afterwards, unless
-/// `is_last`.
-pub(super) fn entry(commands: Vec<Command>, is_last: bool) -> Bytes {
-    let end = change_alarm(WRITES_BLOCKED, AlarmAction::Deactivate);
-    let raise = (!is_last).then(|| change_alarm(WRITES_BLOCKED, AlarmAction::Activate));
-    let commands = [end].into_iter().chain(commands).chain(raise);
+/// An entry with these commands, which are applied although the alarms of a phase stand. It leaves the cluster in `phase`.
+pub(super) fn entry(commands: Vec<Command>, phase: Phase) -> Bytes {
+    let end = [FOLLOWING, PAUSED].map(|alarm| change_alarm(alarm, AlarmAction::Deactivate));
+    let raise = phase.alarms().map(|alarm| change_alarm(alarm, AlarmAction::Activate));
+    encode(end.into_iter().chain(commands).chain(raise).collect())
+}
+
+/// An entry that changes nothing.
+pub(super) fn no_change() -> Bytes {
+    encode(vec![change_alarm(FOLLOWING, AlarmAction::Get)])
+}
+
+fn encode(commands: Vec<Command>) -> Bytes {
     // Nobody waits for the outcomes, so the batch names no member.
     let batch = Batch {
         origin: 0,
         incarnation: 0,
         sequence: 0,
-        commands: commands.collect(),
+        commands,
         format_version: BATCH_FORMAT_VERSION,
     };
     Entry { batches: vec![batch] }.encode_to_vec().into()
@@ -178,6 +185,7 @@ mod tests {
     use kvorum_types::Position;
 
     use super::*;
+    use crate::follow::follower::FOLLOWS;
 
     /// A state machine that applies one entry after the other.
     struct Cluster {
@@ -192,7 +200,7 @@ mod tests {
             let opened =
                 open(disk, Path::new("/data"), backend, Default::default(), LogExtent::default());
             let mut cluster = Cluster { machine: opened.unwrap().machine, index: 0 };
-            cluster.apply(entry(Vec::new(), false));
+            cluster.apply(entry(Vec::new(), FOLLOWS));
             cluster
         }
 
@@ -244,11 +252,11 @@ mod tests {
         let write = || replay(&revision(2, vec![put("a", 1)]));
         cluster.send(write());
         assert_eq!(cluster.revision(), 1);
-        cluster.apply(entry(vec![write(), replay(&revision(3, vec![put("a", 2)]))], false));
+        cluster.apply(entry(vec![write(), replay(&revision(3, vec![put("a", 2)]))], FOLLOWS));
         assert_eq!((cluster.revision(), cluster.version("a")), (3, 2));
         cluster.send(replay(&revision(4, vec![put("a", 3)])));
         assert_eq!(cluster.revision(), 3);
-        cluster.apply(entry(Vec::new(), true));
+        cluster.apply(entry(Vec::new(), Phase::default()));
         cluster.send(replay(&revision(4, vec![put("a", 3)])));
         assert_eq!((cluster.revision(), cluster.version("a")), (4, 3));
     }
@@ -257,7 +265,7 @@ mod tests {
     fn a_difference_changes_nothing() {
         let mut cluster = Cluster::held();
         for events in [vec![put("a", 2)], vec![delete("a")], vec![put("b", 1), put("a", 7)]] {
-            cluster.apply(entry(vec![replay(&revision(2, events))], false));
+            cluster.apply(entry(vec![replay(&revision(2, events))], FOLLOWS));
             assert_eq!(cluster.revision(), 1);
         }
     }
@@ -266,10 +274,10 @@ mod tests {
     fn a_key_that_is_put_and_deleted_in_one_revision_leaves_both_changes() {
         let mut cluster = Cluster::held();
         let twice = vec![put("a", 1), put("b", 1), delete("b")];
-        cluster.apply(entry(vec![replay(&revision(2, twice))], false));
+        cluster.apply(entry(vec![replay(&revision(2, twice))], FOLLOWS));
         assert_eq!((cluster.revision(), cluster.version("a"), cluster.version("b")), (2, 1, 0));
         // The same revision again: no key has the version from before.
-        cluster.apply(entry(vec![replay(&revision(2, vec![put("a", 1), put("b", 1)]))], false));
+        cluster.apply(entry(vec![replay(&revision(2, vec![put("a", 1), put("b", 1)]))], FOLLOWS));
         assert_eq!(cluster.revision(), 2);
     }
 
@@ -278,13 +286,13 @@ mod tests {
         let mut cluster = Cluster::held();
         let name = |number: usize| format!("{number:04}");
         let puts = (0..2000).map(|number| put(&name(number), 1)).collect();
-        cluster.apply(entry(vec![replay(&revision(2, puts))], false));
+        cluster.apply(entry(vec![replay(&revision(2, puts))], FOLLOWS));
         let deletions = (0..2000).filter(|number| number % 700 != 3).map(|n| delete(&name(n)));
         let deletions = revision(3, deletions.collect());
         assert!(deletions.is_large_deletion());
         let command = replay_deletions(&deletions, &cluster.reader().store().view());
         assert!(command.request.len() < 300, "{} bytes", command.request.len());
-        cluster.apply(entry(vec![command], false));
+        cluster.apply(entry(vec![command], FOLLOWS));
         let left = cluster.reader().store().view().count(&KeyRange::all(), 0).unwrap();
         assert_eq!((cluster.revision(), left, cluster.version("0703")), (3, 3, 1));
     }
@@ -293,7 +301,7 @@ mod tests {
     #[test]
     fn a_full_quota_refuses_all_revisions_of_an_entry_alike() {
         let mut cluster = Cluster::held();
-        cluster.apply(entry(vec![replay(&revision(2, vec![put("a", 1)]))], false));
+        cluster.apply(entry(vec![replay(&revision(2, vec![put("a", 1)]))], FOLLOWS));
         let full = pb::AlarmRequest {
             action: AlarmAction::Activate.into(),
             member_id: 0,
@@ -301,7 +309,7 @@ mod tests {
         };
         cluster.send(command(CommandKind::Alarm, &full));
         let revisions = [revision(3, vec![put("b", 1)]), revision(4, vec![delete("a")])];
-        cluster.apply(entry(revisions.iter().map(replay).collect(), false));
+        cluster.apply(entry(revisions.iter().map(replay).collect(), FOLLOWS));
         assert_eq!((cluster.revision(), cluster.version("a")), (2, 1));
     }
 }

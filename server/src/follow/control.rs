@@ -1,7 +1,8 @@
 //! Requests to the process that follows an etcd, over a Unix socket in its data directory.
 //!
-//! A request is one line, `status` or `take-over`. The answer is lines for the operator, and a last one that is `done` or
-//! begins with `failed: `.
+//! A request is one line: `status`, or `take-over` with the words `force` and `stop` as options. The answer is lines for the
+//! operator, and a last one that is `done` or begins with `failed: `. At the line `stop` the asking process runs the command
+//! that stops the etcd, with the operator's rights, and then writes a line.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, Write};
@@ -9,16 +10,17 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream as Stream;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::error::{MigrateError, Result};
 use super::progress::ProgressTracker;
 use crate::config::{FollowAction, FollowRequest};
 
@@ -36,26 +38,107 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const DONE: &str = "done";
 const FAILED: &str = "failed: ";
+const STOP: &str = "stop";
 
-/// A request to take over. Dropping it ends the answer.
-#[derive(Debug)]
-pub(super) struct TakeOver(mpsc::Sender<String>);
+/// The exit code after a take-over whose command that stops the etcd has failed.
+const STOP_FAILED: u8 = 3;
 
-impl TakeOver {
-    /// Tells the operator what happens.
+/// The options of a take-over.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Options {
+    pub(super) is_forced: bool,
+    pub(super) stops_etcd: bool,
+}
+
+/// A request to take over. If it is dropped before its end, the operator is told to repeat it.
+pub(super) struct TakeOver {
+    pub(super) options: Options,
+    /// None after the end.
+    operator: Option<Reporter>,
+    /// Receives when the etcd was stopped. Closed if the asking process is gone.
+    stopped: oneshot::Receiver<()>,
+}
+
+/// Sends lines to the operator.
+#[derive(Clone)]
+pub(super) struct Reporter(mpsc::Sender<String>);
+
+/// The requests to take over that wait for the task.
+pub(super) struct TakeOvers {
+    sender: mpsc::Sender<TakeOver>,
+    receiver: mpsc::Receiver<TakeOver>,
+}
+
+impl Reporter {
     pub(super) fn report(&self, line: impl Into<String>) {
         let line = line.into();
         tracing::info!("take-over: {line}");
         // The operator may have gone away, or may not read.
         let _ = self.0.try_send(line);
     }
+}
 
-    /// Ends the request.
-    pub(super) fn finish(self, result: Result<(), String>) {
-        self.report(match result {
-            Ok(()) => DONE.to_owned(),
-            Err(reason) => format!("{FAILED}{reason}"),
-        });
+impl TakeOver {
+    pub(super) fn reporter(&self) -> Reporter {
+        self.operator.clone().expect("the request has not ended")
+    }
+
+    /// True if the asking process is gone, although it has to stop the etcd.
+    pub(super) fn is_abandoned(&mut self) -> bool {
+        self.options.stops_etcd
+            && self.stopped.try_recv() != Err(oneshot::error::TryRecvError::Empty)
+    }
+
+    /// Has the asking process run its command. Returns when that has ended, or the process is gone.
+    pub(super) async fn stop_etcd(&mut self) {
+        self.reporter().report(STOP);
+        let _ = (&mut self.stopped).await;
+    }
+
+    pub(super) fn finish(mut self, result: Result<()>) {
+        self.end(result.as_ref().copied());
+    }
+
+    fn end(&mut self, result: Result<(), &MigrateError>) {
+        if let Some(operator) = self.operator.take() {
+            operator.report(
+                result.map_or_else(|error| format!("{FAILED}{error}"), |()| DONE.to_owned()),
+            );
+        }
+    }
+}
+
+impl Drop for TakeOver {
+    fn drop(&mut self) {
+        self.end(Err(&MigrateError::Interrupted));
+    }
+}
+
+impl TakeOvers {
+    pub(super) fn new() -> TakeOvers {
+        let (sender, receiver) = mpsc::channel(1);
+        TakeOvers { sender, receiver }
+    }
+
+    pub(super) async fn next(&mut self) -> TakeOver {
+        self.receiver.recv().await.expect("this holds a sender")
+    }
+
+    /// Makes a request the next one.
+    pub(super) fn put_back(&self, request: TakeOver) {
+        enqueue(&self.sender, request);
+    }
+
+    pub(super) fn refuse_waiting(&mut self, error: &MigrateError) {
+        if let Ok(mut request) = self.receiver.try_recv() {
+            request.end(Err(error));
+        }
+    }
+}
+
+fn enqueue(requests: &mpsc::Sender<TakeOver>, request: TakeOver) {
+    if let Err(error) = requests.try_send(request) {
+        error.into_inner().finish(Err(MigrateError::Busy));
     }
 }
 
@@ -70,8 +153,9 @@ impl Control {
     pub(super) fn open(
         data_dir: &Path,
         progress: Arc<ProgressTracker>,
-        requests: mpsc::Sender<TakeOver>,
+        take_overs: &TakeOvers,
     ) -> io::Result<Control> {
+        let requests = take_overs.sender.clone();
         let socket = SocketPath::of(data_dir)?;
         // The lock on the data directory is held, so this is left from an earlier process.
         match fs::remove_file(&socket.path) {
@@ -106,30 +190,41 @@ async fn answer(
     progress: Arc<ProgressTracker>,
     requests: mpsc::Sender<TakeOver>,
 ) {
-    let request = timeout(REQUEST_TIME_MAX, read_request(&mut stream)).await;
+    let (mut from_operator, mut to_operator) = stream.split();
+    let request = timeout(REQUEST_TIME_MAX, read_line(&mut from_operator)).await;
+    let request = request.ok().flatten().unwrap_or_default();
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
-    let asked = TakeOver(sender);
-    match request.ok().flatten().as_deref() {
-        Some("status") => {
-            let _ = asked.0.try_send(progress.current().to_string());
-            let _ = asked.0.try_send(DONE.to_owned());
-            drop(asked);
+    let (has_stopped, stopped) = oneshot::channel();
+    let words: Vec<&str> = request.split(' ').collect();
+    match words.split_first() {
+        Some((&"take-over", words)) => {
+            let options =
+                Options { is_forced: words.contains(&"force"), stops_etcd: words.contains(&STOP) };
+            enqueue(&requests, TakeOver { options, operator: Some(Reporter(sender)), stopped });
         }
-        Some("take-over") => {
-            if let Err(error) = requests.try_send(asked) {
-                error.into_inner().finish(Err("another take-over is under way".to_owned()));
-            }
-        }
-        _ => asked.finish(Err("unknown request".to_owned())),
-    }
-    while let Some(line) = lines.recv().await {
-        if stream.write_all(format!("{line}\n").as_bytes()).await.is_err() {
-            return;
+        _ => {
+            let answer = match request.as_str() {
+                "status" => format!("{}\n{DONE}\n", progress.current()),
+                _ => format!("{FAILED}unknown request\n"),
+            };
+            return drop(to_operator.write_all(answer.as_bytes()).await);
         }
     }
+    let listening = async {
+        if read_line(&mut from_operator).await.is_some() {
+            let _ = has_stopped.send(());
+        }
+    };
+    let writing = async {
+        while let Some(line) = lines.recv().await {
+            drop(to_operator.write_all(format!("{line}\n").as_bytes()).await);
+        }
+    };
+    // The asking process closes the connection after the last line.
+    tokio::join!(listening, writing);
 }
 
-async fn read_request(stream: &mut UnixStream) -> Option<String> {
+async fn read_line(stream: &mut (impl AsyncRead + Unpin)) -> Option<String> {
     let mut request = Vec::new();
     while !request.ends_with(b"\n") {
         if request.len() > REQUEST_BYTES_MAX || stream.read_buf(&mut request).await.ok()? == 0 {
@@ -161,7 +256,14 @@ impl SocketPath {
 /// Sends a request to the process that follows an etcd, and prints its answer.
 pub(crate) fn ask(request: &FollowRequest) -> ExitCode {
     match send_request(request) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(Some(stop)) if !stop.as_ref().is_ok_and(ExitStatus::success) => {
+            let reason = stop.map_or_else(|error| error.to_string(), |status| status.to_string());
+            eprintln!(
+                "Error: kvorum has taken over, but the command of --stop-etcd has failed ({reason}): stop the etcd now"
+            );
+            ExitCode::from(STOP_FAILED)
+        }
+        Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Error: {error}");
             ExitCode::FAILURE
@@ -189,22 +291,41 @@ fn no_socket_reason(data_dir: &Path, error: &io::Error) -> String {
     }
 }
 
-fn send_request(FollowRequest { data_dir, action }: &FollowRequest) -> Result<(), String> {
+/// Returns the result of the command that stops the etcd, if that has run. An error is a text for the operator.
+fn send_request(request: &FollowRequest) -> Result<Option<io::Result<ExitStatus>>, String> {
+    let FollowRequest { data_dir, action, is_forced, stop_etcd } = request;
     let nobody = |error: io::Error| no_socket_reason(data_dir, &error);
     let socket = SocketPath::of(data_dir).map_err(nobody)?;
-    let mut stream = Stream::connect(&socket.path).map_err(nobody)?;
-    let request = match action {
-        FollowAction::Status => "status\n",
-        FollowAction::TakeOver => "take-over\n",
-    };
-    stream.write_all(request.as_bytes()).map_err(|error| error.to_string())?;
-    for line in BufReader::new(stream).lines() {
-        let line = line.map_err(|error| error.to_string())?;
-        match line.strip_prefix(FAILED) {
-            Some(reason) => return Err(reason.to_owned()),
-            None if line == DONE => return Ok(()),
-            None => println!("{line}"),
+    let mut stream = &Stream::connect(&socket.path).map_err(nobody)?;
+    let words = [
+        Some(if *action == FollowAction::Status { "status" } else { "take-over" }),
+        is_forced.then_some("force"),
+        stop_etcd.as_ref().map(|_| STOP),
+    ];
+    let line = words.into_iter().flatten().collect::<Vec<_>>().join(" ") + "\n";
+    stream.write_all(line.as_bytes()).map_err(|error| error.to_string())?;
+    let mut stop = None;
+    for line in BufReader::new(stream).lines().map_while(Result::ok) {
+        match (line.strip_prefix(FAILED), stop_etcd) {
+            (Some(reason), _) => return Err(reason.to_owned()),
+            (None, _) if line == DONE => return Ok(stop),
+            (None, Some(command)) if line == STOP => {
+                println!("stopping the etcd");
+                stop = Some(Command::new("sh").args(["-c", command]).status());
+                // If the member is gone, the answer ends.
+                drop(stream.write_all(b"\n"));
+            }
+            (None, _) => println!("{line}"),
         }
     }
-    Err("`kvorum migrate` has ended before it was done: start it again".to_owned())
+    match stop {
+        // The member has passed the point of no return.
+        Some(_) => {
+            eprintln!(
+                "warning: the member has ended during the pause: start it again; the cluster takes over by itself"
+            );
+            Ok(stop)
+        }
+        None => Err("`kvorum migrate` has ended before it was done: start it again".to_owned()),
+    }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use tonic::Status;
 
 use super::changes::Revision;
+use super::error::{MigrateError, Result};
 use super::remote::Remote;
 
 /// Number of leases that are looked up at a time.
@@ -27,7 +27,7 @@ pub(super) async fn named(
     source: &Remote,
     revisions: &[Revision],
     is_known: impl Fn(i64) -> bool,
-) -> Result<Vec<Grant>, Status> {
+) -> Result<Vec<Grant>> {
     let events = revisions.iter().flat_map(|revision| &revision.events);
     let ids = events.filter_map(|event| event.kv.as_ref()).map(|kv| kv.lease);
     let missing: BTreeSet<i64> = ids.filter(|id| *id != 0 && !is_known(*id)).collect();
@@ -39,8 +39,8 @@ pub(super) async fn named(
 pub(super) async fn differences(
     source: &Remote,
     known: BTreeSet<i64>,
-) -> Result<(Vec<Grant>, Vec<i64>), Status> {
-    let wanted: BTreeSet<i64> = source.leases().await?.into_iter().collect();
+) -> Result<(Vec<Grant>, Vec<i64>)> {
+    let wanted = source.leases().await?;
     let granted = ttls(source, wanted.difference(&known).copied().collect()).await?;
     // One that has ended since it was listed needs no grant.
     let granted = granted.into_iter().filter_map(|(id, ttl)| Some(Grant { id, ttl: ttl? }));
@@ -48,9 +48,9 @@ pub(super) async fn differences(
 }
 
 /// The TTLs with which leases were granted; None for one that has ended.
-async fn ttls(source: &Remote, ids: BTreeSet<i64>) -> Result<Vec<(i64, Option<i64>)>, Status> {
+async fn ttls(source: &Remote, ids: BTreeSet<i64>) -> Result<Vec<(i64, Option<i64>)>> {
     let lookups = stream::iter(ids);
     let lookups =
-        lookups.map(|id| async move { Ok::<_, Status>((id, source.lease_ttl(id).await?)) });
+        lookups.map(|id| async move { Ok::<_, MigrateError>((id, source.lease_ttl(id).await?)) });
     lookups.buffer_unordered(LOOKUPS_MAX).try_collect().await
 }

@@ -1,59 +1,60 @@
-//! Follows a running etcd, and takes over from it: `kvorum migrate --from URL`.
+//! Live migration: a cluster follows a running etcd and takes over from it (`kvorum migrate --from URL`), or hands over to one.
 //!
 //! ```text
-//!  etcd --snapshot--> file --converted--> data directory of a new member, which starts
-//!    |                                                        |
-//!    +--watch of all keys--> revisions --> entries of its log-+--> the same revisions, versions and leases
+//!  etcd --snapshot--> file --converted--> data directory of the first member, which starts
+//!   | ^                                                       |
+//!   | +--------------- requests of clients, passed on --------+
+//!   +--watch of all keys--> revisions --> entries of the log--+--> the same revisions, versions and leases
 //! ```
 //!
-//! **Equal revisions.** Each revision of the etcd becomes one transaction of the new cluster, with the same changes in the
-//! same order. The transaction compares the version of each key, so a difference is noticed at once.
+//! **Equal revisions.** Each revision of the etcd becomes one transaction here, with the same changes in the same order. The
+//! transaction compares the version of each key, so a difference is noticed at once.
 //!
-//! **One side takes writes.** The alarm CORRUPT makes a cluster refuse every write, also after a restart, and leaves reads
-//! and watches alone. While the new member follows, it stands in the new cluster, under the member id [`ALARM_MEMBER`]. An
-//! entry with changes of the etcd ends the alarm, makes the changes and raises it again. No other command can come between
-//! these. A take-over moves the alarm:
+//! **One writer.** Only the leader replays, and each of its entries is bound to its term. A new leader first waits for all
+//! earlier entries, and goes on at the revision that they leave.
 //!
-//! | step | etcd | new cluster |
+//! **One side takes writes.** The alarm CORRUPT makes a cluster refuse every write, also after a restart. Here it records the
+//! [phase](crate::relay::Phase); an entry with changes of the etcd ends the alarms, makes the changes and raises them again. In
+//! the etcd it is the **fence**.
+//!
+//! | step of a take-over | etcd | this cluster |
 //! |---|---|---|
-//! | follow, compare the hashes of both | writes | refuses |
-//! | raise the alarm in the etcd | refuses | refuses |
-//! | apply its last revisions, take over its leases | refuses | refuses |
-//! | end the alarm in the new cluster | refuses | writes |
+//! | look for clients of the etcd; compare keys; copy users | writes | following |
+//! | pause | writes | following, paused |
+//! | raise the fence; apply the last revisions and leases | fenced | following, paused |
+//! | with `--stop-etcd`: stop following, run the command | fenced | paused |
+//! | resume | fenced | writes |
 //!
-//! If a step fails, the alarm in the etcd ends, and the new member goes on following. The alarm in the new cluster is the
-//! only record of who may write: a process that was killed finds it at its next start, and follows again or serves.
+//! The first entry that ends the following is the point of no return. A leader that finds the cluster following lifts every
+//! fence of it, and ends the pause. One that finds it only paused ends that after a time limit. So whatever fails, and whoever
+//! leads afterwards, exactly one side takes writes. The [way back](back) ends in the same phase as the first row.
 //!
-//! Leases do not expire while the alarm stands, and start with their whole TTL afterwards. A lease that the etcd has ended
+//! Leases do not expire while an alarm stands, and start with their whole TTL afterwards. A lease that the etcd has ended
 //! and granted again under the same id keeps the TTL that was seen first.
 
-mod api;
 mod back;
 mod changes;
+mod clients;
 mod commands;
 mod compare;
-mod compare_live;
 mod control;
+mod error;
+mod fence;
 mod follower;
+mod hand_over;
 mod leases;
 mod origin;
 mod progress;
 mod remote;
 mod snapshot;
+mod source;
 mod take_over;
 mod target;
-mod unblock;
-
-use kvorum_machine::{Alarm, AlarmKind};
-use kvorum_types::MemberId;
+mod task;
+mod users;
 
 pub(crate) use back::run as migrate_back;
 pub(crate) use control::ask;
-pub(crate) use follower::{Ended, run};
+pub(crate) use error::MigrateError;
 pub(crate) use snapshot::{delete_member, prepare};
-
-/// The member id in the alarm of a cluster that is not to take writes: `kvorum` in ASCII.
-const ALARM_MEMBER: MemberId = MemberId(0x6b76_6f72_756d);
-
-/// The alarm that keeps clients from writing to the new cluster.
-const WRITES_BLOCKED: Alarm = Alarm { member: ALARM_MEMBER, kind: AlarmKind::Corrupt };
+pub(crate) use task::run;

@@ -38,7 +38,7 @@ struct Sample {
 
 /// A summary of the present state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     /// Nothing is known yet.
     Connecting,
     /// The new cluster follows the etcd.
@@ -57,7 +57,7 @@ pub(super) enum Progress {
 
 /// The time until the new cluster lacks no revision.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum TimeLeft {
+pub(crate) enum TimeLeft {
     /// The speed is not known yet.
     Unknown,
     /// The new cluster does not get nearer.
@@ -90,8 +90,8 @@ impl ProgressTracker {
         self.0.lock().is_lost = true;
     }
 
-    pub(super) fn take_over(&self) {
-        self.0.lock().has_taken_over = true;
+    pub(super) fn set_following(&self, is_following: bool) {
+        self.0.lock().has_taken_over = !is_following;
     }
 
     pub(super) fn current(&self) -> Progress {
@@ -166,7 +166,7 @@ mod tests {
         assert!(record(3, 1100, 1100).to_string().contains("ready to take over"));
         // The etcd was asked before the new cluster applied its newest revision.
         assert!(record(4, 1100, 1105).to_string().contains("nothing left"));
-        progress.take_over();
+        progress.set_following(false);
         assert_eq!(progress.current(), Progress::TakenOver);
     }
 

@@ -1,224 +1,253 @@
-//! Connections to the running cluster: a call goes to whichever of its members answers, with the token of the user.
-//!
-//! The calls themselves are in `api`.
+//! A running cluster, with the calls that a migration makes.
 
-use std::error::Error;
-use std::iter::successors;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
+use bytes::Bytes;
+use kvorum_client::retry::Class;
+use kvorum_client::{Client, Config, Credentials, Error, EtcdError, TlsConfig};
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_proto::api::etcdserverpb::auth_client::AuthClient;
-use kvorum_proto::errors::EtcdError;
-use kvorum_tls::{Refusal, Tls};
-use parking_lot::Mutex;
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Response, Status};
+use kvorum_proto::api::mvccpb::KeyValue;
+use prost::Message;
+use tonic::{Code, Status};
 
-use crate::config::{Address, ServerUrl, SourceSettings, SourceUser};
+use super::error::{MigrateError, Result};
+use crate::config::{SourceSettings, SourceUser};
+use crate::relay::{API_VERSION, Accounts, EVERY_KEY, revision_request};
 
-/// Time limit for one attempt to connect.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
-/// Silence after which a connection is pinged, and the time for the answer.
+/// Time limit for a call that reads all data.
+pub(super) const WORK_TIME_MAX: Duration = Duration::from_secs(600);
+/// Silence after which a connection is pinged, and the time for the answer. Servers allow a ping every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIME_MAX: Duration = Duration::from_secs(5);
-/// Number of rounds over all members before a call fails.
-const ROUNDS_MAX: usize = 4;
-/// Pause between two rounds.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Number of keys in a sample.
+const SAMPLE_KEYS_MAX: i64 = 100;
 
-/// The running cluster.
+/// A cluster. Calls have a time limit, and are repeated at other members where that does no harm.
+#[derive(Clone)]
 pub(super) struct Remote {
-    servers: Vec<Server>,
-    /// The place of the member that answered last.
-    current: AtomicUsize,
-    pub(super) user: Mutex<Option<SourceUser>>,
-    pub(super) token: Mutex<Option<MetadataValue<Ascii>>>,
+    pub(super) client: Client,
+    tls: TlsConfig,
 }
 
-pub(super) struct Server {
-    url: String,
-    pub(super) channel: Channel,
+/// A member of a cluster that has started.
+pub(super) struct RemoteMember {
+    pub(super) name: String,
+    /// An endpoint at which it has answered.
+    pub(super) endpoint: Option<String>,
 }
+
+/// The number of keys at a revision, and the first of them without their values.
+pub(super) type Sample = (i64, Vec<KeyValue>);
 
 impl Remote {
     /// Reads the certificates. Connections are opened when they are needed.
-    pub(super) fn new(settings: &SourceSettings) -> Result<Remote, String> {
-        let tls = match settings.endpoints.iter().any(ServerUrl::is_tls) {
-            true => Some(Tls::load(settings.tls.clone()).map_err(|error| error.to_string())?),
-            false => None,
+    pub(super) fn new(settings: &SourceSettings) -> Result<Remote> {
+        let files = &settings.tls;
+        let certificate = files.client_certificate.as_ref().or(files.certificate.as_ref());
+        let tls = TlsConfig {
+            ca_file: files.trusted_ca.clone(),
+            certificate: certificate.map(|pair| (pair.certificate.clone(), pair.key.clone())),
+            server_name: files.server_name.clone(),
+            ..TlsConfig::default()
         };
-        let tls = tls.map(Arc::new);
-        let servers = settings.endpoints.iter().map(|url| {
-            let channel = channel(url, tls.clone()).map_err(|error| format!("{url}: {error}"))?;
-            Ok::<_, String>(Server { url: url.as_str().to_owned(), channel })
-        });
+        let config = Config {
+            keep_alive_interval: Some(PING_INTERVAL),
+            keep_alive_timeout: PING_TIME_MAX,
+            request_bytes_max: usize::MAX,
+            ..Config::new(settings.endpoints.iter().map(|url| url.as_str()))
+        };
+        Remote::connect(config, tls, settings.user.clone())
+    }
+
+    fn connect(config: Config, tls: TlsConfig, user: Option<SourceUser>) -> Result<Remote> {
+        let credentials = user.map(|user| Credentials { user: user.name, password: user.password });
+        let client = Client::with_tls(Config { credentials, ..config }, tls.clone());
         Ok(Remote {
-            servers: servers.collect::<Result<_, _>>()?,
-            current: AtomicUsize::new(0),
-            user: Mutex::new(settings.user.clone()),
-            token: Mutex::default(),
+            client: client.map_err(MigrateError::setup)?.with_api_version(API_VERSION),
+            tls,
         })
     }
 
-    /// The URL of the member that is asked first.
-    pub(super) fn url(&self) -> &str {
-        &self.server().url
+    /// The same cluster, called as another user.
+    pub(super) fn as_user(&self, user: Option<SourceUser>) -> Result<Remote> {
+        Remote::connect(self.client.config().clone(), self.tls.clone(), user)
     }
 
-    pub(super) fn server(&self) -> &Server {
-        &self.servers[self.current.load(Ordering::Relaxed) % self.servers.len()]
+    /// The same cluster, with another time limit for each call.
+    pub(super) fn with_timeout(&self, timeout: Duration) -> Remote {
+        Remote { client: self.client.with_timeout(timeout), tls: self.tls.clone() }
     }
 
-    /// Asks another member from now on.
-    pub(super) fn use_next_member(&self) {
-        self.current.fetch_add(1, Ordering::Relaxed);
+    /// One of its members.
+    pub(super) fn at(&self, endpoint: &str) -> Result<Remote> {
+        Ok(Remote { client: self.checked(self.client.at(endpoint))?, tls: self.tls.clone() })
     }
 
-    /// Makes a call that may be repeated, at one member after the other until one answers.
-    pub(super) async fn call<Q: Clone, A, F>(
+    pub(super) fn endpoints(&self) -> String {
+        self.client.config().endpoints.join(",")
+    }
+
+    /// Names this cluster in the error of a call.
+    pub(super) fn checked<T>(&self, result: Result<T, Error>) -> Result<T> {
+        result.map_err(|error| {
+            let reasons = self.client.unreachable_endpoints();
+            let source = match error {
+                Error::DeadlineExceeded
+                    if reasons.len() == self.client.config().endpoints.len() =>
+                {
+                    let reasons: BTreeSet<String> = reasons.into_iter().map(|it| it.1).collect();
+                    Error::Unreachable { reasons: Vec::from_iter(reasons).join("; ") }
+                }
+                error => error,
+            };
+            MigrateError::Call { endpoints: self.endpoints(), source: Box::new(source) }
+        })
+    }
+
+    /// Makes a call for which the client has no method, or that it would not repeat.
+    pub(super) async fn repeatable<A: Message + Default>(
         &self,
-        time_max: Duration,
-        question: Q,
-        call: impl Fn(Channel, Request<Q>) -> F,
-    ) -> Result<A, Status>
-    where
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        let mut attempts = ROUNDS_MAX * self.servers.len();
-        loop {
-            attempts -= 1;
-            let url = self.url();
-            let asking = async {
-                let request = self.request(question.clone()).await?;
-                call(self.server().channel.clone(), request).await
-            };
-            let silent = || Err(Status::deadline_exceeded("it does not answer"));
-            let error = match timeout(time_max, asking).await.unwrap_or_else(|_| silent()) {
-                Ok(answer) => return Ok(answer.into_inner()),
-                Err(error) => error,
-            };
-            if !self.should_retry(&error) || attempts == 0 {
-                let text = format!("{url}: {}", with_cause(&error));
-                return Err(Status::new(error.code(), text));
-            }
-            if attempts.is_multiple_of(self.servers.len()) {
-                sleep(PAUSE).await;
-            }
+        path: &'static str,
+        request: &impl Message,
+    ) -> Result<A> {
+        let calling =
+            self.client.call_encoded(path, Class::Repeatable, request.encode_to_vec().into());
+        let decoded = A::decode(self.checked(calling.await)?);
+        self.checked(decoded.map_err(|error| Status::internal(error.to_string()).into()))
+    }
+
+    /// Reads keys. None if their revision was compacted.
+    pub(super) async fn range(
+        &self,
+        request: pb::RangeRequest,
+    ) -> Result<Option<pb::RangeResponse>> {
+        match self.client.range(request).await {
+            Err(Error::Etcd(EtcdError::Compacted)) => Ok(None),
+            found => self.checked(found).map(Some),
         }
     }
 
-    /// True if the next attempt may succeed after this error: with another token, or at another member.
-    fn should_retry(&self, error: &Status) -> bool {
-        let refused = EtcdError::from_message(error.message());
-        if let Some(
-            EtcdError::UserEmpty | EtcdError::InvalidAuthToken | EtcdError::AuthOldRevision,
-        ) = refused
-        {
-            *self.token.lock() = None;
-            return self.user.lock().is_some();
-        }
-        let transient = [
-            Code::Unavailable,
-            Code::DeadlineExceeded,
-            Code::Unknown,
-            Code::Internal,
-            Code::Cancelled,
-        ];
-        if transient.contains(&error.code()) {
-            self.use_next_member();
-            return true;
-        }
-        false
+    /// The current revision. With `is_linearizable`, every write that was acknowledged before is part of it.
+    pub(super) async fn revision(&self, is_linearizable: bool) -> Result<i64> {
+        Ok(self.header(!is_linearizable).await?.revision)
     }
 
-    /// Adds the user's token to a request. Signs in if there is none yet.
-    pub(super) async fn request<Q>(&self, question: Q) -> Result<Request<Q>, Status> {
-        let mut request = Request::new(question);
-        // A member that was cut off from its cluster says so instead of answering with old data.
-        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-        let user = self.user.lock().clone();
-        let Some(SourceUser { name, password }) = user else { return Ok(request) };
-        let known = self.token.lock().clone();
-        let token = match known {
-            Some(token) => token,
-            None => {
-                let question = pb::AuthenticateRequest { name, password };
-                let mut client = AuthClient::new(self.server().channel.clone());
-                let token = match client.authenticate(question).await {
-                    Ok(answer) => answer.into_inner().token,
-                    // Without users there are no tokens.
-                    Err(error) if is_error(&error, EtcdError::AuthNotEnabled) => {
-                        return Ok(request);
-                    }
-                    Err(error) => return Err(error),
-                };
-                let token = MetadataValue::try_from(token)
-                    .map_err(|_| Status::unauthenticated("the token is not ASCII"))?;
-                *self.token.lock() = Some(token.clone());
-                token
-            }
+    /// The id of the cluster.
+    pub(super) async fn cluster(&self) -> Result<u64> {
+        Ok(self.header(false).await?.cluster_id)
+    }
+
+    async fn header(&self, serializable: bool) -> Result<pb::ResponseHeader> {
+        let found = self.client.range(revision_request(serializable)).await;
+        Ok(self.checked(found)?.header.unwrap_or_default())
+    }
+
+    /// True if the history at a revision has not been compacted.
+    pub(super) async fn has_history_at(&self, revision: i64) -> Result<bool> {
+        Ok(self.range(pb::RangeRequest { revision, ..revision_request(false) }).await?.is_some())
+    }
+
+    /// The number of live keys in a range, at an earlier revision. None if that was compacted.
+    pub(super) async fn count(
+        &self,
+        key: &Bytes,
+        range_end: Bytes,
+        revision: i64,
+    ) -> Result<Option<i64>> {
+        let request =
+            pb::RangeRequest { key: key.clone(), range_end, revision, ..revision_request(false) };
+        Ok(self.range(request).await?.map(|found| found.count))
+    }
+
+    /// A sample of the keys at a revision. None if that was compacted.
+    pub(super) async fn sample(&self, revision: i64) -> Result<Option<Sample>> {
+        let request = pb::RangeRequest {
+            key: EVERY_KEY,
+            range_end: EVERY_KEY,
+            revision,
+            limit: SAMPLE_KEYS_MAX,
+            keys_only: true,
+            ..pb::RangeRequest::default()
         };
-        request.metadata_mut().insert("token", token);
-        Ok(request)
+        Ok(self.range(request).await?.map(|found| (found.count, found.kvs)))
     }
-}
 
-/// The text of an error, for the operator.
-pub(super) fn text(error: Status) -> String {
-    error.message().to_owned()
-}
-
-/// The text of an error, with its first cause: without it a refused connection is only a `tcp connect error`.
-fn with_cause(error: &Status) -> String {
-    let message = error.message();
-    let cause = successors(error.source(), |&cause| cause.source()).last().map(ToString::to_string);
-    match cause {
-        Some(cause) if !message.contains(&cause) => format!("{message}: {cause}"),
-        Some(_) | None => message.to_owned(),
-    }
-}
-
-/// True if the cluster answered with this error.
-pub(super) fn is_error(error: &Status, wanted: EtcdError) -> bool {
-    // `Remote::call` puts the URL before the message.
-    error.message().ends_with(wanted.message())
-}
-
-/// Flow-control window of a connection. The HTTP library counts each unread message as 256 bytes at least, and closes the
-/// connection when they exceed half the window. So it is large enough for all small events that a stream's window of 2 MB
-/// holds while they are not read.
-const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
-
-/// A connection that is opened when it is first used, and again after it broke.
-fn channel(url: &ServerUrl, tls: Option<Arc<Tls>>) -> Result<Channel, String> {
-    let endpoint = Endpoint::from_shared(url.as_str().to_owned()).map_err(|e| e.to_string())?;
-    let endpoint = endpoint
-        .connect_timeout(CONNECT_TIME_MAX)
-        .tcp_nodelay(true)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIME_MAX);
-    let (Some(tls), true) = (tls, url.is_tls()) else { return Ok(endpoint.connect_lazy()) };
-    let Address::Tcp { host, port } = url.address().clone() else {
-        return Err("TLS over a Unix socket is not supported here".to_owned());
-    };
-    let connector = tower::service_fn(move |_: http::Uri| {
-        let (tls, host) = (tls.clone(), host.clone());
-        async move {
-            let stream = TcpStream::connect((host.as_str(), port)).await?;
-            stream.set_nodelay(true)?;
-            let connected = tls.connect(&host, stream).await.map_err(|error| {
-                let reason = format!("TLS handshake failed: {}", Refusal::of(&error));
-                std::io::Error::new(error.kind(), reason)
-            });
-            connected.map(TokioIo::new)
+    /// The hash of all data up to a revision. None if that was compacted.
+    pub(super) async fn hash(&self, revision: i64) -> Result<Option<pb::HashKvResponse>> {
+        match self.client.with_timeout(WORK_TIME_MAX).hash_kv(revision).await {
+            Err(Error::Etcd(EtcdError::Compacted)) => Ok(None),
+            hashed => self.checked(hashed).map(Some),
         }
-    });
-    Ok(endpoint.connect_with_connector_lazy(connector))
+    }
+
+    pub(super) async fn accounts(&self) -> Result<Accounts> {
+        self.checked(Accounts::read(&self.client).await)
+    }
+
+    /// The ids of all leases.
+    pub(super) async fn leases(&self) -> Result<BTreeSet<i64>> {
+        Ok(self.checked(self.client.leases().await)?.leases.iter().map(|lease| lease.id).collect())
+    }
+
+    /// The TTL in seconds with which a lease was granted. None if there is no such lease.
+    pub(super) async fn lease_ttl(&self, id: i64) -> Result<Option<i64>> {
+        match self.client.lease_time_to_live(id, false).await {
+            Err(error) if error.code() == Code::NotFound => Ok(None),
+            found => Ok(Some(self.checked(found)?.granted_ttl).filter(|ttl| *ttl > 0)),
+        }
+    }
+
+    /// The member ids of the alarms that make this cluster refuse every write.
+    pub(super) async fn corrupt_alarms(&self) -> Result<Vec<u64>> {
+        let alarms = self.checked(self.client.alarm_list().await)?.alarms.into_iter();
+        let corrupt = alarms.filter(|alarm| alarm.alarm() == pb::AlarmType::Corrupt);
+        Ok(corrupt.map(|alarm| alarm.member_id).collect())
+    }
+
+    /// Makes the cluster refuse every write from now on, also after a restart.
+    pub(super) async fn raise_alarm(&self, member_id: u64) -> Result<()> {
+        self.checked(self.client.alarm_raise(corrupt(member_id)).await).map(drop)
+    }
+
+    /// Lets the cluster take writes again, if no other alarm stands.
+    pub(super) async fn end_alarm(&self, member_id: u64) -> Result<()> {
+        self.checked(self.client.alarm_disarm(corrupt(member_id)).await).map(drop)
+    }
+
+    /// The members that have started. An advertised URL may lead elsewhere from here, so each endpoint is asked who it is.
+    pub(super) async fn members(&self) -> Result<Vec<RemoteMember>> {
+        let members = self.checked(self.client.member_list(true).await)?.members;
+        let members = members.into_iter().filter(|member| !member.client_ur_ls.is_empty());
+        let mut known = BTreeMap::new();
+        for endpoint in &self.client.config().endpoints {
+            known.extend(self.member_at(endpoint).await.map(|id| (id, endpoint.clone())));
+        }
+        let mut found = Vec::new();
+        for pb::Member { id, name, client_ur_ls, .. } in members {
+            let (mut endpoint, mut urls) = (known.remove(&id), client_ur_ls.into_iter());
+            while let (None, Some(url)) = (&endpoint, urls.next()) {
+                endpoint = (self.member_at(&url).await == Some(id)).then_some(url);
+            }
+            found.push(RemoteMember { name, endpoint });
+        }
+        Ok(found)
+    }
+
+    async fn member_at(&self, endpoint: &str) -> Option<u64> {
+        let status = self.client.at(endpoint).ok()?.failing_fast().status().await.ok()?;
+        Some(status.header?.member_id)
+    }
+
+    /// The result of a call that may have been made before: then the cluster answers with the error `is_done`.
+    pub(super) fn once<A>(&self, answer: Result<A, Error>, is_done: EtcdError) -> Result<()> {
+        match answer {
+            Err(error) if error.etcd() == Some(is_done) => Ok(()),
+            answer => self.checked(answer).map(drop),
+        }
+    }
+}
+
+fn corrupt(member_id: u64) -> pb::AlarmMember {
+    pb::AlarmMember { member_id, alarm: pb::AlarmType::Corrupt.into() }
 }

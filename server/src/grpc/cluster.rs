@@ -19,6 +19,9 @@ use crate::config::ServerUrl;
 use crate::config::identity::member_id;
 use crate::errors::CallError;
 
+/// Number of learners that a cluster takes while it follows an etcd: enough to grow from one member to seven.
+const FOLLOWING_LEARNERS_MAX: usize = 6;
+
 /// Adds a member under a new id. The member is started afterwards, and finds its id by its peer URLs.
 pub(super) async fn add(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: MemberAddRequest = call.accept()?;
@@ -72,7 +75,10 @@ pub(super) async fn promote(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(super) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: MemberListRequest = call.accept()?;
     let context = call.context;
-    context.admit_read(!request.linearizable).await?;
+    match request.linearizable {
+        true => context.read_barrier().await?,
+        false => context.admit_read(true).await?,
+    }
     let members = context.reader().members();
     // As in etcd, responses about members carry no revision.
     frame(&MemberListResponse {
@@ -85,8 +91,11 @@ pub(super) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
 async fn change(call: &Call<'_>, change: MemberChange) -> Result<Vec<Member>, CallError> {
     let context = call.context;
     let rules = context.parts.config.membership;
-    let rules =
-        Reconfiguration { strict: rules.strict_reconfig_check, learners_max: rules.max_learners };
+    let learners_max = match context.phase().is_following {
+        true => rules.max_learners.max(FOLLOWING_LEARNERS_MAX),
+        false => rules.max_learners,
+    };
+    let rules = Reconfiguration { strict: rules.strict_reconfig_check, learners_max };
     let (member, permit) = (context.parts.member.clone(), call.permit.clone());
     let changing = async move { member.change_members(&permit, change, rules).await };
     let changed = context.on_core(changing).await;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::call::Call;
-use super::context::Access;
+use super::context::{Access, Relayed};
 use super::reply::{Answered, Messages};
 use super::{kv, lease};
 use crate::errors::CallError;
@@ -20,6 +20,8 @@ pub(crate) struct Method {
     /// True if it changes nothing and its response may be long, so that the response is refused when memory is short.
     /// Reads of keys and leases ask for memory before they read.
     pub(super) is_listing: bool,
+    /// The way of its requests while the cluster follows an etcd.
+    pub(super) relayed: Relayed,
     pub(super) handler: Handler,
 }
 

@@ -41,6 +41,7 @@ mod lease;
 mod maintenance;
 mod meters;
 mod method;
+mod migration;
 mod prefix;
 mod queue_keys;
 mod range_stream;

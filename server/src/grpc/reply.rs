@@ -33,6 +33,11 @@ pub(super) fn frame(message: &impl Message) -> Result<Bytes, CallError> {
     Ok(framed.freeze())
 }
 
+/// Puts the prefix before a message that is encoded already.
+pub(super) fn frame_encoded(message: &[u8]) -> Result<Bytes, CallError> {
+    Ok([&prefix(message.len())?, message].concat().into())
+}
+
 /// Like [`frame`], but into a buffer of `pool`, for responses that may be long.
 pub(super) fn frame_pooled(pool: &BufferPool, message: &impl Message) -> Result<Bytes, CallError> {
     let bytes = message.encoded_len();

@@ -12,7 +12,9 @@ use http_body::Body;
 use tonic::Code;
 
 use super::call::Call;
-use super::context::{Access, CLIENT_API_VERSION, Context, Keys, Permit, Requester};
+use super::context::{
+    Access, CLIENT_API_VERSION, Context, Keys, Origin, Permit, Relayed, Requester,
+};
 use super::decode::decoded_txn_bytes;
 use super::method::{Handler, Method};
 use super::reflection::{self, Reflection};
@@ -24,7 +26,7 @@ use crate::audit::Audited;
 use crate::auth::{Caller, Credentials};
 use crate::embedding::HostServices;
 use crate::errors::CallError;
-use crate::memory::{Account, COVERED_BYTES};
+use crate::memory::{Account, COVERED_BYTES, Charge};
 use crate::metrics::{MethodMetrics, Metrics, OpenCall};
 use crate::version::VERSIONS;
 
@@ -51,6 +53,13 @@ struct Shared {
     host: HostServices,
     /// All methods, in the order of [`METHODS`].
     methods: Vec<CountedMethod>,
+}
+
+/// The request message of a call, before its permission is checked.
+struct Received {
+    encoded: Bytes,
+    /// The memory of the decoded request, where that is much more than `encoded`.
+    decoded: Option<Charge>,
 }
 
 /// A method with its metrics.
@@ -238,7 +247,15 @@ impl Shared {
         let account = &caller.account;
         match &method.handler {
             Handler::Unary(handler) => {
-                let call = self.receive(method, (headers, caller), body, records).await?;
+                let message = self.receive(method, (headers, caller), body, records).await?;
+                if context.parts.relay.is_armed() && method.relayed != Relayed::Never {
+                    let relaying =
+                        self.relay(method, (headers, caller), &message.encoded, records.1);
+                    if let Some(response) = Box::pin(relaying).await? {
+                        return Ok(Answered::One(response));
+                    }
+                }
+                let call = self.permit(method, (headers, caller), message, records.1).await?;
                 let answered = handler.answer(call).await?;
                 if method.is_listing
                     && let Answered::One(response) = &answered
@@ -248,7 +265,8 @@ impl Shared {
                 Ok(answered)
             }
             Handler::ResponseStream(handler) => {
-                let call = self.receive(method, (headers, caller), body, records).await?;
+                let message = self.receive(method, (headers, caller), body, records).await?;
+                let call = self.permit(method, (headers, caller), message, records.1).await?;
                 let charge = account.lasting(STREAM_BYTES + call.encoded.len() * REQUEST_COPIES)?;
                 Ok(Answered::stream(handler(call).await?, charge))
             }
@@ -287,14 +305,14 @@ impl Shared {
         requests.counted(counted.metrics.as_ref(), &parts.traffic)
     }
 
-    /// Receives the only request message of a call, and checks that its client may send it.
-    async fn receive<'a, B>(
-        &'a self,
+    /// Receives the only request message of a call.
+    async fn receive<B>(
+        &self,
         method: &'static Method,
-        (headers, caller): (&'a HeaderMap, &'a Caller),
+        (headers, caller): (&HeaderMap, &Caller),
         body: B,
         (open, audited): (&OpenCall, &Audited),
-    ) -> Result<Call<'a>, CallError>
+    ) -> Result<Received, CallError>
     where
         B: Body<Data = Bytes> + Unpin,
     {
@@ -303,7 +321,7 @@ impl Shared {
         let bytes_max = context.parts.config.limits.message_bytes_max();
         let encoded = receive::message(body, headers, bytes_max, &caller.account).await?;
         let is_txn = method.access == Access::Keys(Keys::Txn);
-        let _decoded = match is_txn.then(|| decoded_txn_bytes(&encoded)) {
+        let decoded = match is_txn.then(|| decoded_txn_bytes(&encoded)) {
             Some(bytes) if bytes > 2 * COVERED_BYTES => {
                 Some(Box::pin(caller.account.reserve(bytes)).await?)
             }
@@ -311,6 +329,42 @@ impl Shared {
         };
         open.count_received(encoded.len());
         audited.received(|| encoded.clone());
+        Ok(Received { encoded, decoded })
+    }
+
+    /// Passes a request on to the etcd that the cluster follows, and returns its response. None: this member answers.
+    async fn relay(
+        &self,
+        method: &'static Method,
+        (headers, caller): (&HeaderMap, &Caller),
+        encoded: &Bytes,
+        audited: &Audited,
+    ) -> Result<Option<Bytes>, CallError> {
+        let credentials = Credentials::of(headers, caller);
+        let route = (method.path, method.access, method.relayed);
+        let relayed = self.context.relay(route, Origin::Client(&credentials), encoded).await;
+        let Some(response) = relayed.transpose() else { return Ok(None) };
+        // The etcd decides. The line of a request that it refuses tells the denial by its error.
+        audited.permitted(|| None);
+        let response = response?;
+        if method.access != Access::Open && credentials.token().is_some() {
+            caller.account.sign_in();
+        }
+        if method.relayed != Relayed::Write {
+            caller.account.admit_response(response.len())?;
+        }
+        Ok(Some(caller.account.hold(reply::frame_encoded(&response)?)))
+    }
+
+    /// Checks that the client may send a request.
+    async fn permit<'a>(
+        &'a self,
+        method: &'static Method,
+        (headers, caller): (&'a HeaderMap, &'a Caller),
+        Received { encoded, decoded }: Received,
+        audited: &Audited,
+    ) -> Result<Call<'a>, CallError> {
+        let context = &self.context;
         let permit = match Permit::while_open(context) {
             Some(permit) => permit,
             // Boxed, to keep the tasks small where authentication is off.
@@ -320,7 +374,7 @@ impl Shared {
         };
         audited.permitted(|| permit.user());
         let serves_learner = method.serves_learner;
-        Ok(Call { context, serves_learner, headers, caller, encoded, permit, _decoded })
+        Ok(Call { context, serves_learner, headers, caller, encoded, permit, _decoded: decoded })
     }
 }
 

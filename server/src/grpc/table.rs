@@ -7,9 +7,10 @@ use futures_util::FutureExt;
 
 use super::context::Access::{self, AnyUser, Open, Root, RootOrOwnRole, RootOrSelf, RootToChange};
 use super::context::Keys;
+use super::context::Relayed::{self, Read, ReadWithAuth, Write};
 use super::method::{Handler, Method, ResponseStreamHandler, Unary, UnaryHandler};
 use super::{
-    alarm, auth, cluster, concurrency, defragment, downgrade, health, heap, maintenance,
+    alarm, auth, cluster, concurrency, defragment, downgrade, health, heap, maintenance, migration,
     range_stream, snapshot,
 };
 use crate::errors::MethodError;
@@ -19,20 +20,20 @@ pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 /// All methods. A request looks for its path from the top, so frequent methods come first.
 #[rustfmt::skip]
 pub(crate) static METHODS: &[Method] = &[
-    method("/etcdserverpb.KV/Range", Access::Keys(Keys::Range), Handler::Unary(Unary::Range)),
-    method("/etcdserverpb.KV/Put", Access::Keys(Keys::Put), Handler::Unary(Unary::Put)),
-    method("/etcdserverpb.KV/Txn", Access::Keys(Keys::Txn), Handler::Unary(Unary::Txn)),
-    method("/etcdserverpb.KV/DeleteRange", Access::Keys(Keys::DeleteRange), Handler::Unary(Unary::DeleteRange)),
+    method("/etcdserverpb.KV/Range", Access::Keys(Keys::Range), Handler::Unary(Unary::Range)).relayed(ReadWithAuth),
+    method("/etcdserverpb.KV/Put", Access::Keys(Keys::Put), Handler::Unary(Unary::Put)).relayed(Write),
+    method("/etcdserverpb.KV/Txn", Access::Keys(Keys::Txn), Handler::Unary(Unary::Txn)).relayed(Write),
+    method("/etcdserverpb.KV/DeleteRange", Access::Keys(Keys::DeleteRange), Handler::Unary(Unary::DeleteRange)).relayed(Write),
     response_stream("/etcdserverpb.KV/RangeStream", Access::Keys(Keys::Range), |call| range_stream::range_stream(call).boxed()),
-    method("/etcdserverpb.KV/Compact", Root, Handler::Unary(Unary::Compact)),
+    method("/etcdserverpb.KV/Compact", Root, Handler::Unary(Unary::Compact)).relayed(Write),
 
     method("/etcdserverpb.Watch/Watch", Access::Keys(Keys::Watch), Handler::Watch),
 
-    method("/etcdserverpb.Lease/LeaseGrant", AnyUser, Handler::Unary(Unary::LeaseGrant)),
-    method("/etcdserverpb.Lease/LeaseRevoke", Access::Keys(Keys::Revoked), Handler::Unary(Unary::LeaseRevoke)),
+    method("/etcdserverpb.Lease/LeaseGrant", AnyUser, Handler::Unary(Unary::LeaseGrant)).relayed(Write),
+    method("/etcdserverpb.Lease/LeaseRevoke", Access::Keys(Keys::Revoked), Handler::Unary(Unary::LeaseRevoke)).relayed(Write),
     method("/etcdserverpb.Lease/LeaseKeepAlive", Access::Keys(Keys::Renewed), Handler::LeaseKeepAlive),
-    method("/etcdserverpb.Lease/LeaseTimeToLive", Access::Keys(Keys::LeaseIfListed), Handler::Unary(Unary::LeaseTimeToLive)),
-    method("/etcdserverpb.Lease/LeaseLeases", Access::Keys(Keys::AllLeases), Handler::Unary(Unary::LeaseLeases)),
+    method("/etcdserverpb.Lease/LeaseTimeToLive", Access::Keys(Keys::LeaseIfListed), Handler::Unary(Unary::LeaseTimeToLive)).relayed(Read),
+    method("/etcdserverpb.Lease/LeaseLeases", Access::Keys(Keys::AllLeases), Handler::Unary(Unary::LeaseLeases)).relayed(Read),
 
     unary("/v3lockpb.Lock/Lock", Access::Keys(Keys::Lock), |call| concurrency::lock(call).boxed()),
     unary("/v3lockpb.Lock/Unlock", Access::Keys(Keys::Locked), |call| concurrency::unlock(call).boxed()),
@@ -58,23 +59,23 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/etcdserverpb.Maintenance/MoveLeader", Root, |call| maintenance::move_leader(call).boxed()),
     unary("/etcdserverpb.Maintenance/Downgrade", Root, |call| downgrade::downgrade(call).boxed()),
 
-    unary("/etcdserverpb.Auth/AuthEnable", Root, |call| auth::enable(call).boxed()),
-    unary("/etcdserverpb.Auth/AuthDisable", Root, |call| auth::disable(call).boxed()),
-    unary("/etcdserverpb.Auth/AuthStatus", Open, |call| auth::status(call).boxed()),
-    unary("/etcdserverpb.Auth/Authenticate", Open, |call| auth::authenticate(call).boxed()),
-    unary("/etcdserverpb.Auth/UserAdd", Root, |call| auth::add_user(call).boxed()),
-    unary("/etcdserverpb.Auth/UserGet", RootOrSelf, |call| auth::get_user(call).boxed()).listing(),
-    unary("/etcdserverpb.Auth/UserList", Root, |call| auth::list_users(call).boxed()).listing(),
-    unary("/etcdserverpb.Auth/UserDelete", Root, |call| auth::delete_user(call).boxed()),
-    unary("/etcdserverpb.Auth/UserChangePassword", Root, |call| auth::change_password(call).boxed()),
-    unary("/etcdserverpb.Auth/UserGrantRole", Root, |call| auth::grant_role(call).boxed()),
-    unary("/etcdserverpb.Auth/UserRevokeRole", Root, |call| auth::revoke_role(call).boxed()),
-    unary("/etcdserverpb.Auth/RoleAdd", Root, |call| auth::add_role(call).boxed()),
-    unary("/etcdserverpb.Auth/RoleGet", RootOrOwnRole, |call| auth::get_role(call).boxed()).listing(),
-    unary("/etcdserverpb.Auth/RoleList", Root, |call| auth::list_roles(call).boxed()).listing(),
-    unary("/etcdserverpb.Auth/RoleDelete", Root, |call| auth::delete_role(call).boxed()),
-    unary("/etcdserverpb.Auth/RoleGrantPermission", Root, |call| auth::grant_permission(call).boxed()),
-    unary("/etcdserverpb.Auth/RoleRevokePermission", Root, |call| auth::revoke_permission(call).boxed()),
+    unary("/etcdserverpb.Auth/AuthEnable", Root, |call| auth::enable(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/AuthDisable", Root, |call| auth::disable(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/AuthStatus", Open, |call| auth::status(call).boxed()).relayed(Read),
+    unary("/etcdserverpb.Auth/Authenticate", Open, |call| auth::authenticate(call).boxed()).relayed(Read),
+    unary("/etcdserverpb.Auth/UserAdd", Root, |call| auth::add_user(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/UserGet", RootOrSelf, |call| auth::get_user(call).boxed()).listing().relayed(Read),
+    unary("/etcdserverpb.Auth/UserList", Root, |call| auth::list_users(call).boxed()).listing().relayed(Read),
+    unary("/etcdserverpb.Auth/UserDelete", Root, |call| auth::delete_user(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/UserChangePassword", Root, |call| auth::change_password(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/UserGrantRole", Root, |call| auth::grant_role(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/UserRevokeRole", Root, |call| auth::revoke_role(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/RoleAdd", Root, |call| auth::add_role(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/RoleGet", RootOrOwnRole, |call| auth::get_role(call).boxed()).listing().relayed(Read),
+    unary("/etcdserverpb.Auth/RoleList", Root, |call| auth::list_roles(call).boxed()).listing().relayed(Read),
+    unary("/etcdserverpb.Auth/RoleDelete", Root, |call| auth::delete_role(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/RoleGrantPermission", Root, |call| auth::grant_permission(call).boxed()).relayed(Write),
+    unary("/etcdserverpb.Auth/RoleRevokePermission", Root, |call| auth::revoke_permission(call).boxed()).relayed(Write),
 
     unary("/grpc.health.v1.Health/Check", Open, |call| health::check(call).boxed()),
     response_stream("/grpc.health.v1.Health/Watch", Open, |call| health::watch(call).boxed()),
@@ -90,10 +91,19 @@ pub(crate) static METHODS: &[Method] = &[
     response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
     unary("/kvorum.admin.v1.Data/Defragmentation", Root, |call| defragment::progress(call).boxed()),
+    unary("/kvorum.admin.v1.Migration/SetUpstream", Root, |call| migration::set_upstream(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Migration/HandOver", Root, |call| migration::hand_over(call).boxed()),
 ];
 
 const fn method(path: &'static str, access: Access, handler: Handler) -> Method {
-    Method { path, access, serves_learner: false, is_listing: false, handler }
+    Method {
+        path,
+        access,
+        serves_learner: false,
+        is_listing: false,
+        relayed: Relayed::Never,
+        handler,
+    }
 }
 
 const fn unary(path: &'static str, access: Access, handler: UnaryHandler) -> Method {
@@ -112,6 +122,11 @@ impl Method {
     /// Lets learners answer it too.
     const fn for_learners(self) -> Method {
         Method { serves_learner: true, ..self }
+    }
+
+    /// Passes its requests on to the etcd that the cluster follows.
+    const fn relayed(self, relayed: Relayed) -> Method {
+        Method { relayed, ..self }
     }
 
     /// Lets its response be refused when memory is short.
@@ -213,9 +228,10 @@ mod tests {
         }
         // Whatever else these services have changes the cluster or tells about all of its data.
         for method in METHODS {
-            let is_admin = ["Auth/", "Cluster/", "Maintenance/", "Heap/", "Data/", "Backup/"]
-                .iter()
-                .any(|service| method.path.contains(service));
+            let is_admin =
+                ["Auth/", "Cluster/", "Maintenance/", "Heap/", "Data/", "Backup/", "Migration/"]
+                    .iter()
+                    .any(|service| method.path.contains(service));
             let is_exempt = ["AuthStatus", "Authenticate", "Get", "MemberList", "Alarm", "Status"]
                 .iter()
                 .any(|name| method.path.starts_with("/etcd") && method.path.ends_with(name));

@@ -6,13 +6,14 @@
 use std::fmt::Write;
 
 use http::{Response, StatusCode};
-use kvorum_machine::AlarmKind;
+use kvorum_machine::{Alarm, AlarmKind};
 use tracing::warn;
 
 use super::query::Query;
 use super::respond;
 use crate::errors::CallError;
 use crate::grpc::{Context, ReplyBody};
+use crate::relay::is_migration_alarm;
 
 /// A health check.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -42,7 +43,7 @@ impl Check {
         match self {
             Check::DataCorruption => {
                 let corrupt = AlarmKind::Corrupt;
-                let stands = context.reader().alarms().iter().any(|alarm| alarm.kind == corrupt);
+                let stands = faults(context).iter().any(|alarm| alarm.kind == corrupt);
                 if stands { Err(format!("alarm activated: {}", corrupt.name())) } else { Ok(()) }
             }
             Check::SerializableRead => read_check(context, true).await.map_err(shown),
@@ -127,10 +128,16 @@ pub(super) async fn answer(
     respond::text(body)
 }
 
+/// The alarms that report a fault. Those of a migration do not, on a member that passes requests on.
+pub(super) fn faults(context: &Context) -> Vec<Alarm> {
+    let is_fault = |alarm: &&Alarm| !(is_migration_alarm(alarm) && context.has_upstream());
+    context.reader().alarms().iter().filter(is_fault).copied().collect()
+}
+
 /// Reads one key, after a read barrier unless `is_serializable`.
 pub(super) async fn read_check(context: &Context, is_serializable: bool) -> Result<(), CallError> {
     if !is_serializable {
-        context.read_barrier().await?;
+        context.admit_read(false).await?;
     }
     context.parts.member.check_read().map_err(|error| context.read_error(error))
 }

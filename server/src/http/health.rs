@@ -4,7 +4,7 @@ use http::{Response, StatusCode};
 use serde_json::json;
 use tracing::warn;
 
-use super::checks::read_check;
+use super::checks::{faults, read_check};
 use super::query::Query;
 use super::respond;
 use crate::grpc::{Context, ReplyBody};
@@ -13,7 +13,7 @@ use crate::grpc::{Context, ReplyBody};
 /// this member's own state is read, which needs no leader. `?exclude=NOSPACE` ignores that alarm.
 pub(super) async fn answer(context: &Context, query: &Query<'_>) -> Response<ReplyBody> {
     let is_serializable = query.first("serializable") == Some("true");
-    let alarms = context.reader().alarms();
+    let alarms = faults(context);
     let alarm = alarms.iter().map(|alarm| alarm.kind.name()).find(|name| !query.excludes(name));
     let reason = if let Some(name) = alarm {
         Some(format!("ALARM {name}"))

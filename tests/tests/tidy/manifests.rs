@@ -164,6 +164,7 @@ const PACKAGES: [Package; 26] = [
         folder: "server",
         workspace: &[
             "auth",
+            "client",
             "consensus",
             "disk",
             "etcd-data",

@@ -10,7 +10,8 @@ use kvorum_etcd_data::{DatabaseWriter, EtcdData, EtcdState};
 use kvorum_types::Revision;
 use tokio::task::spawn_blocking;
 
-use super::guard;
+use super::{BackError, guard};
+use crate::follow::error::{MigrateError, Result};
 use crate::follow::remote::Remote;
 use crate::follow::snapshot::receive;
 
@@ -18,19 +19,19 @@ use crate::follow::snapshot::receive;
 const PIECE_BYTES: usize = 1024 * 1024;
 
 /// Saves a copy. Clients of the etcd that is restored from it cannot write until it has taken over.
-pub(super) async fn save(source: &Remote, file: &Path) -> Result<(), String> {
+pub(super) async fn save(source: &Remote, file: &Path) -> Result<()> {
     if file.exists() {
-        return Err(format!("{} exists already", file.display()));
+        return Err(BackError::FileExists(file.to_owned()).into());
     }
     let part = file.with_added_extension("part");
     receive(source, &part).await?;
     let (from, to) = (part.clone(), file.to_owned());
     let saved = spawn_blocking(move || close(&from, &to)).await;
-    let (revision, is_closed) = saved.map_err(|error| error.to_string())??;
+    let (revision, is_closed) = saved.map_err(|_| MigrateError::Stopped)??;
     let file = file.display();
     println!("saved revision {revision}; the kvorum goes on taking writes");
     println!("next: etcdutl snapshot restore {file} --data-dir NEW ..., start etcd on it, and run");
-    println!("      kvorum migrate back --from {} --to URL", source.url());
+    println!("      kvorum migrate back --from {} --to URL", source.endpoints());
     if !is_closed {
         println!("keep clients away from the etcd until it takes over: it has users who may write");
     }
@@ -39,11 +40,11 @@ pub(super) async fn save(source: &Remote, file: &Path) -> Result<(), String> {
 
 /// Copies a backup, so that only one user may write to the etcd that is restored from it. One with users of its own stays
 /// as it is. Returns its revision, and true if it is closed.
-fn close(part: &Path, file: &Path) -> Result<(i64, bool), String> {
+fn close(part: &Path, file: &Path) -> Result<(i64, bool)> {
     let disk = Arc::new(RealDisk::new());
-    let data = EtcdData::open(disk.clone(), part, None).map_err(|error| error.to_string())?;
-    let io = |error: io::Error| format!("{}: {error}", file.display());
-    if !data.auth().is_untouched() {
+    let data = EtcdData::open(disk.clone(), part, None).map_err(BackError::backup)?;
+    let io = MigrateError::of_file(file);
+    if data.auth().users().next().is_some() {
         disk.open(part, OpenMode::Write).and_then(|part| part.sync_data()).map_err(io)?;
         disk.rename(part, file).map_err(io)?;
         return Ok((data.revision(), false));
@@ -55,12 +56,12 @@ fn close(part: &Path, file: &Path) -> Result<(i64, bool), String> {
         compact_revision: data.compact_revision(),
         leases: data.leases().iter().map(|(id, lease)| (*id, *lease)).collect(),
         voters: data.members().keys().copied().collect(),
-        auth: Arc::new(guard::closed()?),
+        auth: Arc::new(guard::closed(data.auth())),
     };
     let mut writer = DatabaseWriter::new(disk.open(&closed, OpenMode::Replace).map_err(io)?);
     let mut last = 1;
     for change in data.changes() {
-        let change = change.map_err(|error| error.to_string())?;
+        let change = change.map_err(BackError::backup)?;
         last = change.revision.main;
         writer.push(change.revision, change.is_tombstone, &change.record).map_err(io)?;
     }

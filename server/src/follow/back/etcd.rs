@@ -1,68 +1,51 @@
 //! The etcd that replays the revisions of a kvorum.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use kvorum_client::{EtcdError, KeepAlive};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_types::key_after;
-use parking_lot::Mutex;
-use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
-use tonic::Status;
 
-use super::pipeline::{RevisionPipeline, changed_by_others, divided};
-use crate::follow::api::{RemoteHash, revision_of};
+use super::BackError;
+use super::pipeline::{RevisionPipeline, divided};
 use crate::follow::changes::Revision;
-use crate::follow::compare::ReplayTarget;
+use crate::follow::compare::{Page, Replica};
+use crate::follow::error::{MigrateError, Result};
 use crate::follow::leases::{self, Grant};
-use crate::follow::remote::{Remote, text};
-
-/// Interval at which leases are renewed, as a part of the shortest TTL, and its limits.
-const RENEWALS_PER_TTL: u32 = 4;
-const RENEWAL_INTERVAL_MIN: Duration = Duration::from_millis(250);
-const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(5);
+use crate::follow::remote::Remote;
+use crate::relay::EVERY_KEY;
 
 /// Number of leases that are granted at a time.
 const GRANTS_MAX: usize = 16;
-
-/// The TTLs of the leases in the etcd, by id.
-type Leases = Arc<Mutex<BTreeMap<i64, i64>>>;
+/// Number of keys that are compared at a time.
+const PAGE_KEYS: i64 = 256;
 
 /// An etcd that nobody else writes to.
 pub(super) struct Etcd {
-    pub(super) remote: Arc<Remote>,
+    pub(super) remote: Remote,
     pub(super) revision: i64,
-    leases: Leases,
-    renewing: JoinHandle<()>,
+    /// Its leases, which are kept alive.
+    leases: BTreeMap<i64, KeepAlive>,
 }
 
 impl Etcd {
     /// Begins with the present state, and keeps all leases alive from now on.
-    pub(super) async fn open(remote: Arc<Remote>) -> Result<Etcd, Status> {
+    pub(super) async fn open(remote: Remote) -> Result<Etcd> {
         let revision = remote.revision(true).await?;
-        let (granted, _) = leases::differences(&remote, BTreeSet::new()).await?;
-        let leases = granted.into_iter().map(|Grant { id, ttl }| (id, ttl)).collect();
-        let leases = Arc::new(Mutex::new(leases));
-        let renewing = tokio::spawn(renew(remote.clone(), leases.clone()));
-        Ok(Etcd { remote, revision, leases, renewing })
+        let leases = remote.leases().await?.into_iter();
+        let leases = leases.map(|id| (id, remote.client.keep_alive(id))).collect();
+        Ok(Etcd { remote, revision, leases })
     }
 
     /// Replays revisions, after the grants of leases that they name.
-    pub(super) async fn replay(
-        &mut self,
-        source: &Remote,
-        revisions: &[Revision],
-    ) -> Result<(), String> {
-        let known = self.leases.clone();
-        let is_known = |id| known.lock().contains_key(&id);
-        let grants = leases::named(source, revisions, is_known).await.map_err(text)?;
-        self.grant(grants).await.map_err(text)?;
+    pub(super) async fn replay(&mut self, source: &Remote, revisions: &[Revision]) -> Result<()> {
+        let grants = leases::named(source, revisions, |id| self.leases.contains_key(&id)).await?;
+        self.grant(grants).await?;
         for part in revisions.chunk_by(|a, b| !a.is_large_deletion() && !b.is_large_deletion()) {
             match part {
                 [revision] if revision.is_large_deletion() => {
@@ -75,23 +58,17 @@ impl Etcd {
     }
 
     /// Replays revisions with many requests under way.
-    async fn replay_pipelined(&mut self, revisions: &[Revision]) -> Result<(), String> {
-        let mut last = self.revision;
-        for revision in revisions {
-            if revision.main != last + 1 {
-                return Err(format!("the kvorum shows revision {} after {last}", revision.main));
-            }
-            last = revision.main;
-        }
+    async fn replay_pipelined(&mut self, revisions: &[Revision]) -> Result<()> {
+        let last = revisions.last().map_or(self.revision, |last| last.main);
         let (remote, mut pipeline) = (self.remote.clone(), RevisionPipeline::new(revisions));
         let mut answers = FuturesUnordered::new();
         loop {
             while let Some((span, request)) = pipeline.next() {
                 let remote = &remote;
-                answers.push(async move { (span, remote.txn(request).await) });
+                answers.push(async move { (span, txn(remote, &request).await) });
             }
             let Some((span, answer)) = answers.next().await else { break };
-            pipeline.answer(span, &answer.map_err(text)?)?;
+            pipeline.answer(span, &answer?)?;
             self.revision = pipeline.applied();
         }
         assert_eq!(self.revision, last, "requests are sent until the etcd has all revisions");
@@ -102,7 +79,7 @@ impl Etcd {
     }
 
     /// Fails unless the etcd has exactly the changes of a revision, which it may have got from somebody else.
-    async fn check(&self, revision: &Revision) -> Result<(), String> {
+    async fn check(&self, revision: &Revision) -> Result<()> {
         let mut last = BTreeMap::new();
         for event in &revision.events {
             let Some(kv) = &event.kv else { continue };
@@ -111,52 +88,51 @@ impl Etcd {
         for (key, wanted) in last {
             let (key, revision) = (key.clone(), revision.main);
             let question = pb::RangeRequest { key, revision, ..pb::RangeRequest::default() };
-            let found = self.remote.range(question).await.map_err(text)?;
+            let found = self.remote.range(question).await?.unwrap_or_default();
             if found.kvs.first() != wanted {
-                return Err(changed_by_others(revision, revision));
+                return Err(
+                    BackError::ChangedByOthers { found: revision, expected: revision }.into()
+                );
             }
         }
         Ok(())
     }
 
     /// Replays a revision with many deletions and nothing else.
-    async fn replay_deletion(
-        &mut self,
-        source: &Remote,
-        revision: &Revision,
-    ) -> Result<(), String> {
-        let request = deletions(source, revision).await.map_err(text)?;
+    async fn replay_deletion(&mut self, source: &Remote, revision: &Revision) -> Result<()> {
         // If the answer to the first attempt was lost, the next one changes nothing.
-        let answer = self.remote.txn(request).await.map_err(text)?;
-        let answered = revision_of(answer.header);
-        if answered != revision.main {
-            return Err(changed_by_others(answered, revision.main));
+        let answer = txn(&self.remote, &deletions(source, revision).await?).await?;
+        let found = answer.header.map_or(0, |header| header.revision);
+        if found != revision.main {
+            return Err(BackError::ChangedByOthers { found, expected: revision.main }.into());
         }
-        self.revision = answered;
+        self.revision = found;
         Ok(())
     }
 
-    async fn grant(&self, grants: Vec<Grant>) -> Result<(), Status> {
-        let grants = stream::iter(grants.into_iter().map(Ok));
-        let grant = |Grant { id, ttl }| async move {
-            self.remote.grant(id, ttl).await?;
-            self.leases.lock().insert(id, ttl);
-            Ok(())
-        };
-        grants.try_for_each_concurrent(GRANTS_MAX, grant).await
+    async fn grant(&mut self, grants: Vec<Grant>) -> Result<()> {
+        let remote = &self.remote;
+        let granting = stream::iter(grants).map(|Grant { id, ttl }| async move {
+            remote.once(remote.client.lease_grant(ttl, id).await, EtcdError::LeaseExist)?;
+            Ok::<_, MigrateError>((id, remote.client.keep_alive(id)))
+        });
+        let granted: Vec<_> = granting.buffer_unordered(GRANTS_MAX).try_collect().await?;
+        self.leases.extend(granted);
+        Ok(())
     }
 
     /// Makes the leases those of the source. True if they already were.
-    pub(super) async fn take_leases(&self, source: &Remote) -> Result<bool, Status> {
-        let known: BTreeSet<i64> = self.leases.lock().keys().copied().collect();
+    pub(super) async fn sync_leases(&mut self, source: &Remote) -> Result<bool> {
+        let known: BTreeSet<i64> = self.leases.keys().copied().collect();
         let (granted, ended) = leases::differences(source, known).await?;
         let mut was_equal = granted.is_empty();
         self.grant(granted).await?;
+        let Etcd { remote, leases, .. } = self;
         for id in ended {
             // The deletion of its keys may not have been replayed yet.
-            if !self.remote.has_keys(id).await? {
-                self.leases.lock().remove(&id);
-                self.remote.revoke(id).await?;
+            if remote.checked(remote.client.lease_time_to_live(id, true).await)?.keys.is_empty() {
+                leases.remove(&id);
+                remote.once(remote.client.lease_revoke(id).await, EtcdError::LeaseNotFound)?;
                 was_equal = false;
             }
         }
@@ -164,44 +140,38 @@ impl Etcd {
     }
 }
 
-impl ReplayTarget for Etcd {
+impl Replica for Etcd {
     fn revision(&self) -> i64 {
         self.revision
     }
 
-    async fn compact(&self, revision: i64) -> Result<(), String> {
-        self.remote.compact(revision).await.map_err(text)
+    async fn compact(&self, revision: i64) -> Result<()> {
+        if revision <= 0 || revision > self.revision {
+            return Ok(());
+        }
+        let request = pb::CompactionRequest { revision, physical: false };
+        self.remote.once(self.remote.client.compact(request).await, EtcdError::Compacted)
     }
 
-    async fn hash(&self, revision: i64) -> Result<RemoteHash, String> {
-        self.remote.hash(revision).await.map_err(text)
+    async fn hash(&self, revision: i64) -> Result<Option<(u32, i64)>> {
+        Ok(self.remote.hash(revision).await?.map(|hashed| (hashed.hash, hashed.compact_revision)))
+    }
+
+    async fn page(&self, revision: i64, key: Bytes) -> Result<Option<Page>> {
+        let (range_end, limit) = (EVERY_KEY, PAGE_KEYS);
+        let request = pb::RangeRequest { key, range_end, revision, limit, ..Default::default() };
+        let found = self.remote.range(request).await?;
+        Ok(found.map(|found| Page { is_last: !found.more, keys: found.kvs }))
     }
 }
 
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        self.renewing.abort();
-    }
-}
-
-/// Renews all leases again and again.
-async fn renew(remote: Arc<Remote>, leases: Leases) {
-    loop {
-        let (ids, shortest) = {
-            let leases = leases.lock();
-            let ids: Vec<i64> = leases.keys().copied().collect();
-            (ids, leases.values().min().copied())
-        };
-        // The next round comes soon, and a lease that has ended shows in the revision.
-        let _ = timeout(RENEWAL_INTERVAL_MAX, remote.keep_alive(ids)).await;
-        let ttl =
-            Duration::from_secs(shortest.and_then(|ttl| u64::try_from(ttl).ok()).unwrap_or(60));
-        sleep((ttl / RENEWALS_PER_TTL).clamp(RENEWAL_INTERVAL_MIN, RENEWAL_INTERVAL_MAX)).await;
-    }
+/// Makes a transaction. It may be sent twice, so the second time must do no harm.
+async fn txn(etcd: &Remote, request: &pb::TxnRequest) -> Result<pb::TxnResponse> {
+    etcd.repeatable("/etcdserverpb.KV/Txn", request).await
 }
 
 /// The transaction for many deletions. Keys that had no live keys between them are deleted as a range.
-async fn deletions(source: &Remote, revision: &Revision) -> Result<pb::TxnRequest, Status> {
+async fn deletions(source: &Remote, revision: &Revision) -> Result<pb::TxnRequest> {
     let events = revision.events.iter().filter_map(|event| Some(&event.kv.as_ref()?.key));
     let keys: Vec<&Bytes> = events.collect();
     let mut open: Vec<&[&Bytes]> = keys.chunk_by(|one, next| one < next).rev().collect();
@@ -212,7 +182,7 @@ async fn deletions(source: &Remote, revision: &Revision) -> Result<pb::TxnReques
             continue;
         };
         let live = source.count(first, key_after(last), revision.main - 1).await?;
-        if live == run.len() as u64 {
+        if live.ok_or(BackError::Compacted(revision.main))? == run.len() as i64 {
             success.push(deletion(first, key_after(last)));
         } else {
             let (left, right) = run.split_at(run.len() / 2);

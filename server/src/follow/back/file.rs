@@ -10,10 +10,10 @@ use kvorum_etcd_data::EtcdData;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::SAVED;
-use crate::follow::remote::{Remote, text};
+use super::{BackError, SAVED};
+use crate::follow::error::{MigrateError, Result};
+use crate::follow::remote::Remote;
 use crate::follow::snapshot::receive;
-use crate::follow::unblock::unblock_writes;
 
 /// Number of backups that may lack the last writes, because the member that made them was behind.
 const ATTEMPTS_MAX: usize = 5;
@@ -21,18 +21,14 @@ const ATTEMPTS_MAX: usize = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Saves everything for `etcdutl snapshot restore`. The cluster takes no more writes, unless this fails.
-pub(super) async fn save_and_stop_writes(source: &Remote, file: &Path) -> Result<(), String> {
+pub(super) async fn save_and_stop_writes(source: &Remote, file: &Path) -> Result<()> {
     if file.exists() {
-        return Err(format!("{} exists already", file.display()));
+        return Err(BackError::FileExists(file.to_owned()).into());
     }
     let begun = Instant::now();
-    let saved = save(source, file).await;
-    let revision = match saved {
+    let revision = match save(source, file).await {
         Ok(revision) => revision,
-        Err(error) => {
-            unblock_writes(source, SAVED).await;
-            return Err(format!("{error}; the cluster takes writes again"));
-        }
+        Err(error) => return Err(BackError::roll_back(source, SAVED, error).await.into()),
     };
     println!(
         "saved revision {revision} in {} ms, and the cluster takes no more writes",
@@ -47,24 +43,23 @@ pub(super) async fn save_and_stop_writes(source: &Remote, file: &Path) -> Result
 }
 
 /// Stops the writes, and saves everything up to the last one.
-async fn save(source: &Remote, file: &Path) -> Result<i64, String> {
-    source.block_writes(SAVED).await.map_err(text)?;
-    let last = source.revision(true).await.map_err(text)?;
+async fn save(source: &Remote, file: &Path) -> Result<i64> {
+    source.raise_alarm(SAVED).await?;
+    let last = source.revision(true).await?;
     let part = file.with_added_extension("part");
     for _ in 0..ATTEMPTS_MAX {
+        // Each call goes to the next member.
         receive(source, &part).await?;
         let opened = part.clone();
         let data = spawn_blocking(move || EtcdData::open(Arc::new(RealDisk::new()), &opened, None));
-        let data = data.await.map_err(|error| error.to_string())?;
-        let data = data.map_err(|error| error.to_string())?;
+        let data = data.await.map_err(BackError::backup)?.map_err(BackError::backup)?;
         if data.revision() == last {
-            publish(&part, file).map_err(|error| format!("{}: {error}", file.display()))?;
+            publish(&part, file).map_err(MigrateError::of_file(file))?;
             return Ok(last);
         }
-        source.use_next_member();
         sleep(RETRY_DELAY).await;
     }
-    Err(format!("no member has revision {last}"))
+    Err(BackError::NoMemberHas(last).into())
 }
 
 /// Gives a complete backup its name, durably.

@@ -3,39 +3,33 @@
 //! The password is no secret. Before and after, everybody may write to this etcd, and this keeps away only clients that
 //! already know its address. A user that everybody knows lets an interrupted run go on.
 
-use std::time::Duration;
-
 use kvorum_auth::{Change, ROOT, Rules, Secret};
-use tokio::time::sleep;
-use tonic::Status;
+use kvorum_client::{Error, EtcdError};
+use tonic::Code;
 
 use crate::config::SourceUser;
+use crate::follow::error::Result;
 use crate::follow::remote::Remote;
+use crate::relay::revision_request;
 
 /// The password of the user `root`, which etcd needs for authentication.
 const PASSWORD: &str = "kvorum migrate back";
 /// The least that bcrypt takes: there is nothing to protect.
 const HASH_COST: u32 = 4;
 
-/// The revision of users and roles in a cluster that never had any.
-const NO_USERS: u64 = 1;
-
-/// Pause before authentication is disabled again after an error.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Users and roles for a database: clients of the etcd that is restored from it cannot write.
-pub(super) fn closed() -> Result<Rules, String> {
-    let hash = bcrypt::hash_with_result(PASSWORD, HASH_COST).map_err(|error| error.to_string())?;
+/// Returns rules without users so that clients of the etcd that is restored with them cannot write.
+pub(super) fn closed(rules: &Rules) -> Rules {
+    let hash = bcrypt::hash_with_result(PASSWORD, HASH_COST).expect("password and cost are valid");
     let password = Some(Secret::new(hash.format_for_version(bcrypt::Version::TwoA)));
-    let mut rules = Rules::default();
+    let mut rules = rules.clone();
     for change in [
         Change::AddUser { name: ROOT.to_owned(), password },
         Change::GrantRole { user: ROOT.to_owned(), role: ROOT.to_owned() },
         Change::Enable,
     ] {
-        rules.apply(change).map_err(|error| error.to_string())?;
+        rules.apply(change).expect("there are no users");
     }
-    Ok(rules)
+    rules
 }
 
 /// The state of the guard.
@@ -50,47 +44,51 @@ pub(super) enum Guard {
 }
 
 impl Guard {
-    /// Finds the guard of an etcd, and changes nothing there. Further requests are sent as its user.
-    pub(super) async fn find(etcd: &Remote) -> Result<Guard, Status> {
-        if !etcd.has_authentication().await? {
-            return Ok(Guard::Open);
+    /// Finds the guard of an etcd, and changes nothing there. Returns it with the etcd as a user who may write.
+    pub(super) async fn find(etcd: &Remote) -> Result<(Guard, Remote)> {
+        let nobody = etcd.checked(etcd.client.on_behalf_of(None))?;
+        match nobody.range(revision_request(true)).await {
+            Err(Error::Etcd(EtcdError::UserEmpty)) => {}
+            read => return etcd.checked(read).map(|_| (Guard::Open, etcd.clone())),
         }
-        if !etcd.accepts(&user()).await {
-            return Ok(Guard::OwnUsers);
+        let closed = etcd.as_user(Some(user()))?;
+        match closed.client.range(revision_request(true)).await {
+            // The second is the answer for a root without a password.
+            Err(error)
+                if error.etcd() == Some(EtcdError::AuthFailed) || error.code() == Code::Unknown =>
+            {
+                Ok((Guard::OwnUsers, etcd.clone()))
+            }
+            read => etcd.checked(read).map(|_| (Guard::Closed, closed)),
         }
-        etcd.sign_in_as(Some(user()));
-        Ok(Guard::Closed)
     }
 
     /// Closes an open etcd to all others, unless the kvorum has users, who are in the etcd as well.
-    pub(super) async fn close(self, source: &Remote, etcd: &Remote) -> Result<Guard, Status> {
-        let has_users = source.auth_revision().await?.is_some_and(|revision| revision > NO_USERS);
-        if self != Guard::Open || has_users {
-            return Ok(self);
+    pub(super) async fn close(self, source: &Remote, etcd: Remote) -> Result<(Guard, Remote)> {
+        if self != Guard::Open || !source.accounts().await?.users.is_empty() {
+            return Ok((self, etcd));
         }
-        etcd.add_root(&user()).await?;
-        etcd.set_authentication(true).await?;
-        etcd.sign_in_as(Some(user()));
-        Ok(Guard::Closed)
+        etcd.once(etcd.client.user_add(ROOT, PASSWORD).await, EtcdError::UserAlreadyExist)?;
+        etcd.checked(etcd.client.user_grant_role(ROOT, ROOT).await)?;
+        etcd.checked(etcd.client.auth_enable().await)?;
+        Ok((Guard::Closed, etcd.as_user(Some(user()))?))
     }
+}
 
-    /// Lets everybody write. Tries until that has succeeded, since the other cluster takes no writes any more.
-    pub(super) async fn open(self, etcd: &Remote) {
-        if self != Guard::Closed {
-            return;
-        }
-        while let Err(error) = etcd.set_authentication(false).await {
-            eprintln!(
-                "cannot disable authentication in the etcd, trying again: {}",
-                error.message()
-            );
-            sleep(RETRY_DELAY).await;
-        }
-        etcd.sign_in_as(None);
-        if let Err(error) = etcd.remove_user(ROOT).await {
-            eprintln!("the user {ROOT} is left in the etcd, delete it: {}", error.message());
-        }
+/// Returns an etcd as a user who may write there. Only one that `may_be_guarded` is asked.
+pub(in crate::follow) async fn sign_in(etcd: &Remote, may_be_guarded: bool) -> Result<Remote> {
+    if may_be_guarded { Ok(Guard::find(etcd).await?.1) } else { Ok(etcd.clone()) }
+}
+
+/// Lets everybody write to the copy of a kvorum without users. With `is_unfinished`, an earlier attempt may have left the
+/// guard's user there.
+pub(in crate::follow) async fn open(etcd: &Remote, is_unfinished: bool) -> Result<()> {
+    match Guard::find(etcd).await? {
+        (Guard::Closed, closed) => drop(closed.checked(closed.client.auth_disable().await)?),
+        (Guard::Open, _) if is_unfinished => {}
+        (Guard::Open | Guard::OwnUsers, _) => return Ok(()),
     }
+    etcd.once(etcd.client.user_delete(ROOT).await, EtcdError::UserNotFound)
 }
 
 /// The user who may write to a closed etcd.

@@ -2,7 +2,6 @@
 
 use std::io::{IsTerminal, stdin};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
@@ -10,16 +9,18 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::etcd::Etcd;
-use super::guard::Guard;
-use super::precheck::{TargetState, check_target};
-use super::{FOLLOWS, SAVED, copy, file};
+use super::guard::{self, Guard};
+use super::members::Members;
+use super::precheck::{TargetState, check_target, check_users};
+use super::{BackError, SAVED, copy, file};
 use crate::config::{BackSettings, BackTarget, SourceSettings};
-use crate::follow::changes::{Changes, Received, Revision};
-use crate::follow::compare::compare;
+use crate::follow::changes::{Changes, Revision};
+use crate::follow::compare::{History, compare_all};
+use crate::follow::error::{MigrateError, Result};
 use crate::follow::progress::{Progress, ProgressTracker, TimeLeft};
-use crate::follow::remote::{Remote, text};
+use crate::follow::remote::Remote;
 use crate::follow::take_over::{COMPARISON_IN_PAUSE_MAX, PAUSE_MAX};
-use crate::follow::unblock::unblock_writes;
+use crate::relay::{FOLLOWING, PAUSED};
 
 /// Interval at which the revision of the kvorum is asked for, and the number of polls between two messages.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -45,128 +46,143 @@ pub(crate) async fn run(settings: &BackSettings) -> ExitCode {
     }
 }
 
-async fn migrate_back(settings: &BackSettings) -> Result<(), String> {
-    let source = Arc::new(Remote::new(&settings.source)?);
+async fn migrate_back(settings: &BackSettings) -> Result<()> {
+    let source = Remote::new(&settings.source)?;
     match &settings.target {
         BackTarget::File(path) => {
-            is_blocked(&source, SAVED).await?;
+            has_alarm(&source, &[SAVED]).await?;
             file::save_and_stop_writes(&source, path).await
         }
         BackTarget::Copy(path) => {
-            is_blocked(&source, SAVED).await?;
+            has_alarm(&source, &[SAVED]).await?;
             copy::save(&source, path).await
         }
         BackTarget::Etcd(endpoints) => {
-            let endpoints = endpoints.clone();
-            let target = SourceSettings { endpoints, ..settings.source.clone() };
-            follow(source, Remote::new(&target)?, settings.is_ready_at_once).await
+            let target = SourceSettings { endpoints: endpoints.clone(), ..settings.source.clone() };
+            follow(source, Remote::new(&target)?, settings).await
         }
     }
 }
 
-/// True if the kvorum takes no writes since an earlier run with the same target, which raised the alarm as `alarm_member`.
-/// Fails if somebody else has raised it.
-async fn is_blocked(source: &Remote, alarm_member: u64) -> Result<bool, String> {
-    let alarm_members = source.corrupt_alarms().await.map_err(text)?;
-    let Some(other) = alarm_members.iter().find(|other| **other != alarm_member) else {
-        return Ok(!alarm_members.is_empty());
-    };
-    let reason = match *other {
-        FOLLOWS => "it follows an etcd, and has not taken over from it".to_owned(),
-        SAVED => "its data was saved by `migrate back --to FILE`. If no etcd serves that, run `kvorumctl alarm disarm`"
-            .to_owned(),
-        _ => format!(
-            "another etcd has taken over from it, or its members hold different data (alarm CORRUPT of {other:x}, see \
-             kvorumctl alarm list)"
-        ),
-    };
-    Err(format!("{} takes no writes: {reason}", source.url()))
+/// True if the first of the `expected` alarms stands in the kvorum. Fails if one stands that is not among them.
+async fn has_alarm(source: &Remote, expected: &[u64]) -> Result<bool> {
+    let alarm_members = source.corrupt_alarms().await?;
+    match alarm_members.iter().find(|alarm| !expected.contains(alarm)) {
+        Some(&alarm) => Err(BackError::NoWrites { endpoints: source.endpoints(), alarm }.into()),
+        None => Ok(alarm_members.contains(&expected[0])),
+    }
 }
 
 /// Lets an etcd follow and take over.
-async fn follow(source: Arc<Remote>, etcd: Remote, is_ready_at_once: bool) -> Result<(), String> {
-    let guard = Guard::find(&etcd).await.map_err(text)?;
-    let alarm_member = etcd.cluster().await.map_err(text)?;
-    let is_blocked = is_blocked(&source, alarm_member).await?;
-    if let TargetState::HasTakenOver(revision) =
-        check_target(&source, &etcd, guard, is_blocked).await?
-    {
+async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result<()> {
+    let (guard, signed_in) = Guard::find(&etcd).await?;
+    let cluster = signed_in.cluster().await?;
+    let members = Members::new(&source, &etcd, cluster, settings.source.user.clone());
+    let is_fenced = has_alarm(&source, &[cluster, PAUSED.member.0, FOLLOWING.member.0]).await?;
+    let has_taken_over = match source.corrupt_alarms().await?.contains(&FOLLOWING.member.0) {
+        true => {
+            members.confirm_hand_over().await?;
+            TargetState::HasTakenOver(source.revision(true).await?)
+        }
+        false => check_target(&source, &signed_in, guard, is_fenced).await?,
+    };
+    if let TargetState::HasTakenOver(revision) = has_taken_over {
         println!("the etcd has taken over already, and has revision {revision}");
         return Ok(());
     }
-    let guard = guard.close(&source, &etcd).await.map_err(text)?;
+    let (guard, signed_in) = guard.close(&source, signed_in).await?;
     if guard != Guard::Closed {
         eprintln!("keep clients away from the etcd until it has taken over: they can write to it");
     }
-    if is_blocked {
+    check_users(&source, &signed_in, guard).await?;
+    let members = if is_fenced {
         eprintln!("an earlier take-over was interrupted, and nobody takes writes: finishing it");
-    }
-    let etcd = Etcd::open(Arc::new(etcd)).await.map_err(text)?;
-    let mut follower = Follower::new(source, etcd, alarm_member, is_blocked);
-    match follower.switch_over(guard, is_ready_at_once || is_blocked).await {
-        Err(error) if follower.is_blocked => {
-            unblock_writes(&follower.source, alarm_member).await;
-            Err(format!("{error}; the kvorum takes writes again"))
+        None
+    } else {
+        members.prepare(settings.is_forced).await?
+    };
+    let mut follower = Follower::new(&source, Etcd::open(signed_in).await?, guard);
+    let alarm = if members.is_some() { PAUSED.member.0 } else { cluster };
+    let paused = follower.catch_up_and_pause(
+        members.as_ref(),
+        alarm,
+        settings.is_ready_at_once || is_fenced,
+    );
+    let begun = match paused.await {
+        Err(error) if is_fenced || follower.is_paused => {
+            return Err(BackError::roll_back(&source, alarm, error).await.into());
         }
-        result => result,
+        paused => paused?,
+    };
+    match &members {
+        Some(members) => members.hand_over(begun + PAUSE_MAX).await?,
+        None if guard == Guard::Closed => {
+            guard::open(&etcd, true)
+                .await
+                .map_err(|error| BackError::StillGuarded(Box::new(error)))?;
+        }
+        None => {}
     }
+    let (revision, pause) = (follower.etcd.revision, begun.elapsed().as_millis());
+    println!("the etcd took over at revision {revision}: nobody took writes for {pause} ms");
+    match members {
+        Some(_) => {
+            println!("kvorum passes all requests on to it: move the clients, then stop kvorum")
+        }
+        None => println!("kvorum refuses writes, and its reads are stale: move the clients now"),
+    }
+    Ok(())
 }
 
 /// An etcd that follows a kvorum.
-struct Follower {
-    source: Arc<Remote>,
+struct Follower<'a> {
+    source: &'a Remote,
     etcd: Etcd,
+    guard: Guard,
     changes: Changes,
     /// Revisions that were received and not replayed yet.
     received: IntoIter<Revision>,
     progress: ProgressTracker,
-    /// The id of the etcd cluster, which names it in the alarm of the kvorum.
-    alarm_member: u64,
-    /// True if the kvorum may refuse writes, and the etcd has not taken over yet.
-    is_blocked: bool,
+    /// True once the kvorum may have stopped taking writes.
+    is_paused: bool,
 }
 
-impl Follower {
-    fn new(source: Arc<Remote>, etcd: Etcd, alarm_member: u64, is_blocked: bool) -> Follower {
-        let changes = Changes::since(source.clone(), etcd.revision.saturating_add(1));
-        let received = Vec::new().into_iter();
-        Follower {
-            source,
-            etcd,
-            changes,
-            received,
-            progress: ProgressTracker::new(),
-            alarm_member,
-            is_blocked,
-        }
+impl Follower<'_> {
+    fn new(source: &Remote, etcd: Etcd, guard: Guard) -> Follower<'_> {
+        let changes = Changes::after(source, etcd.revision);
+        let (received, progress) = (Vec::new().into_iter(), ProgressTracker::new());
+        Follower { source, etcd, guard, changes, received, progress, is_paused: false }
     }
 
-    async fn switch_over(&mut self, guard: Guard, is_ready_at_once: bool) -> Result<(), String> {
+    /// Gives the etcd everything, and stops the kvorum's writes by `alarm`. Returns the beginning of that pause.
+    async fn catch_up_and_pause(
+        &mut self,
+        members: Option<&Members<'_>>,
+        alarm: u64,
+        is_ready_at_once: bool,
+    ) -> Result<Instant> {
         self.follow(is_ready_at_once).await?;
-        let others = if self.is_blocked { "" } else { "; the kvorum goes on taking writes" };
-        eprintln!("comparing all data{others}");
-        let comparison = compare(&self.source, &self.etcd).await?;
+        eprintln!("comparing all data");
+        let comparing = Instant::now();
+        let history = compare_all(self.source, &self.etcd).await?;
+        let is_small = comparing.elapsed() <= COMPARISON_IN_PAUSE_MAX;
+        if history != History::Equal {
+            eprintln!("{history}");
+        }
+        if let Some(members) = members {
+            // The members may have changed while the operator has waited.
+            members.set_upstream().await?;
+        }
         let nearing = timeout(LAG_TIME_MAX, self.reduce_lag()).await;
-        nearing.map_err(|_| self.too_slow())??;
+        nearing.map_err(|_| BackError::TooSlow(self.progress.current()))??;
         let begun = Instant::now();
-        self.is_blocked = true;
-        let compares = comparison <= COMPARISON_IN_PAUSE_MAX;
-        let finishing = timeout(PAUSE_MAX, self.finish(compares)).await;
-        finishing
-            .unwrap_or_else(|_| Err(format!("it was not done within {} s", PAUSE_MAX.as_secs())))?;
-        // From here on clients may write to the etcd, so the kvorum must not, whatever happens.
-        self.is_blocked = false;
-        guard.open(&self.etcd.remote).await;
-        println!(
-            "the etcd took over at revision {}: nobody took writes for {} ms",
-            self.etcd.revision,
-            begun.elapsed().as_millis()
-        );
-        Ok(())
+        self.is_paused = true;
+        let finished = timeout(PAUSE_MAX, self.finish(alarm, is_small)).await;
+        finished.unwrap_or(Err(MigrateError::TimedOut(PAUSE_MAX))).map(|()| begun)
     }
 
     /// Follows until nothing is left and the operator wants the etcd to take over.
-    async fn follow(&mut self, is_ready_at_once: bool) -> Result<(), String> {
+    async fn follow(&mut self, is_ready_at_once: bool) -> Result<()> {
         let (mut wanted, mut is_wanted) = (wait_for_enter(), is_ready_at_once);
         let (mut poll_timer, mut polls) = (interval(POLL_INTERVAL), 0_u32);
         poll_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -174,7 +190,7 @@ impl Follower {
         let mut nearer = Instant::now();
         loop {
             tokio::select! {
-                part = self.next() => self.etcd.replay(&self.source, &part?).await?,
+                part = self.next() => self.etcd.replay(self.source, &part?).await?,
                 Some(()) = wanted.recv() => is_wanted = true,
                 _ = poll_timer.tick() => {
                     let progress = self.poll_source(polls, is_wanted).await?;
@@ -185,7 +201,7 @@ impl Follower {
                         _ => nearer = Instant::now(),
                     }
                     if nearer.elapsed() > LAG_TIME_MAX {
-                        return Err(self.too_slow());
+                        return Err(BackError::TooSlow(progress).into());
                     }
                 }
             }
@@ -193,8 +209,8 @@ impl Follower {
     }
 
     /// Asks how far the kvorum is, reports it, and replays what a watch does not show: leases without keys.
-    async fn poll_source(&mut self, count: u32, is_wanted: bool) -> Result<Progress, String> {
-        let newest = self.newest().await?;
+    async fn poll_source(&mut self, count: u32, is_wanted: bool) -> Result<Progress> {
+        let newest = self.source.revision(false).await?;
         self.progress.record(newest, self.etcd.revision);
         let progress = self.progress.current();
         if count.is_multiple_of(POLLS_PER_REPORT) {
@@ -206,24 +222,15 @@ impl Follower {
             eprintln!("{progress}{advice}");
         }
         if count % POLLS_PER_LEASES == POLLS_PER_LEASES - 1 {
-            self.etcd.take_leases(&self.source).await.map_err(text)?;
+            self.etcd.sync_leases(self.source).await?;
         }
         Ok(progress)
     }
 
-    /// The error for an etcd that does not catch up.
-    fn too_slow(&self) -> String {
-        format!(
-            "clients write more to the kvorum than the etcd can repeat, and no take-over would end ({}): the kvorum goes on. \
-             Start this again when there is less load, or stop the writes and move everything at once with --to FILE",
-            self.progress.current()
-        )
-    }
-
     /// Replays revisions until few are missing.
-    async fn reduce_lag(&mut self) -> Result<(), String> {
+    async fn reduce_lag(&mut self) -> Result<()> {
         loop {
-            let newest = self.newest().await?;
+            let newest = self.source.revision(false).await?;
             self.progress.record(newest, self.etcd.revision);
             if newest - self.etcd.revision <= LAG_MAX {
                 return Ok(());
@@ -232,54 +239,40 @@ impl Follower {
         }
     }
 
-    async fn newest(&self) -> Result<i64, String> {
-        self.source.revision(false).await.map_err(text)
-    }
-
     /// The next revisions that the etcd lacks. None is lost if the future is dropped.
-    async fn next(&mut self) -> Result<Vec<Revision>, String> {
-        loop {
-            let part: Vec<Revision> = self.received.by_ref().take(PART_MAX).collect();
-            if !part.is_empty() {
-                return Ok(part);
-            }
-            match self.changes.next().await {
-                Received::Revisions(revisions, _) => self.received = revisions.into_iter(),
-                Received::Lost(error) => {
-                    eprintln!("lost the connection to the kvorum, trying again: {error}");
-                    let from = self.etcd.revision.saturating_add(1);
-                    self.changes = Changes::since(self.source.clone(), from);
+    async fn next(&mut self) -> Result<Vec<Revision>> {
+        if self.received.as_slice().is_empty() {
+            self.received = match self.changes.next().await {
+                Err(MigrateError::Compacted(_)) => {
+                    return Err(BackError::Compacted(self.etcd.revision).into());
                 }
-                Received::Compacted(revision) => {
-                    return Err(format!(
-                        "the kvorum was compacted at revision {revision}, beyond what the etcd has: restore it from a new copy"
-                    ));
-                }
-            }
+                received => received?.into_iter(),
+            };
         }
+        Ok(self.received.by_ref().take(PART_MAX).collect())
     }
 
-    async fn catch_up(&mut self, revision: i64) -> Result<(), String> {
+    async fn catch_up(&mut self, revision: i64) -> Result<()> {
         while self.etcd.revision < revision {
             let part = self.next().await?;
-            self.etcd.replay(&self.source, &part).await?;
+            self.etcd.replay(self.source, &part).await?;
         }
         Ok(())
     }
 
     /// The steps during which nobody takes writes.
-    async fn finish(&mut self, compares: bool) -> Result<(), String> {
-        self.source.block_writes(self.alarm_member).await.map_err(text)?;
-        let last = self.source.revision(true).await.map_err(text)?;
-        self.catch_up(last).await?;
-        while !self.etcd.take_leases(&self.source).await.map_err(text)? {}
+    async fn finish(&mut self, alarm: u64, compares: bool) -> Result<()> {
+        self.source.raise_alarm(alarm).await?;
+        let expected = self.source.revision(true).await?;
+        self.catch_up(expected).await?;
+        while !self.etcd.sync_leases(self.source).await? {}
+        check_users(self.source, &self.etcd.remote, self.guard).await?;
         if compares {
-            compare(&self.source, &self.etcd).await?;
+            compare_all(self.source, &self.etcd).await?;
         }
-        let found = self.etcd.remote.revision(true).await.map_err(text)?;
-        match found == last {
-            true => Ok(()),
-            false => Err(format!("the etcd has revision {found} where the kvorum ends at {last}")),
+        match self.etcd.remote.revision(true).await? {
+            found if found == expected => Ok(()),
+            found => Err(BackError::ChangedByOthers { found, expected }.into()),
         }
     }
 }

@@ -9,21 +9,30 @@
 //! An etcd cannot be kept from taking writes and replay revisions at once, as a kvorum can. So authentication is enabled in
 //! the copy, and only a user with a known password may write until the etcd takes over ([`guard`]). A write of anybody else
 //! shows in its revision. A revision is a write request of its own there; [`pipeline`] keeps many of them in order.
+//!
+//! | step of a hand-over | by | kvorum | etcd |
+//! |---|---|---|---|
+//! | tell each member of the etcd | this command | writes | guarded |
+//! | pause; replay the last revisions and leases | this command | paused | guarded |
+//! | follow the etcd: the point of no return | kvorum's leader | following, paused | guarded |
+//! | open the etcd, and resume | kvorum's leader | following | writes |
+//!
+//! The leader ends a pause that this command has abandoned. Members that cannot pass requests on are fenced instead, for good.
 
 mod copy;
+mod error;
 mod etcd;
 mod file;
 mod guard;
 mod live;
+mod members;
 mod pipeline;
 mod precheck;
 
+pub(crate) use error::BackError;
+pub(super) use guard::{open as open_guard, sign_in};
 pub(crate) use live::run;
 
-use super::ALARM_MEMBER;
-
-/// The member id in the alarm of a kvorum whose data was saved for an etcd: `kvback` in ASCII. An etcd that takes over has
-/// the id of its cluster there.
+/// The member id in the alarm of a kvorum whose data was saved for an etcd: `kvback` in ASCII. A kvorum that is fenced for
+/// a running etcd has the id of that cluster there.
 const SAVED: u64 = 0x6b76_6261_636b;
-/// The one in a kvorum that follows an etcd itself.
-const FOLLOWS: u64 = ALARM_MEMBER.0;

@@ -24,7 +24,7 @@ use kvorum_proto::api::etcdserverpb::response_op::Response;
 use kvorum_proto::api::mvccpb::Event;
 use kvorum_proto::api::mvccpb::event::EventType;
 
-use crate::follow::api::revision_of;
+use super::BackError;
 use crate::follow::changes::Revision;
 use crate::follow::commands::transaction;
 
@@ -131,21 +131,18 @@ impl<'a> RevisionPipeline<'a> {
         &mut self,
         Span { first, last }: Span,
         answer: &pb::TxnResponse,
-    ) -> Result<(), String> {
-        let (revision, place) = (revision_of(answer.header), made(answer));
+    ) -> Result<(), BackError> {
+        let (revision, place) = (answer.header.map_or(0, |header| header.revision), made(answer));
         let newest = self.open.back().map_or(last, |newest| newest.revision.main);
         let open = self.open.iter_mut().find(|open| open.revision.main == first);
         open.expect("a revision is open while a request begins with it").requests -= 1;
         self.requests -= 1;
         let wanted = place.map_or(newest, |place| first + place);
         if revision > wanted || (place.is_some() && revision != wanted) {
-            return Err(changed_by_others(revision, wanted));
+            return Err(BackError::ChangedByOthers { found: revision, expected: wanted });
         }
         if place.is_none() && revision < last {
-            return Err(format!(
-                "the etcd holds other data than kvorum before revision {}: restore it again",
-                revision + 1
-            ));
+            return Err(BackError::OtherDataBefore(revision + 1));
         }
         if place.is_some()
             && let Some(open) = self.open.iter_mut().find(|open| open.revision.main == revision)
@@ -251,14 +248,6 @@ fn made(mut answer: &pb::TxnResponse) -> Option<i64> {
         (answer, place) = (next, place + 1);
     }
     Some(place)
-}
-
-/// The error for an etcd with other changes than those of the kvorum.
-pub(super) fn changed_by_others(found: i64, wanted: i64) -> String {
-    format!(
-        "the etcd has revision {found} where kvorum has {wanted}, or other changes in it: somebody else has written to it, or \
-         leases have ended; restore it again"
-    )
 }
 
 #[cfg(test)]
@@ -436,7 +425,7 @@ mod tests {
         let other = transaction(&Revision { main: 2, ..puts(9)[7].clone() });
         let (mut etcd, mut pipeline) = (Etcd::new(), RevisionPipeline::new(&revisions));
         etcd.apply(&other);
-        assert!(send(&mut etcd, &mut pipeline).unwrap_err().contains("somebody else"));
+        assert!(send(&mut etcd, &mut pipeline).unwrap_err().to_string().contains("somebody else"));
 
         // The same key, so that no request makes the change of revision 2.
         let (mut etcd, mut pipeline) = (Etcd::new(), RevisionPipeline::new(&revisions));
@@ -448,7 +437,7 @@ mod tests {
 
         let (mut etcd, mut pipeline) = (Etcd::new(), RevisionPipeline::new(&revisions[1..]));
         etcd.apply(&transaction(&revisions[1]));
-        assert!(send(&mut etcd, &mut pipeline).unwrap_err().contains("other data"));
+        assert!(send(&mut etcd, &mut pipeline).unwrap_err().to_string().contains("other data"));
     }
 
     /// The nested transactions of a revision with many changes had no room behind its conditions, so that no etcd took it.

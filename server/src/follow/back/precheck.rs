@@ -1,15 +1,9 @@
 //! Checks of the etcd that is to follow, before anything is changed there.
 
-use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_proto::api::mvccpb::KeyValue;
-use kvorum_proto::errors::EtcdError;
-
+use super::BackError;
 use super::guard::Guard;
-use crate::follow::api::EVERY_KEY;
-use crate::follow::remote::{Remote, is_error, text};
-
-/// Number of keys that are compared.
-const KEYS_MAX: i64 = 100;
+use crate::follow::error::{MigrateError, Result};
+use crate::follow::remote::Remote;
 
 /// The state of an etcd that was restored from a copy of the kvorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -20,56 +14,46 @@ pub(super) enum TargetState {
     HasTakenOver(i64),
 }
 
-/// Finds out whether the etcd has taken over. `is_blocked`: the kvorum takes no writes. Fails if the etcd is no copy of the
-/// kvorum: this command would lock out the clients of any other etcd.
+/// Finds out if the etcd has taken over from a kvorum that `is_fenced`. Fails if the etcd is no copy of the kvorum: this
+/// command would lock out the clients of any other etcd.
 pub(super) async fn check_target(
     source: &Remote,
     etcd: &Remote,
     guard: Guard,
-    is_blocked: bool,
-) -> Result<TargetState, String> {
-    let ours = source.revision(true).await.map_err(text)?;
-    let theirs = etcd.revision(true).await.map_err(text)?;
-    let common = ours.min(theirs);
-    let (kept, copied) = (sample(source, common).await?, sample(etcd, common).await?);
-    if kept.is_none() && theirs < ours {
-        return Err(format!(
-            "the kvorum was compacted beyond revision {theirs} of the etcd: restore the etcd from a new copy"
-        ));
+    is_fenced: bool,
+) -> Result<TargetState> {
+    let (ours, theirs) = (source.revision(true).await?, etcd.revision(true).await?);
+    let revision = ours.min(theirs);
+    let (original, copy) = (source.sample(revision).await?, etcd.sample(revision).await?);
+    if original.is_none() && theirs < ours {
+        return Err(BackError::Compacted(theirs).into());
     }
-    if kept.is_some() && copied.is_some() && kept != copied {
-        return Err(format!(
-            "{} holds other data than {} at revision {common}: is this the etcd that was restored from its copy? Nothing was \
-             changed there",
-            etcd.url(),
-            source.url()
-        ));
+    if original.is_some() && copy.is_some() && original != copy {
+        return Err(MigrateError::OtherData { endpoints: etcd.endpoints(), revision });
     }
-    match is_blocked {
+    match is_fenced {
         true if theirs > ours || (theirs == ours && guard != Guard::Closed) => {
             Ok(TargetState::HasTakenOver(theirs))
         }
-        false if theirs > ours => Err(format!(
-            "{} has revision {theirs}, and the kvorum only {ours}: clients have written to the etcd; restore it again",
-            etcd.url()
-        )),
+        false if theirs > ours => {
+            Err(BackError::ChangedByOthers { found: theirs, expected: ours }.into())
+        }
         _ => Ok(TargetState::Follows),
     }
 }
 
-/// The number of keys at a revision, and the first of them without their values. None if that revision was compacted.
-async fn sample(remote: &Remote, revision: i64) -> Result<Option<(i64, Vec<KeyValue>)>, String> {
-    let question = pb::RangeRequest {
-        key: EVERY_KEY.into(),
-        range_end: EVERY_KEY.into(),
-        revision,
-        limit: KEYS_MAX,
-        keys_only: true,
-        ..pb::RangeRequest::default()
-    };
-    match remote.range(question).await {
-        Ok(found) => Ok(Some((found.count, found.kvs))),
-        Err(error) if is_error(&error, EtcdError::Compacted) => Ok(None),
-        Err(error) => Err(text(error)),
+/// Fails unless the etcd has the users and roles of the kvorum, besides those of its guard.
+pub(super) async fn check_users(source: &Remote, etcd: &Remote, guard: Guard) -> Result<()> {
+    let (ours, mut theirs) = (source.accounts().await?, etcd.accounts().await?);
+    if guard == Guard::Closed {
+        theirs.users.clear();
+        theirs.state.is_enabled = false;
+    }
+    // Only the revision shows a new password.
+    let revisions =
+        ours.state.revision.zip(theirs.state.revision).filter(|_| !ours.users.is_empty());
+    match ours.has_same_content(&theirs) && revisions.is_none_or(|(ours, theirs)| ours <= theirs) {
+        true => Ok(()),
+        false => Err(BackError::UsersDiffer.into()),
     }
 }

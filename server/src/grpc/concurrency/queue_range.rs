@@ -88,7 +88,7 @@ impl QueueRange {
 
 /// A view that includes every write acknowledged before the call.
 pub(super) async fn linearizable_view(context: &Permitted) -> Result<View, CallError> {
-    context.read_barrier().await.map_err(relayed)?;
+    context.admit_read(false).await.map_err(relayed)?;
     context.view().map_err(relayed)
 }
 

@@ -20,7 +20,12 @@ impl Requester {
         context: &Context,
         request: &Bytes,
     ) -> Result<Permit, CallError> {
-        let denied = match self.check_now(context, request) {
+        if context.phase().is_following
+            && let Some(permit) = Box::pin(context.vouch(self, request)).await?
+        {
+            return Ok(permit);
+        }
+        let denied = match self.check_here(context, request) {
             Ok(permit) => return Ok(permit),
             Err(denied) => denied,
         };
@@ -28,16 +33,17 @@ impl Requester {
         if context.leader().is_none() || context.read_barrier().await.is_err() {
             return Err(denied);
         }
-        self.check_now(context, request)
+        self.check_here(context, request)
+    }
+
+    /// The permit for a request, if it can be given without waiting.
+    pub(crate) fn permit_now(&self, context: &Context, request: &Bytes) -> Option<Permit> {
+        if context.phase().is_following { None } else { self.check_here(context, request).ok() }
     }
 
     /// Checks a request under the newest rules that are applied here.
-    pub(crate) fn check_now(
-        &self,
-        context: &Context,
-        request: &Bytes,
-    ) -> Result<Permit, CallError> {
-        match Permit::while_open(context) {
+    fn check_here(&self, context: &Context, request: &Bytes) -> Result<Permit, CallError> {
+        match context.checker().permit_while_open() {
             Some(permit) => Ok(permit),
             None => context.checker().check(self, request),
         }
@@ -55,9 +61,17 @@ impl Requester {
 }
 
 impl Permit {
-    /// The permit for any request while authentication is off.
+    /// The permit for any request while authentication is off, and no etcd is followed.
     pub(crate) fn while_open(context: &Context) -> Option<Permit> {
-        context.checker().permit_while_open()
+        context.checker().permit_while_open().filter(|_| !context.phase().is_following)
+    }
+
+    /// The permit for changes on this member. One that an etcd gave before a take-over is checked anew.
+    pub(crate) fn for_changes(&self, context: &Context) -> Result<Permit, CallError> {
+        match self.is_relayed() && !context.phase().is_following {
+            true => context.checker().renew(self),
+            false => Ok(self.clone()),
+        }
     }
 
     /// Returns an error if the request would not be permitted any more. Call it after taking a view of the keys: the rules

@@ -50,6 +50,19 @@ impl Context {
         kind: CommandKind,
         request: Bytes,
     ) -> Result<PartialReply, CallError> {
+        if self.parts.relay.is_armed() {
+            return Box::pin(self.propose_anywhere(permit, kind, request)).await;
+        }
+        self.propose_here(permit, kind, request).await
+    }
+
+    /// Proposes a request to this cluster's log.
+    pub(super) async fn propose_here(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, CallError> {
         if permit.is_open() {
             return self.propose_once(permit, kind, request).await;
         }
@@ -64,7 +77,7 @@ impl Context {
         request: Bytes,
     ) -> Result<PartialReply, CallError> {
         let old = CallError::from(AuthError::OldRevision);
-        let mut permit = permit.clone();
+        let mut permit = permit.for_changes(self)?;
         for _ in 1..PROPOSALS_MAX {
             // The command was refused as a whole, so it may be proposed again.
             match self.propose_once(&permit, kind, request.clone()).await {

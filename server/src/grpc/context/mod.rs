@@ -15,7 +15,8 @@
 //! - A stream is checked again whenever the rules change, for the user that it was opened by. Its token may have expired by
 //!   then.
 //! - Denials are confirmed: a member that lags behind may not know a permission yet that the client was just given.
-//! - While authentication is off, a check is one load and one branch.
+//! - While authentication is off, a check is two loads and two branches.
+//! - While the cluster follows an etcd, that etcd checks and answers most requests (`relayed.rs`, `vouch.rs`).
 
 mod needs;
 mod permit;
@@ -30,10 +31,13 @@ mod shared;
 mod check;
 mod guarded;
 mod permitted;
+mod relayed;
+mod vouch;
 
 pub(super) use self::needs::{Access, Keys};
-pub(super) use self::permit::{Permit, Requester};
+pub(super) use self::permit::{Origin, Permit, Requester};
 pub(super) use self::permitted::Permitted;
+pub(super) use self::relayed::Relayed;
 pub(crate) use self::shared::Context;
 pub(super) use self::shared::{CLIENT_API_VERSION, requires_leader};
 pub(super) use self::watches::WatchStream;

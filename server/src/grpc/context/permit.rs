@@ -26,6 +26,24 @@ enum State {
     /// The member's own part in a permitted request.
     Member,
     Checked(Arc<Checked>),
+    /// The etcd that this cluster follows lets the client see what this request reads here. It checks the writes itself.
+    Relayed(Arc<(Requester, Bytes)>),
+}
+
+/// The sender of a request that is passed on to an etcd.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    /// This member, for its own part in a permitted request.
+    Member,
+    /// A client whose request arrived while authentication was off.
+    Nobody,
+    Client(&'a Credentials),
+}
+
+impl<'a> Origin<'a> {
+    pub(super) fn token(self) -> Option<&'a [u8]> {
+        if let Origin::Client(credentials) = self { credentials.token() } else { None }
+    }
 }
 
 /// A request that was permitted.
@@ -55,6 +73,14 @@ impl Requester {
     ) -> Requester {
         let credentials = Credentials::of(headers, caller);
         Requester { method, access, credentials, address: caller.address }
+    }
+
+    pub(super) fn origin(&self) -> Origin<'_> {
+        Origin::Client(&self.credentials)
+    }
+
+    pub(super) fn access(&self) -> Access {
+        self.access
     }
 
     /// Begins the line in the audit log for one request of a stream. Other calls get theirs from the service.
@@ -128,7 +154,7 @@ impl Checker<'_> {
         }
         match &permit.0 {
             State::Open => Err(EtcdError::UserEmpty.into()),
-            State::Member => Ok(()),
+            State::Member | State::Relayed(_) => Ok(()),
             State::Checked(checked) => {
                 let is_same = Arc::ptr_eq(&checked.rules, &auth.rules());
                 if is_same && !checked.requester.access.depends_on_leases() {
@@ -144,6 +170,7 @@ impl Checker<'_> {
     pub(super) fn renew(self, permit: &Permit) -> Result<Permit, CallError> {
         match &permit.0 {
             State::Checked(checked) => self.check(&checked.requester, &checked.request),
+            State::Relayed(relayed) => self.check(&relayed.0, &relayed.1),
             State::Open | State::Member => Ok(permit.clone()),
         }
     }
@@ -153,6 +180,26 @@ impl Permit {
     /// The permit of the member itself, for its own part in a request that was permitted.
     pub(super) fn of_member(&self) -> Permit {
         Permit(State::Member)
+    }
+
+    /// The permit for a request that the etcd has vouched for.
+    pub(super) fn relayed(requester: &Requester, request: &Bytes) -> Permit {
+        Permit(State::Relayed(Arc::new((requester.clone(), request.clone()))))
+    }
+
+    /// True if the etcd that the cluster followed has vouched for the request.
+    pub(crate) fn is_relayed(&self) -> bool {
+        matches!(self.0, State::Relayed(_))
+    }
+
+    /// The sender of the requests that this one leads to at an etcd.
+    pub(super) fn origin(&self) -> Origin<'_> {
+        match &self.0 {
+            State::Open => Origin::Nobody,
+            State::Member => Origin::Member,
+            State::Checked(checked) => checked.requester.origin(),
+            State::Relayed(relayed) => relayed.0.origin(),
+        }
     }
 
     /// True if authentication was off when the request arrived.
@@ -188,7 +235,8 @@ impl Permit {
     pub(super) fn sender(&self) -> Sender {
         match &self.0 {
             State::Open => Sender::Nobody,
-            State::Member => Sender::Member,
+            // While the cluster follows, it refuses all commands that change keys or leases.
+            State::Member | State::Relayed(_) => Sender::Member,
             State::Checked(checked) => match &checked.user {
                 None => Sender::Nobody,
                 Some(user) => Sender::User {

@@ -189,11 +189,15 @@ impl Context {
         Ok(done?)
     }
 
-    /// Returns once this member's state may be read. A serializable read waits only on a restarted member that has not
-    /// caught up yet.
+    /// Returns once this member's keys may be read. A serializable read waits only on a restarted member that has not
+    /// caught up yet. A linearizable one also waits for the etcd that the cluster follows.
     pub(crate) async fn admit_read(&self, is_serializable: bool) -> Result<(), CallError> {
         if !is_serializable {
-            return self.read_barrier().await;
+            self.read_barrier().await?;
+            if self.phase().is_following {
+                Box::pin(self.upstream_barrier()).await?;
+            }
+            return Ok(());
         }
         if self.parts.member.has_caught_up() {
             return Ok(());

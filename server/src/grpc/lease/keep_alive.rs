@@ -154,15 +154,15 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
                     let header = self.context.header(self.context.reader().store().revision());
                     let audited =
                         self.requester.audit(self.context.parts.audit.as_ref(), || encoded.clone());
-                    let checked = self.requester.check_now(&self.context, &encoded);
-                    let next = checked.as_ref().ok().filter(|_| self.pending.is_empty());
+                    let checked = self.requester.permit_now(&self.context, &encoded);
+                    let next = checked.as_ref().filter(|_| self.pending.is_empty());
                     match next.and_then(|permit| renew_now(&self.context, permit, LeaseId(id))) {
                         Some(ttl) => {
                             audited.end(None);
                             put(&LeaseKeepAliveResponse { header, id, ttl }, answers)?;
                         }
                         None => {
-                            let checked = checked.map_err(|_| (self.requester.clone(), encoded));
+                            let checked = checked.ok_or_else(|| (self.requester.clone(), encoded));
                             let context = self.context.clone();
                             let answer = answer(context, checked, (header, id), audited);
                             self.pending.push_back(Box::pin(answer));
@@ -198,7 +198,7 @@ fn put(answer: &LeaseKeepAliveResponse, answers: &mut BytesMut) -> Result<(), Ca
     Ok(())
 }
 
-/// Answers a request. One that was denied is checked once more, after this member has caught up.
+/// Answers a request. One without a permit is checked first.
 async fn answer(
     context: Arc<Context>,
     checked: Result<Permit, (Requester, Bytes)>,

@@ -11,7 +11,13 @@ pub(in super::super) async fn renew(
     permit: &Permit,
     id: LeaseId,
 ) -> Result<i64, CallError> {
-    Ok(counted(context, context.parts.member.keep_alive(permit, id).await?))
+    if context.parts.relay.is_armed()
+        && let Some(ttl) = Box::pin(context.renew_upstream(permit, id)).await?
+    {
+        return Ok(ttl);
+    }
+    let permit = permit.for_changes(context)?;
+    Ok(counted(context, context.parts.member.keep_alive(&permit, id).await?))
 }
 
 /// Keeps a lease alive if that is possible without waiting.

@@ -6,6 +6,9 @@
 //! nothing before the rules under which it was written.
 //!
 //! A watcher goes on when its token expires, and when rules change that its user does not need.
+//!
+//! While the cluster follows an etcd, only new watchers are checked, and by the etcd. Their users are not known here. So
+//! their call ends at the first change of the rules after the take-over, with an error after which clients watch again.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,6 +21,7 @@ use kvorum_proto::wire::{RangeRequest, WatchCreateRequest};
 use kvorum_watch::Reply;
 use parking_lot::Mutex;
 use prost::Message;
+use tonic::Code;
 
 use super::super::context::{Context, Permit, Requester, WatchStream};
 use crate::auth::Identity;
@@ -36,12 +40,21 @@ struct State {
     requested: VecDeque<Option<(Checked, Arc<Rules>)>>,
     /// The watchers that were checked, by watch id.
     checked: BTreeMap<i64, Checked>,
-    /// The watchers created while authentication was off.
+    /// The watchers created while authentication was off, or while the cluster followed an etcd.
     unchecked: BTreeSet<i64>,
     /// Watchers that have ended here, and whose end the hub has not confirmed yet.
     ended: BTreeSet<i64>,
     /// The rules that all watchers were checked against. `None` if they must be checked again.
     rules: Option<Arc<Rules>>,
+    /// The version of this member's rules when the call was last seen to run under those of an etcd.
+    followed: Option<RulesVersion>,
+}
+
+/// The auth revision, and true if authentication is enabled: enabling it does not raise the revision.
+type RulesVersion = (u64, bool);
+
+fn version(rules: &Rules) -> RulesVersion {
+    (rules.revision(), rules.is_enabled())
 }
 
 /// A permitted watcher.
@@ -56,12 +69,13 @@ impl WatchGuard {
         WatchGuard { requester, state: Mutex::default() }
     }
 
-    /// Checks a create request. If it is refused, returns the reason to tell the client.
+    /// Checks a create request. If it is refused, returns the reason to tell the client. An error ends the call: the etcd
+    /// that decides could not be asked.
     pub(super) async fn admit(
         &self,
         context: &Context,
         request: &WatchCreateRequest,
-    ) -> Result<Permit, &'static str> {
+    ) -> Result<Result<Permit, &'static str>, CallError> {
         let audited = self.requester.audit(context.parts.audit.as_ref(), || range_of(request));
         let permitted = match Permit::while_open(context) {
             // As in etcd, this is refused before anybody is asked for a permission.
@@ -75,8 +89,18 @@ impl WatchGuard {
         audited.end(permitted.as_ref().err());
         let admitted = permitted.as_ref().ok().and_then(Permit::admitted);
         let checked = admitted.map(|(user, range, rules)| (Checked { user, range }, rules));
-        self.state.lock().requested.push_back(checked);
-        permitted.map_err(|error| reason(&error))
+        let mut state = self.state.lock();
+        state.requested.push_back(checked);
+        match permitted {
+            Ok(permit) => {
+                if permit.is_relayed() {
+                    state.followed = Some(version(&context.reader().auth().rules()));
+                }
+                Ok(Ok(permit))
+            }
+            Err(error) if error.code() == Code::Unavailable => Err(error),
+            Err(error) => Ok(Err(reason(&error))),
+        }
     }
 
     /// Checks the watchers again if the rules have changed, and removes the replies that the client may not get. `replies`
@@ -99,11 +123,18 @@ impl WatchGuard {
             return Ok(());
         }
         let rules = auth.rules();
+        if context.phase().is_following {
+            state.followed = Some(version(&rules));
+            return Ok(());
+        }
         if state.rules.as_ref().is_some_and(|checked| Arc::ptr_eq(checked, &rules)) {
             return Ok(());
         }
-        if !state.unchecked.is_empty() {
-            return Err(EtcdError::UserEmpty.into());
+        match state.followed {
+            _ if state.unchecked.is_empty() => {}
+            Some(followed) if followed == version(&rules) => {}
+            Some(_) => return Err(CallError::RulesChanged),
+            None => return Err(EtcdError::UserEmpty.into()),
         }
         let before = state.rules.replace(rules.clone()).unwrap_or(rules);
         let check = |watcher: &Checked| {

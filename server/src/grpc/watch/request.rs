@@ -21,7 +21,7 @@ pub(super) async fn forward(
     let stream = &shared.stream;
     match request.request_union {
         Some(RequestUnion::CreateRequest(request)) => {
-            match shared.guard.admit(context, &request).await {
+            match shared.guard.admit(context, &request).await? {
                 Ok(permit) => stream.create(&permit, create(&request)),
                 Err(reason) => stream.refuse(reason),
             }

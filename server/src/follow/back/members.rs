@@ -1,0 +1,130 @@
+//! The orders to the kvorum's members, which pass requests on to the etcd after the hand-over.
+
+use std::time::{Duration, Instant};
+
+use kvorum_proto::admin::{
+    HandOverRequest, HandOverResponse, SetUpstreamRequest, SetUpstreamResponse,
+};
+use tokio::time::sleep;
+use tonic::Code;
+
+use super::BackError;
+use crate::config::SourceUser;
+use crate::follow::error::{MigrateError, Result};
+use crate::follow::remote::{Remote, RemoteMember};
+use crate::relay::{FOLLOWING, PAUSED};
+
+const SET_UPSTREAM: &str = "/kvorum.admin.v1.Migration/SetUpstream";
+const HAND_OVER: &str = "/kvorum.admin.v1.Migration/HandOver";
+
+/// Time after which the kvorum has ended a pause in one way or the other, if it has a leader.
+const DECISION_TIME_MAX: Duration = Duration::from_secs(30);
+/// Pause between two looks at the kvorum's alarms.
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The members of the kvorum.
+pub(super) struct Members<'a> {
+    source: &'a Remote,
+    upstream: SetUpstreamRequest,
+}
+
+impl<'a> Members<'a> {
+    /// `cluster_id` is that of the etcd, and `user` has the role `root` there.
+    pub(super) fn new(
+        source: &'a Remote,
+        etcd: &Remote,
+        cluster_id: u64,
+        user: Option<SourceUser>,
+    ) -> Members<'a> {
+        let (user, password) = user.map(|user| (user.name, user.password)).unwrap_or_default();
+        let endpoints = etcd.client.config().endpoints.clone();
+        Members { source, upstream: SetUpstreamRequest { endpoints, cluster_id, user, password } }
+    }
+
+    /// Tells each member of the etcd. None if the kvorum has to be fenced instead: it is too old or embedded, or `is_forced`.
+    pub(super) async fn prepare(self, is_forced: bool) -> Result<Option<Members<'a>>> {
+        match self.set_upstream().await {
+            Ok(()) => return Ok(Some(self)),
+            Err(MigrateError::Call { source, .. }) if source.code() == Code::Unimplemented => {
+                eprintln!(
+                    "warning: a member is embedded, or older than 0.3.0, and will pass no requests on"
+                );
+            }
+            Err(MigrateError::Back(BackError::MemberCannotRelay { name, reason })) if is_forced => {
+                eprintln!(
+                    "warning: kvorum will pass no requests on, because {name} cannot: {reason}"
+                );
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn set_upstream(&self) -> Result<()> {
+        for RemoteMember { name, endpoint } in self.source.members().await? {
+            let reason = match endpoint {
+                None => "it does not answer".to_owned(),
+                Some(endpoint) => match self.tell(&self.source.at(&endpoint)?).await {
+                    Err(MigrateError::Call { source, .. })
+                        if source.code() != Code::Unimplemented =>
+                    {
+                        match *source {
+                            kvorum_client::Error::Status(status) => status.message().to_owned(),
+                            other => other.to_string(),
+                        }
+                    }
+                    told => {
+                        told?;
+                        continue;
+                    }
+                },
+            };
+            return Err(BackError::MemberCannotRelay { name, reason }.into());
+        }
+        Ok(())
+    }
+
+    async fn tell(&self, member: &Remote) -> Result<()> {
+        // The member makes several calls at the etcd, each with a time limit.
+        let member = member.with_timeout(DECISION_TIME_MAX);
+        member.repeatable::<SetUpstreamResponse>(SET_UPSTREAM, &self.upstream).await.map(drop)
+    }
+
+    /// Fails unless the etcd that the kvorum follows is this one. Waits until its leader has finished the hand-over.
+    pub(super) async fn confirm_hand_over(&self) -> Result<()> {
+        self.tell(self.source).await?;
+        self.hand_over(Instant::now()).await
+    }
+
+    /// Orders the leader of a paused kvorum to follow the etcd, until `deadline`, and waits for the end of the pause.
+    pub(super) async fn hand_over(&self, deadline: Instant) -> Result<()> {
+        let members = self.source.members().await.unwrap_or_default();
+        let endpoints: Vec<String> = members.into_iter().filter_map(|it| it.endpoint).collect();
+        let (begun, mut endpoints) = (Instant::now(), endpoints.iter().cycle());
+        while begun.elapsed() < DECISION_TIME_MAX {
+            let alarms = self.source.corrupt_alarms().await;
+            let phase = alarms.map(|ids| [FOLLOWING, PAUSED].map(|it| ids.contains(&it.member.0)));
+            match (phase, endpoints.next().filter(|_| Instant::now() < deadline)) {
+                (Ok([true, false]), _) => return Ok(()),
+                (Ok([false, false]), _) => return Err(BackError::PauseEnded.into()),
+                (Ok([false, true]), Some(endpoint)) => self.order_hand_over(endpoint).await?,
+                _ => sleep(LOOK_INTERVAL).await,
+            }
+        }
+        Err(BackError::Undecided.into())
+    }
+
+    /// Fails if the leader refuses. The alarms tell any other outcome.
+    async fn order_hand_over(&self, endpoint: &str) -> Result<()> {
+        let member = self.source.at(endpoint)?;
+        match member.repeatable::<HandOverResponse>(HAND_OVER, &HandOverRequest {}).await {
+            Err(MigrateError::Call { endpoints, source })
+                if source.code() == Code::FailedPrecondition && source.etcd().is_none() =>
+            {
+                let refusal = MigrateError::Call { endpoints, source };
+                Err(BackError::roll_back(self.source, PAUSED.member.0, refusal).await.into())
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The errors of a live migration. Each text tells the operator what to do.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_client::EtcdError;
+use kvorum_mvcc::ReadError;
+
+use super::progress::Progress;
+use crate::relay::FOLLOWING;
+
+pub(super) type Result<T, E = MigrateError> = std::result::Result<T, E>;
+
+/// An error of following, of a take-over, or of the way back.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MigrateError {
+    /// A call at a cluster has failed. It may succeed later.
+    #[error("{endpoints}: {source}{}", advice(.source))]
+    Call { endpoints: String, source: Box<kvorum_client::Error> },
+    /// This member is not the leader, or another member has led meanwhile.
+    #[error("this member does not lead its cluster")]
+    NotLeader,
+    /// The etcd cannot show changes that this cluster lacks. That needs a new backup.
+    #[error("the etcd was compacted at revision {0}, beyond what the new cluster has")]
+    Compacted(i64),
+    /// Before 3.5.15 an etcd may leave out deletions at the revision of its last compaction.
+    #[error("the source shows revision {found} after {last}")]
+    Gap { last: i64, found: i64 },
+    #[error(
+        "{0}: stop all members of this cluster, delete their data directories, and migrate again"
+    )]
+    StartAllAgain(Box<MigrateError>),
+    #[error(
+        "the alarm CORRUPT of member {} was disarmed in the new cluster, which took writes of its own since: delete the \
+         new data directory and start again",
+        FOLLOWING.member.0
+    )]
+    Disarmed,
+    #[error("members of the new cluster hold different data (kvorumctl alarm list)")]
+    Corrupt,
+    #[error(
+        "the new cluster has reached its quota: start again with a larger --quota-backend-bytes"
+    )]
+    NoSpace,
+    #[error(
+        "the new cluster has revision {found} where the etcd has {expected}, or other versions of keys: delete the new data \
+         directory and start again"
+    )]
+    RevisionDiffers { expected: i64, found: i64 },
+    #[error("the new cluster holds other data than the old one at revision {revision}: the key \"{}\" differs", .key.escape_ascii())]
+    KeyDiffers { revision: i64, key: Bytes },
+    #[error("the old cluster is compacted too often to compare it with the new one")]
+    CompactedTooOften,
+    #[error("cannot read the data of the new member: {0}")]
+    Read(#[from] ReadError),
+    #[error("the new member has stopped")]
+    Stopped,
+    #[error(
+        "{endpoints} belongs to the etcd cluster {found:x}, and this member follows {followed:x}: correct --from; or, if the \
+         etcd was restored, delete the new data directory and start again"
+    )]
+    OtherCluster { endpoints: String, found: u64, followed: u64 },
+    #[error(
+        "{endpoints} holds other data than this cluster at revision {revision}: is it the right etcd? Nothing was changed there"
+    )]
+    OtherData { endpoints: String, revision: i64 },
+    #[error(
+        "{0}: the alarm CORRUPT of another member or cluster stands, so that this etcd refuses writes: another cluster may \
+         have taken over from it (etcdctl alarm list)"
+    )]
+    ForeignAlarm(String),
+    #[error(
+        "clients still use the etcd, and would read old data there after a take-over: {0}. Move them to kvorum's endpoints; \
+         or give --stop-etcd COMMAND, or --force"
+    )]
+    EtcdInUse(String),
+    #[error("users or roles have changed during the take-over: run it again")]
+    UsersChanged,
+    #[error("cannot copy the users and roles of the etcd: {0}")]
+    UsersNotCopied(String),
+    #[error("the etcd is faster than the new cluster: {0}")]
+    TooSlow(Progress),
+    #[error("it was not done within {} s", .0.as_secs())]
+    TimedOut(Duration),
+    #[error("{0}; the etcd takes writes again, and is followed")]
+    RolledBack(Box<MigrateError>),
+    #[error("{0}; the etcd refuses writes until the leader of the new cluster reaches it")]
+    StillFenced(Box<MigrateError>),
+    #[error(
+        "the new cluster lost its leader at the last step, and its next leader decides which side takes writes: see \
+         `kvorum migrate status`"
+    )]
+    Undecided,
+    #[error("another take-over is in progress")]
+    Busy,
+    #[error("this member has taken over already")]
+    TakenOver,
+    #[error("the leader has changed, or the connection to the etcd was lost: run this again")]
+    Interrupted,
+    #[error(transparent)]
+    Back(#[from] super::back::BackError),
+    #[error("{}: {source}", .path.display())]
+    File { path: PathBuf, source: io::Error },
+    /// The settings or the data directory of the new member cannot be used.
+    #[error("{0}")]
+    Setup(String),
+}
+
+impl MigrateError {
+    /// Returns the function that makes an error of a file.
+    pub(super) fn of_file(path: &Path) -> impl Fn(io::Error) -> MigrateError + Copy {
+        move |source| MigrateError::File { path: path.to_owned(), source }
+    }
+
+    pub(super) fn setup(error: impl std::fmt::Display) -> MigrateError {
+        MigrateError::Setup(error.to_string())
+    }
+
+    /// True if the member has to start again from another backup of the etcd.
+    pub(crate) fn needs_backup(&self) -> bool {
+        matches!(self, MigrateError::Compacted(_) | MigrateError::Gap { .. })
+    }
+}
+
+/// The flag that is missing if a cluster has users.
+fn advice(error: &kvorum_client::Error) -> &'static str {
+    match error.etcd() {
+        Some(EtcdError::UserEmpty | EtcdError::PermissionDenied) => {
+            ": give --user NAME:PASSWORD of a user with the role root"
+        }
+        _ => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_etcd_with_users_asks_for_the_flag() {
+        let text = |refused: EtcdError| {
+            let source = Box::new(kvorum_client::Error::Etcd(refused));
+            MigrateError::Call { endpoints: "http://a:1".to_owned(), source }.to_string()
+        };
+        assert!(text(EtcdError::UserEmpty).contains("--user NAME:PASSWORD"));
+        assert!(text(EtcdError::PermissionDenied).contains("role root"));
+        assert!(!text(EtcdError::NoSpace).contains("--user"));
+    }
+}

@@ -1,0 +1,14 @@
+//! The state of a member that passes requests on to an etcd, its **upstream**, during a live migration.
+//!
+//! `follow` drives the migration and sets the upstream. `grpc/context/relayed.rs` passes the requests on. Both go by the
+//! replicated [`Phase`], so all members agree on which side takes writes.
+
+mod accounts;
+mod phase;
+mod state;
+mod upstream;
+
+pub(crate) use accounts::Accounts;
+pub(crate) use phase::{FOLLOWING, PAUSED, Phase, is_migration_alarm, wait_until};
+pub(crate) use state::{Order, OrderKind, Refusal, Relay, UpstreamSlot};
+pub(crate) use upstream::{API_VERSION, EVERY_KEY, Upstream, revision_request};

@@ -1,0 +1,70 @@
+//! The etcd that a member passes requests on to.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvorum_auth::Rules;
+use kvorum_client::{Client, Error, EtcdError};
+use kvorum_proto::api::etcdserverpb::RangeRequest;
+use parking_lot::Mutex;
+
+use super::accounts::{Accounts, AuthState};
+
+/// The `client-api-version` of all calls of a migration. It tells them from those of clients in the etcd's metrics.
+pub(crate) const API_VERSION: &str = "kvorum";
+
+/// The key that stands for every key when it is both start and end of a range.
+pub(crate) const EVERY_KEY: Bytes = Bytes::from_static(b"\0");
+
+/// The etcd, with its users and roles as they were read last.
+pub(crate) struct Upstream {
+    /// Calls as the migration's user, and does not wait for a connection.
+    pub(crate) client: Client,
+    /// The id of the etcd cluster.
+    pub(crate) cluster: u64,
+    rules: Mutex<Option<Arc<Rules>>>,
+    /// The state that `rules` belong to. Locked while they are read.
+    state: tokio::sync::Mutex<Option<AuthState>>,
+}
+
+impl Upstream {
+    pub(crate) fn new(client: &Client, cluster: u64) -> Upstream {
+        let (rules, state) = Default::default();
+        Upstream { client: client.failing_fast(), cluster, rules, state }
+    }
+
+    /// The etcd's users and roles, without passwords. None before they were read.
+    pub(crate) fn rules(&self) -> Option<Arc<Rules>> {
+        self.rules.lock().clone()
+    }
+
+    /// Reads the users and roles again.
+    pub(crate) async fn refresh_rules(&self) -> Result<Arc<Rules>, Error> {
+        let mut known = self.state.lock().await;
+        let reading = async {
+            let state = AuthState::read(&self.client).await?;
+            let is_known = state.revision.is_some() && *known == Some(state);
+            let rules = match self.rules().filter(|_| is_known) {
+                Some(rules) => rules,
+                None if state.is_enabled => Arc::new(Accounts::read(&self.client).await?.rules()),
+                None => Arc::default(),
+            };
+            Ok((Some(state), rules))
+        };
+        let (state, rules) = match reading.await {
+            // The migration has no user that may ask. Callers with a token can go on.
+            Err(Error::Etcd(
+                EtcdError::UserEmpty | EtcdError::PermissionDenied | EtcdError::AuthFailed,
+            )) => (None, Arc::new(Rules::closed())),
+            read => read?,
+        };
+        *known = state;
+        *self.rules.lock() = Some(rules.clone());
+        Ok(rules)
+    }
+}
+
+/// The cheapest read whose response has the current revision.
+pub(crate) fn revision_request(serializable: bool) -> RangeRequest {
+    RangeRequest { key: EVERY_KEY, serializable, count_only: true, ..RangeRequest::default() }
+}
