@@ -115,7 +115,7 @@ async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result
         paused => paused?,
     };
     match &members {
-        Some(members) => members.hand_over(begun + PAUSE_MAX).await?,
+        Some(members) => members.hand_over(&follower.members, begun + PAUSE_MAX).await?,
         None if guard == Guard::Closed => {
             guard::open(&etcd, true)
                 .await
@@ -145,13 +145,24 @@ struct Follower<'a> {
     progress: ProgressTracker,
     /// True once the kvorum may have stopped taking writes.
     is_paused: bool,
+    /// The members of the kvorum that know the etcd.
+    members: Vec<Remote>,
 }
 
 impl Follower<'_> {
     fn new(source: &Remote, etcd: Etcd, guard: Guard) -> Follower<'_> {
         let changes = Changes::after(source, etcd.revision);
         let (received, progress) = (Vec::new().into_iter(), ProgressTracker::new());
-        Follower { source, etcd, guard, changes, received, progress, is_paused: false }
+        Follower {
+            source,
+            etcd,
+            guard,
+            changes,
+            received,
+            progress,
+            is_paused: false,
+            members: Vec::new(),
+        }
     }
 
     /// Gives the etcd everything, and stops the kvorum's writes by `alarm`. Returns the beginning of that pause.
@@ -171,7 +182,7 @@ impl Follower<'_> {
         }
         if let Some(members) = members {
             // The members may have changed while the operator has waited.
-            members.set_upstream().await?;
+            self.members = members.set_upstream().await?;
         }
         let nearing = timeout(LAG_TIME_MAX, self.reduce_lag()).await;
         nearing.map_err(|_| BackError::TooSlow(self.progress.current()))??;

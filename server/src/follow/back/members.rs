@@ -44,7 +44,7 @@ impl<'a> Members<'a> {
     /// Tells each member of the etcd. None if the kvorum has to be fenced instead: it is too old or embedded, or `is_forced`.
     pub(super) async fn prepare(self, is_forced: bool) -> Result<Option<Members<'a>>> {
         match self.set_upstream().await {
-            Ok(()) => return Ok(Some(self)),
+            Ok(_) => return Ok(Some(self)),
             Err(MigrateError::Call { source, .. }) if source.code() == Code::Unimplemented => {
                 eprintln!(
                     "warning: a member is embedded, or older than 0.3.0, and will pass no requests on"
@@ -60,28 +60,27 @@ impl<'a> Members<'a> {
         Ok(None)
     }
 
-    pub(super) async fn set_upstream(&self) -> Result<()> {
+    /// Tells each member of the etcd, and returns the connections to them.
+    pub(super) async fn set_upstream(&self) -> Result<Vec<Remote>> {
+        let mut members = Vec::new();
         for RemoteMember { name, endpoint } in self.source.members().await? {
-            let reason = match endpoint {
-                None => "it does not answer".to_owned(),
-                Some(endpoint) => match self.tell(&self.source.at(&endpoint)?).await {
-                    Err(MigrateError::Call { source, .. })
-                        if source.code() != Code::Unimplemented =>
-                    {
-                        match *source {
-                            kvorum_client::Error::Status(status) => status.message().to_owned(),
-                            other => other.to_string(),
-                        }
-                    }
-                    told => {
-                        told?;
-                        continue;
-                    }
-                },
+            let refused = |reason| BackError::MemberCannotRelay { name, reason }.into();
+            let Some(endpoint) = endpoint else {
+                return Err(refused("it does not answer".to_owned()));
             };
-            return Err(BackError::MemberCannotRelay { name, reason }.into());
+            let member = self.source.at(&endpoint)?;
+            match self.tell(&member).await {
+                Err(MigrateError::Call { source, .. }) if source.code() != Code::Unimplemented => {
+                    return Err(refused(match *source {
+                        kvorum_client::Error::Status(status) => status.message().to_owned(),
+                        other => other.to_string(),
+                    }));
+                }
+                told => told?,
+            }
+            members.push(member);
         }
-        Ok(())
+        Ok(members)
     }
 
     async fn tell(&self, member: &Remote) -> Result<()> {
@@ -93,21 +92,20 @@ impl<'a> Members<'a> {
     /// Fails unless the etcd that the kvorum follows is this one. Waits until its leader has finished the hand-over.
     pub(super) async fn confirm_hand_over(&self) -> Result<()> {
         self.tell(self.source).await?;
-        self.hand_over(Instant::now()).await
+        self.hand_over(&[], Instant::now()).await
     }
 
-    /// Orders the leader of a paused kvorum to follow the etcd, until `deadline`, and waits for the end of the pause.
-    pub(super) async fn hand_over(&self, deadline: Instant) -> Result<()> {
-        let members = self.source.members().await.unwrap_or_default();
-        let endpoints: Vec<String> = members.into_iter().filter_map(|it| it.endpoint).collect();
-        let (begun, mut endpoints) = (Instant::now(), endpoints.iter().cycle());
+    /// Orders the leader among the `members` of a paused kvorum to follow the etcd, until `deadline`. Waits for the end of
+    /// the pause.
+    pub(super) async fn hand_over(&self, members: &[Remote], deadline: Instant) -> Result<()> {
+        let (begun, mut members) = (Instant::now(), members.iter().cycle());
         while begun.elapsed() < DECISION_TIME_MAX {
             let alarms = self.source.corrupt_alarms().await;
             let phase = alarms.map(|ids| [FOLLOWING, PAUSED].map(|it| ids.contains(&it.member.0)));
-            match (phase, endpoints.next().filter(|_| Instant::now() < deadline)) {
+            match (phase, members.next().filter(|_| Instant::now() < deadline)) {
                 (Ok([true, false]), _) => return Ok(()),
                 (Ok([false, false]), _) => return Err(BackError::PauseEnded.into()),
-                (Ok([false, true]), Some(endpoint)) => self.order_hand_over(endpoint).await?,
+                (Ok([false, true]), Some(member)) => self.order_hand_over(member).await?,
                 _ => sleep(LOOK_INTERVAL).await,
             }
         }
@@ -115,8 +113,7 @@ impl<'a> Members<'a> {
     }
 
     /// Fails if the leader refuses. The alarms tell any other outcome.
-    async fn order_hand_over(&self, endpoint: &str) -> Result<()> {
-        let member = self.source.at(endpoint)?;
+    async fn order_hand_over(&self, member: &Remote) -> Result<()> {
         match member.repeatable::<HandOverResponse>(HAND_OVER, &HandOverRequest {}).await {
             Err(MigrateError::Call { endpoints, source })
                 if source.code() == Code::FailedPrecondition && source.etcd().is_none() =>
