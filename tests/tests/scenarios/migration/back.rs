@@ -4,10 +4,13 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use kvorum_testkit::{Cluster, Endpoint, executable};
+use kvorum_client::WatchOptions;
+use kvorum_proto::api::etcdserverpb::{AlarmMember, AlarmType};
+use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
 use tempfile::TempDir;
 
 use super::create;
+use super::follower::Follower;
 use super::following::{hash, is_refused, text, write_everything};
 
 /// Runs `kvorum migrate back` to a URL or a file.
@@ -24,6 +27,93 @@ async fn restore(file: &Path) -> Cluster {
     cluster
 }
 
+/// A process that has taken over from a cluster in which a user has come and gone, as after an earlier way back.
+async fn taken_over() -> Follower {
+    let old = Cluster::of(1).start().await;
+    old.client().user_add("root", "gone").await.unwrap();
+    old.client().user_delete("root").await.unwrap();
+    let new = Follower::started(&old.endpoint(0)).await;
+    assert!(new.ask("take-over --force").status.success());
+    new
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_handed_over_passes_everything_on_also_after_a_restart() {
+    let mut kvorum = taken_over().await;
+    let (source, file) = (kvorum.endpoint.clone(), kvorum.dir.path().join("copy.db"));
+    source.grant(7, 500).await.unwrap();
+    assert!(back(&source, &file.display().to_string(), "--follow").status.success());
+    let copy = restore(&file).await;
+    let target = copy.endpoint(0);
+    // Regression: the user that was gone counted, so the copy had no guard.
+    target.put("early", "1").await.expect_err("clients cannot write before the take-over");
+    let mut watch = kvorum.client().watch("a", WatchOptions::new());
+    watch.created().await.unwrap();
+
+    let taken = back(&source, target.url(), "--yes");
+    assert!(text(&taken.stdout).contains("passes all requests on"), "{taken:?}");
+    assert!(copy.client().user_list().await.unwrap().users.is_empty());
+    for value in ["1", "2"] {
+        target.put("a", value).await.unwrap();
+        assert_eq!(source.get("a").await.unwrap().as_deref(), Some(value));
+        assert_eq!(
+            watch.next().await.unwrap().unwrap().events[0].kv.as_ref().unwrap().value,
+            value
+        );
+        source.put_leased("b", value, 7).await.unwrap();
+        assert_eq!(target.get("b").await.unwrap().as_deref(), Some(value));
+        kvorum.kill();
+        kvorum.start();
+        kvorum.wait_until_ready().await;
+        eventually("the test's connection", async || source.status().await).await;
+    }
+    assert!(text(&back(&source, target.url(), "--yes").stdout).contains("already"));
+
+    // It follows as any other, so it can take over again.
+    assert!(kvorum.ask("take-over --force").status.success());
+    assert!(is_refused(target.put("late", "1").await));
+    source.put("again", "1").await.unwrap();
+    eventually("the order is deleted", async || {
+        match kvorum.data_dir().join("upstream").exists() {
+            true => Err(()),
+            false => Ok(()),
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_ends_a_pause_whose_command_is_gone_and_no_write_fails() {
+    let mut kvorum = taken_over().await;
+    let paused = AlarmMember {
+        member_id: u64::from_be_bytes(*b"\0\0kvwait"),
+        alarm: AlarmType::Corrupt.into(),
+    };
+    kvorum.client().alarm_raise(paused).await.unwrap();
+    kvorum.kill();
+    kvorum.start();
+    let client = kvorum.client();
+    eventually("a read during the pause", async || client.get("a").await).await;
+    client.put("a", "1").await.expect("a write waits");
+    assert_eq!(client.alarm_list().await.unwrap().alarms, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_with_other_users_does_not_take_over() {
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("copy.db");
+    let cluster = Cluster::of(1).start().await;
+    let source = cluster.endpoint(0);
+    cluster.client().user_add("ada", "old").await.unwrap();
+    assert!(back(&source, &file.display().to_string(), "--follow").status.success());
+    let copy = restore(&file).await;
+    cluster.client().user_change_password("ada", "new").await.unwrap();
+    let refused = back(&source, copy.endpoint(0).url(), "--yes");
+    assert!(text(&refused.stderr).contains("users or roles"), "{refused:?}");
+    source.put("a", "1").await.unwrap();
+}
+
+/// An embedded member passes nothing on, so it is fenced.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_follows_and_takes_over_with_equal_revisions() {
     let dir = TempDir::new().unwrap();

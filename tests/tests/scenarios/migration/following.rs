@@ -2,69 +2,15 @@
 //! `tests/compat/take-overs` does the same with etcds under load.
 
 use std::fs;
-use std::process::{Command, Output};
+use std::process::Stdio;
 
+use kvorum_client::WatchOptions;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::errors::EtcdError;
-use kvorum_testkit::{Cluster, Endpoint, Port, Process, eventually, executable};
-use tempfile::TempDir;
+use kvorum_testkit::{Cluster, Endpoint, Port, eventually};
 
-/// A process that runs `kvorum migrate --from URL`, on ports of its own.
-pub(super) struct Follower {
-    dir: TempDir,
-    arguments: Vec<String>,
-    pub(super) endpoint: Endpoint,
-    process: Option<Process>,
-    ports: [Port; 2],
-}
-
-impl Follower {
-    pub(super) fn of(source: &Endpoint) -> Follower {
-        let (dir, ports) = (TempDir::new().unwrap(), [Port::reserve(), Port::reserve()]);
-        let [client, peer] = [ports[0].url(), ports[1].url()];
-        let data_dir = dir.path().join("data").display().to_string();
-        let line = format!(
-            "migrate --from {} --name new --data-dir {data_dir} --listen-client-urls {client} --advertise-client-urls {client} \
-             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --initial-cluster new={peer}",
-            source.url()
-        );
-        let arguments = line.split_whitespace().map(str::to_owned).collect();
-        let endpoint = Endpoint::new(&client);
-        Follower { dir, arguments, endpoint, process: None, ports }
-    }
-
-    pub(super) fn start(&mut self) {
-        self.process = Some(Process::start(&self.arguments, &self.dir.path().join("log")));
-    }
-
-    fn kill(&mut self) {
-        self.process.take().unwrap().kill();
-    }
-
-    /// Runs it until it ends by itself, and returns what it says.
-    fn fail(&self) -> String {
-        let ended = Command::new(executable()).args(&self.arguments).output().unwrap();
-        assert!(!ended.status.success(), "{ended:?}");
-        text(&ended.stderr)
-    }
-
-    /// Runs `kvorum migrate ACTION` for it.
-    pub(super) fn ask(&self, action: &str) -> Output {
-        let data_dir = self.dir.path().join("data");
-        let mut command = Command::new(executable());
-        command.args(["migrate", action, "--data-dir"]).arg(data_dir).output().unwrap()
-    }
-
-    /// Waits until it has everything that the source has.
-    pub(super) async fn wait_until_ready(&self) {
-        eventually("the new member follows", async || {
-            let said = text(&self.ask("status").stdout);
-            if said.contains("ready to take over") { Ok(()) } else { Err(said) }
-        })
-        .await;
-    }
-}
+use super::follower::Follower;
 
 pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -149,7 +95,6 @@ async fn a_member_takes_over_from_a_running_cluster_with_equal_revisions() {
     source.compact(30).await.unwrap();
     new.start();
     new.wait_until_ready().await;
-    assert!(is_refused(new.endpoint.put("early", "1").await));
 
     let taken = new.ask("take-over");
     assert!(taken.status.success(), "{taken:?}");
@@ -194,29 +139,68 @@ async fn a_member_that_lacks_compacted_changes_starts_again_from_another_backup(
     source.compact(9).await.unwrap();
     new.start();
     new.wait_until_ready().await;
-    assert!(new.ask("take-over").status.success());
+    assert!(new.ask("take-over --force").status.success());
     assert_eq!(hash(&new.endpoint).await, hash(&source).await);
 }
 
+/// Regression: a client that stayed at the etcd read old data after the take-over, and its watch was silent.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_take_over_that_fails_leaves_the_source_as_it_was() {
+async fn a_take_over_is_refused_while_the_source_has_clients() {
     let cluster = Cluster::of(1).start().await;
     let source = cluster.endpoint(0);
-    let mut new = Follower::of(&source);
-    new.start();
-    new.wait_until_ready().await;
-    // A watch does not show changes of users.
-    cluster.client().role_add("late").await.unwrap();
-    let refused = new.ask("take-over");
-    assert!(text(&refused.stderr).contains("users or roles"), "{refused:?}");
+    let new = Follower::started(&source).await;
+    let mut watch = cluster.client().watch("a", WatchOptions::new());
+    watch.created().await.unwrap();
+    let refused = text(&new.ask("take-over").stderr);
+    assert!(
+        refused.contains("clients still use the etcd") && refused.contains("watchers: 2"),
+        "{refused}"
+    );
+    source.put("a", "1").await.expect("the source takes writes as before");
+    assert_eq!(new.endpoint.get("a").await.unwrap().as_deref(), Some("1"));
+
+    assert!(new.ask("take-over --force").status.success());
+    assert!(is_refused(source.put("late", "1").await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_that_stops_the_source_runs_in_the_pause_and_its_failure_is_told() {
+    let cluster = Cluster::of(1).start().await;
+    let source = cluster.endpoint(0);
+    let new = Follower::started(&source).await;
+    let [begun, end] = ["begun", "end"].map(|name| new.dir.path().join(name));
+    let stop = format!(
+        "touch {}; until [ -e {} ]; do sleep 0.01; done; exit 7",
+        begun.display(),
+        end.display()
+    );
+    let mut taking_over = new.command("take-over");
+    let taking_over =
+        taking_over.args(["--stop-etcd", &stop]).stderr(Stdio::piped()).spawn().unwrap();
+    eventually("the command runs", async || fs::metadata(&begun)).await;
+    assert!(is_refused(source.put("late", "1").await));
+    let writer = new.endpoint.clone();
+    let waiting = tokio::spawn(async move { writer.put("waited", "1").await });
+    fs::write(&end, "").unwrap();
+    waiting.await.unwrap().expect("a write waits through the pause");
+    let ended = taking_over.wait_with_output().unwrap();
+    assert_eq!(ended.status.code(), Some(3), "{ended:?}");
+    assert!(text(&ended.stderr).contains("has taken over, but"), "{ended:?}");
+    assert_eq!(source.get("waited").await.unwrap(), None);
+}
+
+/// Regression: an etcd has no hash at the revision of its compaction, so the take-over was refused.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quiet_source_that_is_compacted_at_its_newest_revision_is_taken_over() {
+    let cluster = Cluster::of(1).start().await;
+    let source = cluster.endpoint(0);
     source.put("a", "1").await.unwrap();
-    // It follows as before.
-    eventually("the new member follows", async || {
-        let found = new.endpoint.get("a").await.unwrap();
-        if found.as_deref() == Some("1") { Ok(()) } else { Err(found) }
-    })
-    .await;
-    assert!(is_refused(new.endpoint.put("early", "1").await));
+    source.put("b", "1").await.unwrap();
+    source.compact(source.delete("b").await.unwrap().header.unwrap().revision).await.unwrap();
+    let new = Follower::started(&source).await;
+    let taken = new.ask("take-over --force");
+    assert!(taken.status.success(), "{taken:?}");
+    assert_eq!(new.endpoint.put("c", "1").await.unwrap().header.unwrap().revision, 5);
 }
 
 /// Nobody could end the alarm of the quota: `alarm disarm` lets clients write as well, so that the new member was lost.
@@ -239,7 +223,7 @@ async fn a_new_member_with_too_small_a_quota_goes_on_with_a_larger_one() {
     *new.arguments.last_mut().unwrap() = "1000000000".to_owned();
     new.start();
     new.wait_until_ready().await;
-    let taken = new.ask("take-over");
+    let taken = new.ask("take-over --force");
     assert!(taken.status.success(), "{taken:?}");
     new.endpoint.put("after", "1").await.unwrap();
 }

@@ -14,7 +14,8 @@ use tonic::service::Routes;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
 
-use super::following::{Follower, hash, text};
+use super::follower::Follower;
+use super::following::{hash, text};
 
 /// Delay of each range. Longer comparisons than 300 ms are not repeated while nobody takes writes.
 const DELAY: Duration = Duration::from_millis(400);
@@ -88,7 +89,7 @@ async fn take_over(source: &Endpoint, hashes: &Endpoint) -> String {
     let mut new = Follower::of(&Endpoint::new(&proxied.port.url()));
     new.start();
     new.wait_until_ready().await;
-    let taken = tokio::task::block_in_place(|| new.ask("take-over"));
+    let taken = tokio::task::block_in_place(|| new.ask("take-over --force"));
     assert!(taken.status.success(), "{taken:?}");
     assert_eq!(hash(&new.endpoint).await, hash(source).await);
     new.endpoint.put("after", "1").await.unwrap();
@@ -117,8 +118,5 @@ async fn history_that_differs_is_reported_after_the_take_over() {
         hashes.put("a", format!("other {value}")).await.unwrap();
     }
     let told = take_over(&source, &hashes).await;
-    assert!(
-        told.contains("cannot confirm that the history is equal: the new cluster holds other data"),
-        "{told}"
-    );
+    assert!(told.contains("the hashes of their history are not"), "{told}");
 }

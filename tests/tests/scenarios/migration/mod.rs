@@ -1,8 +1,12 @@
 //! Moves data from etcd to kvorum and back, with files that real etcds have written.
 
 mod back;
+mod follower;
 mod following;
 mod history;
+mod relaying;
+mod users;
+mod voters;
 
 use std::fs;
 use std::io::Read;

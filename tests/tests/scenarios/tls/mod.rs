@@ -1,8 +1,8 @@
 //! TLS of clients and peers, with real processes and certificates made for each test.
 
 mod cluster;
-mod files;
+pub(crate) mod files;
 mod flags;
 mod handshakes;
-mod member;
+pub(crate) mod member;
 mod refusals;
