@@ -3,9 +3,8 @@
 //! As in etcd, the state is sent in messages of 32 KiB, followed by its digest in a message of its own. A slow client
 //! holds up nothing.
 //!
-//! kvorum's own client says in a header which format it wants. Others get etcd's, for etcd's tools; they are recognised by
-//! their `user-agent`, which every gRPC library sends. Rust's library gets kvorum's, as kvorum's first clients sent no
-//! header.
+//! A client may name the format in a header, as kvorum's own does. Without it the format is etcd's, for etcd's tools. The
+//! exception is the `user-agent` of kvorum's released clients, since the first of them send no header.
 //!
 //! An increment, which has only what changed since an earlier backup, is made and sent in the same way.
 
@@ -42,8 +41,8 @@ const DIGEST_BYTES: u64 = 32;
 const FORMAT: HeaderName = HeaderName::from_static("kvorum-snapshot-format");
 const FORMAT_KVORUM: &[u8] = b"kvorum";
 const FORMAT_ETCD: &[u8] = b"etcd";
-/// The beginning of the `user-agent` of gRPC's own libraries: `grpc-go`, `grpc-java`, `grpc-python` and others.
-const ETCD_AGENT: &[u8] = b"grpc-";
+/// The beginnings of the `user-agent` of kvorum's released clients.
+const KVORUM_AGENTS: [&[u8]; 2] = [b"kvorum-client/", b"tonic/"];
 
 /// The format in which a client wants its backup.
 pub(super) fn wanted_format(headers: &HeaderMap) -> Result<BackupFormat, CallError> {
@@ -53,8 +52,8 @@ pub(super) fn wanted_format(headers: &HeaderMap) -> Result<BackupFormat, CallErr
         Some(_) => Err(CallError::BadSetting(format!("{FORMAT} must be kvorum or etcd"))),
         None => {
             let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
-            let is_etcds = agent.starts_with(ETCD_AGENT);
-            Ok(if is_etcds { BackupFormat::Etcd } else { BackupFormat::Kvorum })
+            let is_kvorums = KVORUM_AGENTS.iter().any(|known| agent.starts_with(known));
+            Ok(if is_kvorums { BackupFormat::Kvorum } else { BackupFormat::Etcd })
         }
     }
 }
@@ -175,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn etcds_clients_get_etcds_format_and_others_what_they_ask_for() {
+    fn only_kvorums_clients_and_those_who_ask_get_kvorums_format() {
         let wanted = |agent: &'static str, format: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(USER_AGENT, HeaderValue::from_static(agent));
@@ -186,10 +185,13 @@ mod tests {
         };
         assert_eq!(wanted("grpc-go/1.79.3", ""), Ok(BackupFormat::Etcd));
         assert_eq!(wanted("grpc-python/1.60.0 grpc-c/37.0.0", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("backup-job/1.0 grpc-go/1.80.0", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("backup-job/1.0 tonic/0.14.2", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("kvorum-client/0.2.0", ""), Ok(BackupFormat::Kvorum));
         assert_eq!(wanted("tonic/0.14.2", ""), Ok(BackupFormat::Kvorum));
         assert_eq!(wanted("tonic/0.14.2", "etcd"), Ok(BackupFormat::Etcd));
         assert_eq!(wanted("grpc-go/1.79.3", "kvorum"), Ok(BackupFormat::Kvorum));
         assert!(wanted("tonic/0.14.2", "bbolt").is_err());
-        assert_eq!(wanted_format(&HeaderMap::new()), Ok(BackupFormat::Kvorum));
+        assert_eq!(wanted_format(&HeaderMap::new()), Ok(BackupFormat::Etcd));
     }
 }

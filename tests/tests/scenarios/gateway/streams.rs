@@ -87,13 +87,15 @@ async fn an_election_is_observed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_comes_in_pieces() {
+async fn a_backup_comes_in_pieces_and_in_etcds_format() {
     let cluster = Cluster::of(1).start().await;
     cluster.endpoint(0).put("a", "1").await.unwrap();
     let mut backup = begin(&cluster, "/v3/maintenance/snapshot", "").await;
     let mut pieces = 0;
     while let Some(line) = backup.line().await {
-        assert!(line["result"]["blob"].is_string(), "{line}");
+        let blob = line["result"]["blob"].as_str().expect("each line has a piece");
+        // In Base64: the header of bbolt's first meta page, and its magic number.
+        assert!(pieces > 0 || blob.starts_with("AAAAAAAAAAAEAAAAAAAAAO3aDO0"), "{blob:.40}");
         pieces += 1;
     }
     assert!(pieces > 0);
