@@ -97,17 +97,35 @@ impl Connections {
         }
     }
 
+    /// Like [`Connections::next`], but in the order of the configuration.
+    pub(crate) async fn first(&self) -> Connection {
+        loop {
+            match self.try_in_order(0).await {
+                Ok(connection) => return connection,
+                Err(retry_at) => sleep_until(retry_at).await,
+            }
+        }
+    }
+
     /// Returns a connection to the next reachable endpoint, or the instant at which one is tried again.
     pub(crate) async fn try_each(&self) -> Result<Connection, Instant> {
-        let first = self.turn.fetch_add(1, Ordering::Relaxed);
+        let count = self.slots.len();
+        let first = self.turn.fetch_add(1, Ordering::Relaxed) % count;
+        let connection = self.try_in_order(first).await?;
+        // The endpoints that were skipped have had their turn.
+        self.turn.fetch_add((connection.slot + count - first) % count, Ordering::Relaxed);
+        Ok(connection)
+    }
+
+    /// Tries each endpoint once, beginning at the slot `first`.
+    async fn try_in_order(&self, first: usize) -> Result<Connection, Instant> {
         let mut earliest: Option<Instant> = None;
         for step in 0..self.slots.len() {
-            let slot = first.wrapping_add(step) % self.slots.len();
+            let slot = (first + step) % self.slots.len();
             match self.slots[slot].connect().await {
                 Ok(Open { channel, number }) => return Ok(Connection { channel, number, slot }),
                 Err(retry_at) => earliest = Some(earliest.map_or(retry_at, |at| at.min(retry_at))),
             }
-            self.turn.fetch_add(1, Ordering::Relaxed);
         }
         Err(earliest.expect("a client has an endpoint"))
     }

@@ -62,7 +62,7 @@ impl SnapshotFormat {
 /// # }
 /// ```
 impl Client {
-    /// Starts a backup of the answering member's state. Call through [`Client::at`] to choose the member. The client's
+    /// Starts a backup at the first endpoint that answers. Call through [`Client::at`] to choose the member. The client's
     /// timeout covers connecting, but not the transfer: the first piece may take a while, and a large state takes long.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         self.snapshot_in(SnapshotFormat::Kvorum).await
@@ -86,7 +86,7 @@ impl Client {
         let deadline = Instant::now() + self.timeout();
         let connecting = async {
             self.session.start(self).await?;
-            Ok::<_, Error>(self.connections.next().await)
+            Ok::<_, Error>(self.connections.first().await)
         };
         let connection =
             timeout_at(deadline, connecting).await.unwrap_or(Err(Error::DeadlineExceeded))?;

@@ -21,12 +21,12 @@ fn range(value: &'static str) -> RangeResponse {
     RangeResponse { kvs: vec![kv], count: 1, ..Default::default() }
 }
 
-fn client(servers: &[&Server]) -> Client {
+pub fn client(servers: &[&Server]) -> Client {
     Client::new(Config::new(servers.iter().map(|server| server.endpoint()))).unwrap()
 }
 
 /// An endpoint that refuses connections. Its port stays reserved as long as the socket is kept.
-fn closed_endpoint() -> (TcpSocket, String) {
+pub fn closed_endpoint() -> (TcpSocket, String) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = socket.local_addr().unwrap();

@@ -1,6 +1,7 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
 mod auth;
+mod backups;
 mod calls;
 mod fake;
 mod kvorumctl;

@@ -1,9 +1,9 @@
-//! `snapshot save`: saves a backup of one member's state to a file. `snapshot status` and `snapshot restore`, which
-//! etcdctl had up to 3.5, are run by `kvorum`.
+//! `snapshot save`: saves a backup of one member's state to a file or to standard output. `snapshot status` and
+//! `snapshot restore`, which etcdctl had up to 3.5, are run by `kvorum`.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IsTerminal, Write, stderr};
+use std::io::{self, IsTerminal, Write, stderr, stdout};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -24,6 +24,9 @@ use crate::go::errno;
 use crate::paths;
 use crate::program::{self, Program};
 use crate::session::Session;
+
+/// The file name that stands for standard output.
+const STANDARD_OUTPUT: &str = "-";
 
 /// Redraw interval of the progress bar.
 const TICK: Duration = Duration::from_millis(100);
@@ -51,7 +54,8 @@ pub fn command() -> Command {
              or, saved with --format etcd, with `etcdutl snapshot restore`.\n\n\
              With --since FILE, only what has changed since the backup FILE is stored, which is itself a full one or was \
              saved with --since. A restore needs all files up to the full backup, so none of them is replaced.\n\n\
-             If ETCDCTL_ENDPOINTS has several endpoints, the first that answers is used.",
+             With - as the name, the backup goes to standard output. It is complete only if the exit code is 0.\n\n\
+             Of several endpoints, the first that answers is used.",
         )
         .override_usage("kvorumctl snapshot save [OPTIONS] <filename>")
         .arg(flags::text("format", "format of the backup: kvorum or etcd").default_value(format))
@@ -136,19 +140,9 @@ async fn save(matches: &ArgMatches) -> Result<(), Failure> {
             return Err(Failure::new(BAD_ARGUMENTS, text));
         }
     };
-    let checked = paths::check_replaceable(&path, "snapshot save needs the name of a file");
-    checked.map_err(|error| Failure::new(INTERRUPTED, error))?;
+    check_target(&path).map_err(|error| Failure::new(INTERRUPTED, error))?;
     let since = since(matches, &path, format)?;
     let session = Session::open(matches).await?;
-    // Several endpoints from the environment are those of every command: the first that answers is used. On the command
-    // line they are a mistake, as with etcdctl.
-    let is_chosen = matches.value_source("endpoints") == Some(ValueSource::CommandLine);
-    if is_chosen && session.endpoints.len() != 1 {
-        let endpoints = session.endpoints.join(" ");
-        let text =
-            format!("snapshot must be requested to one selected node, not multiple [{endpoints}]");
-        return Err(Failure::new(INTERRUPTED, text));
-    }
     let saving = save_to(&session, &path, format, since.as_ref());
     // As with etcdctl, there is no time limit unless the user sets one.
     let version = match session.time_limit {
@@ -157,11 +151,27 @@ async fn save(matches: &ArgMatches) -> Result<(), Failure> {
         }
         None => saving.await,
     }?;
-    writeln!(output(), "Snapshot saved at {}", path.display())?;
-    if !version.is_empty() {
-        writeln!(output(), "Server version {version}")?;
+    let version = if version.is_empty() { version } else { format!("Server version {version}\n") };
+    match is_standard_output(&path) {
+        true => eprint!("Snapshot written to standard output\n{version}"),
+        false => write!(output(), "Snapshot saved at {}\n{version}", path.display())?,
     }
     Ok(())
+}
+
+fn is_standard_output(path: &Path) -> bool {
+    path.as_os_str() == STANDARD_OUTPUT
+}
+
+/// Checks that a backup can go to this path, before one is made.
+fn check_target(path: &Path) -> Result<(), String> {
+    match is_standard_output(path) {
+        true if stdout().is_terminal() => {
+            Err("snapshot save - writes no backup to a terminal: redirect standard output".into())
+        }
+        true => Ok(()),
+        false => paths::check_replaceable(path, "snapshot save needs the name of a file"),
+    }
 }
 
 /// Reads the backup that `--since` names, if it is given.
@@ -181,7 +191,7 @@ fn since(
     let base = SnapshotBase::read(&mut file)
         .map_err(|error| refused(format!("cannot save since {}: {error}", earlier.display())))?;
     // It may be FILE itself, or one before it: a restore needs them all.
-    if is_backup(path) {
+    if !is_standard_output(path) && is_backup(path) {
         let path = path.display();
         let text = format!(
             "{path} is a backup already, which a restore of this one may need: give another name"
@@ -223,7 +233,26 @@ async fn save_to(
     format: SnapshotFormat,
     since: Option<&SnapshotBase>,
 ) -> Result<String, Failure> {
+    if is_standard_output(path) {
+        let write = |bytes: &[u8]| Ok(stdout().write_all(bytes)?);
+        let version = receive(session, format, since, write).await?;
+        stdout().flush()?;
+        return Ok(version);
+    }
     let mut part = Part::create(path)?;
+    let write = |bytes: &[u8]| part.write(bytes).map_err(|error| failed(&part.path, &error));
+    let version = receive(session, format, since, write).await?;
+    part.keep(path)?;
+    Ok(version)
+}
+
+/// Passes a backup to `write`, and verifies it. Returns the storage version that the server reported.
+async fn receive(
+    session: &Session,
+    format: SnapshotFormat,
+    since: Option<&SnapshotBase>,
+    mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<String, Failure> {
     let mut snapshot = open(session, format, since).await?;
     if session.endpoints.len() > 1 {
         eprintln!("Saving the state of the member at {}", snapshot.endpoint());
@@ -236,13 +265,12 @@ async fn save_to(
             let text = "the server is too old for --format etcd: update it, or leave out the flag";
             return Err(Failure::new(INTERRUPTED, text));
         }
-        part.write(&piece.bytes).map_err(|error| failed(&part.path, &error))?;
+        write(&piece.bytes)?;
         bar.inc(piece.bytes.len() as u64);
         bar.set_length(bar.position() + piece.remaining_bytes);
         version = piece.version;
     }
     bar.finish_and_clear();
-    part.keep(path)?;
     Ok(version)
 }
 
