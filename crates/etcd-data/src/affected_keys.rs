@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_proto::api::etcdserverpb::request_op::Request as Operation;
-use kvorum_proto::api::etcdserverpb::{RequestOp, TxnRequest};
+use kvorum_proto::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use kvorum_types::{KeyRange, RangeEnd, key_after};
 
 use crate::request::Request;
 
-/// A set of key ranges, and of leases whose keys are deleted.
+/// A set of key ranges, and of leases whose keys are deleted or need a permission.
 #[derive(Debug, Default)]
 pub(crate) struct AffectedKeys {
     /// The first key of each range, and the key behind its last one; None for all keys from the first on. Sorted and
@@ -24,7 +24,7 @@ impl AffectedKeys {
     /// Adds what a request may touch.
     pub(crate) fn add(&mut self, request: &Request) {
         match request {
-            Request::Put(put) => self.add_key(&put.key),
+            Request::Put(put) => self.add_put(put),
             Request::DeleteRange(delete) => self.add_range(&delete.key, &delete.range_end),
             Request::Txn(txn) => self.add_txn(txn),
             Request::LeaseRevoke(revoke) => {
@@ -34,6 +34,7 @@ impl AffectedKeys {
             | Request::LeaseGrant(_)
             | Request::LeaseCheckpoint(_)
             | Request::Alarm(_)
+            | Request::Auth(_)
             | Request::MemberAttributes(_)
             | Request::Other => {}
         }
@@ -47,7 +48,7 @@ impl AffectedKeys {
             }
             for RequestOp { request } in txn.success.iter().chain(&txn.failure) {
                 match request {
-                    Some(Operation::RequestPut(put)) => self.add_key(&put.key),
+                    Some(Operation::RequestPut(put)) => self.add_put(put),
                     Some(Operation::RequestDeleteRange(delete)) => {
                         self.add_range(&delete.key, &delete.range_end);
                     }
@@ -55,6 +56,13 @@ impl AffectedKeys {
                     Some(Operation::RequestRange(_)) | None => {}
                 }
             }
+        }
+    }
+
+    fn add_put(&mut self, put: &PutRequest) {
+        self.add_key(&put.key);
+        if put.lease != 0 {
+            self.leases.insert(put.lease);
         }
     }
 
@@ -103,7 +111,7 @@ impl AffectedKeys {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_proto::api::etcdserverpb::{DeleteRangeRequest, LeaseRevokeRequest, PutRequest};
+    use kvorum_proto::api::etcdserverpb::{DeleteRangeRequest, LeaseRevokeRequest};
 
     use super::*;
 

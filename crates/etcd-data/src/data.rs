@@ -9,20 +9,18 @@ use kvorum_auth::Rules;
 use kvorum_disk::Disk;
 use kvorum_proto::wire::KeyValue;
 use kvorum_types::{LeaseId, MemberId};
-use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::affected_keys::AffectedKeys;
 use crate::database::{Database, EtcdChange, EtcdLease, StoredChanges};
 use crate::error::DataError;
-use crate::log::{Entry, Log};
-use crate::member::{EtcdMember, parse_member};
+use crate::log::Log;
+use crate::member::EtcdMember;
+use crate::membership;
 use crate::replay::{CORRUPT, Replay};
-use crate::request::{MemberChange, Request};
-
-/// The kinds of changes of members.
-const REMOVE: i32 = 1;
-const ADD_LEARNER: i32 = 3;
+use crate::request::Proposal;
+use crate::restored::is_just_restored;
+use crate::snapshot::Snapshot;
 
 /// The place of the database in a data directory, and that of the log.
 const DATABASE: &str = "member/snap/db";
@@ -48,7 +46,9 @@ pub struct EtcdData {
     revision: i64,
     compact_revision: i64,
     leases: BTreeMap<LeaseId, EtcdLease>,
+    auth: Arc<Rules>,
     members: BTreeMap<u64, EtcdMember>,
+    members_error: Option<Box<DataError>>,
     member: Option<MemberId>,
     applied_index: u64,
     is_corrupt: bool,
@@ -115,7 +115,9 @@ impl EtcdData {
             revision: database.revision,
             compact_revision: database.compact_revision,
             leases: database.leases.clone(),
+            auth: database.auth.clone(),
             members: database.members.clone(),
+            members_error: None,
             member: None,
             applied_index: database.applied_index,
             is_corrupt: database.alarms.iter().any(|alarm| alarm.alarm == CORRUPT),
@@ -133,28 +135,34 @@ impl EtcdData {
                 return Err(log.missing(database.applied_index.saturating_add(1), log.base));
             }
             database = Database::open(&*disk, &received, false)?;
-            log = Log::open(disk, log_dir, database.applied_index)?;
+            log = Log::open(disk.clone(), log_dir, database.applied_index)?;
         }
-        let mut members = database.members.clone();
-        for entry in log.entries() {
-            change_members(&mut members, &entry?);
-        }
+        let (members, members_error) = match read_members(disk, &database, &log) {
+            Ok(members) => (members, None),
+            // Keys need neither a snapshot nor the older part of the log, and a new cluster may have other members.
+            Err(error) => {
+                let members = membership::after_database(database.members.clone(), &log)?;
+                (members, Some(Box::new(error)))
+            }
+        };
         let mut affected = AffectedKeys::default();
-        each_request(&log, |request| {
-            affected.add(request);
+        each_proposal(&log, |_, proposal| {
+            affected.add(&proposal.request);
             Ok(())
         })?;
         affected.settle();
         let mut replay = Replay::new(&database, log.dir(), &affected)?;
-        each_request(&log, |request| replay.apply(request))?;
+        each_proposal(&log, |index, proposal| replay.apply(index, proposal))?;
         let is_corrupt = replay.has_alarm(CORRUPT);
-        let Replay { changes: later, revision, compact_revision, leases, .. } = replay;
+        let Replay { changes: later, revision, compact_revision, leases, auth, .. } = replay;
         Ok(EtcdData {
             later,
             revision,
             compact_revision,
             leases,
+            auth,
             members,
+            members_error,
             member: Some(MemberId(log.member)),
             applied_index: log.last(),
             is_corrupt,
@@ -177,14 +185,20 @@ impl EtcdData {
         &self.leases
     }
 
-    /// The members of the cluster, by id.
+    /// The members of the cluster, by id. Those of a backup are its database's, which can be stale up to 3.5.
     pub fn members(&self) -> &BTreeMap<u64, EtcdMember> {
         &self.members
     }
 
+    /// The reason why the members of a data directory could not be read from its snapshot and log. [`EtcdData::members`]
+    /// gives those of the database then, which can be stale.
+    pub fn members_error(&self) -> Option<&DataError> {
+        self.members_error.as_deref()
+    }
+
     /// Users and roles.
     pub fn auth(&self) -> &Arc<Rules> {
-        &self.database.auth
+        &self.auth
     }
 
     /// The member whose data directory this is. None for a backup.
@@ -288,45 +302,40 @@ fn first_bytes(digest: Sha256) -> u64 {
     digest.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
-fn change_members(members: &mut BTreeMap<u64, EtcdMember>, entry: &Entry) {
-    if !entry.changes_members {
-        if let Ok(Request::MemberAttributes(request)) = Request::decode(&entry.data)
-            && let Some(member) = members.get_mut(&request.member)
-        {
-            member.name = request.attributes.unwrap_or_default().name;
-        }
-        return;
+/// Reads the members of a data directory as its etcd does. `log` begins after the database.
+fn read_members(
+    disk: Arc<dyn Disk>,
+    database: &Database,
+    log: &Log,
+) -> Result<BTreeMap<u64, EtcdMember>, DataError> {
+    // The version in a restored database is that of the backup, and the snapshot beside it has no names.
+    if is_just_restored(&*disk, log.dir())? {
+        return membership::after_snapshot(Snapshot::default(), disk, log.dir());
     }
-    let Ok(MemberChange { kind, member: id, context }) = MemberChange::decode(entry.data.clone())
-    else {
-        return;
-    };
-    if kind == REMOVE {
-        members.remove(&id);
-        return;
+    if database.has_current_members()? {
+        return membership::after_database(database.members.clone(), log);
     }
-    let known = members.get(&id).cloned().unwrap_or_default();
-    let described = parse_member(&context).unwrap_or_else(|| known.clone());
-    let name = if described.name.is_empty() { known.name } else { described.name };
-    let member = EtcdMember { id, name, is_learner: kind == ADD_LEARNER, ..described };
-    members.insert(id, member);
+    let dir = database.path().parent().unwrap_or(database.path());
+    let snapshot = Snapshot::newest(&*disk, dir, log.last())?;
+    membership::after_snapshot(snapshot, disk, log.dir())
 }
 
-fn each_request(
+/// Passes each request of the log to `take`, with the index of its entry.
+fn each_proposal(
     log: &Log,
-    mut take: impl FnMut(&Request) -> Result<(), DataError>,
+    mut take: impl FnMut(u64, &Proposal) -> Result<(), DataError>,
 ) -> Result<(), DataError> {
     for entry in log.entries() {
         let entry = entry?;
         if entry.changes_members {
             continue;
         }
-        let request = Request::decode(&entry.data).map_err(|refused| DataError::Entry {
+        let proposal = Proposal::decode(&entry.data).map_err(|refused| DataError::Entry {
             dir: log.dir().to_owned(),
             index: entry.index,
             what: refused.0,
         })?;
-        take(&request)?;
+        take(entry.index, &proposal)?;
     }
     Ok(())
 }

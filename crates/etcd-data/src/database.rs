@@ -19,6 +19,7 @@ use bytes::Bytes;
 use kvorum_auth::Rules;
 use kvorum_disk::Disk;
 use kvorum_proto::api::etcdserverpb::AlarmMember;
+use kvorum_proto::api::mvccpb;
 use kvorum_proto::wire::KeyValue;
 use kvorum_types::{LeaseId, REVISION_BYTES, Revision};
 use prost::Message;
@@ -35,7 +36,13 @@ pub(crate) const TOMBSTONE_MARK: u8 = b't';
 /// The revision of an empty store.
 const FIRST_REVISION: i64 = 1;
 
+/// The first version that reads its members from the database.
+const MEMBERS_SINCE: (u32, u32) = (3, 6);
+
 /// One change of a key, as etcd keeps it.
+///
+/// `etcdutl snapshot restore --bump-revision` raises the revision by an empty record. Like etcd, this crate takes it for a put
+/// of the empty key, which no client can read or change.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct EtcdChange {
     /// The revision of the change.
@@ -170,6 +177,17 @@ impl Database {
             .unwrap_or_default())
     }
 
+    /// True if the cluster that used this database last had a version that reads its members from there.
+    pub(crate) fn has_current_members(&self) -> Result<bool, DataError> {
+        let settings = elements(&self.file, "cluster")?;
+        let version = settings.iter().find(|(key, _)| *key == "clusterVersion");
+        let version = version.and_then(|(_, text)| {
+            let mut numbers = str::from_utf8(text).ok()?.split('.').map(str::parse::<u32>);
+            Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+        });
+        Ok(version.is_some_and(|version| version >= MEMBERS_SINCE))
+    }
+
     /// The checksum over all buckets that etcdutl shows, and the number of live keys. Reads the whole file.
     pub(crate) fn hash(&self) -> Result<(u32, u64), DataError> {
         // A number for each live key, since all keys may not fit into memory.
@@ -217,25 +235,27 @@ impl Iterator for StoredChanges<'_> {
     type Item = Result<EtcdChange, DataError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let (key, record) = match self.walk.next()? {
-                Ok(element) => element,
-                Err(error) => return Some(Err(error)),
-            };
-            let Some((revision, is_tombstone)) = parse_revision(&key) else {
-                return Some(Err(content(self.path, "key", "a key is no revision")));
-            };
-            // `etcdutl snapshot restore --bump-revision` raises the revision by an empty record, which no client sees.
-            if record.is_empty() {
-                continue;
-            }
-            if KeyValue::from_encoded(record.clone()).is_err() {
-                let what = format!("the record of revision {revision} cannot be decoded");
-                return Some(Err(content(self.path, "key", what)));
-            }
-            return Some(Ok(EtcdChange { revision, is_tombstone, record }));
+        let (key, record) = match self.walk.next()? {
+            Ok(element) => element,
+            Err(error) => return Some(Err(error)),
+        };
+        let Some((revision, is_tombstone)) = parse_revision(&key) else {
+            return Some(Err(content(self.path, "key", "a key is no revision")));
+        };
+        if KeyValue::from_encoded(record.clone()).is_err() {
+            let what = format!("the record of revision {revision} cannot be decoded");
+            return Some(Err(content(self.path, "key", what)));
         }
+        let is_bump = record.is_empty() && !is_tombstone;
+        let record = if is_bump { put_of_empty_key(revision.main) } else { record };
+        Some(Ok(EtcdChange { revision, is_tombstone, record }))
     }
+}
+
+fn put_of_empty_key(main: i64) -> Bytes {
+    let (create_revision, mod_revision) = (main, main);
+    let put = mvccpb::KeyValue { create_revision, mod_revision, version: 1, ..Default::default() };
+    put.encode_to_vec().into()
 }
 
 /// Parses a revision in etcd's encoding. The flag is true for that of a tombstone.

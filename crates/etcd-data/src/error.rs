@@ -107,10 +107,10 @@ pub enum DataError {
         /// The limit in bytes.
         limit: usize,
     },
-    /// The log holds requests that the database lacks, and that need permissions. Only etcd can tell which it refused.
+    /// The log holds a write that the database lacks, and that only some versions of etcd permit.
     #[error(
-        "{dir}: the database lacks requests that are in the log, and authentication is enabled: start the members of this \
-         etcd, stop them once they have a leader, and try again"
+        "{dir}: the database lacks a write that is in the log, and only some versions of etcd permit it to its user: start \
+         the members of this etcd, stop them once they have a leader, and try again"
     )]
     Unchecked {
         /// The directory of the log.

@@ -1,9 +1,10 @@
 //! Reads the data of a stopped etcd (3.4 to 3.8) where it lies, and writes its database format. It must never change the
-//! data it reads, nor hold a whole file in memory.
+//! data it reads, nor hold a whole database or log in memory.
 //!
 //! ```text
-//! member/snap/db -> bolt -> bucket -> database --+--> data: revisions, leases, members, users
-//! member/wal     -> frames -> log -> replay -----+
+//! member/snap/db     -> bolt -> bucket -> database --+--> data: revisions, leases, users, members
+//! member/wal         -> frames -> log -> replay -----+
+//! member/snap/*.snap -> snapshot -> membership ------+
 //!
 //! DatabaseWriter -> tree_writer -> a file for etcdutl
 //! ```
@@ -26,11 +27,15 @@ mod member;
 mod frames;
 mod log;
 mod request;
+mod restored;
+mod snapshot;
 
 mod affected_keys;
 mod compare;
 mod data;
 mod live;
+mod membership;
+mod permission;
 mod replay;
 
 mod tree_writer;
@@ -40,4 +45,5 @@ pub use data::{EtcdChanges, EtcdData, ReadOptions, database_in};
 pub use database::{EtcdChange, EtcdLease};
 pub use error::DataError;
 pub use member::EtcdMember;
+pub use restored::is_just_restored;
 pub use writer::{DatabaseWriter, EtcdState};

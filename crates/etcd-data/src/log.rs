@@ -68,6 +68,31 @@ pub(crate) struct Entry {
     pub(crate) data: Bytes,
 }
 
+/// The kind and position of a record, without its data.
+pub(crate) enum Outline {
+    MemberChange { term: u64, index: u64 },
+    OtherEntry,
+    Snapshot { index: u64 },
+    NoEntry,
+}
+
+impl Outline {
+    /// None if the record cannot be decoded.
+    pub(crate) fn of(record: &Record) -> Option<Outline> {
+        let data = record.data.clone();
+        Some(match record.kind {
+            ENTRY => match EncodedEntry::decode(data).ok()? {
+                EncodedEntry { kind: MEMBER_CHANGE, term, index, .. } => {
+                    Outline::MemberChange { term, index }
+                }
+                _ => Outline::OtherEntry,
+            },
+            SNAPSHOT => Outline::Snapshot { index: SnapshotMark::decode(data).ok()?.index },
+            _ => Outline::NoEntry,
+        })
+    }
+}
+
 /// The place of an entry. Its data stays in the file.
 #[derive(Clone, Copy, Debug)]
 struct Place {
@@ -210,11 +235,15 @@ impl Iterator for Entries<'_> {
 }
 
 /// The files of the log from the one that holds entry `first` on, in order.
-fn files_from(disk: &dyn Disk, dir: &Path, first: u64) -> Result<Vec<PathBuf>, DataError> {
+pub(crate) fn files_from(
+    disk: &dyn Disk,
+    dir: &Path,
+    first: u64,
+) -> Result<Vec<PathBuf>, DataError> {
     let names = disk.list(dir).map_err(DataError::io(dir))?;
     let mut files: Vec<(u64, u64, PathBuf)> = Vec::new();
     for name in names {
-        if let Some((number, index)) = parse_name(&name) {
+        if let Some((number, index)) = parse_name(&name, SUFFIX) {
             files.push((number, index, dir.join(name)));
         }
     }
@@ -239,9 +268,9 @@ fn no_files() -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::NotFound, "no files of a write-ahead log (*.wal)")
 }
 
-/// Parses the number of a file and the index of its first entry from its name.
-fn parse_name(name: &str) -> Option<(u64, u64)> {
-    let (number, index) = name.strip_suffix(SUFFIX)?.split_once('-')?;
+/// Parses the two numbers in the name of a file. In a log they are the file's number and the index of its first entry.
+pub(crate) fn parse_name(name: &str, suffix: &str) -> Option<(u64, u64)> {
+    let (number, index) = name.strip_suffix(suffix)?.split_once('-')?;
     let parse = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
     Some((parse(number)?, parse(index)?))
 }

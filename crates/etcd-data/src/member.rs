@@ -18,14 +18,34 @@ pub struct EtcdMember {
 /// Parses a member. None if it is not what etcd writes.
 pub(crate) fn parse_member(json: &[u8]) -> Option<EtcdMember> {
     let value: Value = serde_json::from_slice(json).ok()?;
+    member_of(value.get("id")?.as_u64()?, &value, &value)
+}
+
+/// Parses a member from its two values in the store of the v2 API.
+pub(crate) fn parse_stored_member(
+    id: u64,
+    raft_attributes: &str,
+    attributes: Option<&str>,
+) -> Option<EtcdMember> {
+    let attributes: Value = serde_json::from_str(attributes.unwrap_or("null")).ok()?;
+    member_of(id, &serde_json::from_str(raft_attributes).ok()?, &attributes)
+}
+
+/// True if the context of a change of members asks for a promotion.
+pub(crate) fn is_promotion(json: &[u8]) -> bool {
+    let value: Value = serde_json::from_slice(json).unwrap_or_default();
+    value.get("isPromote").and_then(Value::as_bool).unwrap_or_default()
+}
+
+fn member_of(id: u64, value: &Value, attributes: &Value) -> Option<EtcdMember> {
     let urls = match value.get("peerURLs") {
         None | Some(Value::Null) => Vec::new(),
         Some(urls) => urls.as_array()?.clone(),
     };
     let urls = urls.iter().map(|url| url.as_str().map(str::to_owned));
     Some(EtcdMember {
-        id: value.get("id")?.as_u64()?,
-        name: value.get("name").and_then(Value::as_str).unwrap_or_default().to_owned(),
+        id,
+        name: attributes.get("name").and_then(Value::as_str).unwrap_or_default().to_owned(),
         peer_urls: urls.collect::<Option<Vec<String>>>()?,
         is_learner: value.get("isLearner").and_then(Value::as_bool).unwrap_or_default(),
     })

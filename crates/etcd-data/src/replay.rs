@@ -1,12 +1,17 @@
 //! Applies the entries of the log that the database does not hold yet, as etcd's next start would.
 //!
-//! A request that etcd refuses when it applies it, such as a put with a lease that has ended, changes nothing here
-//! either. Values stay where they are, in the database or the log's requests, until one is needed.
+//! A request that etcd refuses when it applies it, such as a put with a lease that has ended or without the permission,
+//! changes nothing here either. Values stay where they are, in the database or the log's requests, until one is needed.
+//!
+//! etcd 3.4 records its position only with a change of keys or users. So even after a clean stop its log is ahead, by
+//! requests that the database holds already or that were refused.
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_auth::{Change, Rules};
 use kvorum_proto::api::etcdserverpb::request_op::Request as Operation;
 use kvorum_proto::api::etcdserverpb::{
     AlarmMember, AlarmRequest, Compare, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp,
@@ -22,7 +27,9 @@ use crate::compare;
 use crate::database::{Database, EtcdChange, EtcdLease};
 use crate::error::DataError;
 use crate::live::{Live, LiveKeys};
-use crate::request::{LeaseCheckpoint, Request};
+use crate::permission::{self, Verdict};
+use crate::request::{LeaseCheckpoint, Proposal, Request};
+use crate::users;
 
 /// The most bytes of records that a replay holds in memory. etcd writes to its database every 100 ms, so a log is ahead
 /// by little.
@@ -49,6 +56,7 @@ pub(crate) struct Replay<'a> {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
     pub(crate) leases: BTreeMap<LeaseId, EtcdLease>,
+    pub(crate) auth: Arc<Rules>,
 }
 
 impl<'a> Replay<'a> {
@@ -76,19 +84,36 @@ impl<'a> Replay<'a> {
             revision: database.revision,
             compact_revision: database.compact_revision,
             leases: database.leases.clone(),
+            auth: database.auth.clone(),
         })
     }
 
-    /// Applies one request.
-    pub(crate) fn apply(&mut self, request: &Request) -> Result<(), DataError> {
-        if self.has_alarm(CORRUPT) && !matches!(request, Request::Alarm(_)) {
+    /// Applies the request of one entry.
+    pub(crate) fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<(), DataError> {
+        let request = &proposal.request;
+        if self.has_alarm(CORRUPT) && !matches!(request, Request::Alarm(_) | Request::Auth(_)) {
             return Ok(());
         }
-        let changes_data = !matches!(request, Request::MemberAttributes(_) | Request::Other);
-        if changes_data && self.database.auth.is_enabled() {
-            return Err(DataError::Unchecked { dir: self.log_dir.to_owned() });
+        let verdict = permission::check(proposal, &self.auth, &self.keys);
+        if verdict == Verdict::Denied {
+            return Ok(());
         }
         let count = self.changes.len();
+        self.execute(index, request)?;
+        let dir = || self.log_dir.to_owned();
+        if self.changes.len() > count {
+            if verdict == Verdict::Unknown {
+                return Err(DataError::Unchecked { dir: dir() });
+            }
+            self.revision = self.revision.saturating_add(1);
+        }
+        match self.changes_bytes > CHANGES_BYTES_MAX {
+            true => Err(DataError::TooFarBehind { dir: dir(), limit: CHANGES_BYTES_MAX }),
+            false => Ok(()),
+        }
+    }
+
+    fn execute(&mut self, index: u64, request: &Request) -> Result<(), DataError> {
         match request {
             Request::Put(put) => {
                 if !self.has_alarm(NO_SPACE) && self.admits(put) {
@@ -119,18 +144,28 @@ impl<'a> Replay<'a> {
                 }
             }
             Request::Alarm(request) => self.alarm(request),
+            Request::Auth(change) => self.change_auth(index, change)?,
             Request::MemberAttributes(_) | Request::Other => {}
         }
-        if self.changes.len() > count {
-            self.revision = self.revision.saturating_add(1);
+        Ok(())
+    }
+
+    fn change_auth(&mut self, index: u64, change: &Change) -> Result<(), DataError> {
+        let mut rules = Rules::clone(&self.auth);
+        if rules.apply(change.clone()).is_err() {
+            return Ok(());
         }
-        match self.changes_bytes > CHANGES_BYTES_MAX {
-            true => {
-                let dir = self.log_dir.to_owned();
-                Err(DataError::TooFarBehind { dir, limit: CHANGES_BYTES_MAX })
-            }
-            false => Ok(()),
+        let refused = |what| DataError::Entry { dir: self.log_dir.to_owned(), index, what };
+        if let Change::AddUser { password: Some(_), .. } | Change::ChangePassword { .. } = change {
+            return Err(refused(
+                "it sets a password, and the database lacks it: start the members of this etcd, stop them once they have a leader, and try again",
+            ));
         }
+        // Members must get equal rules whether their database or their log has the change.
+        let stored = users::read(users::write(&rules));
+        let stored = stored.map_err(|_| refused("it leaves users and roles that are not valid"))?;
+        self.auth = Arc::new(stored);
+        Ok(())
     }
 
     pub(crate) fn has_alarm(&self, kind: i32) -> bool {

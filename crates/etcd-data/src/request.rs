@@ -1,11 +1,17 @@
 //! The content of etcd's log entries.
 
 use bytes::Bytes;
+use kvorum_auth::{Change, Secret};
+use kvorum_proto::api::authpb::UserAddOptions;
 use kvorum_proto::api::etcdserverpb::{
-    AlarmRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
-    PutRequest, TxnRequest,
+    AlarmRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
+    AuthRoleRevokePermissionRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest,
+    AuthUserRevokeRoleRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest,
+    LeaseRevokeRequest, PutRequest, TxnRequest,
 };
 use prost::Message;
+
+use crate::users::read_permission;
 
 /// `etcdserverpb.InternalRaftRequest`. Requests that change nothing are decoded as bytes.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -28,6 +34,8 @@ pub(crate) struct InternalRequest {
     alarm: Option<AlarmRequest>,
     #[prost(message, optional, tag = "11")]
     lease_checkpoint: Option<LeaseCheckpoints>,
+    #[prost(message, optional, tag = "100")]
+    header: Option<RequestHeader>,
     #[prost(bytes = "bytes", optional, tag = "1000")]
     auth_enable: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "1011")]
@@ -36,32 +44,32 @@ pub(crate) struct InternalRequest {
     authenticate: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "1013")]
     auth_status: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1100")]
-    user_add: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1101")]
-    user_delete: Option<Bytes>,
+    #[prost(message, optional, tag = "1100")]
+    user_add: Option<UserAdd>,
+    #[prost(message, optional, tag = "1101")]
+    user_delete: Option<AuthUserDeleteRequest>,
     #[prost(bytes = "bytes", optional, tag = "1102")]
     user_get: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1103")]
-    user_change_password: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1104")]
-    user_grant_role: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1105")]
-    user_revoke_role: Option<Bytes>,
+    #[prost(message, optional, tag = "1103")]
+    user_change_password: Option<PasswordChange>,
+    #[prost(message, optional, tag = "1104")]
+    user_grant_role: Option<AuthUserGrantRoleRequest>,
+    #[prost(message, optional, tag = "1105")]
+    user_revoke_role: Option<AuthUserRevokeRoleRequest>,
     #[prost(bytes = "bytes", optional, tag = "1106")]
     user_list: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "1107")]
     role_list: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1200")]
-    role_add: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1201")]
-    role_delete: Option<Bytes>,
+    #[prost(message, optional, tag = "1200")]
+    role_add: Option<AuthRoleAddRequest>,
+    #[prost(message, optional, tag = "1201")]
+    role_delete: Option<AuthRoleDeleteRequest>,
     #[prost(bytes = "bytes", optional, tag = "1202")]
     role_get: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1203")]
-    role_grant_permission: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "1204")]
-    role_revoke_permission: Option<Bytes>,
+    #[prost(message, optional, tag = "1203")]
+    role_grant_permission: Option<AuthRoleGrantPermissionRequest>,
+    #[prost(message, optional, tag = "1204")]
+    role_revoke_permission: Option<AuthRoleRevokePermissionRequest>,
     #[prost(bytes = "bytes", optional, tag = "1300")]
     cluster_version: Option<Bytes>,
     #[prost(message, optional, tag = "1301")]
@@ -70,6 +78,31 @@ pub(crate) struct InternalRequest {
     downgrade: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "9900")]
     version_test: Option<Bytes>,
+}
+
+/// `etcdserverpb.RequestHeader`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct RequestHeader {
+    #[prost(bytes = "bytes", tag = "2")]
+    user: Bytes,
+    #[prost(uint64, tag = "3")]
+    auth_revision: u64,
+}
+
+/// `etcdserverpb.AuthUserAddRequest`, without the password.
+#[derive(Clone, PartialEq, prost::Message)]
+struct UserAdd {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(message, optional, tag = "3")]
+    options: Option<UserAddOptions>,
+}
+
+/// `etcdserverpb.AuthUserChangePasswordRequest`, without the password.
+#[derive(Clone, PartialEq, prost::Message)]
+struct PasswordChange {
+    #[prost(string, tag = "1")]
+    name: String,
 }
 
 /// `etcdserverpb.LeaseCheckpointRequest`.
@@ -126,8 +159,18 @@ struct OldRequest {
     value: String,
 }
 
+/// A request and its sender.
+#[derive(Debug)]
+pub(crate) struct Proposal {
+    /// Empty for a request without a user.
+    pub(crate) user: String,
+    /// The auth revision at which the user was authenticated; 0 without a user.
+    pub(crate) auth_revision: u64,
+    pub(crate) request: Request,
+}
+
 /// A request that may change the data.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) enum Request {
     Put(PutRequest),
     DeleteRange(DeleteRangeRequest),
@@ -137,6 +180,7 @@ pub(crate) enum Request {
     LeaseRevoke(LeaseRevokeRequest),
     LeaseCheckpoint(LeaseCheckpoints),
     Alarm(AlarmRequest),
+    Auth(Change),
     MemberAttributes(MemberAttributes),
     /// A request that changes no data.
     Other,
@@ -146,18 +190,18 @@ pub(crate) enum Request {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Refused(pub(crate) &'static str);
 
-impl Request {
+impl Proposal {
     /// Decodes the data of an entry.
-    pub(crate) fn decode(data: &Bytes) -> Result<Request, Refused> {
-        // A new leader begins with an entry without data.
-        if data.is_empty() {
-            return Ok(Request::Other);
-        }
-        match InternalRequest::decode(data.clone()) {
-            Ok(request) => request.into_request(),
+    pub(crate) fn decode(data: &Bytes) -> Result<Proposal, Refused> {
+        let (header, request) = match InternalRequest::decode(data.clone()) {
+            // A new leader begins with an entry without data.
+            _ if data.is_empty() => (None, Request::Other),
+            Ok(mut request) => (request.header.take(), request.into_request()?),
             // As in etcd, only what is no request of version 3 is taken for one of version 2.
-            Err(_) => old(data).ok_or(Refused("its request cannot be decoded")),
-        }
+            Err(_) => (None, old(data).ok_or(Refused("its request cannot be decoded"))?),
+        };
+        let RequestHeader { user, auth_revision } = header.unwrap_or_default();
+        Ok(Proposal { user: String::from_utf8_lossy(&user).into_owned(), auth_revision, request })
     }
 }
 
@@ -178,25 +222,9 @@ fn old(data: &Bytes) -> Option<Request> {
 }
 
 impl InternalRequest {
-    fn into_request(self) -> Result<Request, Refused> {
-        let changes_users = [
-            &self.auth_enable,
-            &self.auth_disable,
-            &self.user_add,
-            &self.user_delete,
-            &self.user_change_password,
-            &self.user_grant_role,
-            &self.user_revoke_role,
-            &self.role_add,
-            &self.role_delete,
-            &self.role_grant_permission,
-            &self.role_revoke_permission,
-        ];
-        if changes_users.iter().any(|request| request.is_some()) {
-            // Older versions hash a new password only when they apply the entry.
-            return Err(Refused(
-                "it changes users or roles, and the database lacks it: start the members of this etcd, stop them once they have a leader, and try again",
-            ));
+    fn into_request(mut self) -> Result<Request, Refused> {
+        if let Some(change) = self.auth_change() {
+            return Ok(Request::Auth(change));
         }
         let changes_nothing = [
             &self.range,
@@ -227,5 +255,40 @@ impl InternalRequest {
             None if changes_nothing => Ok(Request::Other),
             None => Err(Refused("it holds a request of an unknown kind")),
         }
+    }
+
+    /// Takes the change of users or roles, if the request is one. A new password is left empty: older versions hash it only
+    /// when they apply the entry.
+    fn auth_change(&mut self) -> Option<Change> {
+        let unknown_password = || Secret::new(Bytes::new());
+        let found = [
+            self.auth_enable.take().map(|_| Change::Enable),
+            self.auth_disable.take().map(|_| Change::Disable),
+            self.user_add.take().map(|UserAdd { name, options }| {
+                let has_password = !options.is_some_and(|options| options.no_password);
+                Change::AddUser { name, password: has_password.then(unknown_password) }
+            }),
+            self.user_delete.take().map(|request| Change::DeleteUser { name: request.name }),
+            self.user_change_password.take().map(|PasswordChange { name }| {
+                Change::ChangePassword { name, password: unknown_password() }
+            }),
+            self.user_grant_role
+                .take()
+                .map(|request| Change::GrantRole { user: request.user, role: request.role }),
+            self.user_revoke_role
+                .take()
+                .map(|request| Change::RevokeRole { user: request.name, role: request.role }),
+            self.role_add.take().map(|request| Change::AddRole { name: request.name }),
+            self.role_delete.take().map(|request| Change::DeleteRole { name: request.role }),
+            self.role_grant_permission.take().and_then(|request| {
+                let permission = read_permission(request.perm?)?;
+                Some(Change::GrantPermission { role: request.name, permission })
+            }),
+            self.role_revoke_permission.take().map(|request| {
+                let AuthRoleRevokePermissionRequest { role, key, range_end } = request;
+                Change::RevokePermission { role, key, range_end }
+            }),
+        ];
+        found.into_iter().flatten().next()
     }
 }

@@ -41,11 +41,14 @@ pub(crate) fn read(buckets: [Elements; 3]) -> Result<Rules, (&'static str, Strin
 
 fn read_role(value: &[u8]) -> Option<(String, Vec<Permission>)> {
     let authpb::Role { name, key_permission } = authpb::Role::decode(value).ok()?;
-    let permissions = key_permission.into_iter().map(|permission| {
-        let access = Access::from_number(permission.perm_type)?;
-        Some(Permission::new(access, permission.key, permission.range_end))
-    });
+    let permissions = key_permission.into_iter().map(read_permission);
     Some((String::from_utf8(name.into()).ok()?, permissions.collect::<Option<_>>()?))
+}
+
+/// Converts a permission. None if its type is unknown.
+pub(crate) fn read_permission(permission: authpb::Permission) -> Option<Permission> {
+    let access = Access::from_number(permission.perm_type)?;
+    Some(Permission::new(access, permission.key, permission.range_end))
 }
 
 fn read_user(value: &[u8]) -> Option<UserPart> {

@@ -21,6 +21,9 @@ use crate::users::{self, Elements};
 const RESERVED_PAGES: u64 = 3;
 const FREELIST_PAGE: u64 = 2;
 
+/// The first byte of a record that has a key.
+const KEY_TAG: u8 = 0x0a;
+
 /// Buckets without content.
 const EMPTY_BETWEEN: [&str; 2] = ["members", "members_removed"];
 
@@ -28,6 +31,8 @@ const EMPTY_BETWEEN: [&str; 2] = ["members", "members_removed"];
 pub struct DatabaseWriter {
     pages: PageFile,
     keys: TreeWriter,
+    /// The main revision of the last change, 0 without any.
+    last_revision: i64,
 }
 
 /// The state beside the changes.
@@ -50,10 +55,12 @@ pub struct EtcdState {
 impl DatabaseWriter {
     /// Starts to write to an empty file.
     pub fn new(file: Box<dyn DiskFile>) -> DatabaseWriter {
-        DatabaseWriter { pages: PageFile::new(file, RESERVED_PAGES), keys: TreeWriter::default() }
+        let pages = PageFile::new(file, RESERVED_PAGES);
+        DatabaseWriter { pages, keys: TreeWriter::default(), last_revision: 0 }
     }
 
-    /// Adds a change. `record` is the encoded `mvccpb.KeyValue`.
+    /// Adds a change. `record` is the encoded `mvccpb.KeyValue`. A put of the empty key is written as the empty record that
+    /// it [stands for](crate::EtcdChange).
     pub fn push(
         &mut self,
         revision: Revision,
@@ -62,6 +69,8 @@ impl DatabaseWriter {
     ) -> io::Result<()> {
         let mut key = revision.to_bytes().to_vec();
         key.extend(is_tombstone.then_some(TOMBSTONE_MARK));
+        let record = if record.first() == Some(&KEY_TAG) { record } else { &[] };
+        self.last_revision = revision.main;
         self.keys.push(&mut self.pages, &key, record)
     }
 
@@ -72,7 +81,7 @@ impl DatabaseWriter {
 
     /// Writes everything else. Returns the file and its length. Nothing is synced.
     pub fn finish(self, etcd_state: &EtcdState) -> io::Result<(Box<dyn DiskFile>, u64)> {
-        let DatabaseWriter { mut pages, keys } = self;
+        let DatabaseWriter { mut pages, keys, last_revision } = self;
         let mut root = TreeWriter::default();
         // Buckets stand in the order of their names.
         let auth = users::BUCKETS.into_iter().zip(users::write(&etcd_state.auth));
@@ -93,7 +102,7 @@ impl DatabaseWriter {
             let first = TreeWriter::default().finish(&mut pages)?;
             root.push_bucket(&mut pages, name.as_bytes(), first)?;
         }
-        let first = write_meta(&mut pages, etcd_state)?;
+        let first = write_meta(&mut pages, etcd_state, last_revision)?;
         root.push_bucket(&mut pages, b"meta", first)?;
         let root = root.finish(&mut pages)?;
         let page_count = pages.next_page;
@@ -120,15 +129,19 @@ fn write_leases(pages: &mut PageFile, leases: &[(LeaseId, EtcdLease)]) -> io::Re
     tree.finish(pages)
 }
 
-fn write_meta(pages: &mut PageFile, etcd_state: &EtcdState) -> io::Result<u64> {
+fn write_meta(pages: &mut PageFile, etcd_state: &EtcdState, last_revision: i64) -> io::Result<u64> {
     let voters: Vec<String> = etcd_state.voters.iter().map(u64::to_string).collect();
     let members = format!("{{\"voters\":[{}],\"auto_leave\":false}}", voters.join(","));
     let mut tree = TreeWriter::default();
     tree.push(pages, b"confState", members.as_bytes())?;
     tree.push(pages, b"consistent_index", &etcd_state.applied_index.max(1).to_be_bytes())?;
     if etcd_state.compact_revision >= 0 {
-        // Only scheduled: etcd finishes it at its start, and so drops versions that are still here.
+        // etcd finishes a scheduled compaction at its start, and so drops what its version does not keep. But older versions
+        // take their revision only from the last record or a finished compaction, and skip a compaction beyond it.
         let revision = Revision::new(etcd_state.compact_revision, 0).to_bytes();
+        if last_revision < etcd_state.compact_revision {
+            tree.push(pages, b"finishedCompactRev", &revision)?;
+        }
         tree.push(pages, b"scheduledCompactRev", &revision)?;
     }
     tree.push(pages, b"term", &etcd_state.term.max(1).to_be_bytes())?;

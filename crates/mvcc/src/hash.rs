@@ -5,8 +5,12 @@
 //! and the record. Of the changes up to the compaction revision, only those count that a compaction at the hashed
 //! revision would keep, even if others are still stored.
 //!
-//! Two special cases follow etcd. A tombstone exactly at the compaction revision does not count (etcd before 3.5.16
-//! removed it). If no key is live at the hashed revision, everything that the last compaction kept counts.
+//! Three special cases follow etcd:
+//!
+//! - A tombstone exactly at the compaction revision does not count (etcd before 3.5.16 removed it).
+//! - If no key is live at the hashed revision, everything that the last compaction kept counts.
+//! - Of a put of the empty key only the revision counts. No client can write that key: it stands for the empty record by
+//!   which `etcdutl snapshot restore --bump-revision` raised the revision of an imported history.
 
 use std::ops::ControlFlow;
 
@@ -90,7 +94,7 @@ impl<W: Fn() -> bool> Steps<W> {
 impl<W: Fn() -> bool> Hasher<W> {
     fn add(&mut self, stored: &StoredChange) {
         let mark = if stored.is_tombstone { TOMBSTONE_MARK } else { &[] };
-        for bytes in [&stored.revision.to_bytes(), mark, stored.record.bytes()] {
+        for bytes in [&stored.revision.to_bytes(), mark, stored.record.hashed_bytes()] {
             self.hash = crc32c::crc32c_append(self.hash, bytes);
         }
     }

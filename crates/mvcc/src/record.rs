@@ -48,6 +48,11 @@ impl Record {
         self.0
     }
 
+    /// The bytes that count in a hash: none for a record of the empty key.
+    pub(crate) fn hashed_bytes(&self) -> &[u8] {
+        if self.0.first() == Some(&TAG_KEY) { &self.0 } else { &[] }
+    }
+
     /// The key.
     pub fn key(&self) -> &[u8] {
         self.fields().key

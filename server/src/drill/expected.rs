@@ -166,9 +166,11 @@ fn hash(
             false => key.is_changed_since = true,
         }
     })?;
-    let key_count = keys.values().filter(|key| key.is_live).count();
+    // The empty key stands for the empty record of a revision that etcdutl has raised. No read returns it.
+    let key_count = keys.iter().filter(|(name, key)| key.is_live && !name.is_empty()).count();
+    let is_any_live = keys.values().any(|key| key.is_live);
     // As in etcd, everything that the compaction kept counts if no key is live.
-    let counts = |key: &&Key| key_count == 0 || !key.is_changed_since;
+    let counts = |key: &&Key| !is_any_live || !key.is_changed_since;
     let kept = keys.values().filter(counts).filter_map(|key| key.compacted);
     let kept: BTreeSet<Revision> = kept.collect();
     drop(keys);
@@ -176,7 +178,8 @@ fn hash(
     each_change(&mut |change| {
         if change.revision.main > compact_revision || kept.contains(&change.revision) {
             let mark = if change.is_tombstone { TOMBSTONE_MARK } else { &[] };
-            for bytes in [&change.revision.to_bytes(), mark, change.record] {
+            let record = if change.key.is_empty() { &[] } else { change.record };
+            for bytes in [&change.revision.to_bytes(), mark, record] {
                 hash = crc32c::crc32c_append(hash, bytes);
             }
         }

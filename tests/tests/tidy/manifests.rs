@@ -143,7 +143,7 @@ const PACKAGES: [Package; 26] = [
     Package {
         folder: "crates/etcd-data",
         workspace: &["auth", "disk", "proto", "types"],
-        layers: &[CORE, &["flate2", "prost", "serde_json", "sha2"]],
+        layers: &[CORE, &["flate2", "prost", "serde", "serde_json", "sha2"]],
     },
     Package {
         folder: "crates/machine",

@@ -2,6 +2,7 @@
 //! writer writes.
 
 mod databases;
+mod histories;
 mod logs;
 mod written;
 
@@ -64,6 +65,8 @@ fn changes(data: &EtcdData) -> Result<Vec<EtcdChange>, DataError> {
 fn hash(data: &EtcdData) -> Result<u32, DataError> {
     let changes = changes(data)?;
     let key_of = |record: &Bytes| KeyValue::from_encoded(record.clone()).unwrap().key().to_vec();
+    let stored =
+        |record: &Bytes| if key_of(record).is_empty() { Bytes::new() } else { record.clone() };
     let mut live = HashMap::new();
     for (place, change) in changes.iter().enumerate() {
         match change.is_tombstone {
@@ -76,7 +79,7 @@ fn hash(data: &EtcdData) -> Result<u32, DataError> {
         let is_recent = change.revision.main > data.compact_revision();
         if is_recent || live.get(&key_of(&change.record)) == Some(&place) {
             let mark: &[u8] = if change.is_tombstone { b"t" } else { b"" };
-            for part in [&change.revision.to_bytes()[..], mark, &change.record] {
+            for part in [&change.revision.to_bytes()[..], mark, &stored(&change.record)] {
                 hash = crc32c::crc32c_append(hash, part);
             }
         }

@@ -73,6 +73,34 @@ fn values_beyond_a_page_and_tombstones_are_read_back() {
     assert_eq!(changes(&data).unwrap(), history);
 }
 
+/// True if the file of a database has these bytes.
+fn has_bytes(history: &[EtcdChange], bytes: &[u8]) -> bool {
+    let disk = FaultyDisk::new();
+    let mut writer = DatabaseWriter::new(disk.open(Path::new(PATH), OpenMode::Replace).unwrap());
+    for change in history {
+        writer.push(change.revision, change.is_tombstone, &change.record).unwrap();
+    }
+    writer.finish(&etcd_state(Vec::new())).unwrap();
+    disk.contents(Path::new(PATH)).unwrap().windows(bytes.len()).any(|window| window == bytes)
+}
+
+// Regression: etcd 3.4 and 3.5 began at the revision of the last record, below that of the compaction.
+#[test]
+fn a_compaction_beyond_the_last_record_is_written_as_finished() {
+    assert!(has_bytes(&[put(4, 1)], b"finishedCompactRev"));
+    assert!(!has_bytes(&[put(5, 1)], b"finishedCompactRev"));
+}
+
+#[test]
+fn a_put_of_the_empty_key_is_written_as_an_empty_record_and_read_back() {
+    let (create_revision, mod_revision) = (1000, 1000);
+    let record =
+        mvccpb::KeyValue { create_revision, mod_revision, version: 1, ..Default::default() };
+    let history = [EtcdChange { record: record.encode_to_vec().into(), ..put(1000, 0) }];
+    assert!(!has_bytes(&history, &history[0].record));
+    assert_eq!(changes(&written(&history, &etcd_state(Vec::new()))).unwrap(), history);
+}
+
 #[test]
 fn leases_are_read_back() {
     let lease = |ttl, remaining| EtcdLease { ttl, remaining };
