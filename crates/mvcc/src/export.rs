@@ -80,7 +80,8 @@ impl View {
 }
 
 impl Export {
-    /// The changes in an exported block that the last compaction keeps: later ones, and the live version of each key there.
+    /// The changes in an exported block that the last compaction keeps: later ones, the live version of each key there, and
+    /// the deletions at its very revision, which a watcher that starts there must see.
     ///
     /// A block may have others too. They must not be passed on as a history, since parts of them are gone: a deletion would
     /// seem to end a key whose next put was removed.
@@ -89,8 +90,9 @@ impl Export {
         let compacted = state.compact_revision;
         let is_kept = |stored: &StoredChange| {
             let head = || state.history.at(state.tree.get(stored.record.key())?, compacted);
+            let may_stay = !stored.is_tombstone || stored.revision.main == compacted;
             stored.revision.main > compacted
-                || head().is_some_and(|head| !head.is_tombstone() && head.change() == stored.change)
+                || (may_stay && head().is_some_and(|head| head.change() == stored.change))
         };
         let block = Block::parse(block).map_err(invalid)?;
         Ok(block.changes().filter(is_kept).map(Change::from).collect())

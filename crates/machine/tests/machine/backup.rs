@@ -210,11 +210,35 @@ fn a_backup_for_etcd_has_of_the_compacted_history_only_the_live_versions() {
             live.into_iter().map(|record| (record.into_bytes(), false)).collect();
         let changes = data.changes().map(Result::unwrap);
         let old = changes.take_while(|change| change.revision.main <= compacted);
+        let old = old.filter(|change| !change.is_tombstone || change.revision.main < compacted);
         let mut found: Vec<(Bytes, bool)> =
             old.map(|change| (change.record, change.is_tombstone)).collect();
         wanted.sort_unstable();
         found.sort_unstable();
         assert_eq!(found, wanted, "{keys} changes");
+    }
+}
+
+// Regression: a watch from the compaction revision missed these deletions at the restored etcd.
+#[test]
+fn a_backup_for_etcd_has_the_deletions_at_the_compaction_revision() {
+    for is_swept in [false, true] {
+        let mut fixture = Fixture::new();
+        for key in ["a", "b", "c", "d"] {
+            fixture.put(key, "1").unwrap();
+        }
+        fixture.delete("d", "").unwrap();
+        fixture.delete("b", "d").unwrap();
+        fixture.compact(7).unwrap();
+        fixture.put("b", "2").unwrap();
+        if is_swept {
+            fixture.maintain();
+        }
+        let (disk, path) = saved(&bytes_of(&mut back_up_for_etcd(&fixture)));
+        let data = EtcdData::open(Arc::new(disk), &path, None).unwrap();
+        let changes = data.changes().map(Result::unwrap);
+        let found: Vec<_> = changes.map(|one| (one.revision.main, one.is_tombstone)).collect();
+        assert_eq!(found, [(2, false), (7, true), (7, true), (8, false)], "swept: {is_swept}");
     }
 }
 
