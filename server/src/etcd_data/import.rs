@@ -1,7 +1,9 @@
 //! A member that is started on an etcd's data directory.
 //!
-//! Without `--import-etcd-data` it refuses, and names the command that converts the data. With it, the data is converted
-//! within the directory, which may be a mount point:
+//! Without `--import-etcd-data` it refuses, and names the command that converts the data. A directory that
+//! `etcdutl snapshot restore` has just made needs no flag: no etcd has served from it, so none is replaced by accident.
+//!
+//! The data is converted within the directory, which may be a mount point:
 //!
 //! | step | `member` | `member.new` | `member.etcd` |
 //! |---|---|---|---|
@@ -10,7 +12,8 @@
 //! | etcd's data set aside | | complete | etcd's |
 //! | done | kvorum's | | etcd's |
 //!
-//! A start that finds the third state goes on from there, whatever its flags.
+//! A start that finds the third state goes on from there, with or without the flag. A restored log with a directory of its
+//! own is replaced in that state: `LOG` becomes `LOG.etcd`, and `LOG.kvorum-new` becomes `LOG`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,11 +21,12 @@ use std::sync::Arc;
 
 use kvorum_consensus::{Founding, InitialMember};
 use kvorum_disk::Disk;
-use kvorum_etcd_data::{EtcdData, ReadOptions, database_in};
+use kvorum_etcd_data::{EtcdData, ReadOptions, database_in, is_just_restored};
 use kvorum_types::MemberId;
 use tracing::{info, warn};
 
-use super::migrate::{convert, marks, members_flag, open, shown};
+use super::members::{Difference, compare};
+use super::migrate::{convert_with_log, marks, members_flag, open, shown};
 use super::source::Source;
 use super::{MEMBER, NEW};
 use crate::builder::Builder;
@@ -30,6 +34,9 @@ use crate::config::{Config, InitialCluster, ServerUrl, identity};
 
 /// The directory of the etcd's data after it was converted.
 const KEPT: &str = "member.etcd";
+
+/// The most originals of earlier restores beside one directory.
+const KEPT_COUNT_MAX: usize = 100;
 
 /// The reason why a member does not start on an etcd's data directory.
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +87,19 @@ pub(crate) enum ImportError {
         "{0}: its members do not include the one that wrote it: start with --force-new-cluster"
     )]
     NotAMember(PathBuf),
+    /// Only the database names the members, and nothing confirms them.
+    #[error(
+        "{dir}: cannot read the members from etcd's snapshot and log ({cause}), and those in its database differ from \
+         --initial-cluster: start with --force-new-cluster, or with --initial-cluster {members} if those are right"
+    )]
+    UnconfirmedMembers {
+        /// The data directory.
+        dir: PathBuf,
+        /// The error of the snapshot or the log.
+        cause: String,
+        /// The members in the database, as a value of `--initial-cluster`.
+        members: String,
+    },
     /// A learner has no place in the members of a new cluster.
     #[error(
         "{0}: member {1:?} is a learner: promote or remove it in etcd, or start with --force-new-cluster"
@@ -108,10 +128,13 @@ pub(crate) fn refuse(
     let io = |source| ImportError::Io { path: dir.clone(), source };
     let has_database =
         |dir: &Path| database_in(&**disk, dir).map(|found| found.is_some()).map_err(io);
-    if is_ours(&**disk, wal_dir) {
+    if is_ours(&**disk, wal_dir) || is_interrupted(&**disk, dir).map_err(io)? {
         return Ok(());
     }
     if has_database(dir)? {
+        if is_restored(&**disk, wal_dir) {
+            return Ok(());
+        }
         let (dir, has_wal_dir) = (dir.clone(), config.wal_dir.is_some());
         return Err(ImportError::EtcdData { has_wal_dir, dir, command: migrate_command(config) });
     }
@@ -131,6 +154,22 @@ pub(crate) fn refuse(
 /// True if a kvorum has used the log. Version 0.1.0 started on an etcd's data, with a log of its own beside etcd's.
 fn is_ours(disk: &dyn Disk, wal_dir: &Path) -> bool {
     kvorum_wal::is_unused(disk, wal_dir).is_ok_and(|is_unused| !is_unused)
+}
+
+/// True if `etcdutl snapshot restore` has just written the log. One that cannot be read needs the flag, and the conversion
+/// then reports the error.
+fn is_restored(disk: &dyn Disk, wal_dir: &Path) -> bool {
+    is_just_restored(disk, wal_dir).unwrap_or(false)
+}
+
+/// True if a conversion has set etcd's data aside, and has not put its own in place.
+fn is_interrupted(disk: &dyn Disk, data_dir: &Path) -> io::Result<bool> {
+    let exists = |name: &str| match disk.exists(&data_dir.join(name)) {
+        // The lock of the data directory reports that it is a file.
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),
+        found => found,
+    };
+    Ok(exists(KEPT)? && exists(NEW)? && !exists(MEMBER)?)
 }
 
 /// True for the names of etcd's log files: two numbers of 16 hexadecimal digits.
@@ -170,8 +209,8 @@ fn migrate_command(config: &Config) -> String {
     command
 }
 
-/// Finishes an interrupted conversion, or converts the data directory if that is wanted and an etcd has left it. Without the
-/// wish, [`refuse`] has looked at the directories before.
+/// Finishes an interrupted conversion, or converts the data directory of an etcd if the flag is set or it was just restored.
+/// Without the flag, [`refuse`] has looked at the directories before.
 pub(crate) fn take_over(
     Builder { config, import_etcd_data, .. }: &Builder,
     disk: &Arc<dyn Disk>,
@@ -179,45 +218,108 @@ pub(crate) fn take_over(
 ) -> Result<(), ImportError> {
     let dir = &config.data_dir;
     let io = |source| ImportError::Io { path: dir.clone(), source };
-    let exists = |name: &str| disk.exists(&dir.join(name)).map_err(io);
-    if exists(KEPT)? && exists(NEW)? && !exists(MEMBER)? {
+    let member_dir = dir.join(MEMBER);
+    let separate_log = (wal_dir != member_dir.join("wal")).then_some(wal_dir);
+    if is_interrupted(&**disk, dir).map_err(io)? {
         info!(data_dir = %dir.display(), "finishing an interrupted conversion of etcd's data");
-        return disk.rename(&dir.join(NEW), &dir.join(MEMBER)).map_err(io);
+        return put_in_place(&**disk, dir, separate_log).map_err(io);
     }
-    if !import_etcd_data {
-        return Ok(());
+    let has_database = database_in(&**disk, dir).map_err(io)?.is_some();
+    if !has_database || is_ours(&**disk, wal_dir) {
+        return if *import_etcd_data { refuse(config, disk, wal_dir) } else { Ok(()) };
     }
-    if is_ours(&**disk, wal_dir) || database_in(&**disk, dir).map_err(io)?.is_none() {
+    let is_restored = is_restored(&**disk, wal_dir);
+    if !import_etcd_data && !is_restored {
         return refuse(config, disk, wal_dir);
     }
-    if let Some(wal_dir) = config.wal_dir.clone() {
-        return Err(ImportError::WalDir { data_dir: dir.clone(), wal_dir });
+    if separate_log.is_some() && (!is_restored || wal_dir.starts_with(&member_dir)) {
+        return Err(ImportError::WalDir { data_dir: dir.clone(), wal_dir: wal_dir.to_owned() });
     }
-    if exists(KEPT)? {
+    // A runbook may move a restored `member` into a directory that was converted before.
+    let kept = free_name(&**disk, &dir.join(KEPT)).map_err(io)?;
+    if !is_restored && kept != dir.join(KEPT) {
         return Err(ImportError::KeptExists(dir.join(KEPT)));
     }
-    info!(data_dir = %dir.display(), "converting the data of an etcd");
-    let (data, _guard) =
-        open(disk.clone(), dir, &ReadOptions::default()).map_err(ImportError::Failed)?;
+    info!(data_dir = %dir.display(), is_restored, "converting the data of an etcd");
+    let options = ReadOptions { log_dir: separate_log, ..ReadOptions::default() };
+    let (data, _guard) = open(disk.clone(), dir, &options).map_err(ImportError::Failed)?;
     let founding = founding(config, &data)?;
-    let source = Source(data);
-    convert(disk, &source, dir, founding)
+    let (source, new_log) = (Source(data), separate_log.map(new_log));
+    convert_with_log(disk, &source, dir, new_log.as_deref(), founding)
         .map_err(|error| ImportError::Failed(shown(&error, dir)))?;
-    disk.rename(&dir.join(MEMBER), &dir.join(KEPT)).map_err(io)?;
-    disk.rename(&dir.join(NEW), &dir.join(MEMBER)).map_err(io)?;
+    disk.rename(&member_dir, &kept).map_err(io)?;
+    put_in_place(&**disk, dir, separate_log).map_err(io)?;
+    report(&source.0, &kept);
+    Ok(())
+}
+
+/// The directory for the converted log, until it replaces `wal_dir`.
+fn new_log(wal_dir: &Path) -> PathBuf {
+    wal_dir.with_added_extension("kvorum-new")
+}
+
+/// Gives the converted directories their names. It may be repeated after an interruption.
+fn put_in_place(disk: &dyn Disk, data_dir: &Path, separate_log: Option<&Path>) -> io::Result<()> {
+    if let Some(log) = separate_log
+        && disk.exists(&new_log(log))?
+    {
+        if disk.exists(log)? {
+            disk.rename(log, &free_name(disk, &log.with_added_extension("etcd"))?)?;
+        }
+        disk.rename(&new_log(log), log)?;
+    }
+    disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
+}
+
+/// The path itself, or if that exists the first free one of `PATH.2`, `PATH.3` and so on.
+fn free_name(disk: &dyn Disk, path: &Path) -> io::Result<PathBuf> {
+    let numbered = (2..=KEPT_COUNT_MAX).map(|number| path.with_added_extension(number.to_string()));
+    for candidate in std::iter::once(path.to_owned()).chain(numbered) {
+        if !disk.exists(&candidate)? {
+            return Ok(candidate);
+        }
+    }
+    let text = format!("too many originals of earlier restores: remove {}.*", path.display());
+    Err(io::Error::new(io::ErrorKind::AlreadyExists, text))
+}
+
+fn report(data: &EtcdData, kept: &Path) {
     info!(
-        revision = source.0.revision(),
-        compact_revision = source.0.compact_revision(),
-        leases = source.0.leases().len(),
-        original = %dir.join(KEPT).display(),
+        revision = data.revision(),
+        compact_revision = data.compact_revision(),
+        leases = data.leases().len(),
+        original = %kept.display(),
         "converted the data of an etcd"
     );
-    if source.0.is_corrupt() {
+    if data.is_corrupt() {
         warn!(
             "the data has the alarm CORRUPT, so this cluster takes no writes: another one may have taken over from the etcd; \
              if not, end the alarm with `kvorumctl alarm disarm`"
         );
     }
+}
+
+/// Warns if the members in the data are not those of `--initial-cluster`, and refuses them if they may be stale too.
+fn check_members(config: &Config, data: &EtcdData) -> Result<(), ImportError> {
+    let Some(Difference { only_in_data, only_in_flag }) = compare(data, &config.initial_cluster)
+    else {
+        return Ok(());
+    };
+    if let Some(cause) = data.members_error() {
+        let members = data.members().values();
+        return Err(ImportError::UnconfirmedMembers {
+            dir: config.data_dir.clone(),
+            cause: cause.to_string(),
+            members: members_flag(members.map(|one| (one.name.as_str(), one.peer_urls.clone()))),
+        });
+    }
+    warn!(
+        member = %config.name,
+        %only_in_data,
+        %only_in_flag,
+        "the members in etcd's data differ from --initial-cluster: using those of the data, as etcd does; remove any that \
+         is gone with `kvorumctl member remove`"
+    );
     Ok(())
 }
 
@@ -225,6 +327,9 @@ pub(crate) fn take_over(
 fn founding(config: &Config, data: &EtcdData) -> Result<Founding, ImportError> {
     let dir = || config.data_dir.clone();
     let own = data.member().unwrap_or_default();
+    if !config.force_new_cluster {
+        check_members(config, data)?;
+    }
     let known = data.members().get(&own.0);
     if known.is_none() && !config.force_new_cluster {
         return Err(ImportError::NotAMember(dir()));

@@ -11,6 +11,7 @@ use kvorum_etcd_data::{DataError, EtcdData, ReadOptions, database_in};
 use kvorum_machine::InitialState;
 
 use super::lock::DatabaseLock;
+use super::members::compare;
 use super::progress::WithProgress;
 use super::source::Source;
 use super::{MEMBER, NEW};
@@ -57,6 +58,12 @@ fn migrate(settings: &MigrateSettings) -> Result<(), String> {
     eprintln!("  into       {}", data_dir.display());
     eprintln!("  member     {}", config.name);
     eprintln!("  cluster    {members}");
+    if source.0.member().is_some()
+        && let Some(difference) = compare(&source.0, &config.initial_cluster)
+        && !difference.only_in_data.is_empty()
+    {
+        eprintln!("  left out   {}: in the etcd, not in this cluster", difference.only_in_data);
+    }
     report(&source.0);
     Ok(())
 }
@@ -160,12 +167,26 @@ pub(super) fn convert(
     data_dir: &Path,
     founding: Founding,
 ) -> Result<(), FoundError> {
+    convert_with_log(disk, source, data_dir, None, founding)
+}
+
+/// Like [`convert`]. With `new_log` the log goes to that directory, whose content is replaced.
+pub(super) fn convert_with_log(
+    disk: &Arc<dyn Disk>,
+    source: &dyn InitialState,
+    data_dir: &Path,
+    new_log: Option<&Path>,
+    founding: Founding,
+) -> Result<(), FoundError> {
     let new = data_dir.join(NEW);
-    if disk.exists(&new)? {
-        disk.remove_dir_all(&new)?;
+    let new_log = new_log.map_or_else(|| new.join("wal"), Path::to_owned);
+    for dir in [&new, &new_log] {
+        if disk.exists(dir)? {
+            disk.remove_dir_all(dir)?;
+        }
     }
     disk.create_dir_all(&new)?;
-    found(disk.clone(), &new, &new.join("wal"), Default::default(), source, founding)
+    found(disk.clone(), &new, &new_log, Default::default(), source, founding)
 }
 
 /// The text of a failed conversion. A full disk is named as such.

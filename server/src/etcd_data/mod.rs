@@ -6,6 +6,7 @@
 mod followed;
 mod import;
 mod lock;
+mod members;
 mod migrate;
 mod progress;
 mod source;

@@ -9,6 +9,7 @@ use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::Checkpoints;
 
 use super::import::{ImportError, refuse, take_over};
+use super::members::{Difference, compare};
 use crate::builder::Builder;
 use crate::config::{InitialCluster, ServerUrl};
 
@@ -16,9 +17,15 @@ const LOG: &str = "0000000000000000-0000000000000000.wal";
 /// The revision of the kept files.
 const REVISION: i64 = 54;
 
+/// The files that real etcds have written.
+const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/etcd-data/tests/data");
+
 fn file(name: &str) -> Vec<u8> {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/etcd-data/tests/data/3.5.1");
-    let packed = std::fs::read(format!("{dir}/{name}.gz")).unwrap();
+    unpack(&format!("3.5.1/{name}"))
+}
+
+fn unpack(name: &str) -> Vec<u8> {
+    let packed = std::fs::read(format!("{KEPT}/{name}.gz")).unwrap();
     let mut content = Vec::new();
     GzDecoder::new(&packed[..]).read_to_end(&mut content).unwrap();
     content
@@ -38,6 +45,21 @@ fn disk() -> FaultyDisk {
         disk.set_contents(&dir.join(name), &file(kept)).unwrap();
     }
     disk
+}
+
+/// Adds the data directory after a history of etcd 3.4, with its log in `log`.
+fn add_history(disk: &FaultyDisk, history: &str, log: &str) {
+    for entry in std::fs::read_dir(format!("{KEPT}/3.4.23/{history}")).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        let Some(name) = name.strip_suffix(".gz") else { continue };
+        let dir = Path::new(if name == LOG { log } else { "/data/member/snap" });
+        disk.create_dir_all(dir).unwrap();
+        disk.set_contents(&dir.join(name), &unpack(&format!("3.4.23/{history}/{name}"))).unwrap();
+    }
+}
+
+fn without_flag() -> Builder {
+    Builder { import_etcd_data: false, ..builder() }
 }
 
 fn import(disk: &FaultyDisk, builder: &Builder) -> Result<(), ImportError> {
@@ -146,6 +168,82 @@ fn an_empty_cluster_does_not_begin_beside_the_data_of_an_etcd() {
         let refused = import_with_log(&disk, &builder, "a.etcd/member/wal").unwrap_err();
         assert!(matches!(refused, ImportError::EtcdLog(_)), "{refused}");
     }
+}
+
+#[test]
+fn a_restored_directory_needs_no_flag_wherever_its_log_is_and_its_conversion_is_interrupted() {
+    for (log, kept_log) in [("/data/member/wal", "/data/member.etcd/wal"), ("/log", "/log.etcd")] {
+        for interrupted in 0.. {
+            let (disk, at) = (FaultyDisk::new(), format!("{log}, after {interrupted} changes"));
+            add_history(&disk, "just-restored.stopped", log);
+            disk.halt_after(interrupted);
+            let is_done = import_with_log(&disk, &without_flag(), log).is_ok();
+            disk.clear_faults();
+            disk.power_loss(interrupted);
+            import_with_log(&disk, &without_flag(), log).expect(&at);
+            let found = Checkpoints::find(Arc::new(disk.clone()), Path::new("/data/member"));
+            assert_eq!(found.unwrap().latest().unwrap().revision, 8, "{at}");
+            assert!(!kvorum_wal::is_unused(&disk, Path::new(log)).unwrap(), "{at}");
+            assert_eq!(disk.list(Path::new(kept_log)).unwrap(), [LOG], "{at}");
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_restored_directory_needs_the_flag_once_an_etcd_has_served_from_it() {
+    let disk = FaultyDisk::new();
+    add_history(&disk, "restored.stopped", "/data/member/wal");
+    assert!(matches!(import(&disk, &without_flag()), Err(ImportError::EtcdData { .. })));
+}
+
+#[test]
+fn a_second_restore_keeps_the_original_of_the_first() {
+    let disk = FaultyDisk::new();
+    for kept in ["/data/member.etcd/snap/db", "/data/member.etcd.2/snap/db"] {
+        add_history(&disk, "just-restored.stopped", "/data/member/wal");
+        import(&disk, &without_flag()).unwrap();
+        assert!(disk.exists(Path::new(kept)).unwrap());
+        disk.remove_dir_all(Path::new("/data/member")).unwrap();
+    }
+}
+
+/// A disk with a cluster of two whose database has other members too, and those two as a value of `--initial-cluster`.
+fn with_stale_members() -> (FaultyDisk, String) {
+    let disk = FaultyDisk::new();
+    add_history(&disk, "restored.stopped", "/data/member/wal");
+    let text = std::fs::read_to_string(format!("{KEPT}/3.4.23/restored.stopped/expected")).unwrap();
+    let pair = |line: &str| line.split(' ').skip(1).collect::<Vec<_>>().join("=");
+    (disk, text.lines().skip(1).map(pair).collect::<Vec<_>>().join(","))
+}
+
+#[test]
+fn the_members_are_compared_with_the_flag() {
+    let (disk, members) = with_stale_members();
+    let data = kvorum_etcd_data::EtcdData::open(Arc::new(disk), Path::new("/data"), None).unwrap();
+    let compared = |flag: &str| compare(&data, &flag.parse().unwrap());
+    assert_eq!((compared(&members), compared("")), (None, None));
+    let (first, second) = members.split_once(',').unwrap();
+    let other = "other=http://10.0.0.1:1";
+    let difference = Difference { only_in_data: second.into(), only_in_flag: other.into() };
+    assert_eq!(compared(&format!("{first},{other}")), Some(difference));
+}
+
+#[test]
+fn members_that_only_the_database_names_must_be_those_of_the_flag() {
+    let (disk, members) = with_stale_members();
+    let names = disk.list(Path::new("/data/member/snap")).unwrap();
+    let name = names.iter().find(|name| name.ends_with(".snap")).unwrap();
+    // A directory in its place cannot be read.
+    let snapshot = Path::new("/data/member/snap").join(name);
+    disk.remove(&snapshot).unwrap();
+    disk.create_dir_all(&snapshot).unwrap();
+    let builder = || builder().initial_cluster(members.parse().unwrap());
+    let refused = import(&disk, &builder()).unwrap_err();
+    assert!(matches!(refused, ImportError::UnconfirmedMembers { .. }), "{refused}");
+    import(&disk, &builder().force_new_cluster()).unwrap();
 }
 
 #[test]

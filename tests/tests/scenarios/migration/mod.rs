@@ -5,6 +5,7 @@ mod follower;
 mod following;
 mod history;
 mod relaying;
+mod restored;
 mod users;
 mod voters;
 
