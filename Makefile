@@ -43,6 +43,13 @@ auth-matrix: ## Sends N random requests as random users to kvorum and a real etc
 	tests/compat/fetch-etcd
 	tests/compat/auth-matrix $(N)
 
+.PHONY: etcd-versions
+etcd-versions: ## Imports clusters with a history from etcd 3.4, 3.5 and 3.7, and restores kvorum's backups with each.
+	$(CARGO) build --workspace --bins
+	for version in 3.4 3.5.1 3.7.4; do \
+		ETCD=$$version tests/compat/import-histories && ETCD=$$version tests/compat/restores || exit; \
+	done
+
 migrations: N = 200
 migrations: ## Moves N seeded histories from etcd to kvorum and back, and compares all there is (N=200).
 	$(CARGO) build -p kvorum-server -p kvorum-client -p kvorum-tests --bins --examples
