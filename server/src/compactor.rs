@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use crate::CoreMember;
 use crate::config::AutoCompaction;
+use crate::relay::Phase;
 
 /// Maximum time between two looks at the member's clock, which may jump: after the machine was suspended, or in a test.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,7 +38,8 @@ pub(crate) async fn run(member: CoreMember, clock: Clock, policy: AutoCompaction
         let Some(revision) = plan.poll(clock.now(), member.reader().store().revision()) else {
             continue;
         };
-        if !member.status().is_leader {
+        // A cluster that follows an etcd is compacted as that is.
+        if !member.status().is_leader || Phase::of(&member.reader().alarms()).is_migrating() {
             continue;
         }
         let request = CompactionRequest { revision, physical: false }.encode_to_vec();

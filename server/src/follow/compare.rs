@@ -1,7 +1,8 @@
 //! Compares the data of two clusters: their live keys page by page, and their history by its hash.
 //!
 //! An etcd holds up its writes while it computes a hash: for seconds, with gigabytes of data. And equal data can have
-//! different hashes: after `--bump-revision`, or at the revision of a compaction. So only a key that differs is an error.
+//! different hashes, because versions of etcd keep different deletions at the revision of a compaction. So only a key that
+//! differs is an error.
 
 use std::fmt;
 
@@ -121,8 +122,7 @@ impl fmt::Display for History {
             History::Compacted => write!(f, "all keys are equal; their history is compacted"),
             History::HashesDiffer { source, replica } => write!(
                 f,
-                "all keys are equal, but the hashes of their history are not ({source} and {replica}), as after a restore \
-                 with --bump-revision"
+                "warning: all keys are equal, but the hashes of their history are not: {source} and {replica}"
             ),
         }
     }

@@ -48,7 +48,6 @@ async fn save(source: &Remote, file: &Path) -> Result<i64> {
     let last = source.revision(true).await?;
     let part = file.with_added_extension("part");
     for _ in 0..ATTEMPTS_MAX {
-        // Each call goes to the next member.
         receive(source, &part).await?;
         let opened = part.clone();
         let data = spawn_blocking(move || EtcdData::open(Arc::new(RealDisk::new()), &opened, None));
