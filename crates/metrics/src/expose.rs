@@ -98,8 +98,9 @@ impl<M: Metric> EncodeMetric for Labelled<M> {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
         let labels = self.1.labels();
         self.1.table().for_each(labels.len(), |values, metric| {
-            let pairs: Vec<(&str, &str)> =
+            let mut pairs: Vec<(&str, &str)> =
                 labels.iter().copied().zip(values.iter().copied()).collect();
+            pairs.sort_unstable();
             metric.expose(self.0, &mut encoder.encode_family(&pairs)?)
         })
     }

@@ -19,6 +19,8 @@ const TOTAL: &str = "_total";
 ///
 /// - A name can be registered only once.
 /// - The page is OpenMetrics 1.0 text. Names appear exactly as registered.
+/// - Labels are sorted by name, and the bound `le` comes last, as on the pages of Go programs: scripts search for whole
+///   series.
 #[derive(Default)]
 pub struct Registry {
     names: BTreeMap<String, Kind>,
@@ -126,8 +128,16 @@ impl Registry {
 
     /// Appends the page to `page`.
     pub fn render(&self, page: &mut String) {
-        let rendered = text::encode(page, &self.shown);
-        rendered.expect("writing to a string does not fail");
+        let mut encoded = String::with_capacity(page.capacity());
+        text::encode(&mut encoded, &self.shown).expect("writing to a string does not fail");
+        for line in encoded.split_inclusive('\n') {
+            match split_bucket(line) {
+                Some([name, bound, labels, value]) => {
+                    page.extend([name, "{", labels, ",", bound, "}", value]);
+                }
+                None => page.push_str(line),
+            }
+        }
     }
 
     fn plain<M: Metric>(&mut self, kind: Kind, name: &str, help: &str, metric: M) -> M {
@@ -164,6 +174,14 @@ impl fmt::Debug for Registry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registry").field("names", &self.names.len()).finish_non_exhaustive()
     }
+}
+
+/// Splits the line of a bucket with further labels, in which the encoder has put the bound first.
+fn split_bucket(line: &str) -> Option<[&str; 4]> {
+    let (name, rest) = line.split_once('{')?;
+    let (labels, value) = rest.rsplit_once('}')?;
+    let (bound, labels) = labels.split_once(',')?;
+    bound.starts_with("le=\"").then_some([name, bound, labels, value])
 }
 
 fn counter_kind(name: &str) -> Kind {
@@ -233,6 +251,21 @@ took_seconds_bucket{le=\"+Inf\"} 1
 # EOF
 ";
         assert_eq!(page, wanted);
+    }
+
+    #[test]
+    fn labels_are_sorted_by_name_and_the_bound_comes_last() {
+        let mut registry = Registry::new();
+        let took = registry.histograms("took", "Took", &["type", "op", "To"], (&[0.5], 1));
+        took.with(&["a", "b,}", "c"]).observe(Duration::from_secs(1));
+        let mut page = String::new();
+        registry.render(&mut page);
+        for line in [
+            r#"took_count{To="c",op="b,}",type="a"} 1"#,
+            r#"took_bucket{To="c",op="b,}",type="a",le="+Inf"} 1"#,
+        ] {
+            assert!(page.lines().any(|found| found == line), "{line}\n{page}");
+        }
     }
 
     #[test]

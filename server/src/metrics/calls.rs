@@ -384,11 +384,11 @@ mod tests {
         let mut page = String::new();
         registry.render(&mut page);
         let watch =
-            r#"grpc_type="bidi_stream",grpc_service="etcdserverpb.Watch",grpc_method="Watch""#;
+            r#"grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream""#;
         for line in [
             format!("grpc_server_started_total{{{watch}}} 1\n"),
-            format!("grpc_server_handled_total{{{watch},grpc_code=\"OK\"}} 0\n"),
-            format!("grpc_server_handled_total{{{watch},grpc_code=\"Unavailable\"}} 0\n"),
+            format!("grpc_server_handled_total{{grpc_code=\"OK\",{watch}}} 0\n"),
+            format!("grpc_server_handled_total{{grpc_code=\"Unavailable\",{watch}}} 0\n"),
         ] {
             assert!(page.contains(&line), "{line}{page}");
         }

@@ -256,9 +256,9 @@ mod tests {
         let mut page = String::new();
         registry.render(&mut page);
         for line in [
-            r#"etcd_server_apply_duration_seconds_count{version="v3",op="Put",success="true"} 1"#,
-            r#"etcd_server_apply_duration_seconds_count{version="v3",op="Put",success="false"} 1"#,
-            r#"etcd_server_apply_duration_seconds_count{version="v3",op="LeaseExpire",success="true"} 1"#,
+            r#"etcd_server_apply_duration_seconds_count{op="Put",success="true",version="v3"} 1"#,
+            r#"etcd_server_apply_duration_seconds_count{op="Put",success="false",version="v3"} 1"#,
+            r#"etcd_server_apply_duration_seconds_count{op="LeaseExpire",success="true",version="v3"} 1"#,
             "etcd_disk_backend_commit_duration_seconds_count 1",
             r#"etcd_network_peer_round_trip_time_seconds_sum{To="b"} 0.003"#,
             "etcd_server_heartbeat_send_failures_total 1",

@@ -220,15 +220,15 @@ async fn applied_commands_are_counted() {
         "etcd_debugging_lease_revoked_total 1",
         "etcd_debugging_server_lease_expired_total 0",
         "etcd_debugging_lease_ttl_total_sum 100.0",
-        "etcd_server_apply_duration_seconds_count{version=\"v3\",op=\"Txn\",success=\"true\"} 1",
-        "etcd_server_apply_duration_seconds_count{version=\"v3\",op=\"LeaseRevoke\",success=\"false\"} 1",
+        "etcd_server_apply_duration_seconds_count{op=\"Txn\",success=\"true\",version=\"v3\"} 1",
+        "etcd_server_apply_duration_seconds_count{op=\"LeaseRevoke\",success=\"false\",version=\"v3\"} 1",
         "etcd_server_feature_enabled{name=\"LeaseCheckpoint\",stage=\"ALPHA\"} 1",
         "etcd_server_feature_enabled{name=\"InitialCorruptCheck\",stage=\"ALPHA\"} 0",
         "etcd_server_learner_promote_failures{Reason=\"etcdserver: member not found\"} 1",
-        "etcd_server_request_duration_seconds_count{type=\"Txn\",success=\"true\"} 1",
-        "etcd_server_request_duration_seconds_count{type=\"LeaseGrant\",success=\"true\"} 1",
-        "etcd_server_request_duration_seconds_count{type=\"LeaseRevoke\",success=\"true\"} 1",
-        "etcd_server_request_duration_seconds_count{type=\"LeaseRevoke\",success=\"false\"} 1",
+        "etcd_server_request_duration_seconds_count{success=\"true\",type=\"Txn\"} 1",
+        "etcd_server_request_duration_seconds_count{success=\"true\",type=\"LeaseGrant\"} 1",
+        "etcd_server_request_duration_seconds_count{success=\"true\",type=\"LeaseRevoke\"} 1",
+        "etcd_server_request_duration_seconds_count{success=\"false\",type=\"LeaseRevoke\"} 1",
     ];
     page_on_which(&server, |page| lines.iter().all(|line| shows(page, line))).await;
 }
@@ -257,10 +257,10 @@ async fn metrics_are_served_to_clients_and_at_urls_of_their_own() {
         assert_eq!((status, body.as_str()), (200, r#"{"health":"true","reason":""}"#));
         assert_eq!(get(url, "/readyz").await.0, 200);
     }
-    let checks = "{type=\"readyz\",name=\"linearizable_read\"";
+    let (name, kind) = ("name=\"linearizable_read\"", "type=\"readyz\"");
     let lines = [
-        format!("etcd_server_healthcheck{checks}}} 1"),
-        format!("etcd_server_healthchecks_total{checks},status=\"success\"}} 2"),
+        format!("etcd_server_healthcheck{{{name},{kind}}} 1"),
+        format!("etcd_server_healthchecks_total{{{name},status=\"success\",{kind}}} 2"),
     ];
     page_on_which(&server, |page| lines.iter().all(|line| shows(page, line))).await;
     assert_eq!(get(client, "/version").await.0, 200);
@@ -270,7 +270,7 @@ async fn metrics_are_served_to_clients_and_at_urls_of_their_own() {
 
 #[tokio::test]
 async fn calls_and_client_versions_are_counted() {
-    const PUT: &str = "{grpc_type=\"unary\",grpc_service=\"etcdserverpb.KV\",grpc_method=\"Put\"";
+    const PUT: &str = "grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"";
     let server = member().await;
     let endpoint = server.endpoints()[0].clone();
     let mut kv = KvClient::connect(endpoint).await.unwrap();
@@ -284,20 +284,20 @@ async fn calls_and_client_versions_are_counted() {
     kv.put(PutRequest::default()).await.unwrap_err();
     kv.range(RangeRequest { key: "a".into(), ..RangeRequest::default() }).await.unwrap();
     kv.txn(TxnRequest::default()).await.unwrap();
-    let handled = format!("grpc_server_handled_total{PUT},grpc_code=\"OK\"}}");
+    let handled = format!("grpc_server_handled_total{{grpc_code=\"OK\",{PUT}}}");
     let page = page_on_which(&server, |page| {
         value(page, &handled) == 7.0 && value(page, "etcd_mvcc_range_total") == 1.0
     });
     let page = page.await;
     let lines = [
-        format!("grpc_server_handled_total{PUT},grpc_code=\"InvalidArgument\"}} 1"),
-        format!("grpc_server_started_total{PUT}}} 8"),
-        format!("grpc_server_msg_received_total{PUT}}} 8"),
-        format!("grpc_server_msg_sent_total{PUT}}} 7"),
-        "etcd_server_client_requests_total{type=\"unary\",client_api_version=\"3.7\"} 2".to_owned(),
-        "etcd_server_request_duration_seconds_count{type=\"Put\",success=\"true\"} 7".to_owned(),
-        "etcd_server_request_duration_seconds_count{type=\"Range\",success=\"true\"} 1".to_owned(),
-        "etcd_server_request_duration_seconds_count{type=\"ReadonlyTxn\",success=\"true\"} 1"
+        format!("grpc_server_handled_total{{grpc_code=\"InvalidArgument\",{PUT}}} 1"),
+        format!("grpc_server_started_total{{{PUT}}} 8"),
+        format!("grpc_server_msg_received_total{{{PUT}}} 8"),
+        format!("grpc_server_msg_sent_total{{{PUT}}} 7"),
+        "etcd_server_client_requests_total{client_api_version=\"3.7\",type=\"unary\"} 2".to_owned(),
+        "etcd_server_request_duration_seconds_count{success=\"true\",type=\"Put\"} 7".to_owned(),
+        "etcd_server_request_duration_seconds_count{success=\"true\",type=\"Range\"} 1".to_owned(),
+        "etcd_server_request_duration_seconds_count{success=\"true\",type=\"ReadonlyTxn\"} 1"
             .to_owned(),
         "etcd_server_proposals_pending 0".to_owned(),
         "etcd_server_proposals_failed_total 0".to_owned(),

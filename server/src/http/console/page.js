@@ -165,8 +165,8 @@ function consoles(urls) {
 
 function showAlarms(members, metrics) {
   const names = new Map(members.map((member) => [hex(member.ID), member.name]));
-  const standing = metrics.matchAll(/^etcd_debugging_server_alarms{server_id="(.*)",alarm_type="(.*)"} 1$/gm);
-  const raised = Array.from(standing, ([, id, alarm]) => `${alarm} on ${names.get(id) || id}`);
+  const standing = metrics.matchAll(/^etcd_debugging_server_alarms{alarm_type="(.*)",server_id="(.*)"} 1$/gm);
+  const raised = Array.from(standing, ([, alarm, id]) => `${alarm} on ${names.get(id) || id}`);
   $("alarms").textContent = raised.length ? `Alarms: ${raised.join(", ")}` : "No alarms.";
   $("alarms").className = raised.length ? "bad" : "";
 }

@@ -154,7 +154,7 @@ async fn lost_members_and_changes_of_the_leader_show() {
     wait_for(&endpoint, failed, "", |sum| sum > before.sum(failed, "")).await;
     let page = Page::of(&endpoint).await;
     let failed = ["Unavailable", "DeadlineExceeded", "Unknown"].map(|code| {
-        let label = format!("grpc_method=\"Put\",grpc_code=\"{code}\"");
+        let label = format!("grpc_code=\"{code}\",grpc_method=\"Put\"");
         page.sum("grpc_server_handled_total", &label)
     });
     assert!(failed.iter().sum::<f64>() >= 1.0, "{failed:?}");
