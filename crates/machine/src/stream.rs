@@ -8,9 +8,13 @@
 //! The first chunk has at most [`FIRST_CHUNK_KEYS`] key-values. After that the number doubles when a chunk is smaller
 //! than half the target size, and halves when it is larger than twice that size, so that chunks fit into one message
 //! for any size of values.
+//!
+//! A sort target without an order needs all records before the first one is known, so its response is a single chunk.
+//! etcd sorts each chunk by itself, and repeats keys if there are several.
 
 use bytes::Bytes;
 use kvorum_mvcc::{RangeOptions, Read, View};
+use kvorum_proto::wire::range_request::SortTarget;
 use kvorum_proto::wire::{RangeRequest, RangeResponse, RangeStreamResponse};
 use kvorum_types::{KeyRange, RangeEnd};
 use prost::Message;
@@ -59,7 +63,7 @@ impl<R: Read> Chunks<R> {
         if self.done {
             return Ok(None);
         }
-        let chunk = if self.request.count_only {
+        let chunk = if is_one_chunk(&self.request) {
             self.done = true;
             range::range(&self.view, &self.request)?
         } else {
@@ -117,12 +121,24 @@ impl<R: Read> Chunks<R> {
 impl Chunks<View> {
     /// The estimated size of the next chunk in bytes. Nothing is read for it.
     pub fn next_bytes(&self) -> usize {
-        if self.done || self.request.count_only || range::reads_index_alone(&self.request) {
+        if self.done || self.request.count_only {
             return 0;
         }
-        let bytes = self.view.estimated_bytes(&self.keys, self.chunk_keys as u64);
+        // A sorted range reads one more than its limit.
+        let sorted_keys = if self.limit == 0 { 0 } else { (self.limit as u64).saturating_add(1) };
+        let bytes = match (is_one_chunk(&self.request), range::reads_index_alone(&self.request)) {
+            (false, true) => 0,
+            (false, false) => self.view.estimated_bytes(&self.keys, self.chunk_keys as u64),
+            (true, true) => self.view.estimated_key_bytes(&self.keys, sorted_keys),
+            (true, false) => self.view.estimated_bytes(&self.keys, sorted_keys),
+        };
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
+}
+
+/// True if the whole response is read at once: a count, or records that are sorted by something other than their key.
+pub fn is_one_chunk(request: &RangeRequest) -> bool {
+    request.count_only || request.sort_target != SortTarget::Key as i32
 }
 
 /// The number of key-values for the next chunk, after a chunk of `keys` key-values had `size` bytes. Never 0.

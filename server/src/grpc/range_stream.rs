@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, stream};
-use kvorum_machine::stream::Chunks;
+use kvorum_machine::stream::{Chunks, is_one_chunk};
 use kvorum_mvcc::View;
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{RangeRequest, RangeStreamResponse};
@@ -26,7 +26,7 @@ pub(super) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> 
     let leader = LeaderWatch::begin(&context, requires_leader(call.headers));
     context.admit_read(request.serializable).await?;
     let view = context.view(&call.permit)?;
-    let is_large = request.count_only && reads::is_large_range(&view, &request);
+    let is_large = is_one_chunk(&request) && reads::is_large_range(&view, &request);
     let chunk_bytes = context.parts.config.limits.max_request_bytes;
     let chunks =
         Chunks::new(view, request, chunk_bytes).map_err(|error| context.range_error(error))?;

@@ -21,11 +21,11 @@ pub fn range(request: &RangeRequest) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// Checks a range request for RangeStream, which supports neither sorting nor filtering. A sort target other than the
-/// key counts as sorting even without an order, since an unstreamed response would be sorted by it.
+/// Checks a range request for RangeStream, which supports neither a sort order nor filtering. As in etcd, a sort target
+/// without an order is allowed.
 pub fn range_stream(request: &RangeRequest) -> Result<(), RequestError> {
     range(request)?;
-    if request.sort_target != SortTarget::Key as i32 || !is_default_order(request) {
+    if !is_default_order(request) {
         return Err(RequestError::StreamSortOrder);
     }
     if has_revision_filter(request) {

@@ -43,6 +43,8 @@ async fn the_chunks_put_together_are_the_unary_answer() {
         RangeRequest { revision: 100, ..everything() },
         RangeRequest { serializable: true, ..everything() },
         RangeRequest { sort_order: SortOrder::Ascend.into(), ..everything() },
+        RangeRequest { sort_target: SortTarget::Value.into(), ..everything() },
+        RangeRequest { sort_target: SortTarget::Create.into(), limit: 30, ..everything() },
     ];
     for request in requests {
         let unary = endpoint.range(request.clone()).await.unwrap();
@@ -90,11 +92,9 @@ async fn unsupported_streams_are_refused() {
         assert_refused(chunks(&endpoint, request).await, code, message);
     };
     let sort = "RangeStream does not support custom sort orders";
-    for (target, order) in [
-        (SortTarget::Value, SortOrder::None),
-        (SortTarget::Mod, SortOrder::Ascend),
-        (SortTarget::Key, SortOrder::Descend),
-    ] {
+    for (target, order) in
+        [(SortTarget::Mod, SortOrder::Ascend), (SortTarget::Key, SortOrder::Descend)]
+    {
         let request =
             RangeRequest { sort_target: target.into(), sort_order: order.into(), ..everything() };
         refused(request, Code::Unimplemented, sort).await;
