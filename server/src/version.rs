@@ -21,6 +21,24 @@ pub const VERSIONS: Versions = Versions {
     kvorum: env!("CARGO_PKG_VERSION"),
 };
 
+/// The only target of a downgrade: one minor version below the cluster's.
+const DOWNGRADED: &str = "3.6.0";
+
+/// The versions that a member reports. As in etcd, a downgrade lowers those of the cluster and of the storage.
+pub(crate) fn reported(is_downgrading: bool) -> Versions {
+    match is_downgrading {
+        true => Versions { cluster: DOWNGRADED, storage: DOWNGRADED, ..VERSIONS },
+        false => VERSIONS,
+    }
+}
+
+impl Versions {
+    /// The cluster version without its patch number.
+    pub(crate) fn cluster_minor(&self) -> &'static str {
+        self.cluster.strip_suffix(".0").unwrap_or(self.cluster)
+    }
+}
+
 /// The output of `--version`.
 pub fn text() -> String {
     let Versions { kvorum, server, .. } = VERSIONS;
@@ -39,8 +57,8 @@ pub(crate) fn text_for_etcd() -> String {
 
 /// The output of `etcdutl version`.
 pub(crate) fn text_for_etcdutl() -> String {
-    let Versions { kvorum, server, cluster, .. } = VERSIONS;
-    let api = cluster.strip_suffix(".0").unwrap_or(cluster);
+    let Versions { kvorum, server, .. } = VERSIONS;
+    let api = VERSIONS.cluster_minor();
     format!("etcdutl version: {server}\nAPI version: {api}\nkvorum version: {kvorum}\n")
 }
 

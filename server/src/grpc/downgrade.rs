@@ -1,5 +1,5 @@
-//! The Downgrade call: the version that a cluster is to be downgraded to. It is checked and stored as in etcd, so that
-//! tools work; kvorum's own formats do not depend on it.
+//! The Downgrade call: the version that a cluster is to be downgraded to. It is checked, stored and
+//! [reported](crate::version::reported) as in etcd, so that tools work; kvorum's own formats do not depend on it.
 
 use bytes::Bytes;
 use kvorum_machine::Reply;
@@ -8,12 +8,13 @@ use kvorum_proto::api::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 use kvorum_proto::entry::{CommandKind, Downgrade};
 use kvorum_proto::errors::EtcdError;
 use prost::Message;
+use tracing::warn;
 
 use super::call::Call;
 use super::context::Context;
 use super::reply::frame;
 use crate::errors::CallError;
-use crate::version::VERSIONS;
+use crate::version::{VERSIONS, reported};
 
 /// Validates, sets or cancels a downgrade.
 pub(super) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -36,6 +37,8 @@ pub(super) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
             context.reader().downgrade().is_some().then(Downgrade::default)
         }
     };
+    // The response has the version before the change. etcd has left the patch out here since 3.6.
+    let version = reported(context.reader().downgrade().is_some()).cluster_minor().to_owned();
     if let Some(change) = change {
         let change = change.encode_to_vec().into();
         match context.propose(&call.permit, CommandKind::Downgrade, change).await? {
@@ -43,9 +46,13 @@ pub(super) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
             _ => return Err(CallError::Internal),
         }
     }
+    if action == DowngradeAction::Enable {
+        warn!(
+            "a downgrade changes only the reported versions, and no etcd can start on this data; move to an etcd with \
+             `kvorum migrate back` or a backup"
+        );
+    }
     let header = context.header(context.reader().store().revision());
-    // etcd has left the patch out here since 3.6.
-    let version = VERSIONS.cluster.strip_suffix(".0").unwrap_or(VERSIONS.cluster).to_owned();
     frame(&DowngradeResponse { header, version })
 }
 
@@ -98,6 +105,13 @@ impl MinorVersion {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_downgrade_reports_the_only_valid_target() {
+        let [present, lowered] =
+            [false, true].map(|on| MinorVersion::parse(reported(on).cluster).unwrap());
+        assert_eq!(lowered, MinorVersion { minor: present.minor - 1, ..present });
+    }
 
     #[test]
     fn versions_are_read_as_etcd_reads_them() {

@@ -45,7 +45,7 @@ use serde_json::json;
 use crate::config::{ConsoleAccess, GatewayOptions};
 use crate::grpc::{Context, GrpcService, ReplyBody};
 use crate::memory::Account;
-use crate::version::{VERSIONS, Versions};
+use crate::version::{Versions, reported};
 use query::Query;
 
 /// The answer to HTTP on the client URLs if HTTP has URLs of its own.
@@ -162,7 +162,9 @@ async fn answer_path<B>(
     }
     match checks {
         Some(checks) => checks::answer(context, path, checks, &query).await,
-        None if path == "/version" => respond::json(version()),
+        None if path == "/version" => {
+            respond::json(version(context.reader().downgrade().is_some()))
+        }
         None if path == "/metrics" => metrics(context, request.headers()).await,
         None if path == "/debug/vars" => respond::json(variables()),
         None => health::answer(context, &query).await,
@@ -200,8 +202,8 @@ fn variables() -> String {
     json!({ "cmdline": command_line::words(), "pid": std::process::id() }).to_string()
 }
 
-fn version() -> String {
-    let Versions { server, cluster, storage, kvorum } = VERSIONS;
+fn version(is_downgrading: bool) -> String {
+    let Versions { server, cluster, storage, kvorum } = reported(is_downgrading);
     format!(
         r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}","kvorum":"{kvorum}"}}"#
     )
@@ -245,7 +247,7 @@ mod tests {
 
     #[test]
     fn the_version_is_json_with_the_api_that_is_spoken_and_kvorums_own() {
-        let found: serde_json::Value = serde_json::from_str(&super::version()).unwrap();
+        let found: serde_json::Value = serde_json::from_str(&super::version(false)).unwrap();
         let wanted = serde_json::json!({
             "etcdserver": "3.7.4",
             "etcdcluster": "3.7.0",

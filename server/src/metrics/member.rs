@@ -7,7 +7,7 @@ use kvorum_watch::Hub;
 
 use crate::CoreMember;
 use crate::space::Space;
-use crate::version::VERSIONS;
+use crate::version::{VERSIONS, reported};
 
 /// This member's part in the Raft group.
 pub(super) struct Raft {
@@ -19,6 +19,7 @@ pub(super) struct Raft {
     term: Gauge,
     quota_bytes: Gauge,
     id: Family<Gauge>,
+    cluster_version: Family<Gauge>,
 }
 
 impl Raft {
@@ -30,16 +31,14 @@ impl Raft {
         for (name, help, version) in versions {
             registry.gauges(name, help, &["server_version"], 1).with(&[version]).set(1);
         }
-        let cluster = registry.gauges(
+        let cluster_version = registry.gauges(
             "etcd_cluster_version",
-            "The version of the cluster; always 1",
+            "1 for the version of the cluster",
             &["cluster_version"],
-            1,
+            2,
         );
-        // As in etcd, the patch number is left out.
-        let (minor, _) = VERSIONS.cluster.rsplit_once('.').unwrap_or((VERSIONS.cluster, ""));
-        cluster.with(&[minor]).set(1);
         Raft {
+            cluster_version,
             has_leader: registry.gauge("etcd_server_has_leader", "1 if this member knows a leader"),
             is_leader: registry.gauge("etcd_server_is_leader", "1 if this member is the leader"),
             is_learner: registry.gauge(
@@ -60,6 +59,16 @@ impl Raft {
                 "Quota for keys and history in bytes; 0 if there is none",
             ),
             id: registry.gauges("etcd_server_id", "The member's id; always 1", &["server_id"], 1),
+        }
+    }
+
+    /// Shows the cluster version. As in etcd it has no patch number, and a former one stays with the value 0.
+    pub(super) fn update_version(&self, is_downgrading: bool) {
+        let of =
+            |is_downgrading| self.cluster_version.with(&[reported(is_downgrading).cluster_minor()]);
+        of(false).set(!is_downgrading);
+        if is_downgrading || self.cluster_version.len() > 1 {
+            of(true).set(is_downgrading);
         }
     }
 

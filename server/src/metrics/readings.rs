@@ -82,6 +82,7 @@ impl Readings {
 
     pub(super) fn update(&self, sources: &Sources, metrics: &Metrics) {
         self.raft.update(&sources.member.status(), &sources.space);
+        self.raft.update_version(sources.member.reader().downgrade().is_some());
         self.peers.update(&sources.member);
         self.applied.update(sources.member.reader().counts(), sources.member.apply_figures());
         self.store.update(&sources.member);

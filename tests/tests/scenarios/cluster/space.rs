@@ -12,6 +12,8 @@ use kvorum_server::config::AutoCompaction;
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status};
 
+use crate::gateway::http::{authority, send};
+
 const QUOTA_BYTES: u64 = 1 << 20;
 const NO_SPACE: (Code, &str) =
     (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
@@ -295,6 +297,29 @@ async fn a_downgrade_is_checked_noted_and_taken_back_as_in_etcd() {
     assert_eq!(told(&again), (Code::FailedPrecondition, text));
     ask(cancel, "").await.unwrap();
     assert!(!endpoint.status().await.unwrap().downgrade_info.unwrap().enabled);
+}
+
+/// Runbooks wait for this after `downgrade enable`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_downgrade_lowers_the_cluster_version_until_it_is_cancelled() {
+    let cluster = Cluster::of(1).start().await;
+    let url = cluster.client_urls().remove(0);
+    let steps = [(DowngradeAction::Enable, "3.7", "3.6"), (DowngradeAction::Cancel, "3.6", "3.7")];
+    for (action, before, after) in steps {
+        let request = pb::DowngradeRequest { action: action.into(), version: "3.6".to_owned() };
+        let answer = cluster.endpoint(0).maintenance().downgrade(request).await.unwrap();
+        assert_eq!(answer.into_inner().version, before);
+        let page = send(authority(&url), "GET", "/version", "", "").await.text().await;
+        let wanted = format!(r#""etcdcluster":"{after}.0","storage":"{after}.0""#);
+        assert!(page.contains(&wanted), "{page}");
+        let lines = [(before, 0), (after, 1)]
+            .map(|(version, value)| format!("{{cluster_version=\"{version}\"}} {value}\n"));
+        eventually("the metric", async || {
+            let page = cluster.server(0).metrics().await.unwrap();
+            if lines.iter().all(|line| page.contains(line)) { Ok(()) } else { Err(page) }
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
