@@ -8,6 +8,7 @@
 //! ```
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,7 +37,17 @@ pub async fn discover(
     pool: &BufferPool,
     tls: &PeerTls,
 ) -> io::Result<DiscoverReply> {
-    let socket = dial(url, tls).await?;
+    discover_from(None, url, pool, tls).await
+}
+
+/// Like [`discover`], over a connection from `local_address` if one is given.
+pub async fn discover_from(
+    local_address: Option<IpAddr>,
+    url: &ServerUrl,
+    pool: &BufferPool,
+    tls: &PeerTls,
+) -> io::Result<DiscoverReply> {
+    let socket = dial(local_address, url, tls).await?;
     let (mut tx, mut rx) = pipe::pipe(socket, pool.clone());
     let call = handshake::call_as_newcomer(&mut rx.frames, &mut tx.frames);
     timeout(HANDSHAKE_TIME_MAX, call).await.map_err(|_| HandshakeError::TimedOut)??;

@@ -47,7 +47,7 @@ pub mod hostile;
 
 pub use accept::Acceptor;
 pub use cuts::PeerCuts;
-pub use discovery::discover;
+pub use discovery::{discover, discover_from};
 pub use hash::{answer_hash, ask_hash};
 pub use host::Host;
 #[cfg(not(test))]

@@ -132,6 +132,24 @@ async fn messages_pass_both_ways_over_tcp_and_unix_sockets() {
 }
 
 #[tokio::test]
+async fn connections_come_from_the_local_address() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let urls = [format!("http://{}", listener.local_addr().unwrap())];
+    let (url, pool, tls) = (urls[0].parse().unwrap(), BufferPool::new(0), PeerTls::default());
+    // An address of the other family cannot be used.
+    for (local, wanted) in [("127.0.0.7", "127.0.0.7"), ("::1", "127.0.0.1")] {
+        let local = local.parse().ok();
+        let transport = transport_of(ClusterId(9), CALLER).with_local_address(local);
+        transport.opened(Incarnation(1));
+        // The connection is closed at once, which ends the call.
+        let source = async || listener.accept().await.unwrap().1.ip().to_string();
+        let (_, member) = tokio::join!(transport.connect(CALLEE, &urls, Lane::Hash), source());
+        let (_, joining) = tokio::join!(super::discover_from(local, &url, &pool, &tls), source());
+        assert_eq!([member, joining], [wanted; 2]);
+    }
+}
+
+#[tokio::test]
 async fn a_joining_member_gets_only_the_member_list() {
     let (url, mut accepted, _task) = callee(&loopback());
     let pool = BufferPool::new(1 << 20);

@@ -1,7 +1,8 @@
 //! Opens connections to other members.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,7 +11,9 @@ use kvorum_metrics::Counter;
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::Refusal;
 use kvorum_types::{ClusterId, Incarnation, MemberId};
+use parking_lot::Mutex;
 use tokio::time::timeout;
+use tracing::info;
 
 use super::attempts::first_success;
 use super::handshake::{self, HANDSHAKE_TIME_MAX, HandshakeError, Local};
@@ -19,7 +22,7 @@ use super::tls::PeerTls;
 use super::{CONNECT_TIME_MAX, DEAD_TIME_MAX};
 use crate::cuts::PeerCuts;
 use crate::socket::Socket;
-use crate::traffic::{Traffic, TrafficOf};
+use crate::traffic::{PEERS_MAX, Traffic, TrafficOf};
 use crate::url::{Address, ServerUrl};
 
 /// Carries messages between members over sockets.
@@ -34,6 +37,10 @@ pub struct PeerTransport {
     /// True once a peer has refused this member as one of another cluster.
     is_foreign: AtomicBool,
     tls: PeerTls,
+    /// The address to connect from. `None`: the system chooses one.
+    local_address: Option<IpAddr>,
+    /// The peers whose first connection has been logged; at most [`PEERS_MAX`].
+    logged_peers: Mutex<BTreeSet<MemberId>>,
     /// The peers that a test has cut this member off from. `None` unless the member is part of a test.
     cuts: Option<PeerCuts>,
 }
@@ -54,6 +61,8 @@ impl PeerTransport {
             traffic,
             is_foreign: AtomicBool::new(false),
             tls: PeerTls::default(),
+            local_address: None,
+            logged_peers: Mutex::default(),
             cuts: None,
         }
     }
@@ -61,6 +70,11 @@ impl PeerTransport {
     /// Uses these certificates for connections with TLS.
     pub fn with_tls(self, tls: PeerTls) -> PeerTransport {
         PeerTransport { tls, ..self }
+    }
+
+    /// Opens connections from this address, if one is given.
+    pub fn with_local_address(self, local_address: Option<IpAddr>) -> PeerTransport {
+        PeerTransport { local_address, ..self }
     }
 
     /// Opens and serves no connection to a peer in `cuts`.
@@ -72,6 +86,11 @@ impl PeerTransport {
     pub(super) fn open(&self, peer: MemberId, tx: &mut PeerTx, rx: &mut PeerRx) {
         rx.cuts = self.cuts.clone().map(|cuts| (cuts, peer));
         pipe::open(tx, rx, self.traffic_of(peer));
+        let mut logged = self.logged_peers.lock();
+        if logged.len() < PEERS_MAX && logged.insert(peer) {
+            // The text is etcd's: start scripts wait for it.
+            info!(member = %self.member, %peer, "established TCP streaming connection with remote peer");
+        }
     }
 
     /// The rules for connections with TLS.
@@ -109,7 +128,7 @@ impl PeerTransport {
     ) -> io::Result<(PeerTx, PeerRx)> {
         let url: ServerUrl =
             url.parse().map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        let socket = dial(&url, &self.tls).await?;
+        let socket = dial(self.local_address, &url, &self.tls).await?;
         let (mut tx, mut rx) = pipe::pipe(socket, self.pool.clone());
         let call = handshake::call(local, to, lane, &mut rx.frames, &mut tx.frames);
         let called =
@@ -125,9 +144,13 @@ impl PeerTransport {
 
 /// Connects to one URL, whose host name may resolve to several addresses. The kernel closes the connection when the
 /// peer is dead.
-pub(super) async fn dial(url: &ServerUrl, tls: &PeerTls) -> io::Result<Socket> {
+pub(super) async fn dial(
+    from: Option<IpAddr>,
+    url: &ServerUrl,
+    tls: &PeerTls,
+) -> io::Result<Socket> {
     let addresses = within_limit(resolve(url.address())).await?;
-    let connect = |address| within_limit(Socket::connect(address));
+    let connect = |address| within_limit(Socket::connect_from(from, address));
     let attempts: Vec<_> = addresses.iter().map(connect).collect();
     let socket = first_success(attempts, |_| false).await?;
     socket.set_nodelay()?;

@@ -1,7 +1,7 @@
 //! Listening sockets.
 
 use std::io;
-use std::net::{self, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::unix::net as unix;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +21,10 @@ pub struct BoundListener {
     socket: BoundSocket,
     /// `None`: connections are plain.
     tls: Option<Arc<Tls>>,
+    /// True if plain connections are served beside those with TLS.
+    accepts_plain: bool,
+    /// The address that was asked for, if it is `0.0.0.0` or `::`. The socket may have the other one.
+    any_address: Option<IpAddr>,
 }
 
 enum BoundSocket {
@@ -40,13 +44,17 @@ impl Drop for SocketFile {
 
 impl BoundListener {
     /// Listens at `address`, on a port that other processes may share if `reuse_port` is set. Resolving a host name may
-    /// block.
+    /// block. As in Go, `0.0.0.0` and `::` both mean all addresses of IPv4 and IPv6.
     pub fn bind(address: &Address, reuse_port: bool) -> io::Result<BoundListener> {
         let socket = match address {
             Address::Tcp { host, port } => bind_first(&candidates(host, *port)?, reuse_port),
             Address::Unix(path) => bind_unix(path),
         }?;
-        Ok(BoundListener { socket, tls: None })
+        let any_address = match address {
+            Address::Tcp { host, .. } => unspecified(host),
+            Address::Unix(_) => None,
+        };
+        Ok(BoundListener { socket, tls: None, accepts_plain: false, any_address })
     }
 
     /// Adds TLS to the connections of this listener, if `tls` is given.
@@ -54,19 +62,39 @@ impl BoundListener {
         BoundListener { tls, ..self }
     }
 
+    /// Lets a listener with TLS serve plain connections too, if `accepts_plain` is set.
+    pub fn with_plain(self, accepts_plain: bool) -> BoundListener {
+        BoundListener { accepts_plain, ..self }
+    }
+
     /// Wraps a socket that is already listening.
     pub fn from_std(listener: net::TcpListener) -> io::Result<BoundListener> {
         // The socket may have a short queue; calling listen again makes it longer.
         SockRef::from(&listener).listen(BACKLOG)?;
         listener.set_nonblocking(true)?;
-        Ok(BoundListener { socket: BoundSocket::Tcp(listener), tls: None })
+        let socket = BoundSocket::Tcp(listener);
+        Ok(BoundListener { socket, tls: None, accepts_plain: false, any_address: None })
     }
 
     /// The URL of the bound address, with the port that the kernel chose for port 0.
     pub fn url(&self) -> io::Result<String> {
-        let secured = if self.tls.is_some() { "s" } else { "" };
+        self.url_with(self.tls.is_some())
+    }
+
+    /// All URLs of the bound address: two if it serves both plain connections and TLS.
+    pub fn urls(&self) -> io::Result<Vec<String>> {
+        let plain = (self.accepts_plain && self.tls.is_some()).then(|| self.url_with(false));
+        plain.into_iter().chain([self.url()]).collect()
+    }
+
+    fn url_with(&self, is_tls: bool) -> io::Result<String> {
+        let secured = if is_tls { "s" } else { "" };
         Ok(match &self.socket {
-            BoundSocket::Tcp(listener) => format!("http{secured}://{}", listener.local_addr()?),
+            BoundSocket::Tcp(listener) => {
+                let mut address = listener.local_addr()?;
+                address.set_ip(self.any_address.unwrap_or(address.ip()));
+                format!("http{secured}://{address}")
+            }
             BoundSocket::Unix(_, SocketFile(path)) => {
                 format!("unix{secured}://{}", path.display())
             }
@@ -74,9 +102,14 @@ impl BoundListener {
     }
 }
 
-/// The addresses of a host name; without a host, all addresses of the machine.
+fn unspecified(host: &str) -> Option<IpAddr> {
+    host.parse().ok().filter(IpAddr::is_unspecified)
+}
+
+/// The addresses of a host name. All addresses of the machine are one socket for both families, or one for IPv4 on a
+/// machine without IPv6.
 fn candidates(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    if host.is_empty() {
+    if host.is_empty() || unspecified(host).is_some() {
         return Ok(vec![
             (Ipv6Addr::UNSPECIFIED, port).into(),
             (Ipv4Addr::UNSPECIFIED, port).into(),
@@ -105,6 +138,10 @@ fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<net::TcpListene
     // A restarted member must not wait until the kernel forgets its old connections.
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(reuse_port)?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        // The default depends on the system's settings.
+        socket.set_only_v6(false)?;
+    }
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
@@ -137,6 +174,7 @@ fn remove_dead_socket(path: &Path) -> io::Result<()> {
 pub struct Listener {
     socket: ListeningSocket,
     tls: Option<Arc<Tls>>,
+    accepts_plain: bool,
 }
 
 enum ListeningSocket {
@@ -153,12 +191,17 @@ impl Listener {
                 ListeningSocket::Unix { listener: UnixListener::from_std(listener)?, _file: file }
             }
         };
-        Ok(Listener { socket, tls: bound.tls })
+        Ok(Listener { socket, tls: bound.tls, accepts_plain: bound.accepts_plain })
     }
 
     /// The certificates that connections need; `None` if they are plain. The handshake is the caller's job.
     pub fn tls(&self) -> Option<&Arc<Tls>> {
         self.tls.as_ref()
+    }
+
+    /// True if connections may be plain although there are certificates. [`Socket::begins_with_tls`] tells them apart.
+    pub fn accepts_plain(&self) -> bool {
+        self.accepts_plain
     }
 
     /// Accepts the next connection. Cancelling it loses none.
@@ -176,7 +219,49 @@ impl Listener {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
+
+    /// Set for a test that runs in a network namespace of its own.
+    const IN_NAMESPACE: &str = "KVORUM_TEST_IN_NAMESPACE";
+
+    /// Runs the present test again in a new network namespace, in which sockets for IPv6 serve nothing else by default.
+    fn run_in_namespace() {
+        let set_up = "ip link set lo up && echo 1 > /proc/sys/net/ipv6/bindv6only";
+        let unshare = |script: &str| {
+            let mut command = Command::new("unshare");
+            command.args(["--map-root-user", "--net", "sh", "-c", script]);
+            command
+        };
+        if !unshare(set_up).status().is_ok_and(|status| status.success()) {
+            eprintln!("skipped: this machine allows no network namespace with IPv6");
+            return;
+        }
+        let mut again = unshare(&format!("{set_up} && exec \"$0\" --exact \"$1\""));
+        again.arg(std::env::current_exe().unwrap()).arg(std::thread::current().name().unwrap());
+        let output = again.env(IN_NAMESPACE, "1").output().unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(report.contains("test result: ok. 1 passed"), "{report}");
+    }
+
+    #[tokio::test]
+    async fn all_addresses_are_those_of_both_families() {
+        if std::env::var_os(IN_NAMESPACE).is_none() {
+            return run_in_namespace();
+        }
+        for (host, url) in [("0.0.0.0", "http://0.0.0.0:2379"), ("::", "http://[::]:2379")] {
+            let address = Address::Tcp { host: host.to_owned(), port: 2379 };
+            let bound = BoundListener::bind(&address, false).unwrap();
+            assert_eq!(bound.url().unwrap(), url);
+            let listener = Listener::new(bound).unwrap();
+            for client in ["127.0.0.1", "::1"] {
+                let _client = net::TcpStream::connect((client, 2379)).unwrap();
+                let from = listener.accept().await.unwrap().remote_address().unwrap();
+                assert_eq!(from.ip().to_string(), client);
+            }
+        }
+    }
 
     #[test]
     fn a_dead_unix_socket_is_taken_over_and_a_live_one_is_not() {

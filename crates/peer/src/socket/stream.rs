@@ -1,7 +1,7 @@
 //! Connected sockets.
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -9,9 +9,12 @@ use std::time::Duration;
 use kvorum_tls::{CertificateDer, Tls, TlsStream};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 
 use crate::url::Address;
+
+/// The first byte of a TLS handshake. No HTTP request begins with it.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// A TCP or Unix connection, plain or with TLS.
 pub enum Socket {
@@ -32,6 +35,31 @@ impl Socket {
             }
             Address::Unix(path) => UnixStream::connect(path).await.map(Socket::Unix),
         }
+    }
+
+    /// Connects from the address `local` to the first resolved address of the same family. Without one, or without
+    /// `local`, the system chooses the address to connect from.
+    pub(crate) async fn connect_from(
+        local: Option<IpAddr>,
+        address: &Address,
+    ) -> io::Result<Socket> {
+        let (Some(local), Address::Tcp { host, port }) = (local, address) else {
+            return Socket::connect(address).await;
+        };
+        let mut resolved = lookup_host((host.as_str(), *port)).await?;
+        let remote = resolved.find(|remote| remote.is_ipv4() == local.is_ipv4());
+        let Some(remote) = remote else { return Socket::connect(address).await };
+        let socket = if local.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.bind(SocketAddr::new(local, 0))?;
+        socket.connect(remote).await.map(Socket::Tcp)
+    }
+
+    /// Waits for the first byte of a plain TCP connection, and leaves it unread. True if it begins a TLS handshake.
+    pub async fn begins_with_tls(&self) -> io::Result<bool> {
+        let Socket::Tcp(tcp) = self else { return Err(io::ErrorKind::Unsupported.into()) };
+        let mut first = [0];
+        tcp.peek(&mut first).await?;
+        Ok(first == [TLS_HANDSHAKE])
     }
 
     /// Performs the handshake of a TLS server. The caller limits the time.
@@ -55,7 +83,10 @@ impl Socket {
 
     /// The address of the other side; `None` for a Unix socket or a lost connection.
     pub fn remote_address(&self) -> Option<SocketAddr> {
-        self.tcp()?.peer_addr().ok()
+        let mut address = self.tcp()?.peer_addr().ok()?;
+        // A socket for both families reports a client of IPv4 as `::ffff:a.b.c.d`, which no certificate names.
+        address.set_ip(address.ip().to_canonical());
+        Some(address)
     }
 
     /// The certificate of the other side.
