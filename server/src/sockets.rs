@@ -24,17 +24,28 @@ pub(crate) struct Sockets {
     pub(crate) metrics_urls: Vec<String>,
 }
 
+/// Settings of the sockets of one port.
+#[derive(Clone, Copy)]
+struct Binding<'a> {
+    tls: &'a Option<Arc<Tls>>,
+    reuse_port: bool,
+    /// True if one socket can serve `http` and `https`. As in etcd, that of peers cannot.
+    may_serve_both: bool,
+}
+
 impl Sockets {
     pub(crate) fn bind(builder: &Builder, tls: &MemberTls) -> Result<Sockets, StartError> {
         let config = &builder.config;
         let (given, given_peers) = (&builder.client_listeners, &builder.peer_listeners);
-        let reuse = builder.operations.reuse_port;
-        let (clients, client_urls) = bind(&config.listen_client_urls, given, &tls.clients, reuse)?;
-        let (peers, peer_urls) = bind(&config.listen_peer_urls, given_peers, &tls.peers, reuse)?;
-        let (metrics, metrics_urls) = bind(&config.listen_metrics_urls, &[], &tls.clients, reuse)?;
+        let reuse_port = builder.operations.reuse_port;
+        let for_clients = Binding { tls: &tls.clients, reuse_port, may_serve_both: true };
+        let for_peers = Binding { tls: &tls.peers, reuse_port, may_serve_both: false };
+        let (clients, client_urls) = bind(&config.listen_client_urls, given, for_clients)?;
+        let (peers, peer_urls) = bind(&config.listen_peer_urls, given_peers, for_peers)?;
+        let (metrics, metrics_urls) = bind(&config.listen_metrics_urls, &[], for_clients)?;
         let http_urls = &builder.gateway.listen_http_urls;
         check_urls("listen-client-http-urls", http_urls, &builder.security.clients)?;
-        let (http, http_urls) = bind(http_urls, &[], &tls.clients, reuse)?;
+        let (http, http_urls) = bind(http_urls, &[], for_clients)?;
         Ok(Sockets {
             clients,
             client_urls,
@@ -64,12 +75,18 @@ pub(crate) fn check_free(options: &MemberOptions) -> Result<(), StartError> {
     Ok(())
 }
 
+/// True if `urls` has the address of `url` with both `http` and `https`. Each URL with port 0 gets a port of its own.
+fn is_shared(url: &ServerUrl, urls: &[ServerUrl]) -> bool {
+    let is_twin =
+        |other: &ServerUrl| other.address() == url.address() && other.is_tls() != url.is_tls();
+    matches!(url.address(), Address::Tcp { port: 1.., .. }) && urls.iter().any(is_twin)
+}
+
 /// Binds `urls`, and takes the `given` sockets. Those use TLS if it is set up, and URLs if they say so.
 fn bind(
     urls: &[ServerUrl],
     given: &[std::net::TcpListener],
-    tls: &Option<Arc<Tls>>,
-    reuse_port: bool,
+    Binding { tls, reuse_port, may_serve_both }: Binding<'_>,
 ) -> Result<(Vec<BoundListener>, Vec<String>), StartError> {
     let failed = |url: &str| {
         let url = url.to_owned();
@@ -77,18 +94,20 @@ fn bind(
     };
     let has_certificate = |tls: &Arc<Tls>| tls.settings().certificate.is_some();
     let mut bound = Vec::new();
-    for url in urls {
+    let serves_both = |url: &ServerUrl| may_serve_both && is_shared(url, urls);
+    for url in urls.iter().filter(|url| url.is_tls() || !serves_both(url)) {
         let listener =
             BoundListener::bind(url.address(), reuse_port).map_err(failed(url.as_str()))?;
-        bound.push(listener.with_tls(tls.clone().filter(|_| url.is_tls())));
+        let listener = listener.with_tls(tls.clone().filter(|_| url.is_tls()));
+        bound.push(listener.with_plain(serves_both(url)));
     }
     for listener in given {
         let taken = listener.try_clone().and_then(BoundListener::from_std);
         let taken = taken.map(|taken| taken.with_tls(tls.clone().filter(has_certificate)));
         bound.push(taken.map_err(failed("the given socket"))?);
     }
-    let urls = bound.iter().map(BoundListener::url).collect::<io::Result<Vec<_>>>();
-    Ok((bound, urls.map_err(failed("the bound socket"))?))
+    let urls = bound.iter().map(BoundListener::urls).collect::<io::Result<Vec<_>>>();
+    Ok((bound, urls.map_err(failed("the bound socket"))?.concat()))
 }
 
 /// Starts to accept connections, on the current tokio runtime.

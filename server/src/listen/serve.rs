@@ -31,7 +31,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct ClientPortLimits {
     /// Maximum number of connections, over all clients and listeners.
     pub(crate) connections_max: usize,
-    /// Maximum number of streams of one HTTP/2 connection; `u32::MAX` for no limit.
+    /// Maximum number of streams of one HTTP/2 connection; 0 or `u32::MAX` for no limit.
     pub(crate) max_concurrent_streams: u32,
     /// Pings in both directions.
     pub(crate) keep_alive: KeepAlive,
@@ -102,7 +102,8 @@ impl<S: Answer> ClientPort<S> {
             match listener.tls() {
                 Some(tls) => {
                     let handshake = self.handshakes.begin();
-                    tasks.spawn(self.clone().secure(socket, tls.clone(), handshake));
+                    let security = (tls.clone(), listener.accepts_plain());
+                    tasks.spawn(self.clone().secure(socket, security, handshake));
                 }
                 None => {
                     if let Some(admitted) = self.admit(&socket, PLAIN_BYTES) {
@@ -130,17 +131,29 @@ impl<S: Answer> ClientPort<S> {
     }
 
     /// Performs the TLS handshake, and then drives the connection. It is admitted only then: connections that never
-    /// finish their handshake keep nobody out.
-    async fn secure(self: Arc<Self>, socket: Socket, tls: Arc<Tls>, handshake: Handshake) {
+    /// finish their handshake keep nobody out. With `accepts_plain` the client's first byte decides if there is one.
+    async fn secure(
+        self: Arc<Self>,
+        socket: Socket,
+        (tls, accepts_plain): (Arc<Tls>, bool),
+        handshake: Handshake,
+    ) {
         let from = socket.remote_address();
         let mut closing = self.closing.clone();
+        let shaking = async move {
+            if accepts_plain && !socket.begins_with_tls().await? {
+                return Ok(socket);
+            }
+            socket.accept_tls(&tls).await
+        };
         let shaken = tokio::select! {
-            shaken = handshake.run(timeout(HANDSHAKE_TIME_MAX, socket.accept_tls(&tls))) => shaken,
+            shaken = handshake.run(timeout(HANDSHAKE_TIME_MAX, shaking)) => shaken,
             () = closed(&mut closing) => return,
         };
         let refusal = match shaken {
             Some(Ok(Ok(socket))) => {
-                if let Some(admitted) = self.admit(&socket, TLS_BYTES) {
+                let bytes = if matches!(socket, Socket::Tls(_)) { TLS_BYTES } else { PLAIN_BYTES };
+                if let Some(admitted) = self.admit(&socket, bytes) {
                     self.drive(socket, admitted).await;
                 }
                 return;
@@ -225,7 +238,8 @@ impl ClientPortLimits {
         let client_ping_interval_min =
             if is_tls { Duration::ZERO } else { self.keep_alive.client_interval_min };
         Settings {
-            streams_max: Some(self.max_concurrent_streams).filter(|count| *count != u32::MAX),
+            streams_max: Some(self.max_concurrent_streams)
+                .filter(|count| !matches!(*count, 0 | u32::MAX)),
             handshake_time_max,
             client_ping_interval_min,
             pings: self.keep_alive.pings,

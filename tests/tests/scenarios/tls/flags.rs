@@ -93,3 +93,19 @@ async fn weak_cipher_suites_and_a_short_secret_give_warnings() {
     logged(&process, &["leaving them out: TLS_RSA_WITH_AES_256_GCM_SHA384"]).await;
     logged(&process, &["the secret of --auth-token is short"]).await;
 }
+
+#[tokio::test]
+async fn one_port_serves_http_and_https() {
+    let files = Files::new();
+    let place = Place::new("one");
+    let [plain, secure] = ["http", "https"].map(|scheme| place.client_url(scheme));
+    let flags = format!("--auto-tls --listen-client-urls {plain},{secure}");
+    let process = place.start(&files, ["https", "http"], &flags);
+    logged(&process, &["ready to serve client requests", &plain, &secure]).await;
+    // A client that has not sent its first byte keeps nobody out.
+    let _silent = TcpStream::connect(("127.0.0.1", place.client.number())).await.unwrap();
+    let skipping = TlsConfig { skip_verification: true, ..TlsConfig::default() };
+    client(vec![secure], Some(skipping)).put("key", "value").await.unwrap();
+    assert!(client(vec![plain], None).get("key").await.unwrap().is_some());
+    assert!(fetch(&place.client, "/health").await.starts_with("HTTP/1.1 200 OK"));
+}
