@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::{self, Cursor};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use hyper::server::conn::http1::Builder;
@@ -14,7 +14,8 @@ use tracing::debug;
 
 use super::HTTP1_IDLE_TIME_MAX;
 use super::request::{Answer, Incoming};
-use crate::memory::Charge;
+use super::websocket::{self, WebSocketCall};
+use crate::memory::{Charge, Use};
 use crate::socket::Socket;
 
 /// Maximum size of the library's read buffer, and so of a request's head. This is the library's default.
@@ -23,7 +24,8 @@ const BUFFER_BYTES_MAX: usize = 408 * 1024;
 /// Memory of the library's buffers on a new connection.
 const IDLE_BYTES: usize = 16 * 1024;
 
-/// Serves a connection from which `first_bytes` have been read. After `closing` it finishes the open request.
+/// Serves a connection from which `first_bytes` have been read, and the WebSocket that it may become. After `closing` it
+/// finishes the open request.
 pub(super) async fn serve<S: Answer>(
     socket: Socket,
     first_bytes: Vec<u8>,
@@ -32,32 +34,44 @@ pub(super) async fn serve<S: Answer>(
 ) {
     charge.resize(IDLE_BYTES);
     let buffer = Mutex::new(ReadBuffer { charge, read_bytes: 0, peak_bytes: 0, is_head: true });
-    let (reader, writer) = tokio::io::split(socket);
-    let reader = ChargedReader { reader: Cursor::new(first_bytes).chain(reader), buffer: &buffer };
-    let socket = TokioIo::new(tokio::io::join(reader, writer));
-    let (service, buffer) = (&service, &buffer);
+    let (reader, mut writer) = tokio::io::split(socket);
+    let mut reader = Cursor::new(first_bytes).chain(reader);
+    let charged = ChargedReader { reader: &mut reader, buffer: &buffer };
+    let socket = TokioIo::new(tokio::io::join(charged, &mut writer));
+    let upgrade = Mutex::new(None);
+    let (service, buffer, upgrade) = (&service, &buffer, &upgrade);
     let answer = service_fn(|request: http::Request<_>| async move {
         buffer.lock().restart(false);
-        let response = service.answer(request.map(Incoming::Http1)).await;
+        let mut response = service.answer(request.map(Incoming::Http1)).await;
+        *upgrade.lock() = response.extensions_mut().remove::<WebSocketCall>().map(Box::new);
         buffer.lock().restart(true);
         Ok::<_, Infallible>(response)
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HTTP1_IDLE_TIME_MAX);
     builder.max_buf_size(BUFFER_BYTES_MAX);
-    let mut connection = pin!(builder.serve_connection(socket, answer));
+    let mut connection = builder.serve_connection(socket, answer);
     let ended = tokio::select! {
         // A request that has arrived is begun before the connection is shut down.
         biased;
         ended = &mut connection => ended,
         () = closing => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+            Pin::new(&mut connection).graceful_shutdown();
+            (&mut connection).await
         }
     };
     if let Err(error) = ended {
         debug!(%error, "client connection ended");
+        return;
     }
+    let Some(call) = upgrade.lock().take() else { return };
+    let received = {
+        let parts = connection.into_parts();
+        parts.read_buf.to_vec()
+    };
+    // The head of the request stays charged, since the call keeps it.
+    let charge = buffer.lock().charge.account().empty(Use::Buffer);
+    Box::pin(websocket::serve((reader, writer), &received, (service, charge), *call)).await;
 }
 
 /// The estimated size of the library's read buffer, which grows with the longest head or body and does not shrink.

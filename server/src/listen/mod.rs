@@ -22,9 +22,11 @@ mod http2;
 mod opening;
 mod request;
 mod serve;
+mod websocket;
 
 pub(crate) use request::{Answer, Incoming};
 pub(crate) use serve::{ClientPort, ClientPortLimits};
+pub(crate) use websocket::WebSocketCall;
 
 /// Estimated memory of an idle connection, without and with TLS.
 const PLAIN_BYTES: u32 = 8 << 10;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body::{Body, Frame, SizeHint};
 use kvorum_http2::RequestBody;
+use tokio::sync::mpsc;
 
 use crate::auth::Caller;
 
@@ -33,6 +34,8 @@ pub(crate) trait Answer: Clone + Send + Sync + 'static {
 pub(crate) enum Incoming {
     Http1(hyper::body::Incoming),
     Http2(RequestBody),
+    /// The messages of a WebSocket.
+    WebSocket(mpsc::Receiver<Bytes>),
 }
 
 impl Body for Incoming {
@@ -46,6 +49,9 @@ impl Body for Incoming {
         match self.get_mut() {
             Incoming::Http1(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
             Incoming::Http2(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
+            Incoming::WebSocket(messages) => {
+                messages.poll_recv(cx).map(|message| message.map(Frame::data).map(Ok))
+            }
         }
     }
 
@@ -53,6 +59,7 @@ impl Body for Incoming {
         match self {
             Incoming::Http1(body) => body.is_end_stream(),
             Incoming::Http2(body) => body.is_end_stream(),
+            Incoming::WebSocket(_) => false,
         }
     }
 
@@ -60,6 +67,7 @@ impl Body for Incoming {
         match self {
             Incoming::Http1(body) => body.size_hint(),
             Incoming::Http2(body) => body.size_hint(),
+            Incoming::WebSocket(_) => SizeHint::default(),
         }
     }
 }

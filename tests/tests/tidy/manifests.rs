@@ -58,6 +58,7 @@ const SERVER: &[&str] = &[
     "tonic-reflection",
     "tower",
     "tracing-subscriber",
+    "tungstenite",
 ];
 const CLIENT: &[&str] = &[
     "base64",

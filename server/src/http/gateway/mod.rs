@@ -13,6 +13,7 @@
 //!   a gRPC call. So limits, metrics and permissions are those of gRPC.
 //! - Names, numbers, errors and status codes are those of etcd's gateway, which is Go's grpc-gateway.
 //! - A watch or a keep-alive takes any number of requests in one body, and answers in lines of `{"result":...}`.
+//! - A WebSocket at any path carries the same requests and lines as messages ([`handshake`]).
 //!
 //! One difference is meant: where a stream of requests ends with invalid JSON, etcd leaves the client waiting. Here it
 //! gets the error.
@@ -20,6 +21,7 @@
 mod decode;
 mod encode;
 mod error;
+mod handshake;
 mod headers;
 mod hostile;
 mod reply;
@@ -44,7 +46,7 @@ pub(crate) use hostile::round_trip;
 use requests::{Failure, Requests};
 use responses::Responses;
 use routes::Route;
-use values::{Values, invalid};
+use values::{Values, invalid, value_bytes_max};
 
 /// Beginning of all paths.
 pub(super) const PREFIX: &str = "/v3/";
@@ -58,6 +60,14 @@ pub(super) async fn answer<B>(
 where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
 {
+    if handshake::is_handshake(&request) {
+        let takes_many = Route::of(path).is_some_and(|route| route.streams_requests);
+        return handshake::accept(
+            request.map(drop),
+            takes_many,
+            value_bytes_max(service.context()),
+        );
+    }
     let answered = match Route::of(path) {
         None => Err(Status::not_found("Not Found")),
         Some(_) if request.method() != Method::POST => {

@@ -14,6 +14,7 @@ use super::encode::{Escapes, JsonWriter, Malformed, write_string};
 use super::responses::Responses;
 use crate::errors::REASON;
 use crate::grpc::ReplyBody;
+use crate::memory::Use;
 
 /// Approximate size of a piece of a long response.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -113,6 +114,29 @@ impl Results {
         self.writing = Some(("{\"result\":", writer));
     }
 
+    /// Writes the rest of the line as one piece, since clients take each HTTP chunk for a JSON object. If the connection
+    /// has no memory for all of it, the line is sent in several.
+    fn write(&mut self) -> Result<Option<Bytes>, Malformed> {
+        let Some((before, writer)) = &mut self.writing else { return Ok(None) };
+        let mut json = std::mem::take(before).to_owned();
+        let mut charge = self.responses.account().empty(Use::Reserved);
+        loop {
+            let bytes_max = json.len() + PIECE_BYTES;
+            if writer.write(&mut json, bytes_max)? {
+                json.push_str("}\n");
+                self.writing = None;
+                break;
+            }
+            // The text doubles its capacity when it grows.
+            if charge.try_grow(2 * (json.len() + PIECE_BYTES)).is_err() {
+                break;
+            }
+        }
+        // The response is charged by its length.
+        json.shrink_to_fit();
+        Ok(Some(json.into()))
+    }
+
     fn end(&mut self, status: &Status) -> Option<Bytes> {
         self.is_over = true;
         Some(error_line(status).into())
@@ -137,17 +161,8 @@ impl Stream for Results {
                 }
             }
         }
-        let Some((before, writer)) = &mut results.writing else { return Poll::Ready(None) };
-        let mut json = std::mem::take(before).to_owned();
-        match writer.write(&mut json, PIECE_BYTES) {
-            Ok(true) => {
-                json.push_str("}\n");
-                results.writing = None;
-            }
-            Ok(false) => {}
-            Err(error) => return Poll::Ready(results.end(&malformed(error))),
-        }
-        Poll::Ready(Some(json.into()))
+        let piece = results.write().unwrap_or_else(|error| results.end(&malformed(error)));
+        Poll::Ready(piece)
     }
 }
 

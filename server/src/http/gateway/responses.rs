@@ -52,6 +52,11 @@ impl Responses {
         Ok(Responses { body, received, joined, charge, failure, last: None })
     }
 
+    /// The account of the client.
+    pub(super) fn account(&self) -> &Account {
+        self.charge.account()
+    }
+
     /// The next message; `None` if the call has ended well.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, Status>> {
         poll_fn(|cx| self.poll_next(cx)).await

@@ -62,15 +62,12 @@ pub(super) struct Values<B> {
 impl<B: Body<Data = Bytes> + Unpin> Values<B> {
     /// Reads values from `body`.
     pub(super) fn new(body: B, context: &Context, account: &Account) -> Values<B> {
-        let message_bytes_max = context.parts.config.limits.message_bytes_max();
         Values {
             body,
             received: BytesMut::new(),
             scanned_bytes: 0,
             scanner: Scanner::default(),
-            value_bytes_max: message_bytes_max
-                .saturating_mul(JSON_PER_MESSAGE_MAX)
-                .min(JSON_BYTES_MAX),
+            value_bytes_max: value_bytes_max(context),
             deadline: None,
             object_count: 0,
             charge: account.empty(Use::Reserved),
@@ -181,6 +178,12 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
             None => receiving.await,
         }
     }
+}
+
+/// The maximum length of a JSON value on this member.
+pub(super) fn value_bytes_max(context: &Context) -> usize {
+    let message_bytes_max = context.parts.config.limits.message_bytes_max();
+    message_bytes_max.saturating_mul(JSON_PER_MESSAGE_MAX).min(JSON_BYTES_MAX)
 }
 
 /// The error for a body that cannot be used.

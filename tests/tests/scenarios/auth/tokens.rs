@@ -53,3 +53,20 @@ async fn no_token_survives_the_end_of_authentication() {
     refused(root.get("a").await, Code::Unauthenticated, INVALID);
     root.sign_in("root").await.unwrap().get("a").await.unwrap();
 }
+
+/// A browser cannot set the header `Authorization` on a WebSocket.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_websocket_takes_a_token_as_a_subprotocol_or_a_cookie() {
+    let cluster = members(1).start().await;
+    let token = enable(cluster.endpoint(0)).await.token.unwrap();
+    for (headers, is_allowed) in [
+        (String::new(), false),
+        (format!("sec-websocket-protocol: Bearer, {token}\r\n"), true),
+        (format!("cookie: a=b; token={token}\r\n"), true),
+        (format!("authorization: {token}\r\n"), true),
+    ] {
+        let mut client = crate::gateway::websockets::Client::open(&cluster, "/v3/kv/put", &headers);
+        assert_eq!(client.head.contains(": Bearer\r\n"), headers.contains("Bearer"));
+        assert_eq!(client.ask(r#"{"key":"YQ=="}"#)["header"].is_object(), is_allowed, "{headers}");
+    }
+}

@@ -120,7 +120,8 @@ impl Response {
         self.head.contains("transfer-encoding: chunked")
     }
 
-    async fn next_piece(&mut self) -> Option<String> {
+    /// The next HTTP chunk; `None` at the end.
+    pub async fn next_piece(&mut self) -> Option<String> {
         let mut length = String::new();
         let read = timeout(TIME_MAX, self.socket.read_line(&mut length)).await;
         read.expect("more of the response").unwrap();

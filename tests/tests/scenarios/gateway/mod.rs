@@ -5,3 +5,4 @@ pub mod http;
 mod keys;
 mod ports;
 mod streams;
+pub mod websockets;

@@ -32,6 +32,20 @@ async fn a_watch_takes_requests_while_it_answers() {
     assert_eq!(result(&mut watch).await["canceled"], true);
 }
 
+/// OpenStack's etcd3gw takes each chunk for a JSON object.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_event_is_one_chunk() {
+    let cluster = Cluster::of(1).start().await;
+    let mut watch = begin(&cluster, "/v3/watch", r#"{"create_request":{"key":"YQ=="}}"#).await;
+    assert_eq!(result(&mut watch).await["created"], true);
+    for bytes in [51_000, 1_200_000] {
+        cluster.endpoint(0).put("a", "x".repeat(bytes)).await.unwrap();
+        let event: Value = serde_json::from_str(&watch.next_piece().await.unwrap()).unwrap();
+        let value = event["result"]["events"][0]["kv"]["value"].as_str().unwrap();
+        assert_eq!(value.len(), bytes / 3 * 4);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_watchers_of_a_client_that_hangs_up_are_gone() {
     let cluster = Cluster::of(1).start().await;
