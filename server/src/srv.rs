@@ -120,9 +120,8 @@ async fn targets(
     resolver: &TokioResolver,
     record: &str,
 ) -> Result<BTreeSet<(String, u16)>, String> {
-    // A name that ends with a dot is complete: no search domain is added.
-    let name = format!("{}.", record.trim_end_matches('.'));
-    let found = resolver.srv_lookup(name).await.map_err(|error| format!("{record}: {error}"))?;
+    // The resolver tries its search domains too, unless the name ends with a dot.
+    let found = resolver.srv_lookup(record).await.map_err(|error| format!("{record}: {error}"))?;
     let targets = found.answers().iter().filter_map(|answer| match &answer.data {
         RData::SRV(srv) => {
             let host = srv.target.to_string().to_ascii_lowercase();
@@ -185,7 +184,8 @@ mod tests {
         let mut connection = ConnectionConfig::udp();
         connection.port = port;
         let server = NameServerConfig::new(IpAddr::V4(Ipv4Addr::LOCALHOST), true, vec![connection]);
-        let config = ResolverConfig::from_name_servers(vec![server]);
+        let mut config = ResolverConfig::from_name_servers(vec![server]);
+        config.add_search(Name::from_ascii("org.").unwrap());
         let mut options = ResolverOpts::default();
         options.timeout = Duration::from_secs(30);
         TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
@@ -227,6 +227,14 @@ mod tests {
         assert_eq!(found(&discovery, "http://127.0.0.2:2380").await.unwrap(), wanted);
         let wanted = "0=http://b.example.org:2380,own=http://a.example.org:2380";
         assert_eq!(found(&discovery, "http://a.example.org:2380").await.unwrap(), wanted);
+    }
+
+    #[tokio::test]
+    async fn a_domain_is_completed_by_the_search_domains_unless_it_ends_with_a_dot() {
+        let own = "http://127.0.0.2:2380";
+        let wanted = "0=http://a.example.org:2380,own=http://b.example.org:2380";
+        assert_eq!(found(&SrvDiscovery::new("example"), own).await.unwrap(), wanted);
+        found(&SrvDiscovery::new("example."), own).await.unwrap_err();
     }
 
     #[tokio::test]
