@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kvorum_consensus::{Clock, Identity, Limits, RepeatLimit, Settings, Start, Workers};
 use kvorum_disk::Disk;
 use kvorum_pool::BufferPool;
+use tracing::warn;
 
 use crate::audit::{AuditFile, AuditFileError, AuditLog};
 use crate::auth::{Authenticator, KeyError};
@@ -37,20 +38,18 @@ pub(crate) struct Assembled {
 
 /// Builds all parts of a member.
 pub(crate) async fn assemble(
-    builder: Builder,
+    mut builder: Builder,
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
     (sockets, tls): (&Sockets, &MemberTls),
     (metrics, memory_limit): (Arc<Metrics>, MemoryLimit),
 ) -> Result<Assembled, StartError> {
+    builder.config.force_new_cluster = builder.config.force_new_cluster && can_force(&*disk, dirs);
     let config = Arc::new(builder.config.clone());
     let pool = BufferPool::new(builder.sizes.pool_bytes);
-    let peer_tls = PeerTls::new(tls.peers.clone(), builder.security.skip_peer_addresses);
-    let identity = identity::find(&config, &*disk, dirs, (sockets, &peer_tls), &pool).await?;
+    let network = (sockets, tls, &*metrics);
+    let (identity, transport) = identify(&builder, (&*disk, dirs), network, &pool).await?;
     let is_joining = !identity.initialise;
-    let traffic = metrics.traffic.clone();
-    let transport = PeerTransport::new(identity.cluster, identity.member, pool.clone(), traffic);
-    let transport = Arc::new(transport.with_tls(peer_tls).with_cuts(builder.cuts.clone()));
     let (memory, memory_monitor) = start_memory(&builder, &disk, (&pool, &memory_limit))?.unzip();
     let traffic = memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default();
     let clock = builder.clock.clone().unwrap_or_else(clock::machine);
@@ -104,6 +103,37 @@ pub(crate) async fn assemble(
         relay,
     };
     Ok(Assembled { parts, watches, workers, memory_monitor })
+}
+
+/// Finds the member's identity, and creates the transport that has it.
+async fn identify(
+    builder: &Builder,
+    (disk, dirs): (&dyn Disk, &Dirs),
+    (sockets, tls, metrics): (&Sockets, &MemberTls, &Metrics),
+    pool: &BufferPool,
+) -> Result<(Identity, Arc<PeerTransport>), StartError> {
+    let tls = PeerTls::new(tls.peers.clone(), builder.security.skip_peer_addresses);
+    let local = builder.operations.peer_local_address;
+    let identity =
+        identity::find(&builder.config, disk, dirs, (sockets, &tls, local), pool).await?;
+    let traffic = metrics.traffic.clone();
+    let transport = PeerTransport::new(identity.cluster, identity.member, pool.clone(), traffic);
+    let transport = transport.with_tls(tls).with_local_address(local);
+    Ok((identity, Arc::new(transport.with_cuts(builder.cuts.clone()))))
+}
+
+/// True if there is a cluster to take over by force. Otherwise the flag is ignored, as in etcd.
+fn can_force(disk: &dyn Disk, dirs: &Dirs) -> bool {
+    // The start reports a log that cannot be read.
+    let is_unused = kvorum_wal::is_unused(disk, &dirs.wal).unwrap_or(false);
+    if is_unused {
+        warn!(
+            data_dir = %dirs.data.display(),
+            "--force-new-cluster is ignored: this member has no data; remove the flag, or the next start removes all \
+             other members"
+        );
+    }
+    !is_unused
 }
 
 /// Starts the memory management, if the member was given the process's allocator.

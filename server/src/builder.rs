@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::net::TcpListener;
+use std::net::{IpAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -259,6 +259,12 @@ impl Builder {
     /// Pings on client connections: the member's own, and those that it allows.
     pub fn keep_alive(mut self, pings: KeepAlive) -> Builder {
         self.operations.keep_alive = pings;
+        self
+    }
+
+    /// Opens connections to peers from this address, as etcd's feature gate `SetMemberLocalAddr` does.
+    pub fn peer_local_address(mut self, address: IpAddr) -> Builder {
+        self.operations.peer_local_address = Some(address);
         self
     }
 

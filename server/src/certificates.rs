@@ -13,7 +13,8 @@ use kvorum_tls::{Certificate, KeyPair, Refreshed, Settings, Tls, TlsError, is_fi
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use crate::config::{Address, Config, PortSecurity, Security, ServerUrl, check_security};
+use crate::builder::Builder;
+use crate::config::{Address, PortSecurity, ServerUrl, check_security};
 use crate::failure::StartError;
 
 /// Interval at which the files are read again.
@@ -39,7 +40,8 @@ pub(crate) struct MemberTls {
 
 impl MemberTls {
     /// Reads the certificates, and makes those that are to be made automatically.
-    pub(crate) fn load(config: &Config, security: &Security) -> Result<MemberTls, StartError> {
+    pub(crate) fn load(builder: &Builder) -> Result<MemberTls, StartError> {
+        let Builder { config, security, .. } = builder;
         check_security(config, security)?;
         let validity = security.self_signed_validity;
         let load = |port, name, urls: [&[ServerUrl]; 2], protocols: &[&str]| {
@@ -54,10 +56,14 @@ impl MemberTls {
         };
         let client_urls = [&*config.listen_client_urls, &*config.advertise_client_urls];
         let peer_urls = [&*config.listen_peer_urls, &*config.initial_advertise_peer_urls];
-        Ok(MemberTls {
-            clients: load(&security.clients, "client", client_urls, &HTTP_PROTOCOLS)?,
-            peers: load(&security.peers, "peer", peer_urls, &[])?,
-        })
+        let clients = match load(&security.clients, "client", client_urls, &HTTP_PROTOCOLS) {
+            Err(error) if !serves_clients_with_tls(builder) => {
+                warn!(%error, "the certificates for clients are ignored: they cannot be read, and no URL uses TLS");
+                None
+            }
+            loaded => loaded?,
+        };
+        Ok(MemberTls { clients, peers: load(&security.peers, "peer", peer_urls, &[])? })
     }
 
     /// Reads the files again and again, and reports how long the certificates are valid.
@@ -81,6 +87,12 @@ impl MemberTls {
             expiry.report(&in_order(&ports), SystemTime::now());
         }
     }
+}
+
+fn serves_clients_with_tls(builder: &Builder) -> bool {
+    let Builder { config, gateway, client_listeners, .. } = builder;
+    let urls = [&config.listen_client_urls, &config.listen_metrics_urls, &gateway.listen_http_urls];
+    !client_listeners.is_empty() || urls.into_iter().flatten().any(ServerUrl::is_tls)
 }
 
 /// Reads the files of one port. `None`: none is set.

@@ -1,6 +1,7 @@
 //! The identity of a member when it starts: its flags and sockets, given to [`kvorum_consensus::identify`].
 
 use std::io;
+use std::net::IpAddr;
 
 use kvorum_consensus::{Discovery, Identity, IdentityError, InitialMember, identify};
 use kvorum_disk::Disk;
@@ -11,7 +12,7 @@ use crate::config::{ClusterState, Config, InitialCluster};
 use crate::dirs::Dirs;
 use crate::failure::StartError;
 use crate::joining::{self, JoinError};
-use crate::peer::{PeerTls, discover};
+use crate::peer::{PeerTls, discover_from};
 use crate::sockets::Sockets;
 
 /// Determines the identity: from the log if it is in use, from the configuration if the member creates a cluster, and from
@@ -20,11 +21,11 @@ pub(crate) async fn find(
     config: &Config,
     disk: &dyn Disk,
     dirs: &Dirs,
-    (sockets, tls): (&Sockets, &PeerTls),
+    (sockets, tls, local_address): (&Sockets, &PeerTls, Option<IpAddr>),
     pool: &BufferPool,
 ) -> Result<Identity, StartError> {
     let config = &with_bound_peers(config, &sockets.peer_urls);
-    let listed = ListedMembers { config, pool, tls };
+    let listed = ListedMembers { config, pool, tls, local_address };
     let found = identify(disk, (&dirs.member, &dirs.wal), configured(config), &listed).await;
     found.map_err(|error| match error {
         IdentityError::Log(error) => kvorum_consensus::StartError::Log(error).into(),
@@ -41,6 +42,7 @@ struct ListedMembers<'a> {
     config: &'a Config,
     pool: &'a BufferPool,
     tls: &'a PeerTls,
+    local_address: Option<IpAddr>,
 }
 
 impl Discovery for ListedMembers<'_> {
@@ -57,7 +59,8 @@ impl Discovery for ListedMembers<'_> {
     }
 
     async fn ask(&self, url: &str) -> io::Result<DiscoverReply> {
-        discover(&url.parse().map_err(io::Error::other)?, self.pool, self.tls).await
+        let url = url.parse().map_err(io::Error::other)?;
+        discover_from(self.local_address, &url, self.pool, self.tls).await
     }
 
     fn find_self<'a>(

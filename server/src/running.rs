@@ -162,7 +162,7 @@ impl Running {
             etcd_data::refuse(&builder.config, &disk, &dirs.wal).map_err(etcd_data_error(&dirs))?;
         }
         let locks = dirs.lock(&*disk).await?;
-        let tls = MemberTls::load(&builder.config, &builder.security)?;
+        let tls = MemberTls::load(&builder)?;
         let mut sockets = Sockets::bind(&builder, &tls)?;
         let (prefix, logs) = (builder.thread_name_prefix.clone(), builder.logs.clone());
         let metrics_thread = MetricsThread::start(&prefix, &logs).map_err(StartError::Thread)?;

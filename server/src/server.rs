@@ -47,6 +47,7 @@ pub struct Server {
 ///     .listen_metrics_urls(vec![ServerUrl::http("127.0.0.1", 2381)])
 ///     .listen_peer_urls(vec![ServerUrl::http("10.0.0.1", 2380)])
 ///     .advertise_peer_urls(vec![ServerUrl::http("10.0.0.1", 2380)])
+///     .peer_local_address([10, 0, 0, 1].into())
 ///     .initial_cluster(InitialCluster::new(["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(peer)))
 ///     .initial_cluster_state(ClusterState::New)
 ///     .initial_cluster_token("app")
@@ -403,6 +404,7 @@ mod tests {
             .busy_poll()
             .slow_requests(slow_requests)
             .discovery(records.clone())
+            .peer_local_address(Ipv4Addr::LOCALHOST.into())
             .traces(traces.clone());
         // A new field does not compile here, so that nobody forgets its method.
         let wanted = Operations {
@@ -412,6 +414,7 @@ mod tests {
             discovery: Some(records),
             traces: Some(traces),
             busy_poll: Some(true),
+            peer_local_address: Some(Ipv4Addr::LOCALHOST.into()),
         };
         assert_eq!(builder.operations, wanted);
     }

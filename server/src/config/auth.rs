@@ -18,6 +18,9 @@ const BCRYPT_COST: u32 = 10;
 /// The life of a JWT without `ttl`.
 const JWT_TTL: Duration = Duration::from_secs(300);
 
+/// The options that may follow `jwt`.
+pub(super) const JWT_OPTIONS: [&str; 4] = ["sign-method", "pub-key", "priv-key", "ttl"];
+
 const JWT_METHODS: &str =
     "HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 or EdDSA";
 

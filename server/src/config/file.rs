@@ -9,13 +9,15 @@
 //! | a time without a unit | nanoseconds, as etcd reads them; `10m` works too |
 //! | a quoted number or switch, `yes`, `on` | like the plain one |
 //! | a key that nobody knows | a warning, as it may be a typing error; etcd ignores it silently |
+//! | a key outside its section | a warning; etcd ignores it silently |
 //! | a key twice | the last one counts, as in etcd, with a warning |
 
 use std::{fs, io};
 
 use super::error::ConfigError;
+use super::etcd_only::check_etcd_only;
 use super::flags::{Flag, Kind, find, find_unsupported, nearest};
-use super::settings::{EtcdOnlySetting, Remarks, Settings};
+use super::settings::{EtcdOnlySetting, Remarks, Settings, parse_number};
 use super::yaml::{self, Entry, Fault};
 
 /// Maximum size of a configuration file.
@@ -43,7 +45,7 @@ pub enum FileError {
         /// The fault.
         fault: Fault,
     },
-    /// A setting stands outside the section that it belongs to.
+    /// Never returned: a setting outside its section gives a warning.
     #[error("{path}:{line}: {key} belongs into the section {section}")]
     Misplaced {
         /// The path, as it was given.
@@ -78,7 +80,8 @@ enum Place {
 
 const CLIENT_SECTION: &str = "client-transport-security";
 const PEER_SECTION: &str = "peer-transport-security";
-const SECTIONS: [&str; 4] = [CLIENT_SECTION, PEER_SECTION, "socket-options", "discovery-config"];
+const DISCOVERY_SECTION: &str = "discovery-config";
+const SECTIONS: [&str; 4] = [CLIENT_SECTION, PEER_SECTION, "socket-options", DISCOVERY_SECTION];
 
 /// Reads the settings of the file.
 pub(super) fn read(path: &str) -> Result<(Settings, Remarks), FileError> {
@@ -90,8 +93,17 @@ pub(super) fn read(path: &str) -> Result<(Settings, Remarks), FileError> {
     let entries = yaml::entries(&yaml::decode(&bytes).map_err(faulty)?).map_err(faulty)?;
     let (mut settings, mut remarks) = (Settings::default(), Remarks::default());
     settings.is_file = true;
+    let mut etcd_only = Vec::new();
     for entry in entries {
-        add(path, entry, &mut settings, &mut remarks)?;
+        let line = entry.line;
+        let added = add(path, entry, &mut settings, &mut remarks);
+        etcd_only.extend(added.map_err(|fault| faulty((line, fault)))?.map(|found| (line, found)));
+    }
+    // These are checked last: the data directory may stand anywhere in the file.
+    for (line, setting) in etcd_only {
+        check_etcd_only(vec![setting], &settings, &mut remarks).map_err(|error| {
+            FileError::Unsupported { path: path.to_owned(), line, error: Box::new(error) }
+        })?;
     }
     Ok((settings, remarks))
 }
@@ -104,58 +116,55 @@ fn read_bytes(path: &str) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
-/// Sets the flag of one entry.
+/// Sets the flag of one entry. Returns the setting if only etcd has it.
 fn add(
     path: &str,
     entry: Entry,
     settings: &mut Settings,
     remarks: &mut Remarks,
-) -> Result<(), FileError> {
+) -> Result<Option<EtcdOnlySetting>, Fault> {
     let Entry { section, key, value, line } = entry;
+    // A key may begin with a character that looks like a space.
     let shown = match &section {
-        Some(section) => format!("{section}.{key}"),
-        None => key.clone(),
+        Some(section) => format!("{}.{}", section.escape_debug(), key.escape_debug()),
+        None => key.escape_debug().to_string(),
     };
     let name = match place(section.as_deref(), &key) {
         Some(Place::Flag(name)) => name,
         Some(Place::In(section)) => {
-            return Err(FileError::Misplaced { path: path.to_owned(), line, key, section });
+            remarks.warnings.push(format!(
+                "{path}:{line}: {shown} is ignored: it belongs into the section {section}"
+            ));
+            return Ok(None);
         }
         None => {
             let nearest = nearest(&key);
             remarks.warnings.push(format!(
                 "{path}:{line}: unknown setting {shown} is ignored; the nearest is {nearest}"
             ));
-            return Ok(());
+            return Ok(None);
         }
     };
+    let value = value?;
     // As in etcd, an empty value is the default.
     if value.is_empty() || SECTIONS.contains(&name.as_str()) {
-        return Ok(());
+        return Ok(None);
     }
-    match find(&name) {
-        Some(flag) => {
-            let value = as_flag(flag, value).map_err(|fault| FileError::Fault {
-                path: path.to_owned(),
-                line,
-                fault,
-            })?;
-            if let Some(earlier) = settings.set_from_file(flag, value, (shown.clone(), line)) {
-                remarks.warnings.push(format!(
-                    "{path}:{line}: {shown} is set a second time, line {earlier} does not count"
-                ));
-            }
-            Ok(())
-        }
-        None => {
-            let judged =
-                remarks.check_etcd_only(vec![EtcdOnlySetting { name, source: shown, value }]);
-            judged.map_err(|error| {
-                let error = Box::new(error);
-                FileError::Unsupported { path: path.to_owned(), line, error }
-            })
-        }
+    let Some(flag) = find(&name) else {
+        return Ok(Some(EtcdOnlySetting { name, source: shown, value }));
+    };
+    let written = as_flag(flag, &value);
+    if is_octal(&value) && written != value {
+        remarks.warnings.push(format!(
+            "{path}:{line}: {shown} has a leading zero, so it is octal as in etcd: {written}"
+        ));
     }
+    if let Some(earlier) = settings.set_from_file(flag, written, (shown.clone(), line)) {
+        remarks.warnings.push(format!(
+            "{path}:{line}: {shown} is set a second time, line {earlier} does not count"
+        ));
+    }
+    Ok(None)
 }
 
 /// Finds the flag that a key sets. `None`: no etcd has such a key, nor has kvorum.
@@ -179,8 +188,8 @@ fn place(section: Option<&str>, key: &str) -> Option<Place> {
         (Some(PEER_SECTION), "allowed-cn" | "allowed-hostname") => format!("peer-cert-{key}"),
         (Some(PEER_SECTION), _) => format!("peer-{key}"),
         (Some("socket-options"), _) => format!("socket-{key}"),
-        (Some("discovery-config"), _) if key.starts_with("discovery-") => key.to_owned(),
-        (Some("discovery-config"), _) => format!("discovery-{key}"),
+        (Some(DISCOVERY_SECTION), _) if key.starts_with("discovery-") => key.to_owned(),
+        (Some(DISCOVERY_SECTION), _) => format!("discovery-{key}"),
         _ => return None,
     };
     let is_section = SECTIONS.contains(&name.as_str());
@@ -193,9 +202,10 @@ fn place(section: Option<&str>, key: &str) -> Option<Place> {
     (is_section || is_flag && is_right).then_some(Place::Flag(name))
 }
 
-/// The section in which a flag of TLS is set.
+/// The section in which a flag of TLS or of v3 discovery is set.
 fn section_of(flag: &str) -> Option<&'static str> {
     match flag {
+        "discovery-endpoints" | "discovery-token" => Some(DISCOVERY_SECTION),
         "cert-file" | "key-file" | "trusted-ca-file" | "auto-tls" => Some(CLIENT_SECTION),
         "peer-auto-tls" | "peer-trusted-ca-file" | "peer-skip-client-san-verification" => {
             Some(PEER_SECTION)
@@ -207,30 +217,39 @@ fn section_of(flag: &str) -> Option<&'static str> {
 }
 
 /// Writes a value of YAML as the flag has it.
-fn as_flag(flag: &Flag, value: String) -> Result<String, Fault> {
-    Ok(match flag.kind {
-        Kind::Number => whole(&value)?.unwrap_or(value),
-        Kind::Time => whole(&value)?.map_or(value, |nanoseconds| format!("{nanoseconds}ns")),
+fn as_flag(flag: &Flag, value: &str) -> String {
+    let written = match flag.kind {
+        Kind::Number => whole(value),
+        // The flag is a text because it may be negative.
+        Kind::Text if flag.name == "quota-backend-bytes" => whole(value),
+        Kind::Time => whole(value).map(|nanoseconds| format!("{nanoseconds}ns")),
         Kind::Switch => match value.to_ascii_lowercase().as_str() {
-            "true" | "yes" | "on" | "y" => "true".to_owned(),
-            "false" | "no" | "off" | "n" => "false".to_owned(),
-            _ => value,
+            "true" | "yes" | "on" | "y" => Some("true".to_owned()),
+            "false" | "no" | "off" | "n" => Some("false".to_owned()),
+            _ => None,
         },
-        Kind::Text | Kind::Urls => value,
-    })
+        Kind::Text | Kind::Urls => None,
+    };
+    written.unwrap_or_else(|| value.to_owned())
 }
 
-/// The digits of a whole number, which YAML may write as `1e3` or `1000.0`. `None`: it is something else.
-fn whole(value: &str) -> Result<Option<String>, Fault> {
-    let is_digits = value.bytes().all(|byte| byte.is_ascii_digit());
-    if is_digits && value.len() > 1 && value.starts_with('0') {
-        return Err(Fault::Octal(value.to_owned()));
+/// The decimal form of a whole number, which YAML 1.1 may write as `1e3`, `1000.0`, `1_000`, `0x3e8` or `01750`. `None`:
+/// it is something else.
+fn whole(value: &str) -> Option<String> {
+    let (sign, amount) = value.strip_prefix('-').map_or(("", value), |amount| ("-", amount));
+    if is_octal(amount) {
+        return u64::from_str_radix(amount, 8).ok().map(|number| format!("{sign}{number}"));
     }
-    if is_digits {
-        return Ok(Some(value.to_owned()));
+    if let Ok(number) = parse_number(amount) {
+        return Some(format!("{sign}{number}"));
     }
-    let number = value.parse::<f64>().ok().filter(|number| number.fract() == 0.0);
-    Ok(number.filter(|number| (0.0..1e15).contains(number)).map(|number| format!("{number:.0}")))
+    let number = amount.replace('_', "").parse::<f64>().ok()?;
+    let is_whole = number.fract() == 0.0 && (0.0..=u64::MAX as f64).contains(&number);
+    is_whole.then(|| format!("{sign}{number:.0}"))
+}
+
+fn is_octal(value: &str) -> bool {
+    value.len() > 1 && value.starts_with('0') && value.bytes().all(|b| matches!(b, b'0'..=b'7'))
 }
 
 #[cfg(test)]
@@ -263,7 +282,7 @@ mod tests {
 
     #[test]
     fn values_are_written_as_flags_have_them() {
-        let written = |flag: &str, value: &str| as_flag(find(flag).unwrap(), value.to_owned());
+        let written = |flag: &str, value: &str| as_flag(find(flag).unwrap(), value);
         for (flag, value, wanted) in [
             ("heartbeat-interval", "1e2", "100"),
             ("heartbeat-interval", "100.0", "100"),
@@ -274,9 +293,13 @@ mod tests {
             ("pre-vote", "Yes", "true"),
             ("pre-vote", "maybe", "maybe"),
             ("name", "0100", "0100"),
+            ("heartbeat-interval", "0100", "64"),
+            ("heartbeat-interval", "0x10", "16"),
+            ("heartbeat-interval", "1_000", "1000"),
+            ("quota-backend-bytes", "8.589934592e+09", "8589934592"),
+            ("quota-backend-bytes", "-1e0", "-1"),
         ] {
-            assert_eq!(written(flag, value).unwrap(), wanted, "{flag}: {value}");
+            assert_eq!(written(flag, value), wanted, "{flag}: {value}");
         }
-        assert_eq!(written("heartbeat-interval", "0100"), Err(Fault::Octal("0100".to_owned())));
     }
 }

@@ -122,6 +122,42 @@ fn files_load_the_same_however_they_were_saved() {
 }
 
 #[test]
+fn forms_that_tools_write_are_read() {
+    let helm = File::new("quota-backend-bytes: 8.589934592e+09\n").options();
+    assert_eq!(helm.config.quota_backend_bytes, Some(8 << 30));
+    let aliased =
+        "client-transport-security: &tls\n  auto-tls: true\npeer-transport-security: *tls\n";
+    let json = "{\n\t\"client-transport-security\": {\"auto-tls\": true},\n\t\"peer-transport-security\": {\n\t\t\
+                \"auto-tls\": true\n\t}\n}\n";
+    for content in [aliased, json] {
+        let security = File::new(content).options().security;
+        assert!(security.clients.auto && security.peers.auto, "{content}");
+    }
+}
+
+#[test]
+fn keys_that_etcd_ignores_cause_warnings() {
+    let content = "enable-v2: true\nclient-cert-auth: true\nx: {y: {z: [[1]]}}\nmax-txn-ops: 0100\n\
+                   \u{a0}name: b\ndiscovery: x\n";
+    let file = File::new(content);
+    let request = file.read("", &[]).unwrap();
+    let warnings = request.warnings.iter().map(|warning| warning.replace(&file.path(), "FILE"));
+    let wanted = [
+        "FILE:2: client-cert-auth is ignored: it belongs into the section client-transport-security",
+        "FILE:3: unknown setting x.y is ignored; ",
+        "FILE:4: max-txn-ops has a leading zero, so it is octal as in etcd: 64",
+        "FILE:5: unknown setting \\u{a0}name is ignored; the nearest is name",
+        "enable-v2 is ignored: there is no v2 API",
+        "discovery is ignored: etcd 3.7 ignores it too",
+    ];
+    assert_eq!(warnings.len(), wanted.len(), "{:?}", request.warnings);
+    for (warning, start) in warnings.zip(wanted) {
+        assert!(warning.starts_with(start), "{warning}");
+    }
+    assert_eq!(options(request).security, Security::default());
+}
+
+#[test]
 fn errors_name_the_line() {
     let cases = [
         (
@@ -136,20 +172,16 @@ fn errors_name_the_line() {
             "name: a\n\nlisten-client-urls: http://127.0.0.1:1,http://a.b:1\n",
             "FILE:3: expected IP in URL for binding (http://a.b:1)",
         ),
-        ("name: a\ndiscovery: x\n", "FILE:2: not supported by kvorum: discovery"),
         (
-            "name: a\ntrusted-ca-file: x\n",
-            "FILE:2: trusted-ca-file belongs into the section client-transport-security",
+            "discovery-config:\n  token: x\n",
+            "FILE:2: not supported by kvorum: discovery-config.token",
         ),
+        ("name: [[a]]\n", "FILE:1: name cannot hold other settings here"),
         (
             "peer-transport-security:\n  cert-file: x\n",
             "FILE:2: KeyFile and CertFile must both be present[key: , cert: x]",
         ),
         ("name: a\n\tdata-dir: b\n", "FILE:2: this line is indented with a tab: use spaces"),
-        (
-            "heartbeat-interval: 0100\n",
-            "FILE:1: the number 0100 has a leading zero, which some read as octal: leave it out",
-        ),
         (
             "enable-log-rotation: true\n",
             "FILE:1: --log-outputs requires a single file path when --enable-log-rotation is set, and has 0",

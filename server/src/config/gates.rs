@@ -1,5 +1,9 @@
 //! The feature gates of etcd 3.6 and later: `--feature-gates InitialCorruptCheck=true,CompactHashCheck=true`.
 
+use std::net::IpAddr;
+
+use kvorum_peer::url::ServerUrl;
+
 use super::error::{BadValue, ConfigError};
 use super::settings::{Remarks, Settings, parse_switch};
 
@@ -9,7 +13,13 @@ const FLAG: &str = "feature-gates";
 const INITIAL_CHECK: &str = "InitialCorruptCheck";
 const COMPACTION_CHECK: &str = "CompactHashCheck";
 
-/// Gates that turn on all those of their stage. Both checks are alpha.
+/// The gate that binds connections to peers to the advertised address.
+const LOCAL_ADDRESS: &str = "SetMemberLocalAddr";
+
+/// The gate that lets an overloaded etcd admit more revocations of leases than other writes.
+const PRIORITY: &str = "PriorityRequest";
+
+/// Gates that turn on all those of their stage. The gates above are alpha.
 const ALL_ALPHA: &str = "AllAlpha";
 const ALL_BETA: &str = "AllBeta";
 
@@ -22,9 +32,6 @@ const IDLE: [&str; 5] = [
     "TxnModeWriteWithSharedBuffer",
 ];
 
-/// Gates of features that kvorum lacks.
-const MISSING: [&str; 2] = ["PriorityRequest", "SetMemberLocalAddr"];
-
 const KNOWN: &str = "AllAlpha, AllBeta, CompactHashCheck, FastLeaseKeepAlive, InitialCorruptCheck, LeaseCheckpoint, \
                      LeaseCheckpointPersist, PriorityRequest, SetMemberLocalAddr, StopGRPCServiceOnDefrag, \
                      TxnModeWriteWithSharedBuffer, each with =true or =false";
@@ -34,12 +41,36 @@ const KNOWN: &str = "AllAlpha, AllBeta, CompactHashCheck, FastLeaseKeepAlive, In
 pub(super) struct Gates {
     pub(super) compaction_check: bool,
     pub(super) initial_check: bool,
+    sets_local_address: bool,
+    wants_priority: bool,
     /// Gates without effect, as they were given.
     idle: Vec<String>,
 }
 
 impl Gates {
-    pub(super) fn add_notes(self, remarks: &mut Remarks) {
+    /// The address to connect to peers from: the first advertised IP address that is neither loopback nor unspecified.
+    pub(super) fn local_address(
+        &self,
+        advertised: &[ServerUrl],
+        remarks: &mut Remarks,
+    ) -> Option<IpAddr> {
+        if !self.sets_local_address {
+            return None;
+        }
+        let mut addresses = advertised.iter().filter_map(|url| url.host().parse::<IpAddr>().ok());
+        let found = addresses.find(|address| !address.is_loopback() && !address.is_unspecified());
+        if found.is_none() {
+            let reason = "--initial-advertise-peer-urls has no IP address other than loopback";
+            remarks.ignore(&format!("--{FLAG} {LOCAL_ADDRESS}"), reason);
+        }
+        found
+    }
+
+    pub(super) fn add_remarks(self, remarks: &mut Remarks) {
+        if self.wants_priority {
+            let reason = "all writes of clients share one limit";
+            remarks.ignore(&format!("--{FLAG} {PRIORITY}"), reason);
+        }
         let note =
             |gate| format!("--{FLAG} {gate} needs nothing: kvorum works without this switch");
         remarks.notes.extend(self.idle.into_iter().map(note));
@@ -53,16 +84,13 @@ pub(super) fn read(settings: &Settings) -> Result<Gates, ConfigError> {
     })?;
     let given = given.unwrap_or_default();
     let value = |name| given.iter().rev().find(|(gate, _)| *gate == name).map(|(_, on)| *on);
-    let refused = given.iter().filter(|(gate, on)| *on && MISSING.contains(gate));
-    let refused: Vec<String> = refused.map(|(gate, _)| format!("--{FLAG} {gate}=true")).collect();
-    if !refused.is_empty() {
-        return Err(ConfigError::Unsupported(refused));
-    }
     let all_alpha = value(ALL_ALPHA).unwrap_or(false);
     let idle = given.iter().filter(|(gate, _)| IDLE.contains(gate));
     Ok(Gates {
         compaction_check: value(COMPACTION_CHECK).unwrap_or(all_alpha),
         initial_check: value(INITIAL_CHECK).unwrap_or(all_alpha),
+        sets_local_address: value(LOCAL_ADDRESS).unwrap_or(all_alpha),
+        wants_priority: value(PRIORITY).unwrap_or(false),
         idle: idle.map(|(gate, on)| format!("{gate}={on}")).collect(),
     })
 }
@@ -70,7 +98,7 @@ pub(super) fn read(settings: &Settings) -> Result<Gates, ConfigError> {
 fn parse(pair: &str) -> Result<(&'static str, bool), BadValue> {
     let (name, value) = pair.split_once('=').ok_or(BadValue::Choice(KNOWN))?;
     let known = [INITIAL_CHECK, COMPACTION_CHECK, ALL_ALPHA, ALL_BETA].into_iter();
-    let mut known = known.chain(IDLE).chain(MISSING);
+    let mut known = known.chain(IDLE).chain([LOCAL_ADDRESS, PRIORITY]);
     let gate = known.find(|known| *known == name.trim()).ok_or(BadValue::Choice(KNOWN))?;
     Ok((gate, parse_switch(value.trim())?))
 }
@@ -97,12 +125,23 @@ mod tests {
     }
 
     #[test]
-    fn unknown_gates_and_missing_features_are_refused() {
+    fn the_local_address_is_the_first_advertised_one_of_a_network() {
+        let address = |gates: &str, urls: &str| {
+            let (urls, mut remarks) = (ServerUrl::parse_list(urls).unwrap(), Remarks::default());
+            let address = read_gates(gates).unwrap().local_address(&urls, &mut remarks);
+            (address.map(|address| address.to_string()), remarks.warnings.len())
+        };
+        let urls = "http://0.0.0.0:1,http://127.0.0.1:1,http://192.0.2.1:1,http://a:1";
+        for gates in ["SetMemberLocalAddr=true", "AllAlpha=true"] {
+            assert_eq!(address(gates, urls), (Some("192.0.2.1".to_owned()), 0));
+            assert_eq!(address(gates, "http://[::1]:1,http://a:1"), (None, 1));
+        }
+        assert_eq!(address("", urls), (None, 0));
+    }
+
+    #[test]
+    fn unknown_gates_are_refused() {
         let refusal = |value| read_gates(value).unwrap_err().to_string();
-        assert_eq!(
-            refusal("SetMemberLocalAddr=true"),
-            "not supported by kvorum: --feature-gates SetMemberLocalAddr=true"
-        );
         for value in ["NoSuch=true", "InitialCorruptCheck", "InitialCorruptCheck=maybe"] {
             assert!(refusal(value).starts_with(&format!("invalid value {value:?}")), "{value}");
         }

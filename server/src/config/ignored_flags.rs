@@ -24,7 +24,7 @@ use Arity::{Switch, Value};
 
 const BBOLT: &str = "it tunes bbolt, which kvorum does not use";
 const DEFRAGMENTATION: &str = "free space is given back while the member serves";
-const DISCOVERY: &str = "it belongs to --discovery-endpoints, which is not set";
+const DISCOVERY: &str = "it belongs to --discovery-endpoints, which is not used";
 const LEASES: &str = "the remaining time of leases is always kept";
 const NO_V2: &str = "there is no v2 API";
 const OBSOLETE: &str = "etcd ignores it too";
@@ -87,7 +87,7 @@ pub(super) static IGNORED: &[IgnoredFlag] = &[
     ignored("discovery-keepalive-timeout", Value, DISCOVERY),
     ignored("discovery-key", Value, DISCOVERY),
     ignored("discovery-password", Value, DISCOVERY),
-    ignored("discovery-proxy", Value, "it belongs to --discovery, which is not set"),
+    ignored("discovery-proxy", Value, "it belongs to --discovery, which is not used"),
     ignored("discovery-request-timeout", Value, DISCOVERY),
     ignored("discovery-user", Value, DISCOVERY),
 
@@ -126,6 +126,7 @@ pub(super) fn log_line(name: &str, source: &str, value: &str) -> Option<String> 
         _ if is_off => "it turns off what kvorum does not have",
         _ => return None,
     };
+    let value = if matches!(name, "discovery-password" | "discovery-user") { "..." } else { value };
     Some(format!("{source}={value} needs nothing: {reason}"))
 }
 

@@ -14,7 +14,9 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Default size of a log file, as in etcd.
 const FILE_MEGABYTES: u64 = 100;
 
-const ROTATION: &str = "log-rotation-config-json";
+pub(super) const ROTATION: &str = "log-rotation-config-json";
+pub(super) const ROTATION_OPTIONS: [&str; 6] =
+    ["maxsize", "maxage", "maxbackups", "localtime", "compress", "filename"];
 const OUTPUTS: [&str; 2] = ["log-outputs", "log-output"];
 
 /// Settings of the process that runs a member.

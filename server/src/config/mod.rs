@@ -11,7 +11,8 @@
 //! |---|---|
 //! | a flag of kvorum | used |
 //! | a flag of some etcd from 3.4 to 3.8 for which nothing needs doing | a line in the log says why |
-//! | a flag of those that asks for something missing | refused by name: ignoring it could lose a guarantee |
+//! | a setting that etcd 3.7 accepts and that has no effect there | a warning |
+//! | any other flag of those that asks for something missing | refused by name: ignoring it could lose a guarantee |
 //! | any other flag | refused, with the nearest known flag |
 //! | an environment variable that sets no flag of kvorum | a warning, as in etcd |
 //!
@@ -23,6 +24,7 @@ mod audit;
 mod auth;
 mod bootstrap;
 mod error;
+mod etcd_only;
 mod file;
 mod flags;
 mod follow;
@@ -36,6 +38,7 @@ mod logs;
 mod memory;
 mod migrate;
 mod model;
+mod no_effect;
 mod operations;
 mod parse;
 mod profile;
@@ -48,6 +51,7 @@ mod snapshot;
 mod time;
 mod traces;
 mod validate;
+mod word_order;
 mod yaml;
 
 pub use audit::{AuditOptions, RequestKind};
@@ -87,10 +91,13 @@ pub use snapshot::{
     DrillSettings, RestoreSettings, SalvageSettings, SnapshotChain, SnapshotCommand, SnapshotOutput,
 };
 pub use traces::TraceOptions;
+pub(crate) use word_order::command_first;
 pub use yaml::Fault;
 
 #[cfg(test)]
 mod file_tests;
+#[cfg(test)]
+mod no_effect_tests;
 #[cfg(test)]
 mod refusal_tests;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Settings of the client port, of slow requests, and of the discovery of initial members.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::error::ConfigError;
@@ -25,6 +26,8 @@ pub struct Operations {
     /// Threads poll instead of sleeping while a client sends one write right after the other. `None`: they do in the
     /// program `kvorum` with the standard profile, and nowhere else.
     pub busy_poll: Option<bool>,
+    /// The address from which connections to peers are opened. `None`: the system chooses one.
+    pub peer_local_address: Option<IpAddr>,
 }
 
 /// Pings on client connections.
@@ -97,6 +100,7 @@ pub(super) fn read(settings: &Settings) -> Result<Operations, ConfigError> {
         discovery: discovery(settings),
         traces: traces::read(settings)?,
         busy_poll: settings.read("busy-poll", parse_switch)?,
+        ..unset
     })
 }
 

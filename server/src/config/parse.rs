@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::arguments::{Asked, collect_flags, read_flags};
 use super::error::ConfigError;
+use super::etcd_only::check_etcd_only;
 use super::flags::{Flag, find};
 use super::follow::{Migration, SourceSettings};
 use super::invocation::{Invocation, Parsed};
@@ -15,9 +16,10 @@ use super::request::{Command, DevCommand, FollowSettings, MemberOptions, Request
 use super::request_error::RequestError;
 use super::settings::{EtcdOnlySetting, Remarks, Settings};
 use super::snapshot::SnapshotRequest;
+use super::word_order::command_first;
 use super::{
-    audit, auth, file, follow, gates, gateway, help, logs, migrate, operations, profile, security,
-    snapshot, validate,
+    audit, auth, file, follow, gates, gateway, help, logs, migrate, no_effect, operations, profile,
+    security, snapshot, traces, validate,
 };
 
 /// Maximum number of members of `kvorum dev`, which share one machine.
@@ -34,6 +36,10 @@ pub fn read(
         .into_iter()
         .map(|argument| argument.into_string().map_err(not_unicode))
         .collect::<Result<Vec<_>, _>>()?;
+    let arguments = match command_first(arguments.clone()) {
+        ordered if ordered.first().is_some_and(|word| word == "snapshot") => ordered,
+        _ => arguments,
+    };
     if let Some(usage) = requested_usage(&arguments) {
         let command = Command::Print(format!("{usage}\n"));
         return Ok(Request::new(command, Remarks::default()));
@@ -126,15 +132,28 @@ fn parse_serve(
     if given.switch("version")? {
         return Ok(printed(Program::of_process().version()));
     }
-    let environment = unicode_environment(environment)?;
+    let variables: Vec<_> = environment.into_iter().collect();
+    let environment = unicode_environment(variables.iter().cloned())?;
     find("config-file").map_or(Ok(()), |flag| given.add_variables(flag, &environment))?;
     if let Some(path) = given.text("config-file").map(str::to_owned) {
-        return from_file(&path, given, etcd_only, &environment);
+        let request = from_file(&path, given, etcd_only, &environment)?;
+        return Ok(with_trace_variables(request, &variables));
     }
     let mut remarks = Remarks::default();
-    remarks.check_etcd_only(etcd_only)?;
-    given.set_from_environment(&environment, &mut remarks)?;
-    serve(&given, remarks)
+    etcd_only.extend(given.set_from_environment(&environment, &mut remarks)?);
+    check_etcd_only(etcd_only, &given, &mut remarks)?;
+    no_effect::set_aside(&mut given, &mut remarks);
+    Ok(with_trace_variables(serve(&given, remarks)?, &variables))
+}
+
+/// Adds the variables of OpenTelemetry, which count beside a configuration file too.
+fn with_trace_variables(mut request: Request, variables: &[(OsString, OsString)]) -> Request {
+    if let Command::Serve(options) = &mut request.command
+        && let Some(options) = &mut options.operations.traces
+    {
+        traces::add_variables(options, variables, &mut request.warnings);
+    }
+    request
 }
 
 /// Takes the settings from a configuration file. As in etcd, flags and variables do not count then, except for those
@@ -155,6 +174,7 @@ fn from_file(
             .warnings
             .push(format!("ignored beside a configuration file, as in etcd: {ignored}"));
     }
+    no_effect::set_aside(&mut settings, &mut remarks);
     serve(&settings, remarks).map_err(|error| error.in_file(path, &settings))
 }
 
@@ -169,7 +189,11 @@ fn serve(settings: &Settings, mut remarks: Remarks) -> Result<Request, RequestEr
     let gateway = gateway::gateway(settings)?;
     security::check_urls("listen-client-http-urls", &gateway.listen_http_urls, &security.clients)?;
     remarks.warnings.extend(gateway::warnings(&gateway, &config.listen_client_urls));
-    gates::read(settings)?.add_notes(&mut remarks);
+    let gates = gates::read(settings)?;
+    let mut operations = operations::read(settings)?;
+    operations.peer_local_address =
+        gates.local_address(&config.initial_advertise_peer_urls, &mut remarks);
+    gates.add_remarks(&mut remarks);
     let (auth, auth_warnings) = auth::auth(settings)?;
     remarks.warnings.extend(auth_warnings);
     if settings.text("discovery-srv").is_some() && settings.text("initial-cluster").is_some() {
@@ -183,7 +207,7 @@ fn serve(settings: &Settings, mut remarks: Remarks) -> Result<Request, RequestEr
         gateway,
         process: logs::process(settings)?,
         audit: audit::audit(settings)?,
-        operations: operations::read(settings)?,
+        operations,
         config,
     };
     Ok(Request::new(Command::Serve(Box::new(options)), remarks))

@@ -98,8 +98,8 @@ fn etcds_rules_hold() {
             "--election-timeout[50001ms] is too long, and should be set less than 50000ms",
         ),
         (
-            "--max-request-bytes 33554433",
-            "--max-request-bytes[33554433] is too large, at most 33554432 is possible",
+            "--max-concurrent-streams 4294967296",
+            "--max-concurrent-streams[4294967296] is too large, at most 4294967295 is possible",
         ),
     ];
     for (line, wanted) in cases {
@@ -145,7 +145,10 @@ fn files_secure_the_ports() {
 #[test]
 fn combinations_that_do_not_fit_are_refused_in_etcds_words() {
     let cases = [
-        ("--cert-file c", "KeyFile and CertFile must both be present[key: , cert: c]"),
+        (
+            "--cert-file c --listen-metrics-urls https://127.0.0.1:1",
+            "KeyFile and CertFile must both be present[key: , cert: c]",
+        ),
         (
             "--peer-client-key-file k",
             "ClientKeyFile and ClientCertFile must both be present or both absent: key: k, cert: ",
@@ -167,7 +170,7 @@ fn combinations_that_do_not_fit_are_refused_in_etcds_words() {
     for (line, wanted) in cases {
         assert_eq!(refusal(line, &[]), wanted);
     }
-    let refused = refusal("--cipher-suites TLS_RSA_WITH_AES_128_CBC_SHA", &[]);
+    let refused = refusal("--auto-tls --cipher-suites TLS_RSA_WITH_AES_128_CBC_SHA", &[]);
     assert!(refused.contains("must be one of: TLS_AES_"), "{refused}");
     serve("--listen-peer-urls https://127.0.0.1:1 --peer-auto-tls", &[]);
 }
@@ -181,7 +184,7 @@ fn the_parser_of_0_1_0_refuses_newer_settings() {
         other => panic!("{other:?}"),
     }
     assert!(matches!(parsed("dev").unwrap().invocation, Invocation::Dev(_)));
-    for line in ["dev --tls", "--auto-tls", "--cert-file c"] {
+    for line in ["dev --tls", "--auto-tls", "--peer-cert-file c"] {
         assert!(matches!(parsed(line), Err(ConfigError::Unsupported(_))), "{line}");
     }
 }

@@ -97,14 +97,26 @@ const PEER_FLAGS: PortFlags = PortFlags {
 
 pub(super) fn security(settings: &Settings) -> Result<Security, RequestError> {
     let protocol = protocol(settings).map_err(SecurityError::Protocol)?;
-    let years = settings.number("self-signed-cert-validity")?.unwrap_or(1);
-    let years = u32::try_from(years).ok().filter(|years| (1..=1000).contains(years));
     Ok(Security {
         clients: port_security(settings, &CLIENT_FLAGS, &protocol)?,
         peers: port_security(settings, &PEER_FLAGS, &protocol)?,
         skip_peer_addresses: settings.switch_of(PEER_SKIP_SAN)?,
-        self_signed_validity: YEAR * years.ok_or(SecurityError::SelfSignedValidity)?,
+        self_signed_validity: validity(settings)?,
     })
+}
+
+/// The validity of certificates that are made automatically.
+pub(super) fn validity(settings: &Settings) -> Result<Duration, RequestError> {
+    // As in etcd, zero in a configuration file means the default.
+    let years = settings.number("self-signed-cert-validity")?;
+    let years = years.filter(|years| *years > 0 || !settings.is_file).unwrap_or(1);
+    let years = u32::try_from(years).ok().filter(|years| (1..=1000).contains(years));
+    Ok(YEAR * years.ok_or(SecurityError::SelfSignedValidity)?)
+}
+
+/// True if `--cipher-suites` has an unknown suite, or none that can be offered.
+pub(super) fn has_unusable_suites(settings: &Settings) -> bool {
+    matches!(protocol(settings), Err(ProtocolError::CipherSuite { .. }))
 }
 
 fn protocol(settings: &Settings) -> Result<Protocol, ProtocolError> {

@@ -7,7 +7,6 @@ use kvorum_peer::url::ServerUrl;
 
 use super::error::{BadValue, ConfigError};
 use super::flags::{FLAGS, Flag, Kind, find, find_unsupported};
-use super::ignored_flags;
 use super::time::parse_time;
 
 /// Prefixes of environment variables that set flags, in order of precedence.
@@ -48,25 +47,9 @@ pub(super) struct EtcdOnlySetting {
 }
 
 impl Remarks {
-    /// Notes the flags and variables that ask for nothing, and refuses the others. All of them are reported at once, so
-    /// that an operator who comes from etcd sees the whole list, and who sets `ETCD_AUTH_TOKEN` does not get a member
-    /// that ignores it.
-    pub(super) fn check_etcd_only(
-        &mut self,
-        etcd_only: Vec<EtcdOnlySetting>,
-    ) -> Result<(), ConfigError> {
-        let mut refused = Vec::new();
-        for EtcdOnlySetting { name, source, value } in etcd_only {
-            match ignored_flags::log_line(&name, &source, &value) {
-                Some(note) => self.notes.push(note),
-                // The flag is known, but not with this value.
-                None if ignored_flags::find(&name).is_some() => {
-                    refused.push(format!("{source}={value}"))
-                }
-                None => refused.push(source),
-            }
-        }
-        if refused.is_empty() { Ok(()) } else { Err(ConfigError::Unsupported(refused)) }
+    /// Warns that a setting has no effect.
+    pub(super) fn ignore(&mut self, source: &str, reason: &str) {
+        self.warnings.push(format!("{source} is ignored: {reason}"));
     }
 }
 
@@ -91,12 +74,12 @@ impl Settings {
         self.values.insert(flag.name, setting)?.line
     }
 
-    /// Sets values from the environment. An empty variable counts as unset.
+    /// Sets values from the environment, and returns the variables that only etcd has. An empty variable counts as unset.
     pub(super) fn set_from_environment(
         &mut self,
         environment: &BTreeMap<String, String>,
         remarks: &mut Remarks,
-    ) -> Result<(), ConfigError> {
+    ) -> Result<Vec<EtcdOnlySetting>, ConfigError> {
         for flag in FLAGS.iter().filter(|flag| flag.name != "version") {
             self.add_variables(flag, environment)?;
         }
@@ -106,10 +89,9 @@ impl Settings {
             find_unsupported(&name)?;
             Some(EtcdOnlySetting { name, source: variable.clone(), value: value.clone() })
         });
-        remarks.check_etcd_only(etcd_only.collect())?;
         let unused = environment.keys().filter_map(|variable| unused_warning(variable));
         remarks.warnings.extend(unused);
-        Ok(())
+        Ok(etcd_only.collect())
     }
 
     /// Sets the value of one flag from its variables. It must not contradict a value that is set already.
@@ -150,6 +132,23 @@ impl Settings {
                 Ok(())
             }
         }
+    }
+
+    /// Unsets a flag, and returns the source of its value.
+    pub(super) fn remove(&mut self, flag: &str) -> Option<String> {
+        self.values.remove(flag).map(|setting| setting.source)
+    }
+
+    /// Changes the value of a flag that is set.
+    pub(super) fn replace(&mut self, flag: &str, value: String) {
+        if let Some(setting) = self.values.get_mut(flag) {
+            setting.value = value;
+        }
+    }
+
+    /// True if the value of a flag comes from the command line.
+    pub(super) fn is_on_command_line(&self, flag: &str) -> bool {
+        self.values.get(flag).is_some_and(|setting| setting.source.starts_with("--"))
     }
 
     /// The line of the configuration file that sets a flag.
@@ -318,8 +317,13 @@ fn unused_warning(variable: &str) -> Option<String> {
     }
 }
 
-fn parse_number(text: &str) -> Result<u64, BadValue> {
-    text.parse().map_err(|_| BadValue::Number)
+/// Parses a number that may have Go's prefixes for other bases, and underscores.
+pub(super) fn parse_number(text: &str) -> Result<u64, BadValue> {
+    let text = text.replace('_', "").to_ascii_lowercase();
+    let mut bases = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter();
+    let prefixed = bases.find_map(|(prefix, base)| Some((text.strip_prefix(prefix)?, base)));
+    let (digits, base) = prefixed.unwrap_or((&text, 10));
+    u64::from_str_radix(digits, base).map_err(|_| BadValue::Number)
 }
 
 /// Parses a boolean in Go's spellings.

@@ -90,23 +90,18 @@ fn variables_without_effect_cause_warnings() {
 }
 
 #[test]
-fn variables_of_flags_that_only_etcd_has_are_refused_together_and_by_name() {
+fn variables_of_v3_discovery_are_refused_together_and_by_name() {
     let environment = [
-        ("KVORUM_DISCOVERY", "x"),
+        ("KVORUM_DISCOVERY_ENDPOINTS", "x"),
         ("ETCD_DISCOVERY_TOKEN", "t"),
         ("ETCD_MAX_WALS", "1"),
         ("ETCD_NAME", "a"),
         ("ETCD_NO_SUCH", "1"),
     ];
     let refused = run("--name a", &environment).unwrap_err();
-    let wanted = "not supported by kvorum: ETCD_DISCOVERY_TOKEN, KVORUM_DISCOVERY";
+    let wanted = "not supported by kvorum: ETCD_DISCOVERY_TOKEN, KVORUM_DISCOVERY_ENDPOINTS";
     assert_eq!(refused.to_string(), wanted);
     assert_eq!(refused.exit_code(), 2);
-    for flag in UNSUPPORTED_VALUES {
-        let variable = format!("ETCD_{}", flag.replace('-', "_").to_ascii_uppercase());
-        let wanted = format!("not supported by kvorum: {variable}");
-        assert_eq!(refusal("", &[(&variable, "x")]), wanted);
-    }
 }
 
 #[test]

@@ -176,7 +176,7 @@ fn history_is_kept_by_age_or_by_count() {
     assert_eq!(kept(&format!("{revisions} 1000")), AutoCompaction::Revisions(1000));
     assert_eq!(kept(&format!("{revisions} 0")), AutoCompaction::Off);
     for (line, reason) in [
-        (&*format!("{revisions} 1h"), "it must be a whole number"),
+        (&*format!("{revisions} many"), "it must be a whole number"),
         (&*format!("{revisions} -5"), "it must be a whole number"),
         ("--auto-compaction-retention -1", "it must be a time such as 10m or 100ms"),
         ("--auto-compaction-retention 10ms", "it must be at least 1s"),
@@ -221,11 +221,11 @@ fn the_interval_of_progress_notifications_has_two_names_and_a_minimum() {
     assert_eq!(warnings, ["--watch-progress-notify-interval[1ms] is too short, 100ms is used"]);
     assert_eq!(
         refusal(
-            "--watch-progress-notify-interval 1s",
-            &[("ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", "2s")]
+            "--experimental-watch-progress-notify-interval 1s",
+            &[("ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", "2s")]
         ),
-        "--watch-progress-notify-interval=1s and \
-         ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL=2s differ: set only one of them"
+        "ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL=2s and \
+         --experimental-watch-progress-notify-interval=1s differ: set only one of them"
     );
 }
 
@@ -282,8 +282,8 @@ fn flags_set_the_outputs_of_the_log() {
         ("--enable-log-rotation --log-outputs /a,/b", "has 2"),
         ("--enable-log-rotation --log-output /a --log-rotation-config-json {", "improperly"),
         (
-            "--enable-log-rotation --log-output /a --log-rotation-config-json {\"max\":1}",
-            "max=1; it may have maxsize",
+            "--enable-log-rotation --log-output /a --log-rotation-config-json {\"maxage\":true}",
+            "maxage=true; it may have maxsize",
         ),
         ("--logger=logrus", "it must be one of zap"),
         ("--log-output a --log-outputs b", "differ"),

@@ -1,6 +1,10 @@
 //! Settings of traces for OpenTelemetry.
 
+use std::ffi::OsString;
+
 use http::uri::Authority;
+use percent_encoding::percent_decode_str;
+use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 
 use super::error::{BadValue, ConfigError};
 use super::flags::{Kind, TRACES, TRACES_ADDRESS, TRACES_INSTANCE, TRACES_RATE, TRACES_SERVICE};
@@ -8,6 +12,12 @@ use super::settings::Settings;
 
 /// The most samples in a million.
 const MILLION: u64 = 1_000_000;
+
+const ATTRIBUTES_VARIABLE: &str = "OTEL_RESOURCE_ATTRIBUTES";
+
+/// The variables with headers. The first one that is set counts.
+const HEADERS_VARIABLES: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
 
 /// Settings of traces for OpenTelemetry. The defaults are etcd's.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -21,6 +31,10 @@ pub struct TraceOptions {
     pub instance_id: String,
     /// The number of requests in a million that are traced, of those without a trace of their client.
     pub samples_per_million: u64,
+    /// Further attributes of this member, as names and values. `service_name` and `instance_id` win over them.
+    pub resource_attributes: Vec<(String, String)>,
+    /// Headers of each request to the collector, as names and values. Invalid ones are left out.
+    pub headers: Vec<(String, String)>,
 }
 
 impl Default for TraceOptions {
@@ -30,6 +44,8 @@ impl Default for TraceOptions {
             service_name: "etcd".to_owned(),
             instance_id: String::new(),
             samples_per_million: 0,
+            resource_attributes: Vec::new(),
+            headers: Vec::new(),
         }
     }
 }
@@ -46,8 +62,47 @@ pub(super) fn read(settings: &Settings) -> Result<Option<TraceOptions>, ConfigEr
         service_name: service_name.unwrap_or(unset.service_name),
         instance_id: instance_id.unwrap_or(unset.instance_id),
         samples_per_million: rate.unwrap_or(unset.samples_per_million),
+        ..unset
     };
     Ok(settings.switch_of(TRACES)?.then_some(options))
+}
+
+/// Reads attributes and headers from the variables of OpenTelemetry: `name=value,name=value`, with percent-encoded values.
+pub(super) fn add_variables(
+    options: &mut TraceOptions,
+    environment: &[(OsString, OsString)],
+    warnings: &mut Vec<String>,
+) {
+    let mut pairs_of = |variable: &str, is_valid: fn(&(String, String)) -> bool| {
+        let (_, text) =
+            environment.iter().find(|(name, text)| name == variable && !text.is_empty())?;
+        let text = text.to_string_lossy();
+        let mut pairs = Vec::new();
+        for (number, item) in (1..).zip(text.split(',')).filter(|(_, item)| !item.trim().is_empty())
+        {
+            match pair(item).filter(is_valid) {
+                Some(pair) => pairs.push(pair),
+                // The item is not shown: it may hold a secret.
+                None => warnings.push(format!(
+                    "item {number} of {variable} is ignored: it is no valid name=value"
+                )),
+            }
+        }
+        Some(pairs)
+    };
+    options.resource_attributes = pairs_of(ATTRIBUTES_VARIABLE, |_| true).unwrap_or_default();
+    let headers = HEADERS_VARIABLES.into_iter().find_map(|name| pairs_of(name, is_header));
+    options.headers = headers.unwrap_or_default();
+}
+
+fn pair(item: &str) -> Option<(String, String)> {
+    let (name, value) = item.split_once('=')?;
+    let value = percent_decode_str(value.trim()).decode_utf8().ok()?;
+    Some((name.trim().to_owned(), value.into_owned())).filter(|(name, _)| !name.is_empty())
+}
+
+fn is_header((name, value): &(String, String)) -> bool {
+    name.parse::<AsciiMetadataKey>().is_ok() && value.parse::<AsciiMetadataValue>().is_ok()
 }
 
 fn address(text: &str) -> Result<String, BadValue> {
@@ -64,8 +119,6 @@ fn rate(text: &str) -> Result<u64, BadValue> {
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::OsString;
-
     use super::super::{Command, read as read_all};
     use super::*;
 
@@ -76,6 +129,23 @@ mod tests {
             Command::Serve(options) => Ok(options.operations.traces),
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn attributes_and_headers_come_from_the_variables_of_opentelemetry() {
+        let variables = [
+            (ATTRIBUTES_VARIABLE, " zone = a%2Cb ,nonsense,"),
+            (HEADERS_VARIABLES[1], "Authorization=Bearer%20x=,bad name=secret"),
+        ];
+        let variables = variables.map(|(name, value)| (name.into(), value.into()));
+        let request = read_all(["--enable-distributed-tracing".into()], variables).unwrap();
+        let Command::Serve(options) = request.command else { panic!("a member") };
+        let traces = options.operations.traces.unwrap();
+        assert_eq!(traces.resource_attributes, [("zone".to_owned(), "a,b".to_owned())]);
+        assert_eq!(traces.headers, [("Authorization".to_owned(), "Bearer x=".to_owned())]);
+        let wanted = [ATTRIBUTES_VARIABLE, HEADERS_VARIABLES[1]]
+            .map(|name| format!("item 2 of {name} is ignored: it is no valid name=value"));
+        assert_eq!(request.warnings, wanted);
     }
 
     #[test]
@@ -91,6 +161,7 @@ mod tests {
             service_name: "db".to_owned(),
             instance_id: "m1".to_owned(),
             samples_per_million: 10_000,
+            ..TraceOptions::default()
         };
         assert_eq!(parsed(all), Ok(Some(wanted)));
         for (flag, allowed) in [

@@ -28,7 +28,7 @@ const ELECTION_TIMEOUT_MS_MAX: u64 = 50_000;
 const HEARTBEATS_PER_ELECTION_MIN: u64 = 5;
 /// Default interval between checks for a new compaction, as in etcd.
 const COMPACT_HASH_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Half of a log segment, so that a request always fits into one.
+/// Half of a log segment, and of a message between members, so that a request always fits into one.
 const MAX_REQUEST_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 pub(super) fn build(settings: &Settings) -> Result<Config, ConfigError> {
@@ -83,9 +83,9 @@ pub(super) fn log_options(
     let level = settings.read("log-level", |text| match text.to_ascii_lowercase().as_str() {
         "debug" => Ok(LogLevel::Debug),
         "info" => Ok(LogLevel::Info),
-        "warn" => Ok(LogLevel::Warn),
+        "warn" | "warning" => Ok(LogLevel::Warn),
         "error" => Ok(LogLevel::Error),
-        "panic" => Ok(LogLevel::Panic),
+        "panic" | "dpanic" => Ok(LogLevel::Panic),
         "fatal" => Ok(LogLevel::Fatal),
         _ => Err(BadValue::Choice("debug, info, warn, error, panic, fatal")),
     })?;
@@ -104,7 +104,7 @@ fn append_compression(settings: &Settings) -> Result<Option<usize>, ConfigError>
     Ok(bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)))
 }
 
-fn data_dir(settings: &Settings, name: &str) -> PathBuf {
+pub(super) fn data_dir(settings: &Settings, name: &str) -> PathBuf {
     let unset = || Program::of_process().data_dir(name, Path::exists);
     settings.text("data-dir").map_or_else(unset, PathBuf::from)
 }
@@ -183,7 +183,14 @@ pub(super) fn warnings(settings: &Settings) -> Result<Vec<String>, ConfigError> 
     let warning = |(flag, interval, least): (&str, Duration, Duration)| {
         format!("--{flag}[{interval:?}] is too short, {least:?} is used")
     };
-    Ok(raised.map(warning).collect())
+    let too_large =
+        settings.number("max-request-bytes")?.filter(|set| *set > MAX_REQUEST_BYTES_MAX);
+    let capped = too_large.map(|bytes| {
+        format!(
+            "--max-request-bytes[{bytes}] is capped at {MAX_REQUEST_BYTES_MAX}: larger requests are refused"
+        )
+    });
+    Ok(raised.map(warning).chain(capped).collect())
 }
 
 /// Zero means the default, as in etcd.
@@ -250,23 +257,20 @@ fn corruption_checks(settings: &Settings) -> Result<CorruptionChecks, ConfigErro
 
 fn limits(settings: &Settings) -> Result<Limits, ConfigError> {
     let unset = Limits::default();
-    let bounded = |flag: &'static str, most: u64| -> Result<Option<u64>, ConfigError> {
-        match settings.number(flag)? {
-            Some(value) if value > most => Err(ConfigError::TooLarge { flag, value, most }),
-            other => Ok(other),
-        }
+    let capped = |flag: &str, most: u64| -> Result<Option<usize>, ConfigError> {
+        Ok(settings.number(flag)?.and_then(|value| usize::try_from(value.min(most)).ok()))
     };
-    let streams_max = u64::from(u32::MAX);
-    let to_size = |value: Option<u64>| value.and_then(|value| usize::try_from(value).ok());
-    let request_bytes = to_size(bounded("max-request-bytes", MAX_REQUEST_BYTES_MAX)?);
-    let txn_ops = to_size(bounded("max-txn-ops", u64::from(u32::MAX))?);
-    let streams = bounded("max-concurrent-streams", streams_max)?;
+    let (flag, most) = ("max-concurrent-streams", u64::from(u32::MAX));
+    // Zero means no limit, as in etcd.
+    let streams = settings
+        .number(flag)?
+        .filter(|value| *value > 0)
+        .map(|value| u32::try_from(value).map_err(|_| ConfigError::TooLarge { flag, value, most }));
     Ok(Limits {
-        max_request_bytes: request_bytes.unwrap_or(unset.max_request_bytes),
-        max_txn_ops: txn_ops.unwrap_or(unset.max_txn_ops),
-        max_concurrent_streams: streams
-            .and_then(|streams| u32::try_from(streams).ok())
-            .unwrap_or(unset.max_concurrent_streams),
+        max_request_bytes: capped("max-request-bytes", MAX_REQUEST_BYTES_MAX)?
+            .unwrap_or(unset.max_request_bytes),
+        max_txn_ops: capped("max-txn-ops", most)?.unwrap_or(unset.max_txn_ops),
+        max_concurrent_streams: streams.transpose()?.unwrap_or(unset.max_concurrent_streams),
         ..unset
     })
 }

@@ -8,9 +8,27 @@
 //! ```
 //!
 //! People save such files with editors of all kinds. A byte order mark, UTF-16, and the line ends of Windows change
-//! nothing. Anything that could be read in two ways is an error with its line.
+//! nothing. Aliases and merge keys (`<<`) are resolved. An error has its line.
 
-use saphyr_parser::{Event, Parser, ScalarStyle};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
+
+/// Maximum size of the settings with all aliases resolved. A short file can repeat a long value many times.
+const EXPANDED_BYTES_MAX: usize = 4 << 20;
+
+/// Memory of a copied key or value beyond its text.
+const COPY_BYTES: usize = 64;
+
+/// Maximum indentation of a key that is repeated for the lines of its value.
+const KEY_COLUMN_MAX: usize = 16;
+
+/// The key whose value is a mapping to copy.
+const MERGE_KEY: &str = "<<";
+
+const TYPOGRAPHIC_QUOTES: [char; 6] =
+    ['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{201a}'];
 
 /// One value of the file.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -18,8 +36,8 @@ pub(super) struct Entry {
     /// The key of the mapping that the value stands in.
     pub(super) section: Option<String>,
     pub(super) key: String,
-    /// The value; empty if there is none.
-    pub(super) value: String,
+    /// The value; empty if there is none. A fault matters only if the key is that of a setting.
+    pub(super) value: Result<String, Fault>,
     /// The line of the key, from 1.
     pub(super) line: usize,
 }
@@ -43,15 +61,18 @@ pub enum Fault {
     /// A value with more levels than a setting can have.
     #[error("{0} cannot hold other settings here")]
     TooDeep(String),
-    /// An alias, which refers to another value.
-    #[error("aliases are not supported: write the value here too")]
+    /// An alias within the value that it refers to.
+    #[error("an alias cannot stand within the value that it refers to")]
     Alias,
-    /// A number with leading zeros. YAML 1.1, which etcd reads, counts it in octal, and YAML 1.2 does not.
+    /// Never returned: a number with a leading zero is read as octal, with a warning.
     #[error("the number {0} has a leading zero, which some read as octal: leave it out")]
     Octal(String),
     /// Quotation marks of a word processor, which are part of the value in YAML.
     #[error("the value begins with a typographic quotation mark: use \" or ', or none")]
     Quotes,
+    /// Too many values, or aliases that repeat too much.
+    #[error("with its aliases resolved the file takes more than {EXPANDED_BYTES_MAX} bytes")]
+    TooLarge,
 }
 
 /// Decodes the bytes of the file. Line ends become `\n`.
@@ -87,117 +108,243 @@ fn utf8(bytes: &[u8]) -> Result<String, (usize, Fault)> {
 
 /// Reads the values of the first document. An error has its line.
 pub(super) fn entries(text: &str) -> Result<Vec<Entry>, (usize, Fault)> {
-    check_indentation(text)?;
-    let mut reader = Reader::default();
+    parse(text).or_else(|fault| parse(&indent_brackets(text)).map_err(|_| fault))
+}
+
+/// Indents the lines between brackets with spaces, deeper than their key. etcd takes any indentation there, tabs too, and
+/// YAML 1.2 does not.
+fn indent_brackets(text: &str) -> String {
+    let (mut indented, mut key_column, mut depth) = (String::new(), 0, 0_usize);
+    for line in text.lines() {
+        let content = line.trim_start_matches([' ', '\t']);
+        if depth == 0 {
+            key_column = (line.len() - content.len()).min(KEY_COLUMN_MAX);
+            indented.push_str(line);
+        } else {
+            indented.extend(std::iter::repeat_n(" ", key_column + 1).chain([content]));
+        }
+        indented.push('\n');
+        let code = content.split('#').next().unwrap_or_default();
+        if depth > 0 || code.contains(": [") || code.contains(": {") {
+            depth += code.matches(['[', '{']).count();
+            depth = depth.saturating_sub(code.matches([']', '}']).count());
+        }
+    }
+    indented
+}
+
+fn parse(text: &str) -> Result<Vec<Entry>, (usize, Fault)> {
+    let mut document = Document::default();
     let mut parser = Parser::new_from_str(text);
     while let Some(next) = parser.next_event() {
-        let (event, span) =
-            next.map_err(|error| (error.marker().line(), Fault::Syntax(error.info().to_owned())))?;
+        let (event, span) = next.map_err(|error| syntax_fault(text, &error))?;
         if matches!(event, Event::DocumentEnd | Event::StreamEnd) {
             break;
         }
         let line = span.start.line();
-        reader.take(event, line).map_err(|fault| (line, fault))?;
+        document.take(event, line).map_err(|fault| (line, fault))?;
     }
-    Ok(reader.entries)
+    document.entries()
 }
 
-/// YAML allows only spaces here. Other blank characters look like them, and would move a setting out of its section.
-fn check_indentation(text: &str) -> Result<(), (usize, Fault)> {
-    for (line, content) in (1..).zip(text.lines()) {
-        let trimmed = content.trim_start();
-        if trimmed.is_empty() || trimmed.starts_with('#') {
-            continue;
-        }
-        let indentation = content.strip_suffix(trimmed).unwrap_or_default();
-        match indentation.chars().find(|c| *c != ' ') {
-            Some('\t') => return Err((line, Fault::Indentation("a tab"))),
-            Some(_) => return Err((line, Fault::Indentation("a character that is no space"))),
-            None => {}
-        }
+/// Explains an error of the parser. A tab looks like spaces, so it is named if it begins the line.
+fn syntax_fault(text: &str, error: &ScanError) -> (usize, Fault) {
+    let line = error.marker().line();
+    // The parser may name the line on which the value before the tab begins.
+    let mut suspects = (1..).zip(text.lines()).skip(line.saturating_sub(1)).take(2);
+    let tab = suspects.find(|(_, content)| content.trim_start_matches(' ').starts_with('\t'));
+    match tab {
+        Some((line, _)) if error.info().contains("tab") => (line, Fault::Indentation("a tab")),
+        _ => (line, Fault::Syntax(error.info().to_owned())),
     }
-    Ok(())
 }
 
-/// State of the reader between two events.
-#[derive(Default)]
-struct Reader {
-    entries: Vec<Entry>,
-    /// Number of open mappings.
-    depth: usize,
-    section: Option<String>,
-    /// A key whose value comes next.
+/// A value of the document. It refers to others by their index, so that an alias copies nothing.
+enum Node {
+    /// A text; empty for null.
+    Scalar(String),
+    List(Vec<usize>),
+    Mapping(Vec<Pair>),
+}
+
+/// A key of a mapping, and its value.
+#[derive(Clone)]
+struct Pair {
+    key: String,
+    value: usize,
+    line: usize,
+    /// True if the pair comes from another mapping, through `<<`.
+    is_merged: bool,
+}
+
+/// A list or a mapping whose end has not been read.
+struct Open {
+    node: Node,
+    anchor: usize,
+    /// A key whose value comes next, and its line.
     key: Option<(String, usize)>,
-    /// The values of an open list.
-    list: Option<Vec<String>>,
 }
 
-impl Reader {
+/// The values that have been read.
+#[derive(Default)]
+struct Document {
+    /// Complete values. The root is the last one.
+    nodes: Vec<Node>,
+    /// The index of each anchor's value.
+    anchors: BTreeMap<usize, usize>,
+    open: Vec<Open>,
+    /// Bytes copied for aliases and entries; at most [`EXPANDED_BYTES_MAX`].
+    expanded_bytes: Cell<usize>,
+}
+
+impl Document {
     fn take(&mut self, event: Event<'_>, line: usize) -> Result<(), Fault> {
+        let open = |node, anchor| Open { node, anchor, key: None };
         match event {
-            Event::MappingStart(..) => self.open_mapping(),
-            Event::MappingEnd => {
-                self.depth = self.depth.saturating_sub(1);
-                self.section = None;
-                Ok(())
+            Event::MappingStart(anchor, _) => {
+                self.open.push(open(Node::Mapping(Vec::new()), anchor));
             }
-            Event::SequenceStart(..) => match (&self.key, &self.list) {
-                (Some(_), None) => {
-                    self.list = Some(Vec::new());
-                    Ok(())
+            Event::SequenceStart(..) if self.open.is_empty() => return Err(Fault::NoSetting),
+            Event::SequenceStart(anchor, _) => self.open.push(open(Node::List(Vec::new()), anchor)),
+            Event::MappingEnd | Event::SequenceEnd => {
+                let Open { mut node, anchor, .. } = self.open.pop().ok_or(Fault::NoSetting)?;
+                if let Node::Mapping(pairs) = &mut node {
+                    remove_overridden(pairs);
                 }
-                (Some((key, _)), Some(_)) => Err(Fault::TooDeep(key.clone())),
-                (None, _) => Err(Fault::NoSetting),
-            },
-            Event::SequenceEnd => {
-                let values = self.list.take().unwrap_or_default();
-                self.push(values.join(","));
-                Ok(())
+                return self.add(node, anchor, line);
             }
-            Event::Scalar(text, style, ..) => self.take_scalar(&text, style, line),
-            Event::Alias(_) => Err(Fault::Alias),
-            _ => Ok(()),
-        }
-    }
-
-    fn open_mapping(&mut self) -> Result<(), Fault> {
-        match (self.depth, self.key.take(), &self.list) {
-            (0, None, None) => {}
-            (1, Some((key, _)), None) => self.section = Some(key),
-            (_, Some((key, _)), _) => return Err(Fault::TooDeep(key)),
-            (_, None, _) => return Err(Fault::NoSetting),
-        }
-        self.depth += 1;
-        Ok(())
-    }
-
-    fn take_scalar(&mut self, text: &str, style: ScalarStyle, line: usize) -> Result<(), Fault> {
-        let is_null = matches!(text, "" | "~" | "null" | "Null" | "NULL");
-        let text = if style == ScalarStyle::Plain && is_null { "" } else { text.trim() };
-        if self.depth == 0 {
-            // An empty file has a single value, which is null.
-            return if text.is_empty() { Ok(()) } else { Err(Fault::NoSetting) };
-        }
-        if self.key.is_none() {
-            self.key = Some((text.to_ascii_lowercase(), line));
-            return Ok(());
-        }
-        let quotes = ['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{201a}'];
-        if text.starts_with(quotes) {
-            return Err(Fault::Quotes);
-        }
-        match &mut self.list {
-            Some(values) => values.push(text.to_owned()),
-            None => self.push(text.to_owned()),
+            Event::Scalar(text, style, anchor, _) => {
+                let is_null = matches!(&*text, "~" | "null" | "Null" | "NULL");
+                let text = if style == ScalarStyle::Plain && is_null { "" } else { &*text };
+                // An empty file has a single value, which is null.
+                if self.open.is_empty() && !text.is_empty() {
+                    return Err(Fault::NoSetting);
+                }
+                return self.add(Node::Scalar(text.to_owned()), anchor, line);
+            }
+            Event::Alias(anchor) => {
+                let index = *self.anchors.get(&anchor).ok_or(Fault::Alias)?;
+                return self.attach(index, line);
+            }
+            _ => {}
         }
         Ok(())
     }
 
-    fn push(&mut self, value: String) {
-        if let Some((key, line)) = self.key.take() {
-            self.entries.push(Entry { section: self.section.clone(), key, value, line });
+    fn add(&mut self, node: Node, anchor: usize, line: usize) -> Result<(), Fault> {
+        let index = self.nodes.len();
+        self.nodes.push(node);
+        // The parser numbers anchors from 1.
+        if anchor != 0 {
+            self.anchors.insert(anchor, index);
+        }
+        self.attach(index, line)
+    }
+
+    /// Adds a complete value to the list or mapping that it stands in.
+    fn attach(&mut self, value: usize, line: usize) -> Result<(), Fault> {
+        let Some(mut parent) = self.open.pop() else { return Ok(()) };
+        match (&mut parent.node, parent.key.take()) {
+            (Node::List(items), _) => items.push(value),
+            (Node::Mapping(pairs), Some((key, _))) if key == MERGE_KEY => {
+                self.merge(value, pairs)?
+            }
+            (Node::Mapping(pairs), Some((key, line))) => {
+                pairs.push(Pair { key, value, line, is_merged: false });
+            }
+            _ => {
+                let key = self.scalar(value).ok_or(Fault::NoSetting)?;
+                self.expand(key)?;
+                parent.key = Some((key.to_ascii_lowercase(), line));
+            }
+        }
+        self.open.push(parent);
+        Ok(())
+    }
+
+    /// Copies the pairs of a mapping, or of a list of mappings, of which the first one wins.
+    fn merge(&self, value: usize, into: &mut Vec<Pair>) -> Result<(), Fault> {
+        let sources = match self.nodes.get(value) {
+            Some(Node::List(items)) => items.as_slice(),
+            _ => std::slice::from_ref(&value),
+        };
+        for source in sources.iter().rev() {
+            self.expand("")?;
+            let Some(Node::Mapping(pairs)) = self.nodes.get(*source) else {
+                return Err(Fault::NoSetting);
+            };
+            for pair in pairs {
+                self.expand(&pair.key)?;
+                into.push(Pair { is_merged: true, ..pair.clone() });
+            }
+        }
+        Ok(())
+    }
+
+    fn scalar(&self, index: usize) -> Option<&str> {
+        match self.nodes.get(index)? {
+            Node::Scalar(text) => Some(text),
+            _ => None,
         }
     }
+
+    /// Counts a copy of `text` against the limit.
+    fn expand(&self, text: &str) -> Result<(), Fault> {
+        let bytes = self.expanded_bytes.get() + text.len() + COPY_BYTES;
+        self.expanded_bytes.set(bytes);
+        if bytes > EXPANDED_BYTES_MAX { Err(Fault::TooLarge) } else { Ok(()) }
+    }
+
+    fn entries(&self) -> Result<Vec<Entry>, (usize, Fault)> {
+        let Some(Node::Mapping(root)) = self.nodes.last() else { return Ok(Vec::new()) };
+        let mut entries = Vec::new();
+        for top in root {
+            let (section, pairs) = match self.nodes.get(top.value) {
+                Some(Node::Mapping(pairs)) => (Some(&top.key), pairs.as_slice()),
+                _ => (None, std::slice::from_ref(top)),
+            };
+            for pair in pairs {
+                entries.push(self.entry(section, pair).map_err(|fault| (pair.line, fault))?);
+            }
+        }
+        Ok(entries)
+    }
+
+    fn entry(&self, section: Option<&String>, pair: &Pair) -> Result<Entry, Fault> {
+        self.expand(section.map_or("", String::as_str))?;
+        self.expand(&pair.key)?;
+        let items = match self.nodes.get(pair.value) {
+            Some(Node::List(items)) => items.as_slice(),
+            _ => std::slice::from_ref(&pair.value),
+        };
+        let mut texts = Vec::new();
+        for item in items {
+            let text = self.scalar(*item);
+            self.expand(text.unwrap_or_default())?;
+            texts.push(text.map(str::trim));
+        }
+        let texts: Option<Vec<&str>> = texts.into_iter().collect();
+        let value = match texts {
+            None => Err(Fault::TooDeep(pair.key.clone())),
+            Some(texts) if texts.iter().any(|text| text.starts_with(TYPOGRAPHIC_QUOTES)) => {
+                Err(Fault::Quotes)
+            }
+            Some(texts) => Ok(texts.join(",")),
+        };
+        Ok(Entry { section: section.cloned(), key: pair.key.clone(), value, line: pair.line })
+    }
+}
+
+/// Of pairs with one key the last one counts, as in etcd. Those that the file repeats without `<<` stay, for a warning.
+fn remove_overridden(pairs: &mut Vec<Pair>) {
+    let mut is_last_merged = BTreeMap::new();
+    pairs.reverse();
+    pairs.retain(|pair| match is_last_merged.get(&pair.key).copied() {
+        Some(true) => false,
+        Some(false) => !pair.is_merged,
+        None => is_last_merged.insert(pair.key.clone(), pair.is_merged).is_none(),
+    });
+    pairs.reverse();
 }
 
 #[cfg(test)]
@@ -209,11 +356,15 @@ mod tests {
 
     fn read(text: &str) -> Vec<(Option<String>, String, String, usize)> {
         let entries = entries(text).unwrap().into_iter();
-        entries.map(|entry| (entry.section, entry.key, entry.value, entry.line)).collect()
+        entries.map(|entry| (entry.section, entry.key, entry.value.unwrap(), entry.line)).collect()
     }
 
     fn fault(text: &str) -> (usize, String) {
-        let (line, fault) = entries(text).unwrap_err();
+        let of_value = |entry: Entry| Some((entry.line, entry.value.err()?));
+        let (line, fault) = match entries(text) {
+            Ok(entries) => entries.into_iter().find_map(of_value).unwrap(),
+            Err(fault) => fault,
+        };
         (line, fault.to_string())
     }
 
@@ -258,14 +409,45 @@ mod tests {
     }
 
     #[test]
+    fn aliases_and_merge_keys_are_resolved() {
+        let values = |text: &str| {
+            let entries = read(text).into_iter();
+            let shown = entries.map(|(section, key, value, _)| {
+                format!("{}.{key}={value}", section.unwrap_or_default())
+            });
+            shown.collect::<Vec<_>>().join(" ")
+        };
+        for (text, wanted) in [
+            ("a: &x b\nc: [*x, d]\n", ".a=b .c=b,d"),
+            ("a: &x {k: 1}\nb: *x\n", "a.k=1 b.k=1"),
+            ("a: &x {k: 1, l: 2}\nb:\n  <<: *x\n  k:\n", "a.k=1 a.l=2 b.l=2 b.k="),
+            ("<<: [{k: 1}, {k: 2, l: 3}]\n", ".l=3 .k=1"),
+            ("{\n\t\"a\":\t\"b\",\n\t\"c\": {\n\t\t\"d\": 1\n\t}\n}\n", ".a=b c.d=1"),
+            ("a:\tb\n", ".a=b"),
+            ("a:\n  b: [ # ]\n\tc,\nd\n]\n  e: f\ng: h\n", "a.b=c,d a.e=f .g=h"),
+        ] {
+            assert_eq!(values(text), wanted, "{text}");
+        }
+    }
+
+    #[test]
+    fn aliases_cannot_multiply_a_file_without_limit() {
+        let repeated = format!("a: &x {}\nb: [{}]\n", "v".repeat(10_000), "*x,".repeat(1000));
+        assert_eq!(entries(&repeated), Err((2, Fault::TooLarge)));
+        let keys: String = (0..1000).map(|key| format!("k{key}: 1,")).collect();
+        let merged = format!("a: &x {{{keys}}}\nb: {{<<: [{}]}}\n", "*x,".repeat(1000));
+        assert_eq!(entries(&merged), Err((2, Fault::TooLarge)));
+    }
+
+    #[test]
     fn what_could_be_misread_is_an_error_with_its_line() {
         let cases = [
             ("name: a\n\tdata-dir: b\n", 2, "indented with a tab"),
-            ("a:\n\u{a0}\u{a0}b: c\n", 2, "indented with a character that is no space"),
+            ("a:\n\tb: c\n", 2, "indented with a tab"),
             ("- name\n", 1, "`key: value`"),
             ("name a\n", 1, "`key: value`"),
             ("a: [[b]]\n", 1, "a cannot hold other settings"),
-            ("a: &x b\nc: *x\n", 2, "aliases"),
+            ("a: &x [*x]\n", 1, "an alias cannot"),
             ("name: \u{201c}a\u{201d}\n", 1, "typographic"),
         ];
         for (text, line, words) in cases {

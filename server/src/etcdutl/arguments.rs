@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use crate::config::{Program, SnapshotOutput};
+use crate::config::{Program, SnapshotOutput, command_first};
 
 const USAGE: &str = "\
 kvorum in the place of etcdutl, for backups and data directories of kvorum, and backups of etcd
@@ -43,7 +43,8 @@ pub(super) enum Task {
 pub(super) fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task, String> {
     let not_unicode = |word: OsString| format!("{word:?} is not valid UTF-8");
     let words = arguments.into_iter().map(|word| word.into_string().map_err(not_unicode));
-    let (global, mut words) = take_global(words.collect::<Result<_, _>>()?)?;
+    let (global, words) = take_global(words.collect::<Result<_, _>>()?)?;
+    let mut words = command_first(words);
     let is_help = |word: &String| matches!(word.as_str(), "-h" | "--help");
     if words.is_empty() || words.iter().any(is_help) {
         return Ok(Task::Print(USAGE.to_owned()));
@@ -82,7 +83,10 @@ fn take_global(words: Vec<String>) -> Result<(Global, Vec<String>), String> {
     while let Some(word) = words.next() {
         let (name, value) = match word.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
-            None => (word.as_str(), None),
+            None => match word.strip_prefix("-w").filter(|format| !format.is_empty()) {
+                Some(format) => ("-w", Some(format.to_owned())),
+                None => (word.as_str(), None),
+            },
         };
         let is_timeout = name == "--timeout";
         if !is_timeout && !matches!(name, "-w" | "--write-out") {
@@ -216,7 +220,7 @@ mod tests {
 
     #[test]
     fn flags_may_stand_in_front_of_the_command() {
-        let words = |line| match task(line) {
+        let words = |line: &str| match task(line) {
             Ok(Task::Snapshot(words)) => words.join(" "),
             other => panic!("{line}: {other:?}"),
         };
@@ -224,12 +228,18 @@ mod tests {
             "--write-out=table snapshot status b.db",
             "-w table snapshot status b.db",
             "snapshot status b.db --timeout 5s -w table",
+            "snapshot -wtable status b.db",
         ] {
             assert_eq!(words(line), "snapshot status b.db -w table", "{line}");
         }
         // A restore has no format.
         let restore = "snapshot restore b.db --data-dir /d --skip-hash-check=true";
         assert_eq!(words(&format!("-w json {restore}")), restore);
+        // The guide of Kubernetes restores like this.
+        let moved = words("--data-dir /d snapshot restore b.db");
+        assert_eq!(moved, "snapshot restore --data-dir /d b.db");
+        assert_eq!(task("--rev 7 hashkv b.db"), task("hashkv b.db --rev 7"));
+        assert_eq!(task("--data-dir /d defrag"), task("defrag --data-dir /d"));
     }
 
     #[test]

@@ -43,6 +43,7 @@ const SERVER: &[&str] = &[
     "hyper-util",
     "indicatif",
     "pem",
+    "percent-encoding",
     "pprof",
     "prost-reflect",
     "rand",

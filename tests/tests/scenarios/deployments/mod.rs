@@ -3,6 +3,7 @@
 //! The files are used as they are, but for addresses and paths, which are moved to free ports and to a directory of the
 //! test.
 
+mod leftovers;
 mod names;
 pub mod node;
 mod opening;

@@ -67,6 +67,8 @@ async fn links_behave_as_the_programs_of_etcd() {
     assert!(said(&dir, "etcdutl hashkv b.db").ends_with(", 2, -1\n"));
     said(&dir, "etcdutl snapshot restore b.db --name a --initial-cluster a=http://localhost:2380");
     assert!(dir.join("a.etcd/member").is_dir());
+    said(&dir, "etcdutl --data-dir restored snapshot restore b.db");
+    assert!(dir.join("restored/member").is_dir());
     said(&dir, "etcdutl defrag --data-dir default.etcd");
     let (code, _, error) = run(&dir, "etcdutl defrag --data-dir .");
     assert!(code == 1 && error.ends_with("is no data directory\n"), "{code}: {error}");

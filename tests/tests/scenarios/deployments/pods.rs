@@ -70,7 +70,7 @@ async fn kubesprays_environment_runs_kvorum() {
     let is_variable = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let variables: Vec<String> =
         environment.lines().filter(is_variable).map(str::to_owned).collect();
-    assert_eq!(variables.len(), 23);
+    assert_eq!(variables.len(), 24);
 
     let _process = node.start(&[], &variables);
     for address in ["127.0.0.1:2379", "10.0.0.10:2379"] {

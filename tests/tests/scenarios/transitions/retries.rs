@@ -93,9 +93,7 @@ async fn an_added_member_joins_after_starts_with_the_wrong_flags() {
     cluster.endpoint(0).put("key", "value").await.unwrap();
     let added = cluster.announce_member(false).await;
     start_and_kill(&mut cluster, added, &[NEW]).await;
-    cluster.launch_with(added, &[NEW, "--force-new-cluster"]);
-    assert_eq!(cluster.process(added).wait(END_TIME_MAX).code(), Some(1));
-    cluster.kill(added);
+    start_and_kill(&mut cluster, added, &[NEW, "--force-new-cluster"]).await;
     cluster.restart(added).await;
     assert_eq!(cluster.endpoint(added).get("key").await.unwrap().as_deref(), Some("value"));
 

@@ -1,0 +1,164 @@
+//! Settings that etcd 3.7 accepts and that have no effect there. They give a warning here, and never a refusal.
+//!
+//! | setting | has no effect |
+//! |---|---|
+//! | a variable or a key of an older etcd | if it asks for something missing, is invalid, or contradicts the present name |
+//! | settings of the bootstrap | on a member that has data |
+//! | an invalid setting of traces, TLS or compaction | while that feature is off |
+//! | an unknown option within `--auth-token` or the rotation of the log | always |
+//!
+//! On the command line etcd 3.7 refuses the flags of older versions, so the first row does not hold there.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+
+use super::bootstrap::InitialCluster;
+use super::etcd_only::{BOOTSTRAPPED, has_data};
+use super::flags::{FLAGS, Flag, Kind, TRACES, TRACES_ADDRESS, TRACES_RATE};
+use super::settings::{Remarks, Settings, parse_switch};
+use super::time::parse_time;
+use super::{auth, logs, security, traces};
+
+/// Flags for which etcd takes an empty value as the default.
+const EMPTY_IS_DEFAULT: [&str; 3] = ["auto-compaction-retention", "log-format", "log-level"];
+
+/// Flags for which etcd takes a negative value as zero.
+const NEGATIVE_IS_ZERO: [&str; 5] = [
+    "compaction-batch-limit",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-min-time",
+    "grpc-keepalive-timeout",
+    "watch-progress-notify-interval",
+];
+
+/// Flags of which one is set if a port or a connection to a peer may use TLS.
+const TLS_FLAGS: [&str; 6] = [
+    "auto-tls",
+    "cert-file",
+    "peer-auto-tls",
+    "peer-cert-file",
+    "peer-client-cert-file",
+    "peer-trusted-ca-file",
+];
+
+/// Removes or corrects the values of kvorum's flags that would be refused although they have no effect in etcd.
+pub(super) fn set_aside(settings: &mut Settings, remarks: &mut Remarks) {
+    for flag in EMPTY_IS_DEFAULT {
+        if settings.text(flag).is_none() {
+            settings.remove(flag);
+        }
+    }
+    for flag in NEGATIVE_IS_ZERO {
+        let amount = settings.text(flag).and_then(|text| text.strip_prefix('-'));
+        if amount.is_some_and(|amount| amount.parse::<u64>().is_ok() || parse_time(amount).is_ok())
+        {
+            settings.replace(flag, "0".to_owned());
+        }
+    }
+    let former = FLAGS.iter().filter_map(|flag| Some((flag.name, unused_former(flag, settings)?)));
+    let unused: Vec<_> = former.collect();
+    remove(unused, settings, remarks);
+    remove(invalid_and_unused(settings), settings, remarks);
+    remove_unknown_options(settings, remarks);
+}
+
+fn remove(unused: Vec<(&str, &str)>, settings: &mut Settings, remarks: &mut Remarks) {
+    for (flag, reason) in unused {
+        if let Some(source) = settings.remove(flag) {
+            remarks.ignore(&source, reason);
+        }
+    }
+}
+
+/// The reason to ignore a variable or a key that has the name of an older etcd.
+fn unused_former(flag: &Flag, settings: &Settings) -> Option<&'static str> {
+    let present = match flag.name {
+        "log-output" => "log-outputs",
+        "debug" => "debug",
+        name => name.strip_prefix("experimental-")?,
+    };
+    let value = settings.text(flag.name).filter(|_| !settings.is_on_command_line(flag.name))?;
+    let is_valid = match flag.kind {
+        Kind::Number => settings.number(flag.name).is_ok(),
+        Kind::Time => parse_time(value).is_ok(),
+        Kind::Switch => parse_switch(value).is_ok(),
+        Kind::Text | Kind::Urls => true,
+    };
+    if !is_valid {
+        return Some("its value is invalid, and etcd 3.7 does not read it");
+    }
+    let is_contradicted = settings.text_of(flag.kind, [present, flag.name]).is_err();
+    is_contradicted.then_some("the setting has another value under its present name")
+}
+
+/// The flags with an invalid value that nothing would read, each with the reason.
+fn invalid_and_unused(settings: &Settings) -> Vec<(&'static str, &'static str)> {
+    let is_on = |flag| settings.text(flag).is_some_and(|text| parse_switch(text) != Ok(false));
+    let mut unused = Vec::new();
+    let members = settings.text("initial-cluster").map(str::parse::<InitialCluster>);
+    if matches!(members, Some(Err(_))) && has_data(settings) {
+        unused.push(("initial-cluster", BOOTSTRAPPED));
+    }
+    if settings.switch_of(TRACES) == Ok(false) && traces::read(settings).is_err() {
+        let flags = TRACES_ADDRESS.into_iter().chain(TRACES_RATE);
+        unused.extend(flags.map(|flag| (flag, "tracing is off")));
+    }
+    if !is_on("auto-tls") && !is_on("peer-auto-tls") && security::validity(settings).is_err() {
+        unused.push(("self-signed-cert-validity", "no certificate is made automatically"));
+    }
+    if !TLS_FLAGS.into_iter().any(is_on) && security::has_unusable_suites(settings) {
+        unused.push(("cipher-suites", "nothing uses TLS"));
+    }
+    let pair = ["cert-file", "key-file"];
+    if settings.text(pair[0]).is_some() != settings.text(pair[1]).is_some()
+        && !serves_clients_with_tls(settings)
+    {
+        unused.extend(pair.map(|flag| (flag, "no URL for clients uses TLS")));
+    }
+    // etcd takes the nanoseconds for a number of revisions, which no store reaches.
+    let retention = settings.text("auto-compaction-retention").map(parse_time);
+    if settings.text("auto-compaction-mode") == Some("revision")
+        && matches!(retention, Some(Ok(time)) if time >= Duration::from_secs(1))
+    {
+        let reason = "the mode 'revision' needs a number, so history is not compacted";
+        unused.push(("auto-compaction-retention", reason));
+    }
+    unused
+}
+
+fn serves_clients_with_tls(settings: &Settings) -> bool {
+    let flags = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+    let lists = flags.into_iter().filter_map(|flag| settings.urls(flag).ok()?);
+    lists.flatten().any(|url| url.is_tls())
+}
+
+/// Removes unknown options from the flags that hold several.
+fn remove_unknown_options(settings: &mut Settings, remarks: &mut Remarks) {
+    let mut ignore = |flag: &str, name: &str| {
+        remarks.ignore(&format!("the option {name:?} of --{flag}"), "there is no such option");
+    };
+    if let Some(text) = settings.text("auth-token") {
+        let mut known = Vec::new();
+        for option in text.split(',') {
+            match option.split_once('=') {
+                Some((name, _)) if !known.is_empty() && !auth::JWT_OPTIONS.contains(&name) => {
+                    ignore("auth-token", name);
+                }
+                _ => known.push(option),
+            }
+        }
+        settings.replace("auth-token", known.join(","));
+    }
+    let rotation = settings.text(logs::ROTATION).map(serde_json::from_str::<Map<String, Value>>);
+    if let Some(Ok(mut options)) = rotation {
+        options.retain(|name, _| {
+            let is_known = logs::ROTATION_OPTIONS.contains(&name.to_ascii_lowercase().as_str());
+            if !is_known {
+                ignore(logs::ROTATION, name);
+            }
+            is_known
+        });
+        settings.replace(logs::ROTATION, Value::Object(options).to_string());
+    }
+}
