@@ -14,7 +14,7 @@
 //! | with a single core, or a quota of CPU time | polling would take the time of the work |
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -48,6 +48,8 @@ pub(crate) struct BusyPoll {
     until_micros: AtomicU64,
     /// Notified when polling begins.
     begun: Notify,
+    /// True while the process has a quota that it did not have at its start.
+    has_quota: AtomicBool,
 }
 
 /// The recent writes of clients.
@@ -66,13 +68,13 @@ pub(crate) struct OpenWrite<'a>(&'a BusyPoll);
 impl BusyPoll {
     /// `None` if polling is off, or this process has no CPU time to spare.
     pub(crate) fn of(operations: &Operations) -> Option<Arc<BusyPoll>> {
-        if operations.busy_poll != Some(true) {
-            return None;
-        }
-        let [status, stat] = ["/proc/self/status", "/proc/stat"].map(fs::read_to_string);
-        let usable_count = thread::available_parallelism().ok()?.get();
-        let has_spare_cores = has_spare_cores(usable_count, &status.ok()?, &stat.ok()?);
-        has_spare_cores.then(|| Arc::new(BusyPoll::new()))
+        let polls = operations.busy_poll == Some(true) && process_has_spare_cores();
+        polls.then(|| Arc::new(BusyPoll::new()))
+    }
+
+    /// Suspends polling while the process has no CPU time to spare.
+    pub(crate) fn follow_quota(&self) {
+        self.has_quota.store(!process_has_spare_cores(), Ordering::Relaxed);
     }
 
     fn new() -> BusyPoll {
@@ -81,6 +83,7 @@ impl BusyPoll {
             writes: Mutex::default(),
             until_micros: AtomicU64::new(0),
             begun: Notify::new(),
+            has_quota: AtomicBool::new(false),
         }
     }
 
@@ -92,7 +95,7 @@ impl BusyPoll {
 
     fn note(&self, now: Instant, event: fn(&mut Writes, Duration) -> bool) {
         let now = now.saturating_duration_since(self.epoch);
-        if !event(&mut self.writes.lock(), now) {
+        if !event(&mut self.writes.lock(), now) || self.has_quota.load(Ordering::Relaxed) {
             return;
         }
         let before = self.until_micros.swap(micros(now + WINDOW), Ordering::SeqCst);
@@ -164,6 +167,16 @@ impl Writes {
     fn wants_polling(&mut self, now: Duration) -> bool {
         self.last_event = now;
         self.score >= SCORE_MIN && now >= self.backoff_until
+    }
+}
+
+fn process_has_spare_cores() -> bool {
+    let [status, stat] = ["/proc/self/status", "/proc/stat"].map(fs::read_to_string);
+    match (thread::available_parallelism(), status, stat) {
+        (Ok(usable_count), Ok(status), Ok(stat)) => {
+            has_spare_cores(usable_count.get(), &status, &stat)
+        }
+        _ => false,
     }
 }
 
@@ -240,6 +253,14 @@ mod tests {
         busy_poll.note(busy_poll.epoch, |_, _| true);
         assert_eq!(begun.now_or_never(), Some(()), "it is woken when polling begins");
         assert!(!busy_poll.yield_core());
+    }
+
+    #[test]
+    fn polling_does_not_begin_under_a_new_quota() {
+        let busy_poll = BusyPoll::new();
+        busy_poll.has_quota.store(true, Ordering::Relaxed);
+        busy_poll.note(Instant::now(), |_, _| true);
+        assert_eq!(busy_poll.until_micros.load(Ordering::SeqCst), 0);
     }
 
     #[test]

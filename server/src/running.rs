@@ -27,7 +27,7 @@ use kvorum_types::MemberId;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::assembly::assemble;
@@ -39,7 +39,7 @@ use crate::dirs::Dirs;
 use crate::embedding::Pause;
 use crate::failure::{FatalError, StartError};
 use crate::grpc::{Context, Watches};
-use crate::memory::{MemoryLimit, MemoryMonitor};
+use crate::memory::{Memory, MemoryLimit, MemoryMonitor};
 use crate::metrics::{Metrics, MetricsThread, ObservedDisk, Pages, Sources, follow_leaders};
 use crate::parts::Parts;
 use crate::peer::{self, Acceptor, Host, PeerRx, PeerTransport, PeerTx};
@@ -49,6 +49,7 @@ use crate::socket::BoundListener;
 use crate::sockets::{Sockets, advertised, listen};
 use crate::space;
 use crate::threads::{END_TIME_MAX, WorkerThreads};
+use crate::traces::Exporter;
 use crate::{CoreMember, attributes, compactor, corruption, etcd_data, srv};
 
 /// Time limit for transferring the leadership during a shutdown, at the default election timeout of 1 s or less.
@@ -61,6 +62,9 @@ const DRAIN_TIME_MAX: Duration = Duration::from_millis(300);
 
 /// Time for requests still pending after that to receive their answer, `server stopped`.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// Interval at which the limits of the process's control group are read. They can change while it runs.
+const GROUP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Stop request for a member. Its value only ever increases.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -146,6 +150,7 @@ struct Running {
     http_urls: Vec<String>,
     checks_done: Arc<ChecksDone>,
     _memory_monitor: Option<MemoryMonitor>,
+    exporter: Option<Exporter>,
     metrics: MetricsThread,
     transfer_time_max: Duration,
 }
@@ -215,6 +220,7 @@ impl Running {
             http_urls: sockets.http_urls,
             checks_done: parts.checks_done.clone(),
             _memory_monitor: memory_monitor,
+            exporter: None,
             metrics,
             transfer_time_max: TRANSFER_TIME_MAX
                 .mul_f64(parts.config.election_timeout.as_secs_f64().max(1.0)),
@@ -232,9 +238,7 @@ impl Running {
         }
         let pages = running.serve(&parts, registry);
         running.spawn_background_tasks(&parts);
-        if let Some(tracer) = &parts.tracer {
-            running.metrics.spawn(tracer.clone().export());
-        }
+        running.spawn_on_metrics_thread(&parts);
         let advertised = advertised(&parts.config.advertise_client_urls, &running.endpoints);
         running.publish(parts.transport, (parts.config.name.clone(), advertised), ready_sender);
         let started = running.started(pages);
@@ -277,6 +281,26 @@ impl Running {
             config.corruption_checks,
             self.checks_done.clone(),
         ));
+    }
+
+    /// Starts the tasks that must not run beside consensus: the export of traces, and checks of the control group.
+    fn spawn_on_metrics_thread(&mut self, parts: &Parts) {
+        if let Some(tracer) = &parts.tracer {
+            let (exporter, exporting) = Exporter::new(tracer.clone());
+            self.metrics.spawn(exporting);
+            self.exporter = Some(exporter);
+        }
+        let (memory, busy_poll) = (parts.memory.clone(), parts.busy_poll.clone());
+        if memory.is_none() && busy_poll.is_none() {
+            return;
+        }
+        self.metrics.spawn(async move {
+            loop {
+                sleep(GROUP_CHECK_INTERVAL).await;
+                memory.iter().for_each(Memory::follow_available);
+                busy_poll.iter().for_each(|busy_poll| busy_poll.follow_quota());
+            }
+        });
     }
 
     async fn accept_peers(
@@ -349,6 +373,13 @@ impl Running {
         let _ = timeout(ANSWER_TIME_MAX, self.ports.drained()).await;
         self.ports.close_connections().await;
         self.peers.shutdown().await;
+        if let Some(exporter) = self.exporter.take() {
+            tokio::select! {
+                biased;
+                () = stop_requested(&mut stop, Stop::Now) => {}
+                () = exporter.flush() => {}
+            }
+        }
     }
 
     /// Stops accepting clients, and ends the watch streams, which would never end by themselves.

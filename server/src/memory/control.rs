@@ -17,7 +17,7 @@ use super::file::{self, SettingsFileError};
 use super::machine::Machine;
 use super::memory_limit::{MemoryLimit, MemoryLimitFigures};
 use super::memory_monitor::{MemoryMonitor, MonitorState, OwnProcess, Steps, Traffic};
-use super::rules::{LIMIT_BYTES_MIN, Rules, RulesError};
+use super::rules::{LIMIT_BYTES_MIN, Rules, RulesError, fitted};
 use crate::CoreMember;
 use crate::unix_time::unix_nanos;
 
@@ -200,6 +200,33 @@ impl Memory {
         let _ = self.0.monitor_state.applied.set(member.reader().applied_reader());
     }
 
+    /// Derives the limits again from the available memory, which may have changed.
+    pub(crate) fn follow_available(&self) {
+        // A change that is in flight reads the available memory itself.
+        let Some(_alone) = self.0.changes.try_lock() else { return };
+        let Some(memory_bytes) = self.0.resources.machine.memory_bytes() else { return };
+        let settings = self.0.current.lock().settings;
+        let usable = fitted(&settings, Some(memory_bytes));
+        let Ok(rules) = Rules::of(&usable, Some(memory_bytes)) else { return };
+        if self.0.rules.send_replace(rules) == rules {
+            return;
+        }
+        let Rules { soft_limit_bytes, hard_limit_bytes, .. } = rules;
+        self.0.resources.memory_limit.set_hard_limit(hard_limit_bytes);
+        tracing::info!(
+            memory_bytes,
+            soft_limit_bytes,
+            hard_limit_bytes,
+            "available memory changed"
+        );
+        if usable != settings {
+            tracing::warn!(
+                memory_bytes,
+                "a memory limit does not fit into the available memory, using its default; lower it before the next start"
+            );
+        }
+    }
+
     /// The detector of client activity.
     pub(crate) fn traffic(&self) -> &Traffic {
         &self.0.monitor_state.traffic
@@ -233,18 +260,17 @@ impl Memory {
     fn set_locked(&self, settings_change: &SettingsChange) -> Result<(), MemoryError> {
         settings_change.check()?;
         let current = *self.0.current.lock();
-        let settings = match settings_change.arena {
-            // Settings of a single arena are not remembered.
-            Some(_) => current.settings,
-            None => current.settings.overlaid(&settings_change.settings),
-        };
-        let rules = Rules::of(&settings, self.0.resources.machine.memory_bytes())?;
+        // Settings of a single arena are not remembered.
+        let new = settings_change.arena.map_or(settings_change.settings, |_| Settings::default());
+        let settings = current.settings.overlaid(&new);
+        let memory_bytes = self.0.resources.machine.memory_bytes();
+        let rules =
+            Rules::of(&fitted(&current.settings, memory_bytes).overlaid(&new), memory_bytes)?;
         let change = Change { arena: settings_change.arena, ..settings_change.settings.change() };
         change.check().map_err(HeapError::from)?;
         let mut persisted = current.persisted;
         if settings_change.persist {
             let kept = persisted.unwrap_or_default().overlaid(&settings_change.settings);
-            let memory_bytes = self.0.resources.machine.memory_bytes();
             let next = at_start(&self.0.flags, Some(&kept), memory_bytes);
             Rules::of(&next, memory_bytes).map_err(MemoryError::NextStart)?;
             if let Err(error) = self.write(Some(&kept)) {
@@ -488,6 +514,27 @@ mod tests {
         set(&memory, limits(Some(100), Some(100)), true).unwrap();
         let (memory, _memory_monitor) = site.start(&flags, 1000).unwrap();
         assert_eq!(memory.state().unwrap().rules.hard_limit_bytes, Some(100 * MIB));
+    }
+
+    #[test]
+    fn limits_follow_a_control_group_that_changes() {
+        let site = TestMachine::new();
+        let (memory, _memory_monitor) = site.start(&Settings::default(), 4000).unwrap();
+        for dir in ["proc/self", "sys/fs/cgroup"] {
+            std::fs::create_dir_all(site.system.path().join(dir)).unwrap();
+        }
+        let write = |path, text: String| std::fs::write(site.system.path().join(path), text);
+        write("proc/self/cgroup", "0::/\n".to_owned()).unwrap();
+        let hard_mib = |group_mib: u64| {
+            write("sys/fs/cgroup/memory.max", (group_mib * MIB).to_string()).unwrap();
+            memory.follow_available();
+            memory.state().unwrap().rules.hard_limit_bytes.unwrap() / MIB
+        };
+        assert_eq!([400, 2000].map(hard_mib), [300, 1500]);
+        set(&memory, limits(Some(800), Some(900)), false).unwrap();
+        assert_eq!([1000, 400].map(hard_mib), [900, 300]);
+        set(&memory, Settings { quiet_purge_ms: Some(0), ..Settings::default() }, false).unwrap();
+        assert_eq!(hard_mib(1000), 900);
     }
 
     #[test]

@@ -107,6 +107,17 @@ impl Rules {
     }
 }
 
+/// Valid settings without the limits that no longer fit into the available memory. Those get their defaults.
+pub(super) fn fitted(settings: &Settings, memory_bytes: Option<u64>) -> Settings {
+    let bytes_max = memory_bytes.unwrap_or(u64::MAX);
+    let hard_limit_bytes = settings.hard_limit_bytes.filter(|bytes| *bytes <= bytes_max);
+    let settings = Settings { hard_limit_bytes, ..*settings };
+    match Rules::of(&settings, memory_bytes) {
+        Ok(_) => settings,
+        Err(_) => Settings { soft_limit_bytes: None, ..settings },
+    }
+}
+
 fn quiet_purge(milliseconds: Option<u64>) -> Result<Option<Duration>, RulesError> {
     let Some(milliseconds) = milliseconds else { return Ok(Some(QUIET_PURGE)) };
     let time = Duration::from_millis(milliseconds);

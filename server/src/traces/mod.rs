@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use crate::config::TraceOptions;
+pub(crate) use export::Exporter;
 use messages::Span;
 use parent::Parent;
 

@@ -1,7 +1,10 @@
 //! Traces of requests, as a collector of OpenTelemetry gets them.
 
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb::kv_client::KvClient;
 use kvorum_proto::api::etcdserverpb::{PutRequest, RangeRequest};
@@ -9,10 +12,11 @@ use kvorum_server::Server;
 use kvorum_server::config::TraceOptions;
 use prost::Message;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::server::{Grpc, NamedService, UnaryService};
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
@@ -25,6 +29,9 @@ struct Export {
 
 #[derive(Clone, PartialEq, Message)]
 struct Resource {
+    /// The encoded attributes.
+    #[prost(bytes = "vec", tag = "1")]
+    attributes: Vec<u8>,
     #[prost(message, repeated, tag = "2")]
     scopes: Vec<Scope>,
 }
@@ -51,9 +58,13 @@ struct Span {
     ended: u64,
 }
 
-/// A collector that passes on the spans it gets.
+/// A collector that passes on the requests it gets.
 #[derive(Clone)]
-struct Collector(mpsc::UnboundedSender<Span>);
+struct Collector {
+    requests: mpsc::UnboundedSender<Request<Export>>,
+    /// True if the next request is refused.
+    is_down: Arc<AtomicBool>,
+}
 
 impl NamedService for Collector {
     const NAME: &'static str = "opentelemetry.proto.collector.trace.v1.TraceService";
@@ -82,13 +93,48 @@ impl UnaryService<Export> for Collector {
     type Future = BoxFuture<Response<()>, Status>;
 
     fn call(&mut self, request: Request<Export>) -> Self::Future {
-        let scopes =
-            request.into_inner().resources.into_iter().flat_map(|resource| resource.scopes);
-        for span in scopes.flat_map(|scope| scope.spans) {
-            self.0.send(span).unwrap();
+        if self.is_down.swap(false, Ordering::Relaxed) {
+            return Box::pin(async { Err(Status::unavailable("restarting")) });
         }
+        self.requests.send(request).unwrap();
         Box::pin(async { Ok(Response::new(())) })
     }
+}
+
+/// A member that sends traces, and its collector.
+struct Traced {
+    server: Server,
+    kv: KvClient<Channel>,
+    collector: Server,
+    requests: mpsc::UnboundedReceiver<Request<Export>>,
+}
+
+impl Traced {
+    /// With `is_down` the collector refuses its first request.
+    async fn start(mut options: TraceOptions, is_down: bool) -> Traced {
+        let (sender, requests) = mpsc::unbounded_channel();
+        let service = Collector { requests: sender, is_down: Arc::new(is_down.into()) };
+        let collector = Server::builder().in_memory().add_service(service).start().await.unwrap();
+        options.address = collector.endpoints()[0].strip_prefix("http://").unwrap().to_owned();
+        let server = Server::builder().in_memory().traces(options).start().await.unwrap();
+        server.ready().await.unwrap();
+        let channel = Endpoint::from_shared(server.endpoints()[0].clone()).unwrap().connect_lazy();
+        Traced { server, kv: KvClient::new(channel), collector, requests }
+    }
+
+    async fn put(&mut self) {
+        self.kv.put(traced(PutRequest { key: "a".into(), ..PutRequest::default() })).await.unwrap();
+    }
+}
+
+/// The next request that the collector takes.
+async fn next(requests: &mut mpsc::UnboundedReceiver<Request<Export>>) -> Request<Export> {
+    timeout(Duration::from_secs(60), requests.recv()).await.expect("spans arrive").unwrap()
+}
+
+fn spans(request: Request<Export>) -> Vec<Span> {
+    let scopes = request.into_inner().resources.into_iter().flat_map(|resource| resource.scopes);
+    scopes.flat_map(|scope| scope.spans).collect()
 }
 
 const CLIENTS_SPAN: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -101,15 +147,8 @@ fn traced<T>(message: T) -> Request<T> {
 
 #[tokio::test]
 async fn a_traced_request_shows_what_it_waited_for() {
-    let (sender, mut spans) = mpsc::unbounded_channel();
-    let collector =
-        Server::builder().in_memory().add_service(Collector(sender)).start().await.unwrap();
-    let mut options = TraceOptions::default();
-    options.address = collector.endpoints()[0].strip_prefix("http://").unwrap().to_owned();
-    let server = Server::builder().in_memory().traces(options).start().await.unwrap();
-    server.ready().await.unwrap();
-    let channel = Endpoint::from_shared(server.endpoints()[0].clone()).unwrap().connect_lazy();
-    let mut kv = KvClient::new(channel);
+    let Traced { server, mut kv, collector, mut requests } =
+        Traced::start(TraceOptions::default(), false).await;
     let put = PutRequest { key: "a".into(), value: "1".into(), ..PutRequest::default() };
     let range = RangeRequest { key: "a".into(), ..RangeRequest::default() };
     // Nobody asked for this one to be traced.
@@ -119,7 +158,7 @@ async fn a_traced_request_shows_what_it_waited_for() {
 
     let mut found = Vec::new();
     while found.len() < 7 {
-        found.push(spans.recv().await.unwrap());
+        found.extend(spans(next(&mut requests).await));
     }
     let names: Vec<&str> = found.iter().map(|span| span.name.as_str()).collect();
     let wanted = [
@@ -141,4 +180,30 @@ async fn a_traced_request_shows_what_it_waited_for() {
     }
     server.stop().await.unwrap();
     collector.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn spans_are_sent_again_with_their_attributes_and_headers() {
+    let pairs = |pairs: &[(&str, &str)]| {
+        pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    };
+    let mut options = TraceOptions::default();
+    options.resource_attributes = pairs(&[("zone", "north"), ("service.name", "overridden")]);
+    options.headers = pairs(&[("X-Key", "secret")]);
+    let mut traced = Traced::start(options, true).await;
+    traced.put().await;
+    let request = next(&mut traced.requests).await;
+    assert_eq!(request.metadata().get("x-key").unwrap(), "secret");
+    let attributes = String::from_utf8_lossy(&request.get_ref().resources[0].attributes);
+    let found = ["north", "etcd", "overridden"].map(|value| attributes.contains(value));
+    assert_eq!(found, [true, true, false], "{attributes}");
+    assert_eq!(spans(request)[0].name, "etcdserverpb.KV/Put");
+}
+
+#[tokio::test]
+async fn a_member_that_stops_sends_its_last_spans() {
+    let mut traced = Traced::start(TraceOptions::default(), false).await;
+    traced.put().await;
+    traced.server.stop().await.unwrap();
+    assert_eq!(spans(next(&mut traced.requests).await)[0].name, "etcdserverpb.KV/Put");
 }
