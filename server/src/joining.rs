@@ -54,7 +54,7 @@ pub enum JoinError {
         /// The member's id.
         id: MemberId,
     },
-    /// The cluster has more learners than `--max-learners` of this member.
+    /// Never returned: the member that adds a learner applies its own `--max-learners`.
     #[error("membership: too many learner members in cluster: {count}, --max-learners is {most}")]
     TooManyLearners {
         /// Number of learners.
@@ -92,11 +92,6 @@ pub(crate) fn find_self<'a>(
         let urls = urls.iter().map(ServerUrl::as_str).collect::<Vec<_>>().join(" ");
         return Err(JoinError::NoMatch { members: members(), id: MemberId::default(), urls });
     };
-    let most = config.membership.max_learners;
-    let count = found.iter().filter(|member| member.is_learner).count();
-    if count > most {
-        return Err(JoinError::TooManyLearners { count, most });
-    }
     Ok(own)
 }
 
@@ -172,12 +167,6 @@ mod tests {
                 "error validating peerURLs {members}: PeerURLs: no match found for existing member (b, \
                  [http://10.0.0.2:1 http://10.0.0.2:3])"
             )
-        );
-        let mut learners = cluster();
-        learners.iter_mut().for_each(|member| member.is_learner = true);
-        assert_eq!(
-            refusal("c", LISTED, &learners),
-            "membership: too many learner members in cluster: 3, --max-learners is 1"
         );
     }
 }
