@@ -19,7 +19,7 @@ use super::reads::{self, Size};
 use super::reply::frame;
 use crate::corruption::Comparison;
 use crate::errors::CallError;
-use crate::version::VERSIONS;
+use crate::version::{self, VERSIONS};
 
 /// The status of this member. Works without a leader.
 pub(super) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -51,7 +51,7 @@ pub(super) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
         raft_applied_index: shown_index(status.applied_index),
         errors,
         is_learner: context.is_learner(),
-        storage_version: VERSIONS.storage.to_owned(),
+        storage_version: version::reported(downgrade.is_some()).storage.to_owned(),
         db_size_quota: quota_bytes(context),
         downgrade_info: Some(DowngradeInfo {
             enabled: downgrade.is_some(),
