@@ -7,6 +7,9 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command};
 
+/// The flags without a value that `kvorum` reads for the commands that it runs.
+const SERVER_SWITCHES: [&str; 2] = ["skip-hash-check", "mark-compacted"];
+
 /// The place of a command's name on the command line.
 struct Found {
     /// The names of the command and of the commands above it, below the root.
@@ -85,11 +88,15 @@ fn takes_next(path: &[&Command], word: &str) -> Option<bool> {
     // A switch has its value behind an equals sign, if it has one.
     let is_switch = Arg::is_require_equals_set;
     if let Some(name) = word.strip_prefix("--") {
-        return match name.split_once('=') {
+        let known = match name.split_once('=') {
             Some((name, _)) => find(&|arg| arg.get_long() == Some(name)).map(|_| false),
             None if name == "help" => Some(false),
             None => find(&|arg| arg.get_long() == Some(name)).map(|arg| !is_switch(arg)),
         };
+        // Such a command passes all flags on to `kvorum`, which checks them.
+        let passes_on = path.last()?.get_arguments().any(Arg::is_trailing_var_arg_set);
+        return known
+            .or(passes_on.then(|| !name.contains('=') && !SERVER_SWITCHES.contains(&name)));
     }
     // Several letters may stand together, the last one with its value: `-iwjson`.
     let mut letters = word.strip_prefix('-')?.chars();

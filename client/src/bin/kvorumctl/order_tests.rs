@@ -36,6 +36,14 @@ fn each_command(visit: &mut dyn FnMut(&[&str], &[&Command])) {
 }
 
 #[test]
+fn the_flags_of_a_restore_may_stand_in_front_of_its_name() {
+    let flags = ["--data-dir", "new", "--skip-hash-check", "--name=a"];
+    let (names, file) = (["snapshot", "restore"], ["backup"]);
+    let moved = names_first(&command(), line(&[&flags[..], &names, &file].concat()));
+    assert_eq!(moved, line(&[&names[..], &flags, &file].concat()));
+}
+
+#[test]
 fn every_flag_of_every_command_may_stand_in_front_of_its_name() {
     let mut flag_count = 0;
     each_command(&mut |names, path| {
