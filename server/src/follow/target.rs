@@ -148,8 +148,8 @@ impl Replica for Target {
     }
 
     async fn compact(&self, revision: i64) -> Result<()> {
-        let is_due =
-            self.reader().store().compact_revision() < revision && revision <= self.revision();
+        let is_due = self.reader().store().compact_revision().max(0) < revision
+            && revision <= self.revision();
         // After a take-over the history is the clients'.
         if !is_due || !self.phase().is_following {
             return Ok(());
