@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use kvorum_consensus::FatalError::Hung;
 use kvorum_consensus::{Lane, TransferError};
-use kvorum_metrics::Registry;
+use kvorum_metrics::{Gauge, Registry};
 use kvorum_proto::peer::DiscoverReply;
 use kvorum_types::MemberId;
 use tokio::runtime::{self, Handle};
@@ -59,6 +59,13 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_millis(800);
 
 /// Time that open requests may continue during a shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(300);
+
+/// Further time for writes that are still pending then, while there is a leader. Their clients could not tell whether they
+/// were applied. It grows with the election timeout too.
+const WRITES_TIME_MAX: Duration = Duration::from_millis(600);
+
+/// Interval at which pending writes are counted meanwhile.
+const WRITES_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Time for requests still pending after that to receive their answer, `server stopped`.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
@@ -152,7 +159,9 @@ struct Running {
     _memory_monitor: Option<MemoryMonitor>,
     exporter: Option<Exporter>,
     metrics: MetricsThread,
-    transfer_time_max: Duration,
+    pending_writes: Gauge,
+    /// The factor for the time limits of a shutdown: the election timeout in seconds, at least 1.
+    time_scale: f64,
 }
 
 impl Running {
@@ -222,8 +231,8 @@ impl Running {
             _memory_monitor: memory_monitor,
             exporter: None,
             metrics,
-            transfer_time_max: TRANSFER_TIME_MAX
-                .mul_f64(parts.config.election_timeout.as_secs_f64().max(1.0)),
+            pending_writes: parts.metrics.events.proposals_pending.clone(),
+            time_scale: parts.config.election_timeout.as_secs_f64().max(1.0),
         };
         let checks = parts.config.corruption_checks;
         let opened = match all_started {
@@ -406,7 +415,8 @@ impl Running {
 
     async fn transfer_and_drain(&mut self) {
         if self.member.status().is_leader {
-            match timeout(self.transfer_time_max, self.member.transfer_leadership(None)).await {
+            let time_max = TRANSFER_TIME_MAX.mul_f64(self.time_scale);
+            match timeout(time_max, self.member.transfer_leadership(None)).await {
                 Ok(Ok(())) => info!("handed over the leadership"),
                 // A single voter has nobody to transfer to, and a member that lost the leadership has nothing to
                 // transfer.
@@ -428,6 +438,12 @@ impl Running {
         }
         self.close();
         let _ = timeout(DRAIN_TIME_MAX, self.ports.drained()).await;
+        let writing = async {
+            while self.pending_writes.value() > 0 && self.member.status().leader.is_some() {
+                sleep(WRITES_INTERVAL).await;
+            }
+        };
+        let _ = timeout(WRITES_TIME_MAX.mul_f64(self.time_scale), writing).await;
     }
 }
 

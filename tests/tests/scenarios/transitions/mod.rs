@@ -4,4 +4,5 @@ mod logs;
 mod ports;
 mod replacements;
 mod retries;
+mod stops;
 mod waiting;
