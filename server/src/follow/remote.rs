@@ -18,8 +18,8 @@ use crate::relay::{API_VERSION, Accounts, EVERY_KEY, revision_request};
 /// Time limit for a call that reads all data.
 pub(super) const WORK_TIME_MAX: Duration = Duration::from_secs(600);
 /// Silence after which a connection is pinged, and the time for the answer. Servers allow a ping every 5 s.
-const PING_INTERVAL: Duration = Duration::from_secs(10);
-const PING_TIME_MAX: Duration = Duration::from_secs(5);
+const PING_INTERVAL: Duration = Duration::from_secs(6);
+const PING_TIME_MAX: Duration = Duration::from_secs(4);
 /// Number of keys in a sample.
 const SAMPLE_KEYS_MAX: i64 = 100;
 
@@ -37,7 +37,7 @@ pub(super) struct RemoteMember {
     pub(super) endpoint: Option<String>,
 }
 
-/// The number of keys at a revision, and the first of them without their values.
+/// The number of keys at a revision, and the first of them without their values and leases.
 pub(super) type Sample = (i64, Vec<KeyValue>);
 
 impl Remote {
@@ -170,7 +170,10 @@ impl Remote {
             keys_only: true,
             ..pb::RangeRequest::default()
         };
-        Ok(self.range(request).await?.map(|found| (found.count, found.kvs)))
+        // Versions of etcd differ in whether such a response has the leases.
+        let without_lease = |kv| KeyValue { lease: 0, ..kv };
+        let found = self.range(request).await?;
+        Ok(found.map(|found| (found.count, found.kvs.into_iter().map(without_lease).collect())))
     }
 
     /// The hash of all data up to a revision. None if that was compacted.

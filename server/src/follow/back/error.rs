@@ -45,6 +45,18 @@ pub(crate) enum BackError {
          --trusted-ca-file. Correct that, or remove the member; or give --force, and move the clients right after the take-over"
     )]
     MemberCannotRelay { name: String, reason: String },
+    #[error(
+        "the member {0} does not answer, so it could not pass requests on to the etcd: start it or remove it; or give --force, and move the clients right after the take-over"
+    )]
+    MemberIsDown(String),
+    #[error(
+        "--from and --to name the same cluster: --to needs the etcd that was restored from a copy"
+    )]
+    SameCluster,
+    #[error(
+        "{0} refuses writes with the alarm CORRUPT, as an etcd does after a take-over: restore a new etcd from a copy (--to FILE --follow). Nothing was changed there"
+    )]
+    TargetIsFenced(String),
     #[error("writes are not paused for this etcd")]
     NotPaused,
     #[error("the hand-over took too long; the kvorum takes writes again")]

@@ -3,6 +3,8 @@
 //! The password is no secret. Before and after, everybody may write to this etcd, and this keeps away only clients that
 //! already know its address. A user that everybody knows lets an interrupted run go on.
 
+use std::fmt;
+
 use kvorum_auth::{Change, ROOT, Rules, Secret};
 use kvorum_client::{Error, EtcdError};
 use tonic::Code;
@@ -72,6 +74,23 @@ impl Guard {
         etcd.checked(etcd.client.user_grant_role(ROOT, ROOT).await)?;
         etcd.checked(etcd.client.auth_enable().await)?;
         Ok((Guard::Closed, etcd.as_user(Some(user()))?))
+    }
+}
+
+impl fmt::Display for Guard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Guard::Closed => write!(
+                f,
+                "the etcd refuses clients until it has taken over; to give that up: etcdctl --user '{ROOT}:{PASSWORD}' auth disable"
+            ),
+            Guard::Open | Guard::OwnUsers => {
+                write!(
+                    f,
+                    "keep clients away from the etcd until it has taken over: they can write to it"
+                )
+            }
+        }
     }
 }
 

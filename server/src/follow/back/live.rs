@@ -11,7 +11,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use super::etcd::Etcd;
 use super::guard::{self, Guard};
 use super::members::Members;
-use super::precheck::{TargetState, check_target, check_users};
+use super::precheck::{TargetState, check_is_copy, check_target, check_users};
 use super::{BackError, SAVED, copy, file};
 use crate::config::{BackSettings, BackTarget, SourceSettings};
 use crate::follow::changes::{Changes, Revision};
@@ -77,6 +77,7 @@ async fn has_alarm(source: &Remote, expected: &[u64]) -> Result<bool> {
 async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result<()> {
     let (guard, signed_in) = Guard::find(&etcd).await?;
     let cluster = signed_in.cluster().await?;
+    check_is_copy(&source, &signed_in, cluster).await?;
     let members = Members::new(&source, &etcd, cluster, settings.source.user.clone());
     let is_fenced = has_alarm(&source, &[cluster, PAUSED.member.0, FOLLOWING.member.0]).await?;
     let has_taken_over = match source.corrupt_alarms().await?.contains(&FOLLOWING.member.0) {
@@ -90,10 +91,6 @@ async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result
         println!("the etcd has taken over already, and has revision {revision}");
         return Ok(());
     }
-    let (guard, signed_in) = guard.close(&source, signed_in).await?;
-    if guard != Guard::Closed {
-        eprintln!("keep clients away from the etcd until it has taken over: they can write to it");
-    }
     check_users(&source, &signed_in, guard).await?;
     let members = if is_fenced {
         eprintln!("an earlier take-over was interrupted, and nobody takes writes: finishing it");
@@ -101,6 +98,9 @@ async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result
     } else {
         members.prepare(settings.is_forced).await?
     };
+    // Nothing was changed in the etcd up to here.
+    let (guard, signed_in) = guard.close(&source, signed_in).await?;
+    eprintln!("{guard}");
     let mut follower = Follower::new(&source, Etcd::open(signed_in).await?, guard);
     let alarm = if members.is_some() { PAUSED.member.0 } else { cluster };
     let paused = follower.catch_up_and_pause(

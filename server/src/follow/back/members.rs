@@ -55,6 +55,9 @@ impl<'a> Members<'a> {
                     "warning: kvorum will pass no requests on, because {name} cannot: {reason}"
                 );
             }
+            Err(MigrateError::Back(BackError::MemberIsDown(name))) if is_forced => {
+                eprintln!("warning: kvorum will pass no requests on, because {name} is down");
+            }
             Err(error) => return Err(error),
         }
         Ok(None)
@@ -64,10 +67,8 @@ impl<'a> Members<'a> {
     pub(super) async fn set_upstream(&self) -> Result<Vec<Remote>> {
         let mut members = Vec::new();
         for RemoteMember { name, endpoint } in self.source.members().await? {
+            let Some(endpoint) = endpoint else { return Err(BackError::MemberIsDown(name).into()) };
             let refused = |reason| BackError::MemberCannotRelay { name, reason }.into();
-            let Some(endpoint) = endpoint else {
-                return Err(refused("it does not answer".to_owned()));
-            };
             let member = self.source.at(&endpoint)?;
             match self.tell(&member).await {
                 Err(MigrateError::Call { source, .. }) if source.code() != Code::Unimplemented => {

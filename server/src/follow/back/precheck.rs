@@ -1,5 +1,7 @@
 //! Checks of the etcd that is to follow, before anything is changed there.
 
+use kvorum_auth::ROOT;
+
 use super::BackError;
 use super::guard::Guard;
 use crate::follow::error::{MigrateError, Result};
@@ -12,6 +14,18 @@ pub(super) enum TargetState {
     Follows,
     /// It has taken over, and has this revision.
     HasTakenOver(i64),
+}
+
+/// Fails for the two clusters that have the kvorum's data and are no copy of it: itself, and the etcd that it has taken over
+/// from. `cluster` is the id of `etcd`.
+pub(super) async fn check_is_copy(source: &Remote, etcd: &Remote, cluster: u64) -> Result<()> {
+    if source.cluster().await? == cluster {
+        return Err(BackError::SameCluster.into());
+    }
+    match etcd.corrupt_alarms().await?.is_empty() {
+        true => Ok(()),
+        false => Err(BackError::TargetIsFenced(etcd.endpoints()).into()),
+    }
 }
 
 /// Finds out if the etcd has taken over from a kvorum that `is_fenced`. Fails if the etcd is no copy of the kvorum: this
@@ -45,8 +59,9 @@ pub(super) async fn check_target(
 /// Fails unless the etcd has the users and roles of the kvorum, besides those of its guard.
 pub(super) async fn check_users(source: &Remote, etcd: &Remote, guard: Guard) -> Result<()> {
     let (ours, mut theirs) = (source.accounts().await?, etcd.accounts().await?);
-    if guard == Guard::Closed {
-        theirs.users.clear();
+    // An interrupted run may have added the guard's user, and not enabled authentication.
+    if guard != Guard::OwnUsers && ours.users.is_empty() {
+        theirs.users.remove(ROOT);
         theirs.state.is_enabled = false;
     }
     // Only the revision shows a new password.

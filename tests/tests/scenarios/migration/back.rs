@@ -113,6 +113,20 @@ async fn a_copy_with_other_users_does_not_take_over() {
     source.put("a", "1").await.unwrap();
 }
 
+/// Regression: the command enabled authentication there, and so locked everybody out.
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_the_kvorum_itself_nor_the_cluster_that_it_came_from_is_changed() {
+    let cluster = Cluster::of(1).start().await;
+    let old = cluster.endpoint(0);
+    let kvorum = Follower::started(&old).await;
+    assert!(kvorum.ask("take-over --force").status.success());
+    for (target, reason) in [(&kvorum.endpoint, "the same cluster"), (&old, "refuses writes")] {
+        let refused = back(&kvorum.endpoint, target.url(), "--yes");
+        assert!(text(&refused.stderr).contains(reason), "{refused:?}");
+        target.get("a").await.expect("its clients are not locked out");
+    }
+}
+
 /// An embedded member passes nothing on, so it is fenced.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_follows_and_takes_over_with_equal_revisions() {
