@@ -21,7 +21,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::error::{MigrateError, Result};
-use super::progress::ProgressTracker;
 use crate::config::{FollowAction, FollowRequest};
 
 /// The name of the socket.
@@ -83,10 +82,9 @@ impl TakeOver {
         self.operator.clone().expect("the request has not ended")
     }
 
-    /// True if the asking process is gone, although it has to stop the etcd.
+    /// True if the asking process is gone. Call it before [`TakeOver::stop_etcd`].
     pub(super) fn is_abandoned(&mut self) -> bool {
-        self.options.stops_etcd
-            && self.stopped.try_recv() != Err(oneshot::error::TryRecvError::Empty)
+        self.stopped.try_recv() != Err(oneshot::error::TryRecvError::Empty)
     }
 
     /// Has the asking process run its command. Returns when that has ended, or the process is gone.
@@ -142,6 +140,9 @@ fn enqueue(requests: &mpsc::Sender<TakeOver>, request: TakeOver) {
     }
 }
 
+/// Returns the answer to `status`.
+pub(super) type Status = Arc<dyn Fn() -> String + Send + Sync>;
+
 /// The open socket.
 pub(super) struct Control {
     socket: SocketPath,
@@ -152,7 +153,7 @@ impl Control {
     /// Opens the socket, and passes on each request to take over.
     pub(super) fn open(
         data_dir: &Path,
-        progress: Arc<ProgressTracker>,
+        status: Status,
         take_overs: &TakeOvers,
     ) -> io::Result<Control> {
         let requests = take_overs.sender.clone();
@@ -168,7 +169,7 @@ impl Control {
             loop {
                 match listener.accept().await {
                     Ok((stream, _)) => {
-                        tokio::spawn(answer(stream, progress.clone(), requests.clone()));
+                        tokio::spawn(answer(stream, status.clone(), requests.clone()));
                     }
                     Err(_) => sleep(ACCEPT_PAUSE).await,
                 }
@@ -185,11 +186,7 @@ impl Drop for Control {
     }
 }
 
-async fn answer(
-    mut stream: UnixStream,
-    progress: Arc<ProgressTracker>,
-    requests: mpsc::Sender<TakeOver>,
-) {
+async fn answer(mut stream: UnixStream, status: Status, requests: mpsc::Sender<TakeOver>) {
     let (mut from_operator, mut to_operator) = stream.split();
     let request = timeout(REQUEST_TIME_MAX, read_line(&mut from_operator)).await;
     let request = request.ok().flatten().unwrap_or_default();
@@ -204,7 +201,7 @@ async fn answer(
         }
         _ => {
             let answer = match request.as_str() {
-                "status" => format!("{}\n{DONE}\n", progress.current()),
+                "status" => format!("{}\n{DONE}\n", status()),
                 _ => format!("{FAILED}unknown request\n"),
             };
             return drop(to_operator.write_all(answer.as_bytes()).await);

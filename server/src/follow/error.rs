@@ -95,10 +95,18 @@ pub(crate) enum MigrateError {
     Undecided,
     #[error("another take-over is in progress")]
     Busy,
-    #[error("this member has taken over already")]
-    TakenOver,
-    #[error("the leader has changed, or the connection to the etcd was lost: run this again")]
+    #[error("this cluster follows no etcd: see `kvorum migrate status`")]
+    NotFollowing,
+    #[error(
+        "this member is a learner: take over at a voter, or promote it first (kvorumctl member promote)"
+    )]
+    Learner,
+    #[error(
+        "the leader has changed, perhaps for another take-over, or the etcd was lost: run this again if `kvorum migrate status` still says `following`"
+    )]
     Interrupted,
+    #[error("the command was ended before the pause")]
+    Abandoned,
     #[error(transparent)]
     Back(#[from] super::back::BackError),
     #[error("{}: {source}", .path.display())]
@@ -116,6 +124,12 @@ impl MigrateError {
 
     pub(super) fn setup(error: impl std::fmt::Display) -> MigrateError {
         MigrateError::Setup(error.to_string())
+    }
+
+    /// True if a cluster has refused the migration's user.
+    pub(super) fn is_denial(&self) -> bool {
+        use EtcdError::{AuthFailed, PermissionDenied, UserEmpty};
+        matches!(self, MigrateError::Call { source, .. } if matches!(source.etcd(), Some(AuthFailed | PermissionDenied | UserEmpty)))
     }
 
     /// True if the member has to start again from another backup of the etcd.

@@ -91,7 +91,11 @@ impl ProgressTracker {
     }
 
     pub(super) fn set_following(&self, is_following: bool) {
-        self.0.lock().has_taken_over = !is_following;
+        let mut state = self.0.lock();
+        state.has_taken_over = !is_following;
+        if !is_following {
+            state.samples.clear();
+        }
     }
 
     pub(super) fn current(&self) -> Progress {

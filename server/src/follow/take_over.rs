@@ -40,6 +40,7 @@ pub(super) async fn prepare(
     operator: Reporter,
 ) -> Result<Prepared> {
     let Follower { source, target, progress, data_dir } = *follower;
+    progress.record(source.revision(false).await?, target.revision());
     operator.report(progress.current().to_string());
     target.check_alarms()?;
     let check_clients = async || {
@@ -79,7 +80,7 @@ impl Follower<'_> {
         let nearing = timeout(LAG_TIME_MAX, self.reduce_lag(changes)).await;
         nearing.map_err(|_| MigrateError::TooSlow(self.progress.current()))??;
         if request.is_abandoned() {
-            return Err(MigrateError::Interrupted);
+            return Err(MigrateError::Abandoned);
         }
         let (begun, fence) = (Instant::now(), fence::new_id(target.cluster()));
         let finishing = timeout(PAUSE_MAX, self.finish(changes, fence, &prepared)).await;
@@ -87,7 +88,10 @@ impl Follower<'_> {
             Ok(history) => history,
             // Only this attempt could make use of its fence, so it may be lifted without a quorum.
             Err(error) if self.source.end_alarm(fence).await.is_ok() => {
-                return Err(MigrateError::RolledBack(Box::new(error)));
+                return Err(match error {
+                    MigrateError::NotLeader => MigrateError::Interrupted,
+                    error => MigrateError::RolledBack(Box::new(error)),
+                });
             }
             Err(error) => return Err(MigrateError::StillFenced(Box::new(error))),
         };

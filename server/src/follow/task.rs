@@ -11,6 +11,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kvorum_machine::{Alarm, AlarmKind};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
@@ -18,14 +19,14 @@ use tracing::{debug, info, warn};
 use super::control::{Control, TakeOver, TakeOvers};
 use super::error::{MigrateError, Result};
 use super::follower::Follower;
-use super::progress::ProgressTracker;
+use super::progress::{Progress, ProgressTracker};
 use super::remote::Remote;
 use super::source::Source;
 use super::take_over::PAUSE_MAX;
 use super::target::Target;
 use super::{back, origin};
 use crate::config::{MemberOptions, SourceSettings};
-use crate::relay::{Order, Phase, Relay, UpstreamSlot};
+use crate::relay::{Order, Phase, Relay, UpstreamSlot, is_migration_alarm};
 use crate::{CoreMember, Server};
 
 /// Interval at which the phase is looked at during a migration.
@@ -36,6 +37,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const ABANDONED_PAUSE: Duration = PAUSE_MAX.saturating_add(Duration::from_secs(5));
 /// Number of times that a member asks for the leadership.
 const LEADERSHIP_REQUESTS_MAX: usize = 5;
+
+/// The status of a cluster that neither follows nor takes writes.
+const FENCED: &str = "follows no etcd, and refuses writes: it has handed over with --force, or see `kvorumctl alarm list`";
 
 /// The migration of one member.
 pub(super) struct Task<'a> {
@@ -107,6 +111,8 @@ impl Task<'_> {
                 match self.follow().await {
                     Ok(()) => {}
                     Err(MigrateError::NotLeader) => sleep(LOOK_INTERVAL).await,
+                    // Waiting does not help a member whose flags lack the right user.
+                    Err(error) if error.is_denial() && !self.has_connected() => return Err(error),
                     Err(error @ MigrateError::Call { .. }) => {
                         warn!(%error, "lost the connection to the etcd that this member follows, trying again");
                         self.take_overs.refuse_waiting(&error);
@@ -118,7 +124,7 @@ impl Task<'_> {
             }
             tokio::select! {
                 Some(order) = orders.recv() => self.carry_out(order).await,
-                request = self.take_overs.next() => request.finish(Err(MigrateError::TakenOver)),
+                request = self.take_overs.next() => request.finish(Err(MigrateError::NotFollowing)),
                 () = sleep(LOOK_INTERVAL), if self.relay.is_armed() => self.end_abandoned_pause().await,
             }
         }
@@ -147,7 +153,14 @@ impl Task<'_> {
     pub(super) fn open_control(&mut self) -> Result<()> {
         if self.control.is_none() {
             let data_dir = &self.options.config.data_dir;
-            let opened = Control::open(data_dir, self.progress.clone(), &self.take_overs);
+            let (progress, reader) = (self.progress.clone(), self.member.reader().clone());
+            let is_fence =
+                |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && !is_migration_alarm(alarm);
+            let status = move || match progress.current() {
+                Progress::TakenOver if reader.alarms().iter().any(is_fence) => FENCED.to_owned(),
+                progress => progress.to_string(),
+            };
+            let opened = Control::open(data_dir, Arc::new(status), &self.take_overs);
             self.control = Some(opened.map_err(MigrateError::of_file(data_dir))?);
         }
         Ok(())
@@ -191,6 +204,9 @@ impl Task<'_> {
 
     /// Gets the leadership for a take-over, which the member then finds as its next request.
     async fn ask_to_lead(&mut self, request: TakeOver) {
+        if self.member.status().is_learner {
+            return request.finish(Err(MigrateError::Learner));
+        }
         request.reporter().report("asking for the leadership of the new cluster");
         for _ in 0..LEADERSHIP_REQUESTS_MAX {
             let member = self.member.clone();
@@ -231,6 +247,11 @@ impl Task<'_> {
                 "a migration has left writes paused, and this cluster takes them again: run the command again if it was `kvorum migrate back`"
             );
         }
+    }
+
+    /// True if the etcd has accepted this member's user: in this run, or at the order of a hand-over.
+    fn has_connected(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.is_connected() || source.is_way_back)
     }
 
     /// True if this member alone can start again from a new backup.

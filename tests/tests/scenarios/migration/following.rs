@@ -2,6 +2,8 @@
 //! `tests/compat/take-overs` does the same with etcds under load.
 
 use std::fs;
+use std::io::Write;
+use std::os::unix::net::UnixStream;
 use std::process::Stdio;
 
 use kvorum_client::WatchOptions;
@@ -11,6 +13,7 @@ use kvorum_proto::errors::EtcdError;
 use kvorum_testkit::{Cluster, Endpoint, Port, eventually};
 
 use super::follower::Follower;
+use crate::tls::member::logged;
 
 pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -187,6 +190,22 @@ async fn the_command_that_stops_the_source_runs_in_the_pause_and_its_failure_is_
     assert_eq!(ended.status.code(), Some(3), "{ended:?}");
     assert!(text(&ended.stderr).contains("has taken over, but"), "{ended:?}");
     assert_eq!(source.get("waited").await.unwrap(), None);
+}
+
+/// Regression: Ctrl-C ended the command, and the take-over went on unseen.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_take_over_whose_command_is_gone_before_the_pause_is_aborted() {
+    let cluster = Cluster::of(1).start().await;
+    let source = cluster.endpoint(0);
+    let new = Follower::started(&source).await;
+    let process = new.process.as_ref().unwrap();
+    process.pause();
+    let mut command = UnixStream::connect(new.data_dir().join("migrate.sock")).unwrap();
+    command.write_all(b"take-over\n").unwrap();
+    drop(command);
+    process.resume();
+    logged(process, &["the command was ended before the pause"]).await;
+    source.put("a", "1").await.expect("the source is not fenced");
 }
 
 /// Regression: an etcd has no hash at the revision of its compaction, so the take-over was refused.
