@@ -62,9 +62,16 @@ take-overs: ## Moves a running etcd to kvorum and back N times, while clients wr
 	tests/compat/fetch-etcd
 	tests/compat/take-overs $(N)
 
-kubernetes: ## Runs the storage tests of Kubernetes' API server on kvorum in place of etcd (needs Go).
+kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real control plane to it and back (needs Go and micromamba).
 	$(CARGO) build --workspace --bins
 	tests/kubernetes/run
+	tests/kubernetes/moves
+
+.PHONY: kubeadm
+
+kubeadm: ## Types the steps for kubeadm in docs/kubernetes.md, with the real kubeadm, as root (needs micromamba).
+	$(CARGO) build --workspace --bins
+	tests/kubernetes/kubeadm
 
 bench-peer: ## Measures kvorum beside a real etcd and prints the table of ratios.
 	tests/bench/peer
