@@ -107,7 +107,7 @@ class Site:
         deadline = time.monotonic() + READY_SECONDS_MAX
         while (done := self.attempt(*words, at=at, stdin=stdin)).returncode != 0:
             member = at or self.members[0]
-            if time.monotonic() > deadline or member.process.poll() is not None:
+            if time.monotonic() > deadline or member.process is None or member.process.poll() is not None:
                 sys.exit(f"etcdctl {words}: {done.stderr}\n{member.log_tail()}")
             time.sleep(RETRY_SECONDS)
         return done.stdout
@@ -156,7 +156,7 @@ class Site:
         backup = self.members[0].folder / "backup.db"
         self.do("snapshot", "save", backup)
         self.stop(signal.SIGKILL)
-        return backup
+        return pathlib.Path(backup)
 
     def state(self) -> State:
         """The state of the cluster, whose members must hold the same keys."""
