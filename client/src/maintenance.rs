@@ -96,6 +96,18 @@ impl Client {
     }
 
     /// Raises an alarm. While the alarm CORRUPT stands, the cluster refuses every write.
+    ///
+    /// ```no_run
+    /// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
+    /// use kvorum_client::api::etcdserverpb::{AlarmMember, AlarmType};
+    ///
+    /// let read_only = AlarmMember { member_id: 0, alarm: AlarmType::Corrupt.into() };
+    /// client.alarm_raise(read_only).await?;
+    /// // ... work while nothing changes ...
+    /// client.alarm_disarm(read_only).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn alarm_raise(&self, alarm: AlarmMember) -> Result<AlarmResponse, Error> {
         self.alarm(AlarmAction::Activate, alarm).await
     }

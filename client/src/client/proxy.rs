@@ -14,6 +14,21 @@ impl Client {
     /// Sends an encoded request to the method at `path`, such as `/etcdserverpb.KV/Put`, and returns the encoded response.
     /// `class` decides whether it may be sent again. A method with streams gets this one request, and its first response
     /// counts. Namespaces and ordered reads do not apply.
+    ///
+    /// ```no_run
+    /// # async fn example(client: kvorum_client::Client, token: &[u8], put: bytes::Bytes) -> Result<(), kvorum_client::Error> {
+    /// use kvorum_client::Error;
+    /// use kvorum_client::retry::Class;
+    ///
+    /// let upstream = client.with_api_version("my-proxy").failing_fast();
+    /// let caller = upstream.on_behalf_of(Some(token))?;
+    /// match caller.call_encoded("/etcdserverpb.KV/Put", Class::Once, put).await {
+    ///     Err(Error::Unreachable { reasons }) => println!("never sent: {reasons}"),
+    ///     response => println!("{} bytes", response?.len()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn call_encoded(
         &self,
         path: &'static str,

@@ -185,7 +185,7 @@ mod tests {
     use kvorum_types::Position;
 
     use super::*;
-    use crate::follow::follower::FOLLOWS;
+    use crate::follow::lead::FOLLOWS;
 
     /// A state machine that applies one entry after the other.
     struct Cluster {

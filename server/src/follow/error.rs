@@ -108,12 +108,84 @@ pub(crate) enum MigrateError {
     #[error("the command was ended before the pause")]
     Abandoned,
     #[error(transparent)]
-    Back(#[from] super::back::BackError),
+    Back(#[from] BackError),
     #[error("{}: {source}", .path.display())]
     File { path: PathBuf, source: io::Error },
     /// The settings or the data directory of the new member cannot be used.
     #[error("{0}")]
     Setup(String),
+}
+
+/// An error that only the way back has.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackError {
+    #[error("{} exists already", .0.display())]
+    FileExists(PathBuf),
+    #[error("{0}")]
+    Backup(String),
+    #[error("no member has revision {0}")]
+    NoMemberHas(i64),
+    #[error("{endpoints} takes no writes of its own: {reason}")]
+    NoWrites { endpoints: String, reason: String },
+    #[error(
+        "the kvorum was compacted beyond revision {0}, which the etcd needs: restore the etcd from a new copy"
+    )]
+    Compacted(i64),
+    #[error(
+        "the etcd has revision {found} where kvorum has {expected}, or other changes in it: somebody else has written to it, or \
+         leases have ended; restore it again"
+    )]
+    ChangedByOthers { found: i64, expected: i64 },
+    #[error("the etcd holds other data than kvorum before revision {0}: restore it again")]
+    OtherDataBefore(i64),
+    #[error(
+        "users or roles of the kvorum have changed since its copy: restore the etcd from a new one"
+    )]
+    UsersDiffer,
+    #[error(
+        "clients write more to the kvorum than the etcd can repeat, and no take-over would end ({0}): the kvorum goes on. \
+         Start this again when there is less load, or stop the writes and move everything at once with --to FILE"
+    )]
+    TooSlow(Progress),
+    #[error(
+        "the member {name} cannot pass requests on to the etcd: {reason}. It calls with its own --cert-file and \
+         --trusted-ca-file. Correct that, or remove the member; or give --force, and move the clients right after the take-over"
+    )]
+    MemberCannotRelay { name: String, reason: String },
+    #[error(
+        "the member {0} does not answer, so it could not pass requests on to the etcd: start it or remove it; or give --force, and move the clients right after the take-over"
+    )]
+    MemberIsDown(String),
+    #[error(
+        "--from and --to name the same cluster: --to needs the etcd that was restored from a copy"
+    )]
+    SameCluster,
+    #[error(
+        "{0} refuses writes with the alarm CORRUPT, as an etcd does after a take-over: restore a new etcd from a copy (--to FILE --follow). Nothing was changed there"
+    )]
+    TargetIsFenced(String),
+    #[error("writes are not paused for this etcd")]
+    NotPaused,
+    #[error("the hand-over took too long; the kvorum takes writes again")]
+    PauseEnded,
+    #[error(
+        "the kvorum has not finished the hand-over; its next leader decides which side takes writes. Run this again to see"
+    )]
+    Undecided,
+    #[error("{0}; the kvorum takes writes again")]
+    RolledBack(Box<MigrateError>),
+    #[error("{0}; the kvorum may still refuse writes: run this again, or `kvorumctl alarm disarm`")]
+    StillPaused(Box<MigrateError>),
+    #[error(
+        "{0}; nobody takes writes, because the etcd still has authentication enabled: run this again"
+    )]
+    StillGuarded(Box<MigrateError>),
+}
+
+impl BackError {
+    pub(super) fn backup(error: impl std::fmt::Display) -> BackError {
+        BackError::Backup(error.to_string())
+    }
 }
 
 impl MigrateError {

@@ -1,30 +1,22 @@
 //! The leader's work while its cluster follows the etcd: it replays revisions, leases and compactions.
 
 use std::collections::BTreeSet;
-use std::future::pending;
 use std::path::Path;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
-use kvorum_machine::MachineReader;
 use kvorum_proto::entry::Command;
 use kvorum_types::LeaseId;
 use tokio::time::sleep;
-use tracing::{debug, info};
 
-use super::changes::{Changes, Revision};
+use super::changes::Revision;
 use super::commands::{grant, replay, replay_deletions, revoke};
 use super::compare::Replica;
-use super::control::{TakeOver, TakeOvers};
-use super::error::{MigrateError, Result};
+use super::error::Result;
 use super::fence;
 use super::leases::{self, Grant};
 use super::progress::ProgressTracker;
 use super::remote::Remote;
-use super::take_over::{Prepared, prepare};
 use super::target::Target;
-use crate::relay::{Phase, wait_until};
 
 /// Interval at which the etcd is asked for what a watch does not show.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,9 +26,6 @@ const POLLS_PER_LEASES: u64 = 20;
 /// Limits of one entry. A single revision may be larger.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
 const ENTRY_REVISIONS_MAX: usize = 1024;
-
-/// The phase in which a cluster follows.
-pub(super) const FOLLOWS: Phase = Phase { is_following: true, is_paused: false };
 
 /// The leader of a cluster that follows an etcd.
 pub(super) struct Follower<'a> {
@@ -48,7 +37,7 @@ pub(super) struct Follower<'a> {
 
 /// The changes in the etcd that a watch does not show.
 #[derive(Default)]
-struct Polled {
+pub(super) struct Polled {
     compact_revision: i64,
     granted: Vec<Grant>,
     ended: Vec<i64>,
@@ -56,57 +45,6 @@ struct Polled {
 }
 
 impl Follower<'_> {
-    /// Follows until a take-over has ended, in whichever way, or somebody else has changed the phase.
-    pub(super) async fn run(&self, take_overs: &mut TakeOvers) -> Result<()> {
-        let (source, target) = (self.source, self.target);
-        target.end_quota_alarms().await?;
-        fence::lift(source, target, source.corrupt_alarms().await?).await?;
-        if target.check_following()?.is_paused {
-            target.set_phase(FOLLOWS).await?;
-        }
-        info!(from = target.revision() + 1, etcd = source.endpoints(), "following the etcd");
-        let mut changes = Changes::after(source, target.revision());
-        let (mut polls, mut polling) = (0, self.poll(0).boxed_local());
-        let mut take_over: Option<TakeOver> = None;
-        let mut preparing: LocalBoxFuture<'_, Result<Prepared>> = pending().boxed_local();
-        let has_other_phase = |state: &MachineReader| Phase::of(&state.alarms()) != FOLLOWS;
-        let mut phase_changed = wait_until(&target.member, has_other_phase).boxed_local();
-        loop {
-            tokio::select! {
-                revisions = changes.next() => self.replay(&revisions?).await?,
-                polled = &mut polling => {
-                    match polled {
-                        Ok(polled) => self.apply_polled(polled).await?,
-                        Err(error) => debug!(%error, "cannot poll the etcd"),
-                    }
-                    polls += 1;
-                    polling = self.poll(polls).boxed_local();
-                }
-                request = take_overs.next() => match take_over {
-                    Some(_) => request.finish(Err(MigrateError::Busy)),
-                    None => {
-                        preparing = prepare(self, request.options, request.reporter()).boxed_local();
-                        take_over = Some(request);
-                    }
-                },
-                prepared = &mut preparing => {
-                    preparing = pending().boxed_local();
-                    let mut request = take_over.take().expect("it was prepared");
-                    match prepared {
-                        Ok(prepared) => {
-                            let taken = self.take_over(&mut changes, &mut request, prepared).await;
-                            request.finish(taken);
-                            return Ok(());
-                        }
-                        Err(error) => request.finish(Err(error)),
-                    }
-                }
-                () = target.deposed() => return Err(MigrateError::NotLeader),
-                _ = &mut phase_changed => return target.check_following().map(drop),
-            }
-        }
-    }
-
     /// Applies revisions, after the grants of the leases that they name.
     pub(super) async fn replay(&self, revisions: &[Revision]) -> Result<()> {
         let leases = self.target.reader().leases();
@@ -137,7 +75,8 @@ impl Follower<'_> {
         self.apply_leases(&granted, ended).await
     }
 
-    async fn poll(&self, count: u64) -> Result<Polled> {
+    /// Waits for the next poll, and makes it. `count` polls came before.
+    pub(super) async fn poll(&self, count: u64) -> Result<Polled> {
         sleep(POLL_INTERVAL).await;
         let mut polled =
             Polled { compact_revision: self.compacted_at().await?, ..Polled::default() };
@@ -150,7 +89,7 @@ impl Follower<'_> {
         Ok(polled)
     }
 
-    async fn apply_polled(&self, polled: Polled) -> Result<()> {
+    pub(super) async fn apply_polled(&self, polled: Polled) -> Result<()> {
         self.target.compact(polled.compact_revision).await?;
         self.apply_leases(&polled.granted, polled.ended).await?;
         fence::lift(self.source, self.target, polled.alarm_members).await

@@ -3,9 +3,9 @@
 use kvorum_proto::admin::SetUpstreamRequest;
 use tracing::info;
 
-use super::back::{self, BackError};
+use super::back;
 use super::compare::Replica;
-use super::error::{MigrateError, Result};
+use super::error::{BackError, MigrateError, Result};
 use super::origin;
 use super::remote::Remote;
 use super::source::Source;

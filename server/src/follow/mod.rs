@@ -42,6 +42,7 @@ mod error;
 mod fence;
 mod follower;
 mod hand_over;
+mod lead;
 mod leases;
 mod origin;
 mod progress;

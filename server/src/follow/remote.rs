@@ -69,12 +69,12 @@ impl Remote {
         })
     }
 
-    /// The same cluster, called as another user.
+    /// Returns this cluster with another user for its calls.
     pub(super) fn as_user(&self, user: Option<SourceUser>) -> Result<Remote> {
         Remote::connect(self.client.config().clone(), self.tls.clone(), user)
     }
 
-    /// The same cluster, with another time limit for each call.
+    /// Returns this cluster with another time limit for each call.
     pub(super) fn with_timeout(&self, timeout: Duration) -> Remote {
         Remote { client: self.client.with_timeout(timeout), tls: self.tls.clone() }
     }

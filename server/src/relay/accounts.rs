@@ -7,7 +7,7 @@ use kvorum_auth::{Access, Parts, Permission, ROOT, Rules, UserPart};
 use kvorum_client::{Client, Error, EtcdError};
 use tonic::Code;
 
-use super::upstream::revision_request;
+use super::requests::revision_request;
 
 /// The state of authentication in a cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -5,10 +5,12 @@
 
 mod accounts;
 mod phase;
+mod requests;
 mod state;
 mod upstream;
 
 pub(crate) use accounts::Accounts;
 pub(crate) use phase::{FOLLOWING, PAUSED, Phase, is_migration_alarm, wait_until};
+pub(crate) use requests::{API_VERSION, EVERY_KEY, revision_request};
 pub(crate) use state::{Order, OrderKind, Refusal, Relay, UpstreamSlot};
-pub(crate) use upstream::{API_VERSION, EVERY_KEY, Upstream, revision_request};
+pub(crate) use upstream::Upstream;

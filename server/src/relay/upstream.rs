@@ -2,19 +2,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kvorum_auth::Rules;
 use kvorum_client::{Client, Error, EtcdError};
-use kvorum_proto::api::etcdserverpb::RangeRequest;
 use parking_lot::Mutex;
 
 use super::accounts::{Accounts, AuthState};
-
-/// The `client-api-version` of all calls of a migration. It tells them from those of clients in the etcd's metrics.
-pub(crate) const API_VERSION: &str = "kvorum";
-
-/// The key that stands for every key when it is both start and end of a range.
-pub(crate) const EVERY_KEY: Bytes = Bytes::from_static(b"\0");
 
 /// The etcd, with its users and roles as they were read last.
 pub(crate) struct Upstream {
@@ -62,9 +54,4 @@ impl Upstream {
         *self.rules.lock() = Some(rules.clone());
         Ok(rules)
     }
-}
-
-/// The cheapest read whose response has the current revision.
-pub(crate) fn revision_request(serializable: bool) -> RangeRequest {
-    RangeRequest { key: EVERY_KEY, serializable, count_only: true, ..RangeRequest::default() }
 }

@@ -36,8 +36,8 @@ const CONSENSUS: &str = "crates/consensus";
 
 /// Files that parse bytes from a disk or a network. Add a file that starts to do so.
 const PARSING_FILES: &[&str] = &[
-    "client/src/bin/kvorumctl/metrics/fetch.rs",
-    "client/src/bin/kvorumctl/metrics/page.rs",
+    "client/src/metrics/fetch.rs",
+    "client/src/metrics/page.rs",
     "client/src/mirror/record.rs",
     "client/src/range.rs",
     "client/src/snapshot.rs",

@@ -10,8 +10,8 @@ use kvorum_etcd_data::{DatabaseWriter, EtcdData, EtcdState};
 use kvorum_types::Revision;
 use tokio::task::spawn_blocking;
 
-use super::{BackError, guard};
-use crate::follow::error::{MigrateError, Result};
+use super::guard;
+use crate::follow::error::{BackError, MigrateError, Result};
 use crate::follow::remote::Remote;
 use crate::follow::snapshot::receive;
 

@@ -11,11 +11,10 @@ use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_types::key_after;
 
-use super::BackError;
 use super::pipeline::{RevisionPipeline, divided};
 use crate::follow::changes::Revision;
 use crate::follow::compare::{Page, Replica};
-use crate::follow::error::{MigrateError, Result};
+use crate::follow::error::{BackError, MigrateError, Result};
 use crate::follow::leases::{self, Grant};
 use crate::follow::remote::Remote;
 use crate::relay::EVERY_KEY;

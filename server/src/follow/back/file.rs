@@ -10,8 +10,8 @@ use kvorum_etcd_data::EtcdData;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::{BackError, SAVED};
-use crate::follow::error::{MigrateError, Result};
+use super::alarms::{SAVED, roll_back};
+use crate::follow::error::{BackError, MigrateError, Result};
 use crate::follow::remote::Remote;
 use crate::follow::snapshot::receive;
 
@@ -28,7 +28,7 @@ pub(super) async fn save_and_stop_writes(source: &Remote, file: &Path) -> Result
     let begun = Instant::now();
     let revision = match save(source, file).await {
         Ok(revision) => revision,
-        Err(error) => return Err(BackError::roll_back(source, SAVED, error).await.into()),
+        Err(error) => return Err(roll_back(source, SAVED, error).await),
     };
     println!(
         "saved revision {revision} in {} ms, and the cluster takes no more writes",

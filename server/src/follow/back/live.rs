@@ -8,15 +8,16 @@ use std::vec::IntoIter;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use super::alarms::{SAVED, has_alarm, roll_back};
 use super::etcd::Etcd;
 use super::guard::{self, Guard};
 use super::members::Members;
 use super::precheck::{TargetState, check_is_copy, check_target, check_users};
-use super::{BackError, SAVED, copy, file};
+use super::{copy, file};
 use crate::config::{BackSettings, BackTarget, SourceSettings};
 use crate::follow::changes::{Changes, Revision};
 use crate::follow::compare::{History, compare_all};
-use crate::follow::error::{MigrateError, Result};
+use crate::follow::error::{BackError, MigrateError, Result};
 use crate::follow::progress::{Progress, ProgressTracker, TimeLeft};
 use crate::follow::remote::Remote;
 use crate::follow::take_over::{COMPARISON_IN_PAUSE_MAX, PAUSE_MAX};
@@ -64,15 +65,6 @@ async fn migrate_back(settings: &BackSettings) -> Result<()> {
     }
 }
 
-/// True if the first of the `expected` alarms stands in the kvorum. Fails if one stands that is not among them.
-async fn has_alarm(source: &Remote, expected: &[u64]) -> Result<bool> {
-    let alarm_members = source.corrupt_alarms().await?;
-    match alarm_members.iter().find(|alarm| !expected.contains(alarm)) {
-        Some(&alarm) => Err(BackError::NoWrites { endpoints: source.endpoints(), alarm }.into()),
-        None => Ok(alarm_members.contains(&expected[0])),
-    }
-}
-
 /// Lets an etcd follow and take over.
 async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result<()> {
     let (guard, signed_in) = Guard::find(&etcd).await?;
@@ -110,7 +102,7 @@ async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result
     );
     let begun = match paused.await {
         Err(error) if is_fenced || follower.is_paused => {
-            return Err(BackError::roll_back(&source, alarm, error).await.into());
+            return Err(roll_back(&source, alarm, error).await);
         }
         paused => paused?,
     };

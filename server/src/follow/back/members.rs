@@ -8,9 +8,9 @@ use kvorum_proto::admin::{
 use tokio::time::sleep;
 use tonic::Code;
 
-use super::BackError;
+use super::alarms::roll_back;
 use crate::config::SourceUser;
-use crate::follow::error::{MigrateError, Result};
+use crate::follow::error::{BackError, MigrateError, Result};
 use crate::follow::remote::{Remote, RemoteMember};
 use crate::relay::{FOLLOWING, PAUSED};
 
@@ -120,7 +120,7 @@ impl<'a> Members<'a> {
                 if source.code() == Code::FailedPrecondition && source.etcd().is_none() =>
             {
                 let refusal = MigrateError::Call { endpoints, source };
-                Err(BackError::roll_back(self.source, PAUSED.member.0, refusal).await.into())
+                Err(roll_back(self.source, PAUSED.member.0, refusal).await)
             }
             Ok(_) | Err(_) => Ok(()),
         }

@@ -19,8 +19,8 @@
 //!
 //! The leader ends a pause that this command has abandoned. Members that cannot pass requests on are fenced instead, for good.
 
+mod alarms;
 mod copy;
-mod error;
 mod etcd;
 mod file;
 mod guard;
@@ -29,10 +29,5 @@ mod members;
 mod pipeline;
 mod precheck;
 
-pub(crate) use error::BackError;
 pub(super) use guard::{open as open_guard, sign_in};
 pub(crate) use live::run;
-
-/// The member id in the alarm of a kvorum whose data was saved for an etcd: `kvback` in ASCII. A kvorum that is fenced for
-/// a running etcd has the id of that cluster there.
-const SAVED: u64 = 0x6b76_6261_636b;

@@ -24,9 +24,9 @@ use kvorum_proto::api::etcdserverpb::response_op::Response;
 use kvorum_proto::api::mvccpb::Event;
 use kvorum_proto::api::mvccpb::event::EventType;
 
-use super::BackError;
 use crate::follow::changes::Revision;
 use crate::follow::commands::transaction;
+use crate::follow::error::BackError;
 
 /// Number of revisions that the etcd lacks and that requests are sent for. Each request holds all of them, so more cost
 /// the etcd more time than they save.

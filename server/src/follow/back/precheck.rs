@@ -2,9 +2,8 @@
 
 use kvorum_auth::ROOT;
 
-use super::BackError;
 use super::guard::Guard;
-use crate::follow::error::{MigrateError, Result};
+use crate::follow::error::{BackError, MigrateError, Result};
 use crate::follow::remote::Remote;
 
 /// The state of an etcd that was restored from a copy of the kvorum.
