@@ -112,6 +112,11 @@ impl World {
         let Some(newest) = usable.pop().filter(|_| purged.is_none() || !usable.is_empty()) else {
             return;
         };
+        // Until the log knows of an installed snapshot, that alone holds what the member has acknowledged. Without it the
+        // member rightly stops as an older copy.
+        if Some(newest) > purged.max(log.last.map(|last| last.index)) {
+            return;
+        }
         // The previous checkpoint may be damaged too without anybody having noticed.
         let Ok(known) = Checkpoints::find(Arc::new(disk.fork()), Path::new(DATA_DIR)) else {
             return;
