@@ -47,6 +47,9 @@ const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(7);
 /// Number of times that a command is proposed which a pause refuses.
 const PROPOSALS_MAX: usize = 8;
 
+/// The first byte of a response that begins with its header: field 1, with a length.
+const HEADER_TAG: u8 = 0x0a;
+
 const COMPACT: &str = "/etcdserverpb.KV/Compact";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
@@ -127,7 +130,19 @@ impl Context {
             // After an error the next poll reads them.
             drop(upstream.refresh_rules().await);
         }
-        Ok(response)
+        Ok(response.map(|response| self.with_own_ids(response)))
+    }
+
+    /// Puts this member's ids and term into the header of the etcd's response. Some clients take another cluster id for a
+    /// fault.
+    fn with_own_ids(&self, response: Bytes) -> Bytes {
+        let Some(mut rest) = response.strip_prefix(&[HEADER_TAG]) else { return response };
+        let Ok(header) = ResponseHeader::decode_length_delimited(&mut rest) else {
+            return response;
+        };
+        let mut own = AnyResponse { header: self.header(header.revision) }.encode_to_vec();
+        own.extend_from_slice(rest);
+        own.into()
     }
 
     /// Makes a command at the side that takes writes. Commands that do not change keys or leases are proposed here.

@@ -32,6 +32,9 @@ async fn every_write_goes_to_the_source_and_is_answered_once_it_is_applied_here(
             pb::RangeRequest { key: "here".into(), serializable: true, ..Default::default() };
         assert_eq!(new.range(read).await.unwrap().kvs[0].value, value);
     }
+    let own = new.status().await.unwrap().header.unwrap();
+    let passed_on = new.put("here", "last").await.unwrap().header.unwrap();
+    assert_eq!((passed_on.cluster_id, passed_on.member_id), (own.cluster_id, own.member_id));
     // A lease without keys is not in the watch.
     source.grant(99, 300).await.unwrap();
     assert_eq!(new.keep_alive(99).await.unwrap(), 300);
