@@ -35,7 +35,7 @@ enum State {
 pub(crate) enum Origin<'a> {
     /// This member, for its own part in a permitted request.
     Member,
-    /// A client whose request arrived while authentication was off.
+    /// A client without a user.
     Nobody,
     Client(&'a Credentials),
 }

@@ -50,6 +50,7 @@ const PROPOSALS_MAX: usize = 8;
 /// The first byte of a response that begins with its header: field 1, with a length.
 const HEADER_TAG: u8 = 0x0a;
 
+const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 const COMPACT: &str = "/etcdserverpb.KV/Compact";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
@@ -122,6 +123,8 @@ impl Context {
             Relayed::Read => Class::Repeatable,
             Relayed::Write => Class::Once,
         };
+        // Go's client signs in with its last token, which may be this cluster's. etcd 3.4 refuses the sign-in then.
+        let origin = if path == AUTHENTICATE { Origin::Nobody } else { origin };
         let response = self.forward(Forward { origin, path, access, class, request }).await?;
         if let (Some(_), Class::Once, UpstreamSlot::Ready(upstream)) =
             (&response, class, self.parts.relay.upstream())
