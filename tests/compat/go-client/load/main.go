@@ -88,6 +88,8 @@ func (l *load) obey(order, argument string) (answer int64) {
 		l.wait()
 	case "compact":
 		l.locked(func() { answer = l.watched })
+		// An etcd fails a lock that waits since before the compaction.
+		l.wait()
 		l.step("compaction", func(ctx context.Context, client *clientv3.Client) error {
 			_, err := client.Compact(ctx, answer)
 			return err

@@ -73,9 +73,13 @@ func (l *load) locker(lease clientv3.LeaseID, holders *atomic.Int32) func() bool
 			return err
 		})
 		if isLocked {
-			if holders.Add(1) > 1 {
-				log.Fatal("two clients hold the lock")
-			}
+			isShared := holders.Add(1) > 1
+			l.locked(func() {
+				// An unlock that has failed may be applied after the next lock.
+				if isShared && !l.hasFaults {
+					log.Fatal("two clients hold the lock")
+				}
+			})
 			time.Sleep(l.pause)
 			holders.Add(-1)
 		} else {
