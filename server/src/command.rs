@@ -68,17 +68,17 @@ pub fn run(
             on_runtime(dev::run(command.options.member_count, command.tls))
         }
         Command::Serve(options) => {
-            let remarks = (request.notes, request.warnings);
-            run_member(&options, remarks, &environment, serve(&options))
+            let diagnostics = (request.notes, request.warnings);
+            run_member(&options, diagnostics, &environment, serve(&options))
         }
         Command::Follow(settings) => {
-            let remarks = (request.notes, request.warnings);
-            run_member(&settings.member, remarks, &environment, serve_after(&settings))
+            let diagnostics = (request.notes, request.warnings);
+            run_member(&settings.member, diagnostics, &environment, serve_after(&settings))
         }
     }
 }
 
-/// Sets up the process for a member, and runs it. `remarks` are notes and warnings about the settings.
+/// Sets up the process for a member, and runs it. `diagnostics` are notes and warnings about the settings.
 fn run_member(
     options: &MemberOptions,
     (notes, warnings): (Vec<String>, Vec<String>),

@@ -8,7 +8,7 @@ use kvorum_disk::RealDisk;
 use kvorum_etcd_data::database_in;
 
 use super::error::ConfigError;
-use super::settings::{EtcdOnlySetting, Remarks, Settings};
+use super::settings::{Diagnostics, EtcdOnlySetting, Settings};
 use super::{ignored_flags, validate};
 
 pub(super) const BOOTSTRAPPED: &str =
@@ -23,25 +23,25 @@ const DISCOVERY: [&str; 2] = ["discovery-endpoints", "discovery-token"];
 pub(super) fn check_etcd_only(
     etcd_only: Vec<EtcdOnlySetting>,
     settings: &Settings,
-    remarks: &mut Remarks,
+    diagnostics: &mut Diagnostics,
 ) -> Result<(), ConfigError> {
     let is_bootstrapped = LazyCell::new(|| has_data(settings));
     let mut refused = Vec::new();
     for EtcdOnlySetting { name, source, value } in etcd_only {
         if let Some(note) = ignored_flags::log_line(&name, &source, &value) {
-            remarks.notes.push(note);
+            diagnostics.notes.push(note);
             continue;
         }
         let known = ignored_flags::find(&name);
         let is_discovery = DISCOVERY.contains(&name.as_str());
         match known {
-            _ if is_discovery && *is_bootstrapped => remarks.ignore(&source, BOOTSTRAPPED),
+            _ if is_discovery && *is_bootstrapped => diagnostics.ignore(&source, BOOTSTRAPPED),
             _ if is_discovery => refused.push(source),
             // etcd takes any value here.
-            Some(flag) if name == "metrics" => remarks.ignore(&source, flag.reason),
-            Some(flag) if !source.starts_with("--") => remarks.ignore(&source, flag.reason),
-            None if !source.starts_with("--") => remarks.ignore(&source, REMOVED),
-            None if *is_bootstrapped => remarks.ignore(&source, BOOTSTRAPPED),
+            Some(flag) if name == "metrics" => diagnostics.ignore(&source, flag.reason),
+            Some(flag) if !source.starts_with("--") => diagnostics.ignore(&source, flag.reason),
+            None if !source.starts_with("--") => diagnostics.ignore(&source, REMOVED),
+            None if *is_bootstrapped => diagnostics.ignore(&source, BOOTSTRAPPED),
             // The flag is known, but not with this value.
             Some(_) => refused.push(format!("{source}={value}")),
             None => refused.push(source),

@@ -17,7 +17,7 @@ use std::{fs, io};
 use super::error::ConfigError;
 use super::etcd_only::check_etcd_only;
 use super::flags::{Flag, Kind, find, find_unsupported, nearest};
-use super::settings::{EtcdOnlySetting, Remarks, Settings, parse_number};
+use super::settings::{Diagnostics, EtcdOnlySetting, Settings, parse_number};
 use super::yaml::{self, Entry, Fault};
 
 /// Maximum size of a configuration file.
@@ -84,28 +84,28 @@ const DISCOVERY_SECTION: &str = "discovery-config";
 const SECTIONS: [&str; 4] = [CLIENT_SECTION, PEER_SECTION, "socket-options", DISCOVERY_SECTION];
 
 /// Reads the settings of the file.
-pub(super) fn read(path: &str) -> Result<(Settings, Remarks), FileError> {
+pub(super) fn read(path: &str) -> Result<(Settings, Diagnostics), FileError> {
     let bytes = read_bytes(path).map_err(|error| FileError::Unreadable {
         path: path.to_owned(),
         reason: error.to_string(),
     })?;
     let faulty = |(line, fault)| FileError::Fault { path: path.to_owned(), line, fault };
     let entries = yaml::entries(&yaml::decode(&bytes).map_err(faulty)?).map_err(faulty)?;
-    let (mut settings, mut remarks) = (Settings::default(), Remarks::default());
+    let (mut settings, mut diagnostics) = (Settings::default(), Diagnostics::default());
     settings.is_file = true;
     let mut etcd_only = Vec::new();
     for entry in entries {
         let line = entry.line;
-        let added = add(path, entry, &mut settings, &mut remarks);
+        let added = add(path, entry, &mut settings, &mut diagnostics);
         etcd_only.extend(added.map_err(|fault| faulty((line, fault)))?.map(|found| (line, found)));
     }
     // These are checked last: the data directory may stand anywhere in the file.
     for (line, setting) in etcd_only {
-        check_etcd_only(vec![setting], &settings, &mut remarks).map_err(|error| {
+        check_etcd_only(vec![setting], &settings, &mut diagnostics).map_err(|error| {
             FileError::Unsupported { path: path.to_owned(), line, error: Box::new(error) }
         })?;
     }
-    Ok((settings, remarks))
+    Ok((settings, diagnostics))
 }
 
 fn read_bytes(path: &str) -> io::Result<Vec<u8>> {
@@ -121,7 +121,7 @@ fn add(
     path: &str,
     entry: Entry,
     settings: &mut Settings,
-    remarks: &mut Remarks,
+    diagnostics: &mut Diagnostics,
 ) -> Result<Option<EtcdOnlySetting>, Fault> {
     let Entry { section, key, value, line } = entry;
     // A key may begin with a character that looks like a space.
@@ -132,14 +132,14 @@ fn add(
     let name = match place(section.as_deref(), &key) {
         Some(Place::Flag(name)) => name,
         Some(Place::In(section)) => {
-            remarks.warnings.push(format!(
+            diagnostics.warnings.push(format!(
                 "{path}:{line}: {shown} is ignored: it belongs into the section {section}"
             ));
             return Ok(None);
         }
         None => {
             let nearest = nearest(&key);
-            remarks.warnings.push(format!(
+            diagnostics.warnings.push(format!(
                 "{path}:{line}: unknown setting {shown} is ignored; the nearest is {nearest}"
             ));
             return Ok(None);
@@ -155,12 +155,12 @@ fn add(
     };
     let written = as_flag(flag, &value);
     if is_octal(&value) && written != value {
-        remarks.warnings.push(format!(
+        diagnostics.warnings.push(format!(
             "{path}:{line}: {shown} has a leading zero, so it is octal as in etcd: {written}"
         ));
     }
     if let Some(earlier) = settings.set_from_file(flag, written, (shown.clone(), line)) {
-        remarks.warnings.push(format!(
+        diagnostics.warnings.push(format!(
             "{path}:{line}: {shown} is set a second time, line {earlier} does not count"
         ));
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kvorum_peer::url::ServerUrl;
 
 use super::error::{BadValue, ConfigError};
-use super::settings::{Remarks, Settings, parse_switch};
+use super::settings::{Diagnostics, Settings, parse_switch};
 
 const FLAG: &str = "feature-gates";
 
@@ -52,7 +52,7 @@ impl Gates {
     pub(super) fn local_address(
         &self,
         advertised: &[ServerUrl],
-        remarks: &mut Remarks,
+        diagnostics: &mut Diagnostics,
     ) -> Option<IpAddr> {
         if !self.sets_local_address {
             return None;
@@ -61,19 +61,19 @@ impl Gates {
         let found = addresses.find(|address| !address.is_loopback() && !address.is_unspecified());
         if found.is_none() {
             let reason = "--initial-advertise-peer-urls has no IP address other than loopback";
-            remarks.ignore(&format!("--{FLAG} {LOCAL_ADDRESS}"), reason);
+            diagnostics.ignore(&format!("--{FLAG} {LOCAL_ADDRESS}"), reason);
         }
         found
     }
 
-    pub(super) fn add_remarks(self, remarks: &mut Remarks) {
+    pub(super) fn add_diagnostics(self, diagnostics: &mut Diagnostics) {
         if self.wants_priority {
             let reason = "all writes of clients share one limit";
-            remarks.ignore(&format!("--{FLAG} {PRIORITY}"), reason);
+            diagnostics.ignore(&format!("--{FLAG} {PRIORITY}"), reason);
         }
         let note =
             |gate| format!("--{FLAG} {gate} needs nothing: kvorum works without this switch");
-        remarks.notes.extend(self.idle.into_iter().map(note));
+        diagnostics.notes.extend(self.idle.into_iter().map(note));
     }
 }
 
@@ -127,9 +127,10 @@ mod tests {
     #[test]
     fn the_local_address_is_the_first_advertised_one_of_a_network() {
         let address = |gates: &str, urls: &str| {
-            let (urls, mut remarks) = (ServerUrl::parse_list(urls).unwrap(), Remarks::default());
-            let address = read_gates(gates).unwrap().local_address(&urls, &mut remarks);
-            (address.map(|address| address.to_string()), remarks.warnings.len())
+            let (urls, mut diagnostics) =
+                (ServerUrl::parse_list(urls).unwrap(), Diagnostics::default());
+            let address = read_gates(gates).unwrap().local_address(&urls, &mut diagnostics);
+            (address.map(|address| address.to_string()), diagnostics.warnings.len())
         };
         let urls = "http://0.0.0.0:1,http://127.0.0.1:1,http://192.0.2.1:1,http://a:1";
         for gates in ["SetMemberLocalAddr=true", "AllAlpha=true"] {

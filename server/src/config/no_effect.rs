@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use super::bootstrap::InitialCluster;
 use super::etcd_only::{BOOTSTRAPPED, has_data};
 use super::flags::{FLAGS, Flag, Kind, TRACES, TRACES_ADDRESS, TRACES_RATE};
-use super::settings::{Remarks, Settings, parse_switch};
+use super::settings::{Diagnostics, Settings, parse_switch};
 use super::time::parse_time;
 use super::{auth, logs, security, traces};
 
@@ -43,7 +43,7 @@ const TLS_FLAGS: [&str; 6] = [
 ];
 
 /// Removes or corrects the values of kvorum's flags that would be refused although they have no effect in etcd.
-pub(super) fn set_aside(settings: &mut Settings, remarks: &mut Remarks) {
+pub(super) fn set_aside(settings: &mut Settings, diagnostics: &mut Diagnostics) {
     for flag in EMPTY_IS_DEFAULT {
         if settings.text(flag).is_none() {
             settings.remove(flag);
@@ -58,15 +58,15 @@ pub(super) fn set_aside(settings: &mut Settings, remarks: &mut Remarks) {
     }
     let former = FLAGS.iter().filter_map(|flag| Some((flag.name, unused_former(flag, settings)?)));
     let unused: Vec<_> = former.collect();
-    remove(unused, settings, remarks);
-    remove(invalid_and_unused(settings), settings, remarks);
-    remove_unknown_options(settings, remarks);
+    remove(unused, settings, diagnostics);
+    remove(invalid_and_unused(settings), settings, diagnostics);
+    remove_unknown_options(settings, diagnostics);
 }
 
-fn remove(unused: Vec<(&str, &str)>, settings: &mut Settings, remarks: &mut Remarks) {
+fn remove(unused: Vec<(&str, &str)>, settings: &mut Settings, diagnostics: &mut Diagnostics) {
     for (flag, reason) in unused {
         if let Some(source) = settings.remove(flag) {
-            remarks.ignore(&source, reason);
+            diagnostics.ignore(&source, reason);
         }
     }
 }
@@ -134,9 +134,9 @@ fn serves_clients_with_tls(settings: &Settings) -> bool {
 }
 
 /// Removes unknown options from the flags that hold several.
-fn remove_unknown_options(settings: &mut Settings, remarks: &mut Remarks) {
+fn remove_unknown_options(settings: &mut Settings, diagnostics: &mut Diagnostics) {
     let mut ignore = |flag: &str, name: &str| {
-        remarks.ignore(&format!("the option {name:?} of --{flag}"), "there is no such option");
+        diagnostics.ignore(&format!("the option {name:?} of --{flag}"), "there is no such option");
     };
     if let Some(text) = settings.text("auth-token") {
         let mut known = Vec::new();

@@ -14,7 +14,7 @@ use super::model::{DevOptions, LogFormat, LogLevel, LogOptions, WalAction, WalCo
 use super::program::Program;
 use super::request::{Command, DevCommand, FollowSettings, MemberOptions, Request};
 use super::request_error::RequestError;
-use super::settings::{EtcdOnlySetting, Remarks, Settings};
+use super::settings::{Diagnostics, EtcdOnlySetting, Settings};
 use super::snapshot::SnapshotRequest;
 use super::word_order::command_first;
 use super::{
@@ -42,7 +42,7 @@ pub fn read(
     };
     if let Some(usage) = requested_usage(&arguments) {
         let command = Command::Print(format!("{usage}\n"));
-        return Ok(Request::new(command, Remarks::default()));
+        return Ok(Request::new(command, Diagnostics::default()));
     }
     let command = match arguments.first().map(String::as_str) {
         Some("dev") => parse_dev(arguments)?,
@@ -67,7 +67,7 @@ pub fn read(
         }
         _ => return parse_serve(arguments, environment),
     };
-    Ok(Request::new(command, Remarks::default()))
+    Ok(Request::new(command, Diagnostics::default()))
 }
 
 /// The usage of a subcommand, if its help is requested.
@@ -124,7 +124,7 @@ fn parse_serve(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Request, RequestError> {
     let (mut given, mut etcd_only) = (Settings::default(), Vec::new());
-    let printed = |text| Request::new(Command::Print(text), Remarks::default());
+    let printed = |text| Request::new(Command::Print(text), Diagnostics::default());
     match collect_flags(arguments, &mut given, |_| true, &mut etcd_only)? {
         Asked::Help => return Ok(printed(help::serve_text())),
         Asked::Nothing => {}
@@ -139,11 +139,11 @@ fn parse_serve(
         let request = from_file(&path, given, etcd_only, &environment)?;
         return Ok(with_trace_variables(request, &variables));
     }
-    let mut remarks = Remarks::default();
-    etcd_only.extend(given.set_from_environment(&environment, &mut remarks)?);
-    check_etcd_only(etcd_only, &given, &mut remarks)?;
-    no_effect::set_aside(&mut given, &mut remarks);
-    Ok(with_trace_variables(serve(&given, remarks)?, &variables))
+    let mut diagnostics = Diagnostics::default();
+    etcd_only.extend(given.set_from_environment(&environment, &mut diagnostics)?);
+    check_etcd_only(etcd_only, &given, &mut diagnostics)?;
+    no_effect::set_aside(&mut given, &mut diagnostics);
+    Ok(with_trace_variables(serve(&given, diagnostics)?, &variables))
 }
 
 /// Adds the variables of OpenTelemetry, which count beside a configuration file too.
@@ -164,38 +164,38 @@ fn from_file(
     etcd_only: Vec<EtcdOnlySetting>,
     environment: &BTreeMap<String, String>,
 ) -> Result<Request, RequestError> {
-    let (mut settings, mut remarks) = file::read(path)?;
+    let (mut settings, mut diagnostics) = file::read(path)?;
     let mut ignored = settings.add_own(given, environment)?;
     ignored.extend(etcd_only.into_iter().map(|flag| flag.source));
-    remarks.notes.push(format!("settings come from the configuration file {path}"));
+    diagnostics.notes.push(format!("settings come from the configuration file {path}"));
     if !ignored.is_empty() {
         let ignored = ignored.join(", ");
-        remarks
+        diagnostics
             .warnings
             .push(format!("ignored beside a configuration file, as in etcd: {ignored}"));
     }
-    no_effect::set_aside(&mut settings, &mut remarks);
-    serve(&settings, remarks).map_err(|error| error.in_file(path, &settings))
+    no_effect::set_aside(&mut settings, &mut diagnostics);
+    serve(&settings, diagnostics).map_err(|error| error.in_file(path, &settings))
 }
 
 /// The request to start a member with these settings.
-fn serve(settings: &Settings, mut remarks: Remarks) -> Result<Request, RequestError> {
+fn serve(settings: &Settings, mut diagnostics: Diagnostics) -> Result<Request, RequestError> {
     let (profile, mut config) = (profile::read(settings)?, validate::build(settings)?);
     config.memory = profile.memory().overlaid(&config.memory);
     let security = security::security(settings)?;
     security::check_security(&config, &security)?;
-    remarks.warnings.extend(validate::warnings(settings)?);
-    remarks.warnings.extend(security::warnings(&config, &security));
+    diagnostics.warnings.extend(validate::warnings(settings)?);
+    diagnostics.warnings.extend(security::warnings(&config, &security));
     let gateway = gateway::gateway(settings)?;
     security::check_urls("listen-client-http-urls", &gateway.listen_http_urls, &security.clients)?;
-    remarks.warnings.extend(gateway::warnings(&gateway, &config.listen_client_urls));
+    diagnostics.warnings.extend(gateway::warnings(&gateway, &config.listen_client_urls));
     let gates = gates::read(settings)?;
     let mut operations = operations::read(settings)?;
     operations.peer_local_address =
-        gates.local_address(&config.initial_advertise_peer_urls, &mut remarks);
-    gates.add_remarks(&mut remarks);
+        gates.local_address(&config.initial_advertise_peer_urls, &mut diagnostics);
+    gates.add_diagnostics(&mut diagnostics);
     let (auth, auth_warnings) = auth::auth(settings)?;
-    remarks.warnings.extend(auth_warnings);
+    diagnostics.warnings.extend(auth_warnings);
     if settings.text("discovery-srv").is_some() && settings.text("initial-cluster").is_some() {
         return Err(RequestError::ManyBootstraps);
     }
@@ -210,7 +210,7 @@ fn serve(settings: &Settings, mut remarks: Remarks) -> Result<Request, RequestEr
         operations,
         config,
     };
-    Ok(Request::new(Command::Serve(Box::new(options)), remarks))
+    Ok(Request::new(Command::Serve(Box::new(options)), diagnostics))
 }
 
 fn parse_dev(arguments: Vec<String>) -> Result<Command, ConfigError> {

@@ -14,7 +14,7 @@ use super::model::{Config, DevOptions, WalCommand};
 use super::operations::Operations;
 use super::profile::Profile;
 use super::security::Security;
-use super::settings::Remarks;
+use super::settings::Diagnostics;
 use super::snapshot::{DrillSettings, SalvageSettings, SnapshotChain, SnapshotCommand};
 
 /// Result of [`read`](super::read).
@@ -30,8 +30,8 @@ pub struct Request {
 }
 
 impl Request {
-    pub(super) fn new(command: Command, remarks: Remarks) -> Request {
-        let Remarks { notes, warnings } = remarks;
+    pub(super) fn new(command: Command, diagnostics: Diagnostics) -> Request {
+        let Diagnostics { notes, warnings } = diagnostics;
         Request { command, warnings, notes }
     }
 }

@@ -29,9 +29,9 @@ struct Setting {
     line: Option<usize>,
 }
 
-/// Remarks about the settings, to be logged once logging has started.
+/// Notes and warnings about the settings, to be logged once logging has started.
 #[derive(Debug, Default)]
-pub(super) struct Remarks {
+pub(super) struct Diagnostics {
     /// Settings for which nothing needs doing.
     pub(super) notes: Vec<String>,
     pub(super) warnings: Vec<String>,
@@ -46,7 +46,7 @@ pub(super) struct EtcdOnlySetting {
     pub(super) value: String,
 }
 
-impl Remarks {
+impl Diagnostics {
     /// Warns that a setting has no effect.
     pub(super) fn ignore(&mut self, source: &str, reason: &str) {
         self.warnings.push(format!("{source} is ignored: {reason}"));
@@ -78,7 +78,7 @@ impl Settings {
     pub(super) fn set_from_environment(
         &mut self,
         environment: &BTreeMap<String, String>,
-        remarks: &mut Remarks,
+        diagnostics: &mut Diagnostics,
     ) -> Result<Vec<EtcdOnlySetting>, ConfigError> {
         for flag in FLAGS.iter().filter(|flag| flag.name != "version") {
             self.add_variables(flag, environment)?;
@@ -90,7 +90,7 @@ impl Settings {
             Some(EtcdOnlySetting { name, source: variable.clone(), value: value.clone() })
         });
         let unused = environment.keys().filter_map(|variable| unused_warning(variable));
-        remarks.warnings.extend(unused);
+        diagnostics.warnings.extend(unused);
         Ok(etcd_only.collect())
     }
 
