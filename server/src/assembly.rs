@@ -13,12 +13,10 @@ use crate::auth::{Authenticator, KeyError};
 use crate::builder::Builder;
 use crate::busy_poll::BusyPoll;
 use crate::certificates::MemberTls;
-use crate::clock;
 use crate::compaction_hashes::CompactionHashes;
 use crate::dirs::Dirs;
 use crate::failure::StartError;
 use crate::grpc::Watches;
-use crate::identity;
 use crate::memory::{Memory, MemoryError, MemoryLimit, MemoryMonitor};
 use crate::metrics::Metrics;
 use crate::parts::Parts;
@@ -27,6 +25,7 @@ use crate::slow::SlowRequests;
 use crate::sockets::Sockets;
 use crate::space::Space;
 use crate::traces::Tracer;
+use crate::{clock, identity};
 
 /// A member whose threads have not started yet.
 pub(crate) struct Assembled {
@@ -44,7 +43,8 @@ pub(crate) async fn assemble(
     (sockets, tls): (&Sockets, &MemberTls),
     (metrics, memory_limit): (Arc<Metrics>, MemoryLimit),
 ) -> Result<Assembled, StartError> {
-    builder.config.force_new_cluster = builder.config.force_new_cluster && can_force(&*disk, dirs);
+    builder.config.bootstrap.force_new_cluster =
+        builder.config.bootstrap.force_new_cluster && can_force(&*disk, dirs);
     let config = Arc::new(builder.config.clone());
     let pool = BufferPool::new(builder.sizes.pool_bytes);
     let network = (sockets, tls, &*metrics);
@@ -53,18 +53,18 @@ pub(crate) async fn assemble(
     let (memory, memory_monitor) = start_memory(&builder, &disk, (&pool, &memory_limit))?.unzip();
     let traffic = memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default();
     let clock = builder.clock.clone().unwrap_or_else(clock::machine);
-    let (backup_rate, busy_poll) = (builder.backup_rate, BusyPoll::of(&builder.operations));
-    let (traces, relay) = (builder.operations.traces.clone(), builder.relay.clone());
-    let slow_requests = Arc::new(SlowRequests::new(builder.operations.slow_requests));
+    let (backup_rate, busy_poll) = (builder.backup_rate, BusyPoll::of(&builder.config));
+    let (traces, relay) = (builder.config.telemetry.traces.clone(), builder.relay.clone());
+    let slow_requests = Arc::new(SlowRequests::new(builder.config.telemetry.slow_requests));
     let authenticator = Arc::new(load_authenticator(&builder, &clock)?);
     let audit_file = open_audit_file(&builder, &metrics)?;
     let disks = dirs.disks(disk.clone(), builder.wal.segment_bytes);
-    let space = Arc::new(Space::new(config.quota_backend_bytes, disks));
+    let space = Arc::new(Space::new(config.storage.quota_backend_bytes, disks));
     let shared = (transport.clone(), pool.clone(), clock.clone());
     let mut start = start_of(builder, identity, disk, dirs, shared);
     start.settings.left_bytes = space.left_bytes();
     let (member, mut workers) = peer::start(start).await?;
-    metrics.features.show(&config.corruption_checks);
+    metrics.features.show(&config.maintenance.corruption_checks);
     let (observing, own, slow) = (metrics.clone(), member.status().id, slow_requests.clone());
     member.observe(move |observation| {
         slow.observe(&observation);
@@ -112,8 +112,8 @@ async fn identify(
     (sockets, tls, metrics): (&Sockets, &MemberTls, &Metrics),
     pool: &BufferPool,
 ) -> Result<(Identity, Arc<PeerTransport>), StartError> {
-    let tls = PeerTls::new(tls.peers.clone(), builder.security.skip_peer_addresses);
-    let local = builder.operations.peer_local_address;
+    let tls = PeerTls::new(tls.peers.clone(), builder.config.security.skip_peer_addresses);
+    let local = builder.config.network.peer_local_address;
     let identity =
         identity::find(&builder.config, disk, dirs, (sockets, &tls, local), pool).await?;
     let traffic = metrics.traffic.clone();
@@ -144,13 +144,14 @@ fn start_memory(
 ) -> Result<Option<(Memory, MemoryMonitor)>, MemoryError> {
     let Some(heap) = builder.heap.clone() else { return Ok(None) };
     let (config, name) = (&builder.config, format!("{}heap", builder.thread_name_prefix));
-    Memory::start(heap, &config.memory, (disk, &config.data_dir), managed, name).map(Some)
+    Memory::start(heap, &config.resources.memory, (disk, &config.storage.data_dir), managed, name)
+        .map(Some)
 }
 
 fn load_authenticator(builder: &Builder, clock: &Clock) -> Result<Authenticator, StartError> {
     let uses_certificates =
-        builder.security.clients.tls.as_ref().is_some_and(|tls| tls.client_auth);
-    let authenticator = Authenticator::load(&builder.auth, uses_certificates, clock.clone());
+        builder.config.security.clients.tls.as_ref().is_some_and(|tls| tls.client_auth);
+    let authenticator = Authenticator::load(&builder.config.auth, uses_certificates, clock.clone());
     authenticator.map_err(|KeyError { path, reason }| StartError::DataDir {
         path,
         source: io::Error::other(reason),
@@ -159,7 +160,7 @@ fn load_authenticator(builder: &Builder, clock: &Clock) -> Result<Authenticator,
 
 fn open_audit_file(builder: &Builder, metrics: &Metrics) -> Result<Option<AuditFile>, StartError> {
     let dropped = metrics.events.audit_lines_dropped.clone();
-    let opened = builder.audit.clone().map(|options| AuditFile::open(options, dropped));
+    let opened = builder.config.audit.clone().map(|options| AuditFile::open(options, dropped));
     opened
         .transpose()
         .map_err(|AuditFileError { path, source }| StartError::DataDir { path, source })
@@ -176,17 +177,17 @@ fn start_of(
     Start {
         settings: Settings {
             initialise: identity.initialise,
-            heartbeat_interval: config.heartbeat_interval,
-            election_timeout: config.election_timeout,
+            heartbeat_interval: config.raft.heartbeat_interval,
+            election_timeout: config.raft.election_timeout,
             checkpoint_bytes: builder.checkpoint_bytes,
-            catchup_entries: config.snapshot_catchup_entries,
+            catchup_entries: config.raft.snapshot_catchup_entries,
             catchup_bytes: builder.sizes.catchup_bytes,
             limits: Limits { bytes: builder.sizes.request_bytes, ..Limits::default() },
-            lease_checkpoint_interval: config.lease_checkpoint_interval,
-            force_new_cluster: config.force_new_cluster,
-            append_compression_bytes: config.peer_append_compression_bytes,
-            pre_vote: config.pre_vote,
-            auto_promote: config.membership.auto_promote,
+            lease_checkpoint_interval: config.raft.lease_checkpoint_interval,
+            force_new_cluster: config.bootstrap.force_new_cluster,
+            append_compression_bytes: config.raft.peer_append_compression_bytes,
+            pre_vote: config.raft.pre_vote,
+            auto_promote: config.raft.membership.auto_promote,
             ..Settings::new(identity.member, identity.cluster, identity.initial_members)
         },
         disk,

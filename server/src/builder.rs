@@ -21,11 +21,9 @@ use tracing::Dispatch;
 
 use crate::config::{
     AuditOptions, AuthOptions, AutoCompaction, ClusterState, Config, CorruptionChecks,
-    GatewayOptions, InitialCluster, KeepAlive, LEASE_CHECKPOINT_INTERVAL,
-    LEASE_CHECKPOINT_INTERVAL_MIN, Limits, LogFormat, LogLevel, LogOptions, MemberOptions,
-    MembershipRules, Operations, Profile, QUOTA_BACKEND_BYTES, Security, ServerUrl, Sizes,
-    SlowRequests, SrvDiscovery, TlsSettings, TraceOptions, WATCH_PROGRESS_INTERVAL,
-    WATCH_PROGRESS_INTERVAL_MIN,
+    GatewayOptions, InitialCluster, KeepAlive, LEASE_CHECKPOINT_INTERVAL_MIN, Limits, MemberConfig,
+    MemberOptions, MembershipRules, Profile, Security, ServerUrl, Sizes, SlowRequests,
+    SrvDiscovery, TlsSettings, TraceOptions, WATCH_PROGRESS_INTERVAL_MIN,
 };
 use crate::embedding::{HostServices, Logs};
 use crate::progress::StartProgress;
@@ -37,13 +35,7 @@ use crate::relay::Relay;
 /// directory has no default: set it with [`Builder::data_dir`] or use [`Builder::in_memory`].
 #[must_use = "a builder does nothing before `start`"]
 pub struct Builder {
-    pub(crate) config: Config,
-    pub(crate) security: Security,
-    pub(crate) import_etcd_data: bool,
-    pub(crate) auth: AuthOptions,
-    pub(crate) audit: Option<AuditOptions>,
-    pub(crate) gateway: GatewayOptions,
-    pub(crate) operations: Operations,
+    pub(crate) config: MemberConfig,
     pub(crate) progress: Arc<StartProgress>,
     pub(crate) is_data_dir_set: bool,
     pub(crate) client_listeners: Vec<TcpListener>,
@@ -69,68 +61,23 @@ pub struct Builder {
 
 impl Builder {
     pub(crate) fn new() -> Builder {
-        let config = Config {
-            name: "default".to_owned(),
-            data_dir: PathBuf::new(),
-            wal_dir: None,
-            listen_client_urls: vec![ServerUrl::http("127.0.0.1", 0)],
-            listen_metrics_urls: Vec::new(),
-            advertise_client_urls: Vec::new(),
-            listen_peer_urls: vec![ServerUrl::http("127.0.0.1", 0)],
-            initial_advertise_peer_urls: Vec::new(),
-            initial_cluster: InitialCluster::default(),
-            initial_cluster_state: ClusterState::New,
-            initial_cluster_token: "etcd-cluster".to_owned(),
-            force_new_cluster: false,
-            membership: MembershipRules::default(),
-            pre_vote: true,
-            heartbeat_interval: Duration::from_millis(100),
-            election_timeout: Duration::from_millis(1000),
-            snapshot_catchup_entries: 5000,
-            peer_append_compression_bytes: None,
-            limits: Limits::default(),
-            watch_progress_notify_interval: WATCH_PROGRESS_INTERVAL,
-            lease_checkpoint_interval: LEASE_CHECKPOINT_INTERVAL,
-            quota_backend_bytes: Some(QUOTA_BACKEND_BYTES),
-            auto_disarm: false,
-            auto_compaction: AutoCompaction::Off,
-            compaction_batch_limit: kvorum_mvcc::Options::default().compaction_step_changes,
-            compaction_sleep_interval: Duration::ZERO,
-            corruption_checks: CorruptionChecks::default(),
-            memory: kvorum_heap::Settings::default(),
-            log: LogOptions { level: LogLevel::Info, format: LogFormat::Json },
-            unsafe_no_fsync: false,
-        };
-        Builder { is_data_dir_set: false, ..Builder::from_config(config) }
+        Builder { is_data_dir_set: false, ..Builder::of(MemberConfig::default()) }
     }
 
     /// A builder for a member configured on the command line.
     pub fn from_options(options: MemberOptions) -> Builder {
-        let MemberOptions {
-            config,
-            profile,
-            security,
-            import_etcd_data,
-            auth,
-            audit,
-            gateway,
-            operations,
-            ..
-        } = options;
-        Builder {
-            security,
-            import_etcd_data,
-            auth,
-            audit,
-            gateway,
-            operations,
-            ..Builder::from_config(config).profile(profile)
-        }
+        Builder::of(options.into_model())
     }
 
     /// A builder for a member with these settings.
     pub fn from_config(config: Config) -> Builder {
-        let sizes = Profile::default().sizes(config.limits.max_request_bytes);
+        Builder::from_options(config.into())
+    }
+
+    pub(crate) fn of(mut config: MemberConfig) -> Builder {
+        let profile = config.resources.profile;
+        let sizes = profile.sizes(config.clients.limits.max_request_bytes);
+        config.resources.memory = profile.memory().overlaid(&config.resources.memory);
         Builder {
             is_data_dir_set: true,
             client_listeners: Vec::new(),
@@ -138,7 +85,7 @@ impl Builder {
             disk: None,
             backend: BackendKind::Files,
             wal: sizes.wal(),
-            mvcc: sizes.store(&config),
+            mvcc: sizes.store(&config.maintenance),
             checkpoint_bytes: sizes.checkpoint_bytes,
             client_thread_count: sizes.client_thread_count,
             sizes,
@@ -151,12 +98,6 @@ impl Builder {
             logs: Logs::default(),
             cuts: None,
             relay: Arc::default(),
-            security: Security::default(),
-            import_etcd_data: false,
-            auth: AuthOptions::default(),
-            audit: None,
-            gateway: GatewayOptions::default(),
-            operations: Operations::default(),
             progress: Arc::default(),
             config,
         }
@@ -178,14 +119,14 @@ impl Builder {
 
     /// The data directory. Created if it is missing; no other process may use it.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Builder {
-        self.config.data_dir = dir.into();
+        self.config.storage.data_dir = dir.into();
         self.is_data_dir_set = true;
         self
     }
 
     /// Sets a directory for the write-ahead log outside the data directory.
     pub fn wal_dir(mut self, dir: impl Into<PathBuf>) -> Builder {
-        self.config.wal_dir = Some(dir.into());
+        self.config.storage.wal_dir = Some(dir.into());
         self
     }
 
@@ -210,12 +151,12 @@ impl Builder {
     /// Sizes for a kind of machine: caches, threads, log segments and the allocator. Replaces those that were set
     /// before; later calls for single sizes win.
     pub fn profile(mut self, profile: Profile) -> Builder {
-        let sizes = profile.sizes(self.config.limits.max_request_bytes);
-        (self.wal, self.mvcc) = (sizes.wal(), sizes.store(&self.config));
+        let sizes = profile.sizes(self.config.clients.limits.max_request_bytes);
+        (self.wal, self.mvcc) = (sizes.wal(), sizes.store(&self.config.maintenance));
         self.checkpoint_bytes = sizes.checkpoint_bytes;
         self.client_thread_count = sizes.client_thread_count;
-        self.config.memory = profile.memory().overlaid(&self.config.memory);
-        self.sizes = sizes;
+        self.config.resources.memory = profile.memory().overlaid(&self.config.resources.memory);
+        (self.config.resources.profile, self.sizes) = (profile, sizes);
         self
     }
 
@@ -233,197 +174,197 @@ impl Builder {
 
     /// Serves clients on these listening sockets only.
     pub fn client_listeners(mut self, listeners: Vec<TcpListener>) -> Builder {
-        self.config.listen_client_urls.clear();
+        self.config.network.listen_client_urls.clear();
         self.client_listeners = listeners;
         self
     }
 
     /// URLs to listen on for clients.
     pub fn listen_client_urls(mut self, urls: Vec<ServerUrl>) -> Builder {
-        self.config.listen_client_urls = urls;
+        self.config.network.listen_client_urls = urls;
         self
     }
 
     /// Plain HTTP for clients: the JSON gateway, the web pages that may use it, and URLs of its own.
     pub fn gateway(mut self, options: GatewayOptions) -> Builder {
-        self.gateway = options;
+        self.config.gateway = options;
         self
     }
 
     /// Sends traces of requests to a collector of OpenTelemetry.
     pub fn traces(mut self, options: TraceOptions) -> Builder {
-        self.operations.traces = Some(options);
+        self.config.telemetry.traces = Some(options);
         self
     }
 
     /// Pings on client connections: the member's own, and those that it allows.
     pub fn keep_alive(mut self, pings: KeepAlive) -> Builder {
-        self.operations.keep_alive = pings;
+        self.config.network.keep_alive = pings;
         self
     }
 
     /// Opens connections to peers from this address, as etcd's feature gate `SetMemberLocalAddr` does.
     pub fn peer_local_address(mut self, address: IpAddr) -> Builder {
-        self.operations.peer_local_address = Some(address);
+        self.config.network.peer_local_address = Some(address);
         self
     }
 
     /// Shares the listening ports with other processes that do so too.
     pub fn reuse_port(mut self) -> Builder {
-        self.operations.reuse_port = true;
+        self.config.network.reuse_port = true;
         self
     }
 
     /// Keeps threads awake while a client sends one write right after the other, as the program `kvorum` does.
     pub fn busy_poll(mut self) -> Builder {
-        self.operations.busy_poll = Some(true);
+        self.config.resources.busy_poll = Some(true);
         self
     }
 
     /// Durations from which on a request is logged as slow.
     pub fn slow_requests(mut self, durations: SlowRequests) -> Builder {
-        self.operations.slow_requests = durations;
+        self.config.telemetry.slow_requests = durations;
         self
     }
 
     /// Finds the initial members by SRV records, in place of [`Builder::initial_cluster`].
     pub fn discovery(mut self, records: SrvDiscovery) -> Builder {
-        self.operations.discovery = Some(records);
+        self.config.bootstrap.discovery = Some(records);
         self
     }
 
     /// Extra URLs to serve metrics and health on, besides the client URLs.
     pub fn listen_metrics_urls(mut self, urls: Vec<ServerUrl>) -> Builder {
-        self.config.listen_metrics_urls = urls;
+        self.config.network.listen_metrics_urls = urls;
         self
     }
 
     /// Client URLs to advertise. Default: the URLs the member listens on.
     pub fn advertise_client_urls(mut self, urls: Vec<ServerUrl>) -> Builder {
-        self.config.advertise_client_urls = urls;
+        self.config.network.advertise_client_urls = urls;
         self
     }
 
     /// Accepts peers on these listening sockets only.
     pub fn peer_listeners(mut self, listeners: Vec<TcpListener>) -> Builder {
-        self.config.listen_peer_urls.clear();
+        self.config.network.listen_peer_urls.clear();
         self.peer_listeners = listeners;
         self
     }
 
     /// URLs to listen on for peers.
     pub fn listen_peer_urls(mut self, urls: Vec<ServerUrl>) -> Builder {
-        self.config.listen_peer_urls = urls;
+        self.config.network.listen_peer_urls = urls;
         self
     }
 
     /// Peer URLs to advertise. Default: the URLs the member listens on. The ids of a new cluster are derived from them.
     pub fn advertise_peer_urls(mut self, urls: Vec<ServerUrl>) -> Builder {
-        self.config.initial_advertise_peer_urls = urls;
+        self.config.network.initial_advertise_peer_urls = urls;
         self
     }
 
     /// Certificates for clients. They are used by `https` URLs and by the sockets of [`Builder::client_listeners`].
     pub fn client_tls(mut self, settings: TlsSettings) -> Builder {
-        self.security.clients.tls = Some(settings);
+        self.config.security.clients.tls = Some(settings);
         self
     }
 
     /// Certificates for other members. They are used by `https` URLs, by the sockets of [`Builder::peer_listeners`], and to
     /// connect to other members.
     pub fn peer_tls(mut self, settings: TlsSettings) -> Builder {
-        self.security.peers.tls = Some(settings);
+        self.config.security.peers.tls = Some(settings);
         self
     }
 
     /// All settings for TLS at once, including automatic certificates.
     pub fn security(mut self, security: Security) -> Builder {
-        self.security = security;
+        self.config.security = security;
         self
     }
 
     /// Tokens and passwords of users. All members need the same kind of tokens.
     pub fn auth_options(mut self, options: AuthOptions) -> Builder {
-        self.auth = options;
+        self.config.auth = options;
         self
     }
 
     /// Writes an audit log: a line for each request of a client. Members in one process need a file each.
     pub fn audit_log(mut self, options: AuditOptions) -> Builder {
-        self.audit = Some(options);
+        self.config.audit = Some(options);
         self
     }
 
     /// The members of a new cluster, including this one.
     pub fn initial_cluster(mut self, members: InitialCluster) -> Builder {
-        self.config.initial_cluster = members;
+        self.config.bootstrap.initial_cluster = members;
         self
     }
 
     /// Tells a member without a log to create a new cluster or to join an existing one.
     pub fn initial_cluster_state(mut self, state: ClusterState) -> Builder {
-        self.config.initial_cluster_state = state;
+        self.config.bootstrap.initial_cluster_state = state;
         self
     }
 
     /// Distinguishes clusters that use the same addresses.
     pub fn initial_cluster_token(mut self, token: impl Into<String>) -> Builder {
-        self.config.initial_cluster_token = token.into();
+        self.config.bootstrap.initial_cluster_token = token.into();
         self
     }
 
     /// Rules for membership changes.
     pub fn membership_rules(mut self, rules: MembershipRules) -> Builder {
-        self.config.membership = rules;
+        self.config.raft.membership = rules;
         self
     }
 
     /// Interval between the leader's heartbeats.
     pub fn heartbeat_interval(mut self, interval: Duration) -> Builder {
-        self.config.heartbeat_interval = interval;
+        self.config.raft.heartbeat_interval = interval;
         self
     }
 
     /// Time without a leader after which a follower starts an election: at least five heartbeats.
     pub fn election_timeout(mut self, timeout: Duration) -> Builder {
-        self.config.election_timeout = timeout;
+        self.config.raft.election_timeout = timeout;
         self
     }
 
     /// Runs a pre-vote before an election, so that a member that was cut off does not disturb the leader. Default: true.
     pub fn pre_vote(mut self, is_on: bool) -> Builder {
-        self.config.pre_vote = is_on;
+        self.config.raft.pre_vote = is_on;
         self
     }
 
     /// Disables all syncs to disk. Acknowledged writes are lost when the machine goes down.
     pub fn unsafe_no_fsync(mut self) -> Builder {
-        self.config.unsafe_no_fsync = true;
+        self.config.storage.unsafe_no_fsync = true;
         self
     }
 
     /// Number of log entries kept for followers that fell behind.
     pub fn snapshot_catchup_entries(mut self, entries: u64) -> Builder {
-        self.config.snapshot_catchup_entries = entries;
+        self.config.raft.snapshot_catchup_entries = entries;
         self
     }
 
     /// Removes all other members and goes on alone; the entries of the log are kept. For a cluster that has lost its
     /// majority for good.
     pub fn force_new_cluster(mut self) -> Builder {
-        self.config.force_new_cluster = true;
+        self.config.bootstrap.force_new_cluster = true;
         self
     }
 
     /// Converts the data directory if it is that of an etcd, and keeps the original in it as `member.etcd`.
     pub fn import_etcd_data(mut self) -> Builder {
-        self.import_etcd_data = true;
+        self.config.bootstrap.import_etcd_data = true;
         self
     }
 
     /// Compresses log entries of at least this many bytes before they are sent to followers.
     pub fn peer_append_compression_bytes(mut self, bytes_min: usize) -> Builder {
-        self.config.peer_append_compression_bytes = Some(bytes_min);
+        self.config.raft.peer_append_compression_bytes = Some(bytes_min);
         self
     }
 
@@ -435,53 +376,56 @@ impl Builder {
 
     /// Limits on client requests.
     pub fn limits(mut self, limits: Limits) -> Builder {
-        self.config.limits = limits;
+        self.config.clients.limits = limits;
         self
     }
 
     /// Idle time after which a watcher that asked for progress notifications gets one: at least
     /// [`WATCH_PROGRESS_INTERVAL_MIN`].
     pub fn watch_progress_notify_interval(mut self, interval: Duration) -> Builder {
-        self.config.watch_progress_notify_interval = interval.max(WATCH_PROGRESS_INTERVAL_MIN);
+        self.config.clients.watch_progress_notify_interval =
+            interval.max(WATCH_PROGRESS_INTERVAL_MIN);
         self
     }
 
     /// Quota in bytes for keys and their history; `None` for no limit but the disk.
     pub fn quota_backend_bytes(mut self, bytes: Option<u64>) -> Builder {
-        self.config.quota_backend_bytes = bytes;
+        self.config.storage.quota_backend_bytes = bytes;
         self
     }
 
     /// Disarms the NOSPACE alarm automatically once there is space again.
     pub fn auto_disarm(mut self) -> Builder {
-        self.config.auto_disarm = true;
+        self.config.storage.auto_disarm = true;
         self
     }
 
     /// Compacts old history automatically, as `--auto-compaction-mode` and `--auto-compaction-retention` do.
     pub fn auto_compaction(mut self, policy: AutoCompaction) -> Builder {
-        self.config.auto_compaction = policy;
+        self.config.maintenance.auto_compaction = policy;
         self
     }
 
     /// Number of changes that one step of a compaction processes, above 0, and the pause between two steps.
     pub fn compaction_steps(mut self, changes: usize, pause: Duration) -> Builder {
-        (self.config.compaction_batch_limit, self.config.compaction_sleep_interval) =
-            (changes, pause);
+        (
+            self.config.maintenance.compaction_batch_limit,
+            self.config.maintenance.compaction_sleep_interval,
+        ) = (changes, pause);
         (self.mvcc.compaction_step_changes, self.mvcc.compaction_pause) = (changes, pause);
         self
     }
 
     /// Compares the members' data periodically, and raises the CORRUPT alarm where it differs.
     pub fn corruption_checks(mut self, checks: CorruptionChecks) -> Builder {
-        self.config.corruption_checks = checks;
+        self.config.maintenance.corruption_checks = checks;
         self
     }
 
     /// Interval at which the leader writes the remaining TTL of leases to the log, so that the next leader need not
     /// give every lease its full TTL again: at least [`LEASE_CHECKPOINT_INTERVAL_MIN`].
     pub fn lease_checkpoint_interval(mut self, interval: Duration) -> Builder {
-        self.config.lease_checkpoint_interval = interval.max(LEASE_CHECKPOINT_INTERVAL_MIN);
+        self.config.raft.lease_checkpoint_interval = interval.max(LEASE_CHECKPOINT_INTERVAL_MIN);
         self
     }
 
@@ -509,7 +453,7 @@ impl Builder {
 
     /// Memory settings, which take effect only together with [`Builder::heap`].
     pub fn memory_settings(mut self, settings: kvorum_heap::Settings) -> Builder {
-        self.config.memory = settings;
+        self.config.resources.memory = settings;
         self
     }
 
@@ -572,7 +516,7 @@ impl Builder {
     pub(crate) fn open_disk(&self) -> Arc<dyn Disk> {
         match &self.disk {
             Some(disk) => disk.clone(),
-            None if self.config.unsafe_no_fsync => Arc::new(RealDisk::without_sync()),
+            None if self.config.storage.unsafe_no_fsync => Arc::new(RealDisk::without_sync()),
             None => Arc::new(RealDisk::new()),
         }
     }

@@ -21,7 +21,7 @@ use std::{fs, thread};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::config::Operations;
+use crate::config::MemberConfig;
 
 /// The time for which threads poll after a write has begun or ended, and the longest write that counts as quick.
 const WINDOW: Duration = Duration::from_micros(1500);
@@ -67,8 +67,8 @@ pub(crate) struct OpenWrite<'a>(&'a BusyPoll);
 
 impl BusyPoll {
     /// `None` if polling is off, or this process has no CPU time to spare.
-    pub(crate) fn of(operations: &Operations) -> Option<Arc<BusyPoll>> {
-        let polls = operations.busy_poll == Some(true) && process_has_spare_cores();
+    pub(crate) fn of(config: &MemberConfig) -> Option<Arc<BusyPoll>> {
+        let polls = config.resources.busy_poll == Some(true) && process_has_spare_cores();
         polls.then(|| Arc::new(BusyPoll::new()))
     }
 

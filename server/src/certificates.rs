@@ -14,7 +14,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
 use crate::builder::Builder;
-use crate::config::{Address, PortSecurity, ServerUrl, check_security};
+use crate::config::{Address, PortSecurity, ServerUrl};
 use crate::failure::StartError;
 
 /// Interval at which the files are read again.
@@ -41,11 +41,11 @@ pub(crate) struct MemberTls {
 impl MemberTls {
     /// Reads the certificates, and makes those that are to be made automatically.
     pub(crate) fn load(builder: &Builder) -> Result<MemberTls, StartError> {
-        let Builder { config, security, .. } = builder;
-        check_security(config, security)?;
+        let (config, security) = (&builder.config, &builder.config.security);
+        security.check(&config.network, &config.gateway)?;
         let validity = security.self_signed_validity;
         let load = |port, name, urls: [&[ServerUrl]; 2], protocols: &[&str]| {
-            let dir = config.data_dir.join("fixtures").join(name);
+            let dir = config.storage.data_dir.join("fixtures").join(name);
             load_port(port, &dir, hosts(urls), validity, protocols).map_err(|error| {
                 let url = urls.into_iter().flatten().find(|url| url.is_tls());
                 StartError::Listen {
@@ -54,8 +54,10 @@ impl MemberTls {
                 }
             })
         };
-        let client_urls = [&*config.listen_client_urls, &*config.advertise_client_urls];
-        let peer_urls = [&*config.listen_peer_urls, &*config.initial_advertise_peer_urls];
+        let client_urls =
+            [&*config.network.listen_client_urls, &*config.network.advertise_client_urls];
+        let peer_urls =
+            [&*config.network.listen_peer_urls, &*config.network.initial_advertise_peer_urls];
         let clients = match load(&security.clients, "client", client_urls, &HTTP_PROTOCOLS) {
             Err(error) if !serves_clients_with_tls(builder) => {
                 warn!(%error, "the certificates for clients are ignored: they cannot be read, and no URL uses TLS");
@@ -90,8 +92,12 @@ impl MemberTls {
 }
 
 fn serves_clients_with_tls(builder: &Builder) -> bool {
-    let Builder { config, gateway, client_listeners, .. } = builder;
-    let urls = [&config.listen_client_urls, &config.listen_metrics_urls, &gateway.listen_http_urls];
+    let Builder { config, client_listeners, .. } = builder;
+    let urls = [
+        &config.network.listen_client_urls,
+        &config.network.listen_metrics_urls,
+        &config.gateway.listen_http_urls,
+    ];
     !client_listeners.is_empty() || urls.into_iter().flatten().any(ServerUrl::is_tls)
 }
 

@@ -191,15 +191,16 @@ fn cannot_listen(url: &str, source: io::Error) -> StartError {
 /// The URLs at which the others reach a member, sorted.
 fn peer_urls(builder: &Builder) -> Vec<ServerUrl> {
     let config = &builder.config;
-    if !config.initial_advertise_peer_urls.is_empty() {
-        return config.initial_advertise_peer_urls.clone();
+    if !config.network.initial_advertise_peer_urls.is_empty() {
+        return config.network.initial_advertise_peer_urls.clone();
     }
-    let security = &builder.security.peers;
+    let security = &builder.config.security.peers;
     let has_certificate = security.tls.as_ref().is_some_and(|tls| tls.certificate.is_some());
     let url = if security.auto || has_certificate { ServerUrl::https } else { ServerUrl::http };
     let bound = builder.peer_listeners.iter().filter_map(|listener| listener.local_addr().ok());
     let bound = bound.map(|address| url(&address.ip().to_string(), address.port()));
-    let mut urls: Vec<ServerUrl> = config.listen_peer_urls.iter().cloned().chain(bound).collect();
+    let mut urls: Vec<ServerUrl> =
+        config.network.listen_peer_urls.iter().cloned().chain(bound).collect();
     urls.sort();
     urls
 }

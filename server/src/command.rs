@@ -21,8 +21,8 @@ use tracing::{info, warn};
 
 use crate::builder::Builder;
 use crate::config::{
-    self, Command, Config, DrillSettings, FollowSettings, MemberOptions, ProcessOptions, Profile,
-    SourceSettings,
+    Action, Diagnostics, DrillSettings, FollowArguments, LogConfig, MemberConfig, Profile,
+    SnapshotAction, SourceSettings, parse_action,
 };
 use crate::follow::MigrateError;
 use crate::process::{Signals, exit, failed, raise_descriptor_limit, removed};
@@ -41,53 +41,55 @@ pub fn run(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> ExitCode {
     let environment: Vec<_> = environment.into_iter().collect();
-    let request = match config::read(arguments, environment.clone()) {
-        Ok(request) => request,
+    let action = match parse_action(arguments, environment.clone()) {
+        Ok(action) => action,
         Err(error) => {
             eprintln!("kvorum: {error}");
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1));
         }
     };
-    match request.command {
-        Command::Print(text) => {
+    match action {
+        Action::Print(text) => {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Command::Wal(command) => wal_tool::run(&command),
-        Command::Snapshot(command) => snapshot_tool::run(&command, &[]),
-        Command::SnapshotChain(chain) => snapshot_tool::run(&chain.command, &chain.others),
-        Command::Drill(settings) => on_runtime(run_drill(settings)),
-        Command::Salvage(settings) => snapshot_tool::salvage(&settings),
-        Command::Migrate(settings) => etcd_data::run(&settings),
-        Command::Follower(request) => follow::ask(&request),
-        Command::MigrateBack(settings) => on_runtime(follow::migrate_back(&settings)),
-        Command::Dev(command) => {
-            if let Err(error) = logging::start(command.options.log, &ProcessOptions::default()) {
+        Action::Wal(command) => wal_tool::run(&command),
+        Action::Snapshot(SnapshotAction::Status { path, others, output }) => {
+            snapshot_tool::run_status(&path, &others, output)
+        }
+        Action::Snapshot(SnapshotAction::Restore(arguments)) => {
+            snapshot_tool::run_restore(&arguments)
+        }
+        Action::Snapshot(SnapshotAction::Drill(settings)) => on_runtime(run_drill(settings)),
+        Action::Snapshot(SnapshotAction::Salvage(settings)) => snapshot_tool::salvage(&settings),
+        Action::Convert(arguments) => etcd_data::run(&arguments),
+        Action::Follower(request) => follow::ask(&request),
+        Action::MigrateBack(settings) => on_runtime(follow::migrate_back(&settings)),
+        Action::Dev(arguments) => {
+            if let Err(error) = logging::start(&LogConfig::of(arguments.log)) {
                 return failed(&error.to_string());
             }
-            on_runtime(dev::run(command.options.member_count, command.tls))
+            on_runtime(dev::run(arguments.member_count, arguments.tls))
         }
-        Command::Serve(options) => {
-            let diagnostics = (request.notes, request.warnings);
-            run_member(&options, diagnostics, &environment, serve(&options))
+        Action::Serve(config, diagnostics) => {
+            run_member(&config, diagnostics, &environment, serve(&config))
         }
-        Command::Follow(settings) => {
-            let diagnostics = (request.notes, request.warnings);
-            run_member(&settings.member, diagnostics, &environment, serve_after(&settings))
+        Action::Follow(arguments, diagnostics) => {
+            run_member(&arguments.member, diagnostics, &environment, serve_after(&arguments))
         }
     }
 }
 
-/// Sets up the process for a member, and runs it. `diagnostics` are notes and warnings about the settings.
+/// Sets up the process for a member, and runs it.
 fn run_member(
-    options: &MemberOptions,
-    (notes, warnings): (Vec<String>, Vec<String>),
+    config: &MemberConfig,
+    Diagnostics { notes, warnings }: Diagnostics,
     environment: &[(OsString, OsString)],
     member: impl Future<Output = ExitCode>,
 ) -> ExitCode {
-    let Config { data_dir, memory: settings, .. } = &options.config;
+    let (data_dir, settings) = (&config.storage.data_dir, &config.resources.memory);
     let restarted = memory::restart_if_wanted(data_dir, settings, environment);
-    if let Err(error) = prepare(options) {
+    if let Err(error) = prepare(config) {
         return failed(&error);
     }
     for note in notes {
@@ -102,9 +104,9 @@ fn run_member(
 }
 
 /// Starts the log, and sets up the process.
-fn prepare(options: &MemberOptions) -> Result<(), String> {
-    logging::start(options.config.log, &options.process).map_err(|error| error.to_string())?;
-    if options.process.lock_memory {
+fn prepare(config: &MemberConfig) -> Result<(), String> {
+    logging::start(&config.telemetry.log).map_err(|error| error.to_string())?;
+    if config.resources.lock_memory {
         // Pages are locked when they are used first. Locking all of them at once would use memory that nothing needs.
         let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
         mlockall(flags).map_err(|error| {
@@ -136,17 +138,17 @@ async fn run_drill(settings: DrillSettings) -> ExitCode {
     }
 }
 
-async fn serve(options: &MemberOptions) -> ExitCode {
+async fn serve(config: &MemberConfig) -> ExitCode {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot listen for signals: {error}")),
     };
-    let served = serve_member(options, None, &mut signals).await;
+    let served = serve_member(config, None, &mut signals).await;
     served.unwrap_or_else(|error| failed(&error.to_string()))
 }
 
 /// Serves as a member that follows an etcd until it takes over from it.
-async fn serve_after(settings: &FollowSettings) -> ExitCode {
+async fn serve_after(settings: &FollowArguments) -> ExitCode {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot listen for signals: {error}")),
@@ -179,18 +181,18 @@ async fn serve_after(settings: &FollowSettings) -> ExitCode {
 /// Starts a member, and serves until it ends. `from` is the etcd that it follows. If a migration cannot go on, the member
 /// is stopped.
 async fn serve_member(
-    options: &MemberOptions,
+    config: &MemberConfig,
     from: Option<&SourceSettings>,
     signals: &mut Signals,
 ) -> Result<ExitCode, MigrateError> {
     info!(
-        name = options.config.name,
-        data_dir = %options.config.data_dir.display(),
+        name = config.name,
+        data_dir = %config.storage.data_dir.display(),
         version = version::VERSIONS.kvorum,
         "starting"
     );
     let (relay, orders) = Relay::with_task();
-    let member = Builder { relay: relay.clone(), ..member(options.clone()) };
+    let member = Builder { relay: relay.clone(), ..member(config.clone()) };
     let progress = member.progress.clone();
     let starting = async {
         tokio::select! {
@@ -219,7 +221,7 @@ async fn serve_member(
             });
         }
         never = systemd::run_watchdog(&server) => match never {},
-        ended = follow::run(&server, (options, from), (&relay, orders)) => Some(ended),
+        ended = follow::run(&server, (config, from), (&relay, orders)) => Some(ended),
         name = signals.next() => {
             info!(signal = name, "stopping");
             systemd::stopping();
@@ -237,9 +239,9 @@ async fn serve_member(
 }
 
 /// The member, which manages the allocator if this process uses ours.
-fn member(mut options: MemberOptions) -> Builder {
-    options.operations.busy_poll.get_or_insert(options.profile == Profile::Standard);
-    let member = Builder::from_options(options);
+fn member(mut config: MemberConfig) -> Builder {
+    config.resources.busy_poll.get_or_insert(config.resources.profile == Profile::Standard);
+    let member = Builder::of(config);
     match Heap::of_process() {
         Some(heap) => member.heap(heap),
         None => member,

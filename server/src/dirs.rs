@@ -7,7 +7,7 @@ use std::time::Duration;
 use kvorum_disk::{Disk, DiskLock, LockError};
 use tokio::time::{Instant, sleep};
 
-use crate::config::Config;
+use crate::config::MemberConfig;
 use crate::failure::StartError;
 use crate::space::Disks;
 
@@ -28,10 +28,10 @@ impl Dirs {
         Disks { disk, dirs: vec![self.member.clone(), self.wal.clone()], segment_bytes }
     }
 
-    pub(crate) fn of(config: &Config) -> Dirs {
-        let member = config.data_dir.join("member");
-        let wal = config.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
-        Dirs { data: config.data_dir.clone(), member, wal }
+    pub(crate) fn of(config: &MemberConfig) -> Dirs {
+        let member = config.storage.data_dir.join("member");
+        let wal = config.storage.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
+        Dirs { data: config.storage.data_dir.clone(), member, wal }
     }
 
     /// Locks the data directory, and the log directory if it lies elsewhere.

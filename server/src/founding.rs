@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_consensus::{Founding, InitialMember};
 
-use crate::config::{Config, RestoreSettings, identity};
+use crate::config::{BootstrapConfig, MemberConfig, RestoreArguments, identity};
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
 const REVISION_MAX: i64 = i64::MAX / 2;
@@ -18,8 +18,8 @@ pub(crate) fn bumped_revision(revision: i64, bump: u64) -> Result<i64, String> {
 }
 
 /// Data and log directory of the new member. Neither may exist with content.
-pub(crate) fn dirs(settings: &RestoreSettings) -> Result<(PathBuf, PathBuf), String> {
-    let data_dir = settings.member.data_dir.clone();
+pub(crate) fn dirs(settings: &RestoreArguments) -> Result<(PathBuf, PathBuf), String> {
+    let data_dir = settings.member.storage.data_dir.clone();
     let is_free = |dir: &Path| match fs::read_dir(dir) {
         Ok(mut entries) => entries.next().is_none(),
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -30,7 +30,7 @@ pub(crate) fn dirs(settings: &RestoreSettings) -> Result<(PathBuf, PathBuf), Str
             data_dir.display().to_string()
         ));
     }
-    let Some(wal_dir) = settings.member.wal_dir.clone() else {
+    let Some(wal_dir) = settings.member.storage.wal_dir.clone() else {
         let wal_dir = data_dir.join("member").join("wal");
         return Ok((data_dir, wal_dir));
     };
@@ -51,8 +51,8 @@ pub(crate) fn names(founding: &Founding) -> String {
 
 /// Ids and members of the new cluster. `marks` identify the restored state, so that members restored from different
 /// backups, or with different settings, get different cluster ids.
-pub(crate) fn founding(config: &Config, marks: &[u64]) -> Founding {
-    let Config { initial_cluster, initial_cluster_token: token, .. } = config;
+pub(crate) fn founding(config: &MemberConfig, marks: &[u64]) -> Founding {
+    let BootstrapConfig { initial_cluster, initial_cluster_token: token, .. } = &config.bootstrap;
     let ids = initial_cluster.member_ids(token);
     let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
     let members = initial_cluster.members().map(|(name, urls)| InitialMember {

@@ -8,7 +8,7 @@ use kvorum_disk::Disk;
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
 
-use crate::config::{ClusterState, Config, InitialCluster};
+use crate::config::{ClusterState, InitialCluster, MemberConfig};
 use crate::dirs::Dirs;
 use crate::failure::StartError;
 use crate::joining::{self, JoinError};
@@ -18,7 +18,7 @@ use crate::sockets::Sockets;
 /// Determines the identity: from the log if it is in use, from the configuration if the member creates a cluster, and from
 /// the other members if it joins one.
 pub(crate) async fn find(
-    config: &Config,
+    config: &MemberConfig,
     disk: &dyn Disk,
     dirs: &Dirs,
     (sockets, tls, local_address): (&Sockets, &PeerTls, Option<IpAddr>),
@@ -39,7 +39,7 @@ pub(crate) async fn find(
 
 /// The members of `--initial-cluster`.
 struct ListedMembers<'a> {
-    config: &'a Config,
+    config: &'a MemberConfig,
     pool: &'a BufferPool,
     tls: &'a PeerTls,
     local_address: Option<IpAddr>,
@@ -53,7 +53,7 @@ impl Discovery for ListedMembers<'_> {
     }
 
     fn peer_urls(&self) -> Vec<String> {
-        let listed = self.config.initial_cluster.members();
+        let listed = self.config.bootstrap.initial_cluster.members();
         let others = listed.filter(|(name, _)| *name != self.config.name);
         others.flat_map(|(_, urls)| urls).map(ToString::to_string).collect()
     }
@@ -72,11 +72,12 @@ impl Discovery for ListedMembers<'_> {
 }
 
 /// The identity that the flags give to a member of a new cluster.
-fn configured(config: &Config) -> Identity {
-    let token = &config.initial_cluster_token;
-    let ids = config.initial_cluster.member_ids(token);
+fn configured(config: &MemberConfig) -> Identity {
+    let token = &config.bootstrap.initial_cluster_token;
+    let ids = config.bootstrap.initial_cluster.member_ids(token);
     let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
     let initial_members = config
+        .bootstrap
         .initial_cluster
         .members()
         .map(|(name, urls)| InitialMember {
@@ -86,24 +87,24 @@ fn configured(config: &Config) -> Identity {
         })
         .collect();
     Identity {
-        cluster: config.initial_cluster.cluster_id(token),
+        cluster: config.bootstrap.initial_cluster.cluster_id(token),
         member: id_of(&config.name),
         initial_members,
-        initialise: config.initial_cluster_state == ClusterState::New,
+        initialise: config.bootstrap.initial_cluster_state == ClusterState::New,
     }
 }
 
 /// Fills in defaults of an embedding program: the bound peer addresses, and a cluster of this member only.
-fn with_bound_peers(config: &Config, bound: &[String]) -> Config {
+fn with_bound_peers(config: &MemberConfig, bound: &[String]) -> MemberConfig {
     let mut config = config.clone();
-    if config.initial_advertise_peer_urls.is_empty() {
-        config.initial_advertise_peer_urls =
+    if config.network.initial_advertise_peer_urls.is_empty() {
+        config.network.initial_advertise_peer_urls =
             bound.iter().filter_map(|url| url.parse().ok()).collect();
-        config.initial_advertise_peer_urls.sort();
+        config.network.initial_advertise_peer_urls.sort();
     }
-    if config.initial_cluster.members().next().is_none() {
-        let urls = config.initial_advertise_peer_urls.clone();
-        config.initial_cluster = InitialCluster::of_one(&config.name, urls);
+    if config.bootstrap.initial_cluster.members().next().is_none() {
+        let urls = config.network.initial_advertise_peer_urls.clone();
+        config.bootstrap.initial_cluster = InitialCluster::of_one(&config.name, urls);
     }
     config
 }

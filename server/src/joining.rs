@@ -7,7 +7,7 @@
 use kvorum_proto::peer::DiscoveredMember;
 use kvorum_types::MemberId;
 
-use crate::config::{Config, ServerUrl};
+use crate::config::{MemberConfig, ServerUrl};
 
 /// Error of a join. The texts begin with etcd's words.
 #[derive(Debug, thiserror::Error)]
@@ -66,10 +66,10 @@ pub enum JoinError {
 
 /// Finds this member in the cluster's member list, and checks that list against `--initial-cluster`.
 pub(crate) fn find_self<'a>(
-    config: &Config,
+    config: &MemberConfig,
     found: &'a [DiscoveredMember],
 ) -> Result<&'a DiscoveredMember, JoinError> {
-    let listed = config.initial_cluster.members().collect::<Vec<_>>();
+    let listed = config.bootstrap.initial_cluster.members().collect::<Vec<_>>();
     let members = || found.iter().map(shown).collect::<Vec<_>>().join(",");
     if listed.len() != found.len() {
         let (listed_count, count) = (listed.len(), found.len());
@@ -88,7 +88,7 @@ pub(crate) fn find_self<'a>(
     }
     // There are as many names as members, and no two members share an address, so one of them is this member.
     let Some(own) = own else {
-        let urls = config.initial_cluster.urls_of(&config.name).unwrap_or_default();
+        let urls = config.bootstrap.initial_cluster.urls_of(&config.name).unwrap_or_default();
         let urls = urls.iter().map(ServerUrl::as_str).collect::<Vec<_>>().join(" ");
         return Err(JoinError::NoMatch { members: members(), id: MemberId::default(), urls });
     };
@@ -112,9 +112,9 @@ mod tests {
     use super::*;
     use crate::config::InitialCluster;
 
-    fn config(name: &str, cluster: &str) -> Config {
-        let mut config = crate::Server::builder().name(name).config;
-        config.initial_cluster = cluster.parse::<InitialCluster>().unwrap();
+    fn config(name: &str, cluster: &str) -> MemberConfig {
+        let mut config = MemberConfig { name: name.to_owned(), ..MemberConfig::default() };
+        config.bootstrap.initial_cluster = cluster.parse::<InitialCluster>().unwrap();
         config
     }
 

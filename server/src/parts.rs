@@ -11,7 +11,7 @@ use crate::audit::AuditLog;
 use crate::auth::Authenticator;
 use crate::busy_poll::BusyPoll;
 use crate::compaction_hashes::CompactionHashes;
-use crate::config::Config;
+use crate::config::MemberConfig;
 use crate::corruption::ChecksDone;
 use crate::memory::{Memory, MemoryLimit, Traffic};
 use crate::metrics::Metrics;
@@ -26,7 +26,7 @@ use crate::traces::Tracer;
 /// Services of clients get other types in place of the member and its watchers, which hand out data for a permit only.
 #[derive(Clone)]
 pub(crate) struct Parts<M = CoreMember, H = Hub> {
-    pub(crate) config: Arc<Config>,
+    pub(crate) config: Arc<MemberConfig>,
     /// True for a member that joins an existing cluster.
     pub(crate) is_joining: bool,
     /// Minimum rate at which a client must read a backup.

@@ -47,10 +47,9 @@ use crate::ports::OpenPorts;
 use crate::serving::Serving;
 use crate::socket::BoundListener;
 use crate::sockets::{Sockets, advertised, listen};
-use crate::space;
 use crate::threads::{END_TIME_MAX, WorkerThreads};
 use crate::traces::Exporter;
-use crate::{CoreMember, attributes, compactor, corruption, etcd_data, srv};
+use crate::{CoreMember, attributes, compactor, corruption, etcd_data, space, srv};
 
 /// Time limit for transferring the leadership during a shutdown, at the default election timeout of 1 s or less.
 ///
@@ -172,7 +171,7 @@ impl Running {
         let disk = ObservedDisk::observe(disk, &dirs.wal, metrics.clone(), progress.clone());
         // The data of an etcd is refused before anything is written beside it, and before the ports are opened, which that
         // etcd may still use. A conversion takes long, so clients wait for it at the ports.
-        if !builder.import_etcd_data {
+        if !builder.config.bootstrap.import_etcd_data {
             etcd_data::refuse(&builder.config, &disk, &dirs.wal).map_err(etcd_data_error(&dirs))?;
         }
         let locks = dirs.lock(&*disk).await?;
@@ -187,7 +186,8 @@ impl Running {
         let mut ports = OpenPorts::open(serving, &metrics_thread, &mut sockets, &progress)?;
         let opening = async {
             progress.measure_etcd(&*disk, &dirs.data);
-            etcd_data::take_over(&builder, &disk, &dirs.wal).map_err(etcd_data_error(&dirs))?;
+            etcd_data::take_over(&builder.config, &disk, &dirs.wal)
+                .map_err(etcd_data_error(&dirs))?;
             progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
             srv::discover(&mut builder, &*disk, &dirs).await?;
             assemble(builder, disk, &dirs, (&sockets, &tls), (metrics, memory_limit)).await
@@ -232,9 +232,9 @@ impl Running {
             exporter: None,
             metrics,
             pending_writes: parts.metrics.events.proposals_pending.clone(),
-            time_scale: parts.config.election_timeout.as_secs_f64().max(1.0),
+            time_scale: parts.config.raft.election_timeout.as_secs_f64().max(1.0),
         };
-        let checks = parts.config.corruption_checks;
+        let checks = parts.config.maintenance.corruption_checks;
         let opened = match all_started {
             Ok(()) => running.accept_peers(parts.transport.clone(), sockets.peers, checks).await,
             Err(error) => Err(StartError::Thread(error)),
@@ -248,7 +248,8 @@ impl Running {
         let pages = running.serve(&parts, registry);
         running.spawn_background_tasks(&parts);
         running.spawn_on_metrics_thread(&parts);
-        let advertised = advertised(&parts.config.advertise_client_urls, &running.endpoints);
+        let advertised =
+            advertised(&parts.config.network.advertise_client_urls, &running.endpoints);
         running.publish(parts.transport, (parts.config.name.clone(), advertised), ready_sender);
         let started = running.started(pages);
         Ok((running, started))
@@ -282,12 +283,12 @@ impl Running {
             }
         }
         self.peers.spawn(parts.compaction_hashes.clone().run(member()));
-        self.peers.spawn(compactor::run(member(), clock, config.auto_compaction));
-        self.peers.spawn(space::watch(member(), space, config.auto_disarm));
+        self.peers.spawn(compactor::run(member(), clock, config.maintenance.auto_compaction));
+        self.peers.spawn(space::watch(member(), space, config.storage.auto_disarm));
         self.peers.spawn(corruption::watch(
             member(),
             transport,
-            config.corruption_checks,
+            config.maintenance.corruption_checks,
             self.checks_done.clone(),
         ));
     }

@@ -374,7 +374,8 @@ mod tests {
 
     use super::*;
     use crate::config::{
-        InitialCluster, KeepAlive, Operations, ServerUrl, SlowRequests, SrvDiscovery, TraceOptions,
+        InitialCluster, KeepAlive, MemberConfig, ServerUrl, SlowRequests, SrvDiscovery,
+        TraceOptions,
     };
 
     async fn member() -> Server {
@@ -393,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn each_setting_of_the_operation_has_a_method() {
+    fn settings_of_connections_and_telemetry_reach_the_model() {
         let second = Duration::from_secs(1);
         let keep_alive = KeepAlive { client_interval_min: second, pings: None };
         let slow_requests = SlowRequests { apply: second, call: second };
@@ -406,17 +407,15 @@ mod tests {
             .discovery(records.clone())
             .peer_local_address(Ipv4Addr::LOCALHOST.into())
             .traces(traces.clone());
-        // A new field does not compile here, so that nobody forgets its method.
-        let wanted = Operations {
-            keep_alive,
-            reuse_port: true,
-            slow_requests,
-            discovery: Some(records),
-            traces: Some(traces),
-            busy_poll: Some(true),
-            peer_local_address: Some(Ipv4Addr::LOCALHOST.into()),
-        };
-        assert_eq!(builder.operations, wanted);
+        let mut expected = MemberConfig::default();
+        expected.network.keep_alive = keep_alive;
+        expected.network.reuse_port = true;
+        expected.network.peer_local_address = Some(Ipv4Addr::LOCALHOST.into());
+        expected.resources.busy_poll = Some(true);
+        expected.bootstrap.discovery = Some(records);
+        expected.telemetry.slow_requests = slow_requests;
+        expected.telemetry.traces = Some(traces);
+        assert_eq!(builder.config, expected);
     }
 
     #[tokio::test]

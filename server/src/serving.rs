@@ -41,11 +41,11 @@ impl Serving {
             },
             limits: ClientPortLimits {
                 connections_max: builder.connections_max.min(descriptors_for_clients()),
-                max_concurrent_streams: builder.config.limits.max_concurrent_streams,
-                keep_alive: builder.operations.keep_alive,
+                max_concurrent_streams: builder.config.clients.limits.max_concurrent_streams,
+                keep_alive: builder.config.network.keep_alive,
             },
             memory_limit,
-            gateway: builder.gateway.clone(),
+            gateway: builder.config.gateway.clone(),
             host: builder.services.clone(),
         }
     }

@@ -7,7 +7,7 @@ use kvorum_tls::Tls;
 
 use crate::builder::Builder;
 use crate::certificates::MemberTls;
-use crate::config::{Address, MemberOptions, ServerUrl, check_urls};
+use crate::config::{Address, MemberConfig, ServerUrl};
 use crate::failure::StartError;
 use crate::socket::{BoundListener, Listener};
 
@@ -37,14 +37,13 @@ impl Sockets {
     pub(crate) fn bind(builder: &Builder, tls: &MemberTls) -> Result<Sockets, StartError> {
         let config = &builder.config;
         let (given, given_peers) = (&builder.client_listeners, &builder.peer_listeners);
-        let reuse_port = builder.operations.reuse_port;
+        let reuse_port = builder.config.network.reuse_port;
         let for_clients = Binding { tls: &tls.clients, reuse_port, may_serve_both: true };
         let for_peers = Binding { tls: &tls.peers, reuse_port, may_serve_both: false };
-        let (clients, client_urls) = bind(&config.listen_client_urls, given, for_clients)?;
-        let (peers, peer_urls) = bind(&config.listen_peer_urls, given_peers, for_peers)?;
-        let (metrics, metrics_urls) = bind(&config.listen_metrics_urls, &[], for_clients)?;
-        let http_urls = &builder.gateway.listen_http_urls;
-        check_urls("listen-client-http-urls", http_urls, &builder.security.clients)?;
+        let (clients, client_urls) = bind(&config.network.listen_client_urls, given, for_clients)?;
+        let (peers, peer_urls) = bind(&config.network.listen_peer_urls, given_peers, for_peers)?;
+        let (metrics, metrics_urls) = bind(&config.network.listen_metrics_urls, &[], for_clients)?;
+        let http_urls = &builder.config.gateway.listen_http_urls;
         let (http, http_urls) = bind(http_urls, &[], for_clients)?;
         Ok(Sockets {
             clients,
@@ -60,14 +59,13 @@ impl Sockets {
 }
 
 /// Fails if a port that the member will listen on is in use. The ports stay free.
-pub(crate) fn check_free(options: &MemberOptions) -> Result<(), StartError> {
-    let MemberOptions { config, gateway, operations, .. } = options;
-    let clients = config.listen_client_urls.iter().chain(&gateway.listen_http_urls);
-    let others = config.listen_peer_urls.iter().chain(&config.listen_metrics_urls);
+pub(crate) fn check_free(config: &MemberConfig) -> Result<(), StartError> {
+    let clients = config.network.listen_client_urls.iter().chain(&config.gateway.listen_http_urls);
+    let others = config.network.listen_peer_urls.iter().chain(&config.network.listen_metrics_urls);
     for url in clients.chain(others) {
         // The file of a Unix socket would be replaced.
         if matches!(url.address(), Address::Tcp { .. }) {
-            let bound = BoundListener::bind(url.address(), operations.reuse_port);
+            let bound = BoundListener::bind(url.address(), config.network.reuse_port);
             let failed = |source| StartError::Listen { url: url.as_str().to_owned(), source };
             bound.map(drop).map_err(failed)?;
         }

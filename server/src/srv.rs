@@ -36,12 +36,12 @@ pub(crate) async fn discover(
     disk: &dyn Disk,
     dirs: &Dirs,
 ) -> Result<(), ConfigError> {
-    let Some(discovery) = &builder.operations.discovery else { return Ok(()) };
+    let Some(discovery) = &builder.config.bootstrap.discovery else { return Ok(()) };
     let config = &builder.config;
     let finding = async {
         let resolver = TokioResolver::builder_tokio().and_then(|resolver| resolver.build());
         let resolver = resolver.map_err(|error| error.to_string())?;
-        find(&resolver, discovery, &config.name, &config.initial_advertise_peer_urls).await
+        find(&resolver, discovery, &config.name, &config.network.initial_advertise_peer_urls).await
     };
     let has_log = kvorum_wal::is_unused(disk, &dirs.wal).is_ok_and(|is_unused| !is_unused);
     let found = match has_log {
@@ -51,7 +51,7 @@ pub(crate) async fn discover(
     match found {
         Ok(members) => {
             info!(%members, "found the initial members in DNS");
-            builder.config.initial_cluster = members;
+            builder.config.bootstrap.initial_cluster = members;
             Ok(())
         }
         Err(reasons) if has_log => {

@@ -8,8 +8,9 @@ use kvorum_disk::RealDisk;
 use kvorum_etcd_data::database_in;
 
 use super::error::ConfigError;
-use super::settings::{Diagnostics, EtcdOnlySetting, Settings};
-use super::{ignored_flags, validate};
+use super::flags::ignored;
+use super::flags::settings::{Diagnostics, EtcdOnlySetting, Settings};
+use super::model::storage;
 
 pub(super) const BOOTSTRAPPED: &str =
     "this member has data, and the setting is for its first start";
@@ -28,11 +29,11 @@ pub(super) fn check_etcd_only(
     let is_bootstrapped = LazyCell::new(|| has_data(settings));
     let mut refused = Vec::new();
     for EtcdOnlySetting { name, source, value } in etcd_only {
-        if let Some(note) = ignored_flags::log_line(&name, &source, &value) {
+        if let Some(note) = ignored::log_line(&name, &source, &value) {
             diagnostics.notes.push(note);
             continue;
         }
-        let known = ignored_flags::find(&name);
+        let known = ignored::find(&name);
         let is_discovery = DISCOVERY.contains(&name.as_str());
         match known {
             _ if is_discovery && *is_bootstrapped => diagnostics.ignore(&source, BOOTSTRAPPED),
@@ -52,7 +53,7 @@ pub(super) fn check_etcd_only(
 
 /// True if the member has a log in use, or the data of an etcd. A log that cannot be read counts too: the start reports it.
 pub(super) fn has_data(settings: &Settings) -> bool {
-    let data_dir = validate::data_dir(settings, settings.text("name").unwrap_or("default"));
+    let data_dir = storage::data_dir(settings, settings.text("name").unwrap_or("default"));
     let wal = settings.text("wal-dir").map_or_else(|| data_dir.join("member/wal"), PathBuf::from);
     let disk = RealDisk::new();
     matches!(database_in(&disk, &data_dir), Ok(Some(_)))

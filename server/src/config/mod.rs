@@ -16,91 +16,71 @@
 //! | any other flag | refused, with the nearest known flag |
 //! | an environment variable that sets no flag of kvorum | a warning, as in etcd |
 //!
-//! [`parse`] checks everything that does not depend on the machine. [`Config::check_bootstrap`] checks settings that
+//! [`read`] checks everything that does not depend on the machine. [`Config::check_bootstrap`] checks settings that
 //! matter only to a member without a log: a restarted member follows its log.
 
-mod arguments;
-mod audit;
-mod auth;
-mod bootstrap;
+// This is the lowest layer of the crate: it uses no other folder.
+//
+//   flags/, file/ --values as text--> model/ --MemberConfig--> commands/ --Action--> compat/ --> public types
+mod commands;
+mod compat;
 mod error;
 mod etcd_only;
 mod file;
 mod flags;
-mod follow;
-mod gates;
-mod gateway;
-mod help;
-pub mod identity;
-mod ignored_flags;
-mod invocation;
-mod logs;
-mod memory;
-mod migrate;
 mod model;
 mod no_effect;
-mod operations;
-mod parse;
-mod profile;
 mod program;
-mod request;
 mod request_error;
-mod security;
-mod settings;
-mod snapshot;
-mod time;
-mod traces;
-mod validate;
-mod word_order;
-mod yaml;
-
-pub use audit::{AuditOptions, RequestKind};
-pub use auth::{AuthOptionError, AuthOptions, JwtOptions, TokenOptions};
-pub use bootstrap::InitialCluster;
-pub(crate) use error::no_members;
-pub use error::{ConfigError, SecurityError};
-pub use file::FileError;
-pub use follow::{
-    BackSettings, BackTarget, FollowAction, FollowRequest, SourceSettings, SourceUser,
-};
-pub(crate) use gateway::normalize_origin;
-pub use gateway::{ConsoleAccess, GatewayOptions, Origins};
-pub use invocation::{Invocation, Parsed};
-pub use kvorum_peer::url::{Address, Scheme, ServerUrl};
-pub use kvorum_tls::{Allowed, KeyPair, Protocol, Settings as TlsSettings, Version as TlsVersion};
-pub use logs::{LogError, LogOutput, ProcessOptions, Rotation};
-pub use migrate::MigrateSettings;
-pub use model::{
-    AUTO_COMPACTION_AGE_MIN, AutoCompaction, ClusterState, Config, CorruptionChecks, DevOptions,
-    LEASE_CHECKPOINT_INTERVAL, LEASE_CHECKPOINT_INTERVAL_MIN, Limits, LogFormat, LogLevel,
-    LogOptions, MembershipRules, QUOTA_BACKEND_BYTES, WATCH_PROGRESS_INTERVAL,
-    WATCH_PROGRESS_INTERVAL_MIN, WalAction, WalCommand,
-};
-pub use operations::{KeepAlive, Operations, SlowRequests, SrvDiscovery};
-#[allow(deprecated, reason = "programs written for 0.1.0 call it")]
-pub use parse::parse;
-pub use parse::read;
-pub use profile::Profile;
-pub(crate) use profile::Sizes;
-pub use program::Program;
-pub use request::{Command, DevCommand, FollowSettings, MemberOptions, Request};
-pub use request_error::RequestError;
-pub use security::{PortSecurity, Security};
-pub(crate) use security::{check_security, check_urls};
-pub use snapshot::{
-    DrillSettings, RestoreSettings, SalvageSettings, SnapshotChain, SnapshotCommand, SnapshotOutput,
-};
-pub use traces::TraceOptions;
-pub(crate) use word_order::command_first;
-pub use yaml::Fault;
-
-#[cfg(test)]
-mod file_tests;
-#[cfg(test)]
-mod no_effect_tests;
-#[cfg(test)]
-mod refusal_tests;
-#[cfg(test)]
-mod source_tests;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use commands::follow::FollowArguments;
+pub use commands::follow::{
+    BackSettings, BackTarget, FollowAction, FollowRequest, SourceSettings, SourceUser,
+};
+pub(crate) use commands::migrate::ConvertArguments;
+pub(crate) use commands::parse::{Action, parse_action};
+pub use commands::snapshot::{DrillSettings, SalvageSettings, SnapshotOutput};
+pub(crate) use commands::snapshot::{RestoreArguments, SnapshotAction};
+pub use commands::wal::{WalAction, WalCommand};
+pub use compat::config::{Config, MemberOptions, Operations, ProcessOptions};
+#[allow(deprecated, reason = "programs written for 0.1.0 call it")]
+pub use compat::invocation::parse;
+pub use compat::invocation::{Invocation, Parsed};
+pub use compat::request::{
+    Command, DevCommand, DevOptions, FollowSettings, MigrateSettings, Request, RestoreSettings,
+    SnapshotChain, SnapshotCommand, read,
+};
+pub(crate) use error::no_members;
+pub use error::{ConfigError, SecurityError};
+pub use file::keys::FileError;
+pub use file::yaml::Fault;
+pub(crate) use flags::settings::Diagnostics;
+pub(crate) use flags::word_order::command_first;
+pub use kvorum_peer::url::{Address, Scheme, ServerUrl};
+pub use kvorum_tls::{Allowed, KeyPair, Protocol, Settings as TlsSettings, Version as TlsVersion};
+pub(crate) use model::MemberConfig;
+pub use model::audit::{AuditOptions, RequestKind};
+pub use model::auth::{AuthOptionError, AuthOptions, JwtOptions, TokenOptions};
+pub(crate) use model::bootstrap::{BootstrapConfig, DEFAULT_TOKEN};
+pub use model::bootstrap::{ClusterState, SrvDiscovery};
+pub use model::clients::{Limits, WATCH_PROGRESS_INTERVAL, WATCH_PROGRESS_INTERVAL_MIN};
+pub(crate) use model::gateway::normalize_origin;
+pub use model::gateway::{ConsoleAccess, GatewayOptions, Origins};
+pub use model::identity;
+pub use model::initial_cluster::InitialCluster;
+pub(crate) use model::logs::LogConfig;
+pub use model::logs::{LogError, LogFormat, LogLevel, LogOptions, LogOutput, Rotation};
+pub use model::maintenance::{AUTO_COMPACTION_AGE_MIN, AutoCompaction, CorruptionChecks};
+pub(crate) use model::memory::{LIMIT_BYTES_MIN, QUIET_PURGE_MAX, QUIET_PURGE_MIN};
+pub use model::network::KeepAlive;
+pub use model::profile::Profile;
+pub(crate) use model::profile::Sizes;
+pub use model::raft::{LEASE_CHECKPOINT_INTERVAL, LEASE_CHECKPOINT_INTERVAL_MIN, MembershipRules};
+pub use model::security::{PortSecurity, Security};
+pub use model::storage::QUOTA_BACKEND_BYTES;
+pub use model::telemetry::SlowRequests;
+pub use model::traces::TraceOptions;
+pub use program::Program;
+pub use request_error::RequestError;

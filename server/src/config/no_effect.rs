@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::bootstrap::InitialCluster;
 use super::etcd_only::{BOOTSTRAPPED, has_data};
-use super::flags::{FLAGS, Flag, Kind, TRACES, TRACES_ADDRESS, TRACES_RATE};
-use super::settings::{Diagnostics, Settings, parse_switch};
-use super::time::parse_time;
-use super::{auth, logs, security, traces};
+use super::flags::settings::{Diagnostics, Settings, parse_switch};
+use super::flags::table::{FLAGS, Flag, Kind, TRACES, TRACES_ADDRESS, TRACES_RATE};
+use super::flags::time::parse_time;
+use super::model::initial_cluster::InitialCluster;
+use super::model::{auth, logs, security, traces};
 
 /// Flags for which etcd takes an empty value as the default.
 const EMPTY_IS_DEFAULT: [&str; 3] = ["auto-compaction-retention", "log-format", "log-level"];

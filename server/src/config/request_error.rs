@@ -1,10 +1,11 @@
 //! Errors of the command line and of all settings, with the place in the configuration file.
 
-use super::auth::AuthOptionError;
 use super::error::{ConfigError, SecurityError};
-use super::file::FileError;
-use super::logs::LogError;
-use super::settings::Settings;
+use super::file::keys::FileError;
+use super::flags::settings::Settings;
+use super::model::auth::AuthOptionError;
+use super::model::logs::LogError;
+use super::model::security::TlsFlagError;
 
 /// An error in the command line, in the environment, or in the values they set.
 #[derive(Debug, Eq, PartialEq, thiserror::Error)]
@@ -54,6 +55,15 @@ impl RequestError {
                 error.exit_code()
             }
             _ => 1,
+        }
+    }
+}
+
+impl From<TlsFlagError> for RequestError {
+    fn from(error: TlsFlagError) -> RequestError {
+        match error {
+            TlsFlagError::Value(error) => error.into(),
+            TlsFlagError::Security(error) => error.into(),
         }
     }
 }

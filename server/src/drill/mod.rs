@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use self::expected::Expected;
 use crate::builder::Builder;
-use crate::config::{Config, DrillSettings, InitialCluster, RestoreSettings, ServerUrl};
+use crate::config::{DrillSettings, InitialCluster, MemberConfig, RestoreArguments, ServerUrl};
 use crate::server::Server;
 use crate::snapshot_tool::restore;
 
@@ -96,8 +96,9 @@ fn passed(path: &Path, expected: &Expected, took: Duration) -> String {
 async fn drill(settings: &DrillSettings, dir: &Path) -> Result<Expected, String> {
     let config = member(dir)?;
     let DrillSettings { path, others, skip_hash_check } = settings.clone();
-    let restoring = RestoreSettings {
+    let restoring = RestoreArguments {
         path: path.clone(),
+        others: others.clone(),
         member: Box::new(config.clone()),
         skip_hash_check,
         bump_revision: 0,
@@ -106,11 +107,11 @@ async fn drill(settings: &DrillSettings, dir: &Path) -> Result<Expected, String>
     let read = spawn_blocking(move || {
         let given = [&others[..], &[path]].concat();
         let expected = Expected::of(&given, skip_hash_check, 0)?;
-        restore(&restoring, &others)?;
+        restore(&restoring)?;
         Ok::<_, String>(expected)
     });
     let expected = read.await.map_err(|error| error.to_string())??;
-    let server = Builder::from_config(config).start().await.map_err(|error| error.to_string())?;
+    let server = Builder::of(config).start().await.map_err(|error| error.to_string())?;
     let ready = timeout(READY_TIME_MAX, server.ready()).await;
     ready
         .map_err(|_| "the restored member does not get ready".to_owned())?
@@ -128,24 +129,22 @@ fn socket(dir: &Path) -> PathBuf {
 }
 
 /// The settings of the temporary member.
-fn member(dir: &Path) -> Result<Config, String> {
+fn member(dir: &Path) -> Result<MemberConfig, String> {
     let url = |path: &Path| -> Result<ServerUrl, String> {
         let url = format!("unix://{}", path.display());
         url.parse::<ServerUrl>().map_err(|error| format!("{url}: {error}"))
     };
     let peers = vec![url(&dir.join("peers"))?];
-    Ok(Config {
-        name: NAME.to_owned(),
-        data_dir: dir.join("data"),
-        listen_client_urls: vec![url(&socket(dir))?],
-        listen_peer_urls: peers.clone(),
-        initial_advertise_peer_urls: peers.clone(),
-        initial_cluster: InitialCluster::of_one(NAME, peers),
-        // The backup may be larger than the default quota, and nobody needs this member after a power loss.
-        quota_backend_bytes: None,
-        unsafe_no_fsync: true,
-        ..Server::builder().config
-    })
+    let mut config = MemberConfig { name: NAME.to_owned(), ..MemberConfig::default() };
+    config.network.listen_client_urls = vec![url(&socket(dir))?];
+    config.network.listen_peer_urls = peers.clone();
+    config.network.initial_advertise_peer_urls = peers.clone();
+    config.bootstrap.initial_cluster = InitialCluster::of_one(NAME, peers);
+    config.storage.data_dir = dir.join("data");
+    // The backup may be larger than the default quota, and nobody needs this member after a power loss.
+    config.storage.quota_backend_bytes = None;
+    config.storage.unsafe_no_fsync = true;
+    Ok(config)
 }
 
 /// Asks the member for its health as a load balancer does, which includes a linearizable read.

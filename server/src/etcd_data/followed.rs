@@ -12,18 +12,18 @@ use super::migrate::{convert, marks, open, shown};
 use super::progress::WithProgress;
 use super::source::Source;
 use super::{MEMBER, NEW};
-use crate::config::Config;
+use crate::config::MemberConfig;
 use crate::founding::founding;
 
 /// Converts a backup of an etcd that goes on running, and returns its revision. `alarm` keeps the clients of the
 /// new member from writing.
 pub(crate) fn convert_followed(
     backup: &Path,
-    config: &Config,
+    config: &MemberConfig,
     alarm: Alarm,
 ) -> Result<i64, String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
-    let data_dir = &config.data_dir;
+    let data_dir = &config.storage.data_dir;
     let (data, _guard) = open(disk.clone(), backup, &ReadOptions::default())?;
     if data.digest().is_none() {
         return Err(format!("{}: the end with its digest is missing", backup.display()));

@@ -29,8 +29,7 @@ use super::members::{Difference, compare};
 use super::migrate::{convert_with_log, marks, members_flag, open, shown};
 use super::source::Source;
 use super::{MEMBER, NEW};
-use crate::builder::Builder;
-use crate::config::{Config, InitialCluster, ServerUrl, identity};
+use crate::config::{DEFAULT_TOKEN, InitialCluster, MemberConfig, ServerUrl, identity};
 
 /// The directory of the etcd's data after it was converted.
 const KEPT: &str = "member.etcd";
@@ -120,11 +119,11 @@ pub(crate) enum ImportError {
 
 /// Refuses directories that an etcd has left. Changes nothing in them, not even a lock.
 pub(crate) fn refuse(
-    config: &Config,
+    config: &MemberConfig,
     disk: &Arc<dyn Disk>,
     wal_dir: &Path,
 ) -> Result<(), ImportError> {
-    let dir = &config.data_dir;
+    let dir = &config.storage.data_dir;
     let io = |source| ImportError::Io { path: dir.clone(), source };
     let has_database =
         |dir: &Path| database_in(&**disk, dir).map(|found| found.is_some()).map_err(io);
@@ -135,7 +134,7 @@ pub(crate) fn refuse(
         if is_restored(&**disk, wal_dir) {
             return Ok(());
         }
-        let (dir, has_wal_dir) = (dir.clone(), config.wal_dir.is_some());
+        let (dir, has_wal_dir) = (dir.clone(), config.storage.wal_dir.is_some());
         return Err(ImportError::EtcdData { has_wal_dir, dir, command: migrate_command(config) });
     }
     let default = |suffix: &str| PathBuf::from(format!("{}.{suffix}", config.name));
@@ -182,13 +181,14 @@ fn is_log_of_etcd(name: &str) -> bool {
 
 /// The command that converts the data directory for a member with these settings. Without `--initial-cluster` it names no
 /// members: the command itself then asks for them, if the etcd had several.
-fn migrate_command(config: &Config) -> String {
-    let Config { name, initial_cluster, initial_advertise_peer_urls: own_urls, .. } = config;
+fn migrate_command(config: &MemberConfig) -> String {
+    let (name, initial_cluster) = (&config.name, &config.bootstrap.initial_cluster);
+    let own_urls = &config.network.initial_advertise_peer_urls;
     let texts = |urls: &[ServerUrl]| -> Vec<String> {
         urls.iter().map(|url| url.as_str().to_owned()).collect()
     };
-    let mut command = format!("kvorum migrate --from {}", config.data_dir.display());
-    if let Some(wal_dir) = &config.wal_dir {
+    let mut command = format!("kvorum migrate --from {}", config.storage.data_dir.display());
+    if let Some(wal_dir) = &config.storage.wal_dir {
         command += &format!(" --from-wal-dir {}", wal_dir.display());
     }
     command += " --data-dir NEW";
@@ -203,8 +203,8 @@ fn migrate_command(config: &Config) -> String {
         let members = initial_cluster.members().map(|(name, urls)| (name, texts(urls)));
         command += &format!(" --initial-cluster {}", members_flag(members));
     }
-    if config.initial_cluster_token != "etcd-cluster" {
-        command += &format!(" --initial-cluster-token {}", config.initial_cluster_token);
+    if config.bootstrap.initial_cluster_token != DEFAULT_TOKEN {
+        command += &format!(" --initial-cluster-token {}", config.bootstrap.initial_cluster_token);
     }
     command
 }
@@ -212,11 +212,11 @@ fn migrate_command(config: &Config) -> String {
 /// Finishes an interrupted conversion, or converts the data directory of an etcd if the flag is set or it was just restored.
 /// Without the flag, [`refuse`] has looked at the directories before.
 pub(crate) fn take_over(
-    Builder { config, import_etcd_data, .. }: &Builder,
+    config: &MemberConfig,
     disk: &Arc<dyn Disk>,
     wal_dir: &Path,
 ) -> Result<(), ImportError> {
-    let dir = &config.data_dir;
+    let dir = &config.storage.data_dir;
     let io = |source| ImportError::Io { path: dir.clone(), source };
     let member_dir = dir.join(MEMBER);
     let separate_log = (wal_dir != member_dir.join("wal")).then_some(wal_dir);
@@ -226,10 +226,14 @@ pub(crate) fn take_over(
     }
     let has_database = database_in(&**disk, dir).map_err(io)?.is_some();
     if !has_database || is_ours(&**disk, wal_dir) {
-        return if *import_etcd_data { refuse(config, disk, wal_dir) } else { Ok(()) };
+        return if config.bootstrap.import_etcd_data {
+            refuse(config, disk, wal_dir)
+        } else {
+            Ok(())
+        };
     }
     let is_restored = is_restored(&**disk, wal_dir);
-    if !import_etcd_data && !is_restored {
+    if !config.bootstrap.import_etcd_data && !is_restored {
         return refuse(config, disk, wal_dir);
     }
     if separate_log.is_some() && (!is_restored || wal_dir.starts_with(&member_dir)) {
@@ -300,15 +304,16 @@ fn report(data: &EtcdData, kept: &Path) {
 }
 
 /// Warns if the members in the data are not those of `--initial-cluster`, and refuses them if they may be stale too.
-fn check_members(config: &Config, data: &EtcdData) -> Result<(), ImportError> {
-    let Some(Difference { only_in_data, only_in_flag }) = compare(data, &config.initial_cluster)
+fn check_members(config: &MemberConfig, data: &EtcdData) -> Result<(), ImportError> {
+    let Some(Difference { only_in_data, only_in_flag }) =
+        compare(data, &config.bootstrap.initial_cluster)
     else {
         return Ok(());
     };
     if let Some(cause) = data.members_error() {
         let members = data.members().values();
         return Err(ImportError::UnconfirmedMembers {
-            dir: config.data_dir.clone(),
+            dir: config.storage.data_dir.clone(),
             cause: cause.to_string(),
             members: members_flag(members.map(|one| (one.name.as_str(), one.peer_urls.clone()))),
         });
@@ -324,21 +329,22 @@ fn check_members(config: &Config, data: &EtcdData) -> Result<(), ImportError> {
 }
 
 /// The members of the new cluster: those of the etcd's, or this one alone if the operator says so.
-fn founding(config: &Config, data: &EtcdData) -> Result<Founding, ImportError> {
-    let dir = || config.data_dir.clone();
+fn founding(config: &MemberConfig, data: &EtcdData) -> Result<Founding, ImportError> {
+    let dir = || config.storage.data_dir.clone();
     let own = data.member().unwrap_or_default();
-    if !config.force_new_cluster {
+    if !config.bootstrap.force_new_cluster {
         check_members(config, data)?;
     }
     let known = data.members().get(&own.0);
-    if known.is_none() && !config.force_new_cluster {
+    if known.is_none() && !config.bootstrap.force_new_cluster {
         return Err(ImportError::NotAMember(dir()));
     }
     let alone = || {
-        let urls = config.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned());
+        let urls =
+            config.network.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned());
         vec![InitialMember { id: own, name: config.name.clone(), peer_urls: urls.collect() }]
     };
-    let members = match config.force_new_cluster {
+    let members = match config.bootstrap.force_new_cluster {
         true => alone(),
         false => {
             let all = data.members().values();
@@ -355,7 +361,7 @@ fn founding(config: &Config, data: &EtcdData) -> Result<Founding, ImportError> {
     };
     let ids: Vec<MemberId> = members.iter().map(|member| member.id).collect();
     let mut marks = marks(data).map_err(ImportError::Failed)?;
-    if !config.force_new_cluster {
+    if !config.bootstrap.force_new_cluster {
         marks.push(data.members_fingerprint());
     }
     Ok(Founding {

@@ -15,7 +15,7 @@ use super::members::compare;
 use super::progress::WithProgress;
 use super::source::Source;
 use super::{MEMBER, NEW};
-use crate::config::{MigrateSettings, RestoreSettings};
+use crate::config::{ConvertArguments, RestoreArguments};
 use crate::founding::{bumped_revision, dirs, founding, names};
 
 /// The consequence of an alarm CORRUPT in the data of an etcd.
@@ -23,7 +23,7 @@ const IS_CORRUPT: &str = "the etcd took no writes, and neither does this cluster
      not, end the alarm with `kvorumctl alarm disarm`";
 
 /// Runs `kvorum migrate`.
-pub(crate) fn run(settings: &MigrateSettings) -> ExitCode {
+pub(crate) fn run(settings: &ConvertArguments) -> ExitCode {
     match migrate(settings) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -33,11 +33,11 @@ pub(crate) fn run(settings: &MigrateSettings) -> ExitCode {
     }
 }
 
-fn migrate(settings: &MigrateSettings) -> Result<(), String> {
-    let MigrateSettings { from, from_wal_dir, member: config, .. } = settings;
+fn migrate(settings: &ConvertArguments) -> Result<(), String> {
+    let ConvertArguments { from, from_wal_dir, member: config, .. } = settings;
     config.check_bootstrap().map_err(|error| error.to_string())?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
-    let data_dir = &config.data_dir;
+    let data_dir = &config.storage.data_dir;
     check_target(&*disk, data_dir)?;
     check_source(from, from_wal_dir.as_deref())?;
     let options =
@@ -59,7 +59,7 @@ fn migrate(settings: &MigrateSettings) -> Result<(), String> {
     eprintln!("  member     {}", config.name);
     eprintln!("  cluster    {members}");
     if source.0.member().is_some()
-        && let Some(difference) = compare(&source.0, &config.initial_cluster)
+        && let Some(difference) = compare(&source.0, &config.bootstrap.initial_cluster)
         && !difference.only_in_data.is_empty()
     {
         eprintln!("  left out   {}: in the etcd, not in this cluster", difference.only_in_data);
@@ -108,7 +108,7 @@ pub(super) fn members_flag<'a>(members: impl Iterator<Item = (&'a str, Vec<Strin
 }
 
 /// Restores a backup in etcd's format as `kvorum snapshot restore` does with one in kvorum's.
-pub(crate) fn restore(settings: &RestoreSettings) -> Result<(), String> {
+pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
     let (data_dir, wal_dir) = dirs(settings)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let options = ReadOptions { any_digest: settings.skip_hash_check, ..ReadOptions::default() };

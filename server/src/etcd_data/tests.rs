@@ -10,8 +10,7 @@ use kvorum_machine::Checkpoints;
 
 use super::import::{ImportError, refuse, take_over};
 use super::members::{Difference, compare};
-use crate::builder::Builder;
-use crate::config::{InitialCluster, ServerUrl};
+use crate::config::{InitialCluster, MemberConfig, ServerUrl};
 
 const LOG: &str = "0000000000000000-0000000000000000.wal";
 /// The revision of the kept files.
@@ -31,9 +30,10 @@ fn unpack(name: &str) -> Vec<u8> {
     content
 }
 
-fn builder() -> Builder {
-    let urls = vec![ServerUrl::http("127.0.0.1", 2380)];
-    Builder::new().data_dir("/data").import_etcd_data().advertise_peer_urls(urls)
+fn config() -> MemberConfig {
+    let mut config = without_flag();
+    config.bootstrap.import_etcd_data = true;
+    config
 }
 
 /// A disk with the data directory of a killed etcd.
@@ -58,21 +58,24 @@ fn add_history(disk: &FaultyDisk, history: &str, log: &str) {
     }
 }
 
-fn without_flag() -> Builder {
-    Builder { import_etcd_data: false, ..builder() }
+fn without_flag() -> MemberConfig {
+    let mut config = MemberConfig::default();
+    config.storage.data_dir = "/data".into();
+    config.network.initial_advertise_peer_urls = vec![ServerUrl::http("127.0.0.1", 2380)];
+    config
 }
 
-fn import(disk: &FaultyDisk, builder: &Builder) -> Result<(), ImportError> {
-    import_with_log(disk, builder, "/data/member/wal")
+fn import(disk: &FaultyDisk, config: &MemberConfig) -> Result<(), ImportError> {
+    import_with_log(disk, config, "/data/member/wal")
 }
 
 /// Looks at the directories as a start does.
-fn import_with_log(disk: &FaultyDisk, builder: &Builder, log: &str) -> Result<(), ImportError> {
+fn import_with_log(disk: &FaultyDisk, config: &MemberConfig, log: &str) -> Result<(), ImportError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    if !builder.import_etcd_data {
-        refuse(&builder.config, &disk, Path::new(log))?;
+    if !config.bootstrap.import_etcd_data {
+        refuse(config, &disk, Path::new(log))?;
     }
-    take_over(builder, &disk, Path::new(log))
+    take_over(config, &disk, Path::new(log))
 }
 
 /// Panics unless the converted data is whole and the original is what it was.
@@ -96,20 +99,20 @@ fn found_member() -> u64 {
 
 #[test]
 fn a_conversion_that_is_interrupted_anywhere_is_finished_by_the_next_start() {
-    let builder = builder();
+    let config = config();
     let mut interrupted = 0;
     loop {
         let disk = disk();
         disk.halt_after(interrupted);
-        let is_done = import(&disk, &builder).is_ok();
+        let is_done = import(&disk, &config).is_ok();
         disk.clear_faults();
         disk.power_loss(interrupted);
         if !is_done {
-            import(&disk, &builder).unwrap();
+            import(&disk, &config).unwrap();
         }
         assert_converted(&disk, &format!("after {interrupted} changes"));
         // A further start finds nothing to do.
-        import(&disk, &builder).unwrap();
+        import(&disk, &config).unwrap();
         if is_done {
             break;
         }
@@ -122,18 +125,18 @@ fn a_conversion_that_is_interrupted_anywhere_is_finished_by_the_next_start() {
 fn a_full_disk_is_reported_as_one_and_the_conversion_can_be_started_again() {
     let disk = disk();
     disk.set_capacity(Some(200_000));
-    let refused = import(&disk, &builder()).unwrap_err().to_string();
+    let refused = import(&disk, &config()).unwrap_err().to_string();
     assert!(refused.contains("the disk of /data is full"), "{refused}");
     disk.set_capacity(None);
-    import(&disk, &builder()).unwrap();
+    import(&disk, &config()).unwrap();
     assert_converted(&disk, "after a full disk");
 }
 
 #[test]
 fn without_the_flag_the_data_is_refused_and_stays_as_it_is() {
     let disk = disk();
-    let builder = Builder { import_etcd_data: false, ..builder() };
-    let refused = import(&disk, &builder).unwrap_err().to_string();
+    let config = without_flag();
+    let refused = import(&disk, &config).unwrap_err().to_string();
     assert!(
         refused.contains("`kvorum migrate --from /data --data-dir NEW --initial-adv"),
         "{refused}"
@@ -146,10 +149,10 @@ fn without_the_flag_the_data_is_refused_and_stays_as_it_is() {
 fn the_printed_command_makes_the_members_find_each_other() {
     let url = |port| vec![ServerUrl::http("10.0.0.1", port)];
     let members = [("m1".to_owned(), url(1)), ("m2".to_owned(), url(2))];
-    let builder = builder().name("m1").advertise_peer_urls(url(1));
-    let builder = builder.initial_cluster(InitialCluster::new(members));
-    let builder = Builder { import_etcd_data: false, ..builder };
-    let refused = import(&disk(), &builder).unwrap_err().to_string();
+    let mut config = MemberConfig { name: "m1".to_owned(), ..without_flag() };
+    config.network.initial_advertise_peer_urls = url(1);
+    config.bootstrap.initial_cluster = InitialCluster::new(members);
+    let refused = import(&disk(), &config).unwrap_err().to_string();
     let wanted = "`kvorum migrate --from /data --data-dir NEW --name m1 --initial-advertise-peer-urls http://10.0.0.1:1 \
                   --initial-cluster m1=http://10.0.0.1:1,m2=http://10.0.0.1:2`";
     assert!(refused.contains(wanted), "{refused}");
@@ -159,13 +162,17 @@ fn the_printed_command_makes_the_members_find_each_other() {
 fn an_empty_cluster_does_not_begin_beside_the_data_of_an_etcd() {
     let disk = disk();
     disk.rename(Path::new("/data"), Path::new("a.etcd")).unwrap();
-    let new = || Builder { import_etcd_data: false, ..builder() };
-    let refused = import(&disk, &new().name("a").data_dir("a.kvorum")).unwrap_err();
+    let named_a = |data_dir: &str| {
+        let mut config = MemberConfig { name: "a".to_owned(), ..without_flag() };
+        config.storage.data_dir = data_dir.into();
+        config
+    };
+    let refused = import(&disk, &named_a("a.kvorum")).unwrap_err();
     assert!(refused.to_string().contains("start with --data-dir a.etcd"), "{refused}");
-    import(&disk, &new().name("a").data_dir("other")).unwrap();
+    import(&disk, &named_a("other")).unwrap();
 
-    for builder in [new(), builder()] {
-        let refused = import_with_log(&disk, &builder, "a.etcd/member/wal").unwrap_err();
+    for config in [without_flag(), config()] {
+        let refused = import_with_log(&disk, &config, "a.etcd/member/wal").unwrap_err();
         assert!(matches!(refused, ImportError::EtcdLog(_)), "{refused}");
     }
 }
@@ -240,16 +247,18 @@ fn members_that_only_the_database_names_must_be_those_of_the_flag() {
     let snapshot = Path::new("/data/member/snap").join(name);
     disk.remove(&snapshot).unwrap();
     disk.create_dir_all(&snapshot).unwrap();
-    let builder = || builder().initial_cluster(members.parse().unwrap());
-    let refused = import(&disk, &builder()).unwrap_err();
+    let mut config = config();
+    config.bootstrap.initial_cluster = members.parse().unwrap();
+    let refused = import(&disk, &config).unwrap_err();
     assert!(matches!(refused, ImportError::UnconfirmedMembers { .. }), "{refused}");
-    import(&disk, &builder().force_new_cluster()).unwrap();
+    config.bootstrap.force_new_cluster = true;
+    import(&disk, &config).unwrap();
 }
 
 #[test]
 fn data_that_was_kept_before_is_not_overwritten() {
     let disk = disk();
     disk.create_dir_all(Path::new("/data/member.etcd")).unwrap();
-    let refused = import(&disk, &builder()).unwrap_err();
+    let refused = import(&disk, &config()).unwrap_err();
     assert!(matches!(refused, ImportError::KeptExists(_)), "{refused}");
 }

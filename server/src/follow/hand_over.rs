@@ -3,14 +3,13 @@
 use kvorum_proto::admin::SetUpstreamRequest;
 use tracing::info;
 
-use super::back;
 use super::compare::Replica;
 use super::error::{BackError, MigrateError, Result};
-use super::origin;
 use super::remote::Remote;
 use super::source::Source;
 use super::target::Target;
 use super::task::Task;
+use super::{back, origin};
 use crate::config::{ServerUrl, SourceSettings, SourceUser};
 use crate::relay::{Order, OrderKind, Phase, Refusal, UpstreamSlot};
 
@@ -48,7 +47,7 @@ impl Task<'_> {
         let cluster = source.check(&etcd, self.member).await?;
         // Only root may read these.
         etcd.accounts().await?;
-        origin::record_upstream(&self.options.config.data_dir, request)?;
+        origin::record_upstream(&self.options.storage.data_dir, request)?;
         self.open_control()?;
         self.relay.set_upstream(UpstreamSlot::Ready(source.connect(
             cluster,

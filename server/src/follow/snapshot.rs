@@ -15,7 +15,7 @@ use tracing::info;
 use super::error::{MigrateError, Result};
 use super::origin;
 use super::remote::{Remote, WORK_TIME_MAX};
-use crate::config::{ClusterState, Config, FollowSettings};
+use crate::config::{ClusterState, FollowArguments, MemberConfig};
 use crate::dirs::Dirs;
 use crate::etcd_data::convert_followed;
 use crate::relay::FOLLOWING;
@@ -38,13 +38,13 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Creates the data directory from a backup of the etcd, unless an earlier run has done so. A member that joins the cluster
 /// gets its data from there.
-pub(crate) async fn prepare(settings: &FollowSettings) -> Result<()> {
-    let config = &settings.member.config;
-    let data_dir = &config.data_dir;
+pub(crate) async fn prepare(settings: &FollowArguments) -> Result<()> {
+    let config = &settings.member;
+    let data_dir = &config.storage.data_dir;
     if data_dir.join(MEMBER).exists() && data_dir.join(origin::FILE).exists() {
         return resume(config).await;
     }
-    if config.initial_cluster_state == ClusterState::Existing {
+    if config.bootstrap.initial_cluster_state == ClusterState::Existing {
         return Ok(());
     }
     check(config)?;
@@ -80,8 +80,8 @@ pub(crate) async fn prepare(settings: &FollowSettings) -> Result<()> {
 }
 
 /// Deletes what an earlier run has left.
-async fn resume(config: &Config) -> Result<()> {
-    let data_dir = &config.data_dir;
+async fn resume(config: &MemberConfig) -> Result<()> {
+    let data_dir = &config.storage.data_dir;
     let _locks = Dirs::of(config).lock(&RealDisk::new()).await.map_err(MigrateError::setup)?;
     delete(&data_dir.join(FORGOTTEN))?;
     let backup = data_dir.join(BACKUP);
@@ -92,8 +92,8 @@ async fn resume(config: &Config) -> Result<()> {
 }
 
 /// Deletes the data of the new member, so that [`prepare`] begins again.
-pub(crate) fn delete_member(settings: &FollowSettings) -> Result<()> {
-    let data_dir = &settings.member.config.data_dir;
+pub(crate) fn delete_member(settings: &FollowArguments) -> Result<()> {
+    let data_dir = &settings.member.storage.data_dir;
     let (member, forgotten) = (data_dir.join(MEMBER), data_dir.join(FORGOTTEN));
     delete(&forgotten)?;
     // Half a member would start as an empty one if this process were killed now.
@@ -110,8 +110,8 @@ fn delete(dir: &Path) -> Result<()> {
 }
 
 /// Checks the settings and the directory of the first member.
-fn check(config: &Config) -> Result<()> {
-    let data_dir = &config.data_dir;
+fn check(config: &MemberConfig) -> Result<()> {
+    let data_dir = &config.storage.data_dir;
     if data_dir.join(MEMBER).exists() {
         return Err(MigrateError::Setup(format!(
             "{} belongs to a kvorum that follows no etcd: give `kvorum migrate` a new --data-dir, or start this member with \
@@ -120,12 +120,12 @@ fn check(config: &Config) -> Result<()> {
         )));
     }
     config.check_bootstrap().map_err(MigrateError::setup)?;
-    if config.wal_dir.is_some() {
+    if config.storage.wal_dir.is_some() {
         return Err(MigrateError::setup(
             "the first member that follows an etcd keeps its log in --data-dir: leave out --wal-dir",
         ));
     }
-    if config.initial_cluster.members().count() != 1 {
+    if config.bootstrap.initial_cluster.members().count() != 1 {
         return Err(MigrateError::setup(
             "the first member follows the etcd alone: leave the others out of --initial-cluster, add them with `kvorumctl \
              member add`, and start them with this command and --initial-cluster-state existing",

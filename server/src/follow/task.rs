@@ -25,7 +25,7 @@ use super::source::Source;
 use super::take_over::PAUSE_MAX;
 use super::target::Target;
 use super::{back, origin};
-use crate::config::{MemberOptions, SourceSettings};
+use crate::config::{MemberConfig, SourceSettings};
 use crate::relay::{Order, Phase, Relay, UpstreamSlot, is_migration_alarm};
 use crate::{CoreMember, Server};
 
@@ -45,7 +45,7 @@ const FENCED: &str = "follows no etcd, and refuses writes: it has handed over wi
 pub(super) struct Task<'a> {
     server: &'a Server,
     pub(super) member: &'a CoreMember,
-    pub(super) options: &'a MemberOptions,
+    pub(super) options: &'a MemberConfig,
     pub(super) relay: &'a Relay,
     pub(super) source: Option<Source>,
     pub(super) progress: Arc<ProgressTracker>,
@@ -60,7 +60,7 @@ pub(super) struct Task<'a> {
 /// Runs until the migration cannot go on. `from` is the etcd that the command line names.
 pub(crate) async fn run(
     server: &Server,
-    (options, from): (&MemberOptions, Option<&SourceSettings>),
+    (options, from): (&MemberConfig, Option<&SourceSettings>),
     (relay, orders): (&Relay, mpsc::Receiver<Order>),
 ) -> MigrateError {
     // The caller notices if the member ends.
@@ -94,7 +94,7 @@ impl Task<'_> {
         from: Option<&SourceSettings>,
         mut orders: mpsc::Receiver<Order>,
     ) -> Result<Infallible> {
-        let data_dir = &self.options.config.data_dir;
+        let data_dir = &self.options.storage.data_dir;
         if let Some(saved) = origin::read_upstream(data_dir)? {
             self.source = Some(self.source_of(&saved)?);
         } else if let Some(from) = from {
@@ -141,7 +141,7 @@ impl Task<'_> {
         if self.has_followed && !phase.is_migrating() {
             info!("the cluster has taken over from the etcd: it serves, and follows nobody");
             (self.source, self.has_followed) = (None, false);
-            origin::remove_upstream(&self.options.config.data_dir)?;
+            origin::remove_upstream(&self.options.storage.data_dir)?;
         }
         if self.source.is_none() {
             self.relay.set_upstream(UpstreamSlot::Missing);
@@ -152,7 +152,7 @@ impl Task<'_> {
 
     pub(super) fn open_control(&mut self) -> Result<()> {
         if self.control.is_none() {
-            let data_dir = &self.options.config.data_dir;
+            let data_dir = &self.options.storage.data_dir;
             let (progress, reader) = (self.progress.clone(), self.member.reader().clone());
             let is_fence =
                 |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && !is_migration_alarm(alarm);
@@ -196,7 +196,7 @@ impl Task<'_> {
         if source.is_way_back && target.reader().auth().rules().users().next().is_none() {
             back::open_guard(&source.remote, phase.is_paused).await?;
         }
-        let (progress, data_dir) = (&*self.progress, &*self.options.config.data_dir);
+        let (progress, data_dir) = (&*self.progress, &*self.options.storage.data_dir);
         Follower { source: &source.remote, target, progress, data_dir }
             .run(&mut self.take_overs)
             .await
@@ -257,7 +257,7 @@ impl Task<'_> {
     /// True if this member alone can start again from a new backup.
     fn can_start_again(&self) -> bool {
         self.member.reader().members().len() == 1
-            && self.options.config.data_dir.join(origin::FILE).exists()
+            && self.options.storage.data_dir.join(origin::FILE).exists()
             && self.source.as_ref().is_some_and(|source| !source.is_way_back)
     }
 }

@@ -50,7 +50,7 @@ fn check_request(
         Access::Keys(Keys::Put) => validate::put(&decode(encoded)?)?,
         Access::Keys(Keys::DeleteRange) => validate::delete_range(&decode(encoded)?)?,
         Access::Keys(Keys::Txn) => {
-            validate::txn(&decode(encoded)?, context.parts.config.limits.max_txn_ops)?;
+            validate::txn(&decode(encoded)?, context.parts.config.clients.limits.max_txn_ops)?;
         }
         _ => {}
     }

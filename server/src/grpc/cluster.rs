@@ -90,7 +90,7 @@ pub(super) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Changes the members; returns the new list.
 async fn change(call: &Call<'_>, change: MemberChange) -> Result<Vec<Member>, CallError> {
     let context = call.context;
-    let rules = context.parts.config.membership;
+    let rules = context.parts.config.raft.membership;
     let learners_max = match context.phase().is_following {
         true => rules.max_learners.max(FOLLOWING_LEARNERS_MAX),
         false => rules.max_learners,

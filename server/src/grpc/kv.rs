@@ -96,7 +96,7 @@ pub(super) async fn delete_range(call: Call<'_>) -> Result<Answered, CallError> 
 pub(super) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
     let request: TxnRequest = call.accept()?;
     let (context, account, encoded) = (call.context, call.account(), call.encoded);
-    validate::txn(&request, context.parts.config.limits.max_txn_ops)?;
+    validate::txn(&request, context.parts.config.clients.limits.max_txn_ops)?;
     if txn::is_read_only(&request) {
         let since = Instant::now();
         let answer = read_only_txn(context, (&call.permit, account), request).await;

@@ -37,7 +37,7 @@ impl LeaderWatch {
 
 /// Time without a leader after which a stream that requires one ends.
 pub(super) fn leaderless_time_max(context: &Context) -> Duration {
-    context.parts.config.election_timeout * LEADERLESS_ELECTIONS_MAX
+    context.parts.config.raft.election_timeout * LEADERLESS_ELECTIONS_MAX
 }
 
 /// Returns when a required leader has been lost for too long; never returns if none is required.

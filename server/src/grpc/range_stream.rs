@@ -27,7 +27,7 @@ pub(super) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> 
     context.admit_read(request.serializable).await?;
     let view = context.view(&call.permit)?;
     let is_large = is_one_chunk(&request) && reads::is_large_range(&view, &request);
-    let chunk_bytes = context.parts.config.limits.max_request_bytes;
+    let chunk_bytes = context.parts.config.clients.limits.max_request_bytes;
     let chunks =
         Chunks::new(view, request, chunk_bytes).map_err(|error| context.range_error(error))?;
     let (permit, account) = (call.permit.clone(), call.account().clone());

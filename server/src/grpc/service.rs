@@ -301,7 +301,7 @@ impl Shared {
     {
         let parts = &self.context.parts;
         let requests =
-            Requests::new(body, headers, parts.config.limits.message_bytes_max(), account);
+            Requests::new(body, headers, parts.config.clients.limits.message_bytes_max(), account);
         requests.counted(counted.metrics.as_ref(), &parts.traffic)
     }
 
@@ -318,7 +318,7 @@ impl Shared {
     {
         let context = &self.context;
         context.parts.traffic.note();
-        let bytes_max = context.parts.config.limits.message_bytes_max();
+        let bytes_max = context.parts.config.clients.limits.message_bytes_max();
         let encoded = receive::message(body, headers, bytes_max, &caller.account).await?;
         let is_txn = method.access == Access::Keys(Keys::Txn);
         let decoded = match is_txn.then(|| decoded_txn_bytes(&encoded)) {

@@ -8,7 +8,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use super::journal::{self, Journal};
 use super::rotation::LineFile;
 use super::writer::LineWriter;
-use crate::config::{LogOutput, ProcessOptions};
+use crate::config::{LogConfig, LogOutput};
 
 /// The open outputs.
 #[derive(Clone, Default)]
@@ -29,10 +29,9 @@ pub(crate) struct OutputError {
 
 impl Outputs {
     /// Opens the outputs. Without any, the log goes to standard error.
-    pub(super) fn open(options: &ProcessOptions) -> Result<Outputs, OutputError> {
-        let mut outputs =
-            Outputs { is_stderr: options.log_outputs.is_empty(), ..Outputs::default() };
-        for output in &options.log_outputs {
+    pub(super) fn open(options: &LogConfig) -> Result<Outputs, OutputError> {
+        let mut outputs = Outputs { is_stderr: options.outputs.is_empty(), ..Outputs::default() };
+        for output in &options.outputs {
             match output {
                 LogOutput::Stderr => outputs.is_stderr = true,
                 LogOutput::Stdout => outputs.is_stdout = true,
@@ -44,7 +43,7 @@ impl Outputs {
                 }
                 LogOutput::File(path) => {
                     let name = path.display().to_string();
-                    let file = LineFile::open(path, options.log_rotation.clone());
+                    let file = LineFile::open(path, options.rotation.clone());
                     let writer = file.and_then(|file| LineWriter::start(&name, file));
                     outputs.files.push(writer.map_err(failed(&name))?);
                 }

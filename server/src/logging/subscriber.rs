@@ -14,7 +14,7 @@ use super::lines::{BothFields, EtcdLines};
 use super::outputs::{OutputError, Outputs};
 use super::writer::LineWriter;
 use crate::clock;
-use crate::config::{LogFormat, LogOptions, ProcessOptions};
+use crate::config::{LogConfig, LogFormat};
 
 /// Libraries that log at `info` and `warn` what is of no interest to an operator, such as every failed attempt to reach
 /// a peer that is down. The code that handles such a failure logs it where it matters.
@@ -37,8 +37,9 @@ const FINISH_TIME_MAX: Duration = Duration::from_millis(500);
 static OUTPUTS: OnceLock<Outputs> = OnceLock::new();
 
 /// Sends log lines, including panics, to the outputs from now on. To be called once in a process.
-pub(crate) fn start(log: LogOptions, process: &ProcessOptions) -> Result<(), OutputError> {
-    let outputs = Outputs::open(process)?;
+pub(crate) fn start(config: &LogConfig) -> Result<(), OutputError> {
+    let log = config.options;
+    let outputs = Outputs::open(config)?;
     let level = log.level.filter();
     let talkative = if level == LevelFilter::DEBUG { level } else { LevelFilter::ERROR };
     let filter = TALKATIVE.iter().fold(Targets::new().with_default(level), |filter, library| {
@@ -48,7 +49,7 @@ pub(crate) fn start(log: LogOptions, process: &ProcessOptions) -> Result<(), Out
     let json = || fmt::layer().with_writer(outputs.clone()).json().flatten_event(true);
     let lines = match log.format {
         LogFormat::Console => lines.compact().boxed(),
-        LogFormat::Json if process.logs_as_etcd => json().map_event_format(|_| EtcdLines).boxed(),
+        LogFormat::Json if config.is_as_etcd => json().map_event_format(|_| EtcdLines).boxed(),
         LogFormat::Json => json().map_event_format(BothFields).boxed(),
     };
     // An embedding program may have installed its own subscriber, which stays.

@@ -17,8 +17,9 @@ use super::file::{self, SettingsFileError};
 use super::machine::Machine;
 use super::memory_limit::{MemoryLimit, MemoryLimitFigures};
 use super::memory_monitor::{MemoryMonitor, MonitorState, OwnProcess, Steps, Traffic};
-use super::rules::{LIMIT_BYTES_MIN, Rules, RulesError, fitted};
+use super::rules::{Rules, RulesError, fitted};
 use crate::CoreMember;
+use crate::config::LIMIT_BYTES_MIN;
 use crate::unix_time::unix_nanos;
 
 /// Maximum size of a profile. A dump has a line for each sampled call stack.

@@ -39,6 +39,5 @@ pub(crate) use memory_limit::{MemoryLimit, Shortage};
 pub(crate) use memory_monitor::{MemoryMonitor, Traffic};
 pub(crate) use restart::restart_if_wanted;
 pub use rules::RulesError;
-pub(crate) use rules::{LIMIT_BYTES_MIN, QUIET_PURGE_MAX, QUIET_PURGE_MIN};
 pub(crate) use share::Use;
 pub(crate) use throttle::Throttle;

@@ -4,19 +4,14 @@ use std::time::Duration;
 
 use kvorum_heap::{Policy, Settings, SettingsError};
 
+use crate::config::{LIMIT_BYTES_MIN, QUIET_PURGE_MAX, QUIET_PURGE_MIN};
+
 /// Default limits, as a percentage of the available memory.
 const SOFT_PERCENT: u64 = 60;
 const HARD_PERCENT: u64 = 75;
 
-/// Minimum value of a limit: a member without data needs a third of it.
-pub(crate) const LIMIT_BYTES_MIN: u64 = 64 << 20;
-
 /// Default time without requests after which memory is purged.
 pub(crate) const QUIET_PURGE: Duration = Duration::from_secs(30);
-
-/// Range of that time.
-pub(crate) const QUIET_PURGE_MIN: Duration = Duration::from_secs(1);
-pub(crate) const QUIET_PURGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The effective settings.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

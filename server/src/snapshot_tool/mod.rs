@@ -19,21 +19,29 @@ pub(crate) use restore::run as restore;
 pub(crate) use salvage::run as salvage;
 pub(crate) use status::table;
 
-use crate::config::SnapshotCommand;
+use crate::config::{RestoreArguments, SnapshotOutput};
 use crate::process::raise_descriptor_limit;
 
-/// Runs the subcommand. `others` are further files of the same backup. Errors go to standard error, in etcdutl's format.
-pub(crate) fn run(command: &SnapshotCommand, others: &[PathBuf]) -> ExitCode {
+/// Runs `kvorum snapshot status`. `others` are further files of the same backup.
+pub(crate) fn run_status(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> ExitCode {
+    run("status", (path, others), || status::run(path, others, output))
+}
+
+/// Runs `kvorum snapshot restore`.
+pub(crate) fn run_restore(arguments: &RestoreArguments) -> ExitCode {
+    run("restore", (&arguments.path, &arguments.others), || restore::run(arguments))
+}
+
+/// Runs a subcommand on the files of a backup. Errors go to standard error, in etcdutl's format.
+fn run(
+    name: &str,
+    (path, others): (&Path, &[PathBuf]),
+    command: impl FnOnce() -> Result<(), String>,
+) -> ExitCode {
     raise_descriptor_limit();
-    let (name, path) = match command {
-        SnapshotCommand::Status { path, .. } => ("status", path),
-        SnapshotCommand::Restore(settings) => ("restore", &settings.path),
-    };
-    let checked = others.iter().chain([path]).try_for_each(|path| check(name, path));
-    let done = checked.and_then(|()| match command {
-        SnapshotCommand::Status { path, output } => status::run(path, others, *output),
-        SnapshotCommand::Restore(settings) => restore::run(settings, others),
-    });
+    let checked =
+        others.iter().map(PathBuf::as_path).chain([path]).try_for_each(|path| check(name, path));
+    let done = checked.and_then(|()| command());
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -1,6 +1,5 @@
 //! `kvorum snapshot restore`: creates the data directory of one member of a new cluster from a backup.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use kvorum_consensus::{Founding, found};
@@ -9,13 +8,14 @@ use kvorum_machine::{BackupChain, BackupCheck, BackupSummary};
 
 use super::files::BackupFiles;
 use super::progress::Progress;
-use crate::config::RestoreSettings;
+use crate::config::RestoreArguments;
 use crate::etcd_data;
 use crate::founding::{bumped_revision, dirs, founding, names};
 
-/// Creates the directories of a member from a backup, of which `others` are further files. Everything is durable on
-/// return. After an error the operator must remove the incomplete directories, as with etcdutl.
-pub(crate) fn run(settings: &RestoreSettings, others: &[PathBuf]) -> Result<(), String> {
+/// Creates the directories of a member from a backup. Everything is durable on return.
+/// After an error the operator must remove the incomplete directories, as with etcdutl.
+pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
+    let others = &settings.others[..];
     settings.member.check_bootstrap().map_err(|error| error.to_string())?;
     if others.is_empty() && etcd_data::is_database(&RealDisk::new(), &settings.path) {
         return etcd_data::restore(settings);
@@ -59,7 +59,7 @@ fn increments(count: usize) -> String {
 }
 
 /// Numbers that identify the restored state.
-fn marks(settings: &RestoreSettings, backup: &BackupSummary) -> [u64; 7] {
+fn marks(settings: &RestoreArguments, backup: &BackupSummary) -> [u64; 7] {
     let BackupSummary { hash, revision, compact_revision, change_count, lease_count, .. } = *backup;
     [
         hash.into(),

@@ -219,7 +219,7 @@ pub(super) async fn put_if_created_at(
 
 async fn txn(context: &Permitted, request: TxnRequest) -> Result<TxnResponse, CallError> {
     let applying = async {
-        validate::txn(&request, context.parts.config.limits.max_txn_ops)?;
+        validate::txn(&request, context.parts.config.clients.limits.max_txn_ops)?;
         match context.propose(CommandKind::Txn, request.encode_to_vec().into()).await? {
             Reply::Txn(mut response) => {
                 context.fill(&mut response.header);

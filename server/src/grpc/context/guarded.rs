@@ -95,7 +95,7 @@ impl Context {
         request: Bytes,
     ) -> Result<PartialReply, CallError> {
         let bytes = request.len().saturating_add(REQUEST_OVERHEAD_BYTES);
-        if bytes > self.parts.config.limits.max_request_bytes {
+        if bytes > self.parts.config.clients.limits.max_request_bytes {
             return Err(EtcdError::RequestTooLarge.into());
         }
         let (events, since) = (&self.parts.metrics.events, Instant::now());

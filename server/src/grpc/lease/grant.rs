@@ -45,7 +45,7 @@ pub(in super::super) async fn grant_any(
 }
 
 async fn grant_as(context: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
-    let ttl = ttl.max(context.parts.config.lease_ttl_min());
+    let ttl = ttl.max(context.parts.config.raft.lease_ttl_min());
     let request = LeaseGrantRequest { id, ttl }.encode_to_vec();
     context.parts.memory_limit.admit_put()?;
     context.admit_bytes(request.len()).await?;

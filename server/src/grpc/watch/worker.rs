@@ -10,7 +10,7 @@ use kvorum_mvcc::StoreError;
 use kvorum_watch::{Hub, Options, Step as HubStep};
 
 use crate::CoreMember;
-use crate::config::Config;
+use crate::config::MemberConfig;
 
 const NAME: &str = "kv-watch";
 
@@ -25,13 +25,13 @@ pub(crate) struct Watches {
 
 impl Watches {
     /// Creates a hub over a member's state, and the worker to run for it. A failure of the hub stops the member.
-    pub(crate) fn new(member: &CoreMember, config: &Config) -> (Watches, Worker) {
+    pub(crate) fn new(member: &CoreMember, config: &MemberConfig) -> (Watches, Worker) {
         let options = Options {
             // Every `RandomState` has new random keys.
             seed: RandomState::new().hash_one(NAME),
-            progress_interval: config.watch_progress_notify_interval,
-            fragment_bytes: config.limits.message_bytes_max(),
-            streams_max: config.limits.max_watch_streams,
+            progress_interval: config.clients.watch_progress_notify_interval,
+            fragment_bytes: config.clients.limits.message_bytes_max(),
+            streams_max: config.clients.limits.max_watch_streams,
             // Each stream's meter limits these by the memory of the process.
             watchers_per_stream_max: usize::MAX,
             stream_watchers_bytes_max: usize::MAX,

@@ -1,0 +1,60 @@
+//! The arguments of `kvorum dev`.
+
+use crate::config::error::ConfigError;
+use crate::config::flags::arguments::{Asked, read_flags};
+use crate::config::flags::settings::Settings;
+use crate::config::flags::table::Flag;
+use crate::config::model::logs::{self, LogFormat, LogLevel, LogOptions};
+
+/// Maximum number of members of `kvorum dev`, which share one machine.
+const MEMBERS_MAX: u64 = 9;
+pub(super) const USAGE: &str = "usage: kvorum dev [--members N] [--tls] [--log-level LEVEL] [--log-format FORMAT], N from 1 to 9";
+
+/// Arguments of `kvorum dev`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DevArguments {
+    /// At least 1.
+    pub(crate) member_count: usize,
+    pub(crate) log: LogOptions,
+    /// Uses TLS, with certificates that last as long as the cluster.
+    pub(crate) tls: bool,
+}
+
+/// `None` if help is requested.
+pub(super) fn parse(arguments: Vec<String>) -> Result<Option<DevArguments>, ConfigError> {
+    // `--members` and `--tls` belong to this subcommand, so they are removed before the common flags are read.
+    let mut rest = Vec::new();
+    let (mut member_count, mut tls) = (1, false);
+    let mut arguments = arguments.into_iter().skip(1);
+    while let Some(argument) = arguments.next() {
+        let name = argument.trim_start_matches('-');
+        let value = match name.split_once('=') {
+            Some(("members", value)) => Some(value.to_owned()),
+            None if name == "members" => arguments.next(),
+            None if name == "tls" => {
+                tls = true;
+                continue;
+            }
+            _ => {
+                rest.push(argument);
+                continue;
+            }
+        };
+        member_count = value
+            .and_then(|value| value.parse::<u64>().ok())
+            .filter(|count| (1..=MEMBERS_MAX).contains(count))
+            .ok_or(ConfigError::Usage(USAGE))?;
+    }
+    let mut settings = Settings::default();
+    let taken = |flag: &Flag| matches!(flag.name, "log-level" | "log-format");
+    match read_flags(rest, &mut settings, taken) {
+        Ok(Asked::Help) => return Ok(None),
+        Ok(Asked::Nothing) => {}
+        Err(ConfigError::UnknownFlag { .. }) => return Err(ConfigError::Usage(USAGE)),
+        Err(error) => return Err(error),
+    }
+    let quiet = LogOptions { level: LogLevel::Warn, format: LogFormat::Console };
+    let member_count = usize::try_from(member_count).map_err(|_| ConfigError::Usage(USAGE))?;
+    let log = logs::options(&settings, quiet)?;
+    Ok(Some(DevArguments { member_count, log, tls }))
+}

@@ -1,0 +1,100 @@
+//! Parser of the command line: from arguments to an [`Action`].
+
+use std::ffi::OsString;
+
+use super::dev::{self, DevArguments};
+use super::follow::{self, BackSettings, FollowArguments, FollowRequest, Migration};
+use super::migrate::{self, ConvertArguments};
+use super::serve::{self, Serve};
+use super::snapshot::{self, SnapshotAction};
+use super::wal::{self, WalCommand};
+use crate::config::error::ConfigError;
+use crate::config::flags::settings::Diagnostics;
+use crate::config::flags::word_order::command_first;
+use crate::config::model::MemberConfig;
+use crate::config::program::Program;
+use crate::config::request_error::RequestError;
+
+/// The command to run.
+#[derive(Debug)]
+pub(crate) enum Action {
+    /// Start a member.
+    Serve(Box<MemberConfig>, Diagnostics),
+    /// Start a temporary cluster in this process.
+    Dev(DevArguments),
+    /// Read a write-ahead log that no member has open.
+    Wal(WalCommand),
+    /// Work with a backup.
+    Snapshot(SnapshotAction),
+    /// Convert the data of an etcd.
+    Convert(ConvertArguments),
+    /// Start a member that follows a running etcd, and takes over from it.
+    Follow(FollowArguments, Diagnostics),
+    /// Ask something of a process that follows an etcd.
+    Follower(FollowRequest),
+    /// Move the data of a kvorum back to an etcd.
+    MigrateBack(BackSettings),
+    /// Print this text and exit with 0.
+    Print(String),
+}
+
+/// Parses the arguments (without the program's name) and the environment.
+pub(crate) fn parse_action(
+    arguments: impl IntoIterator<Item = OsString>,
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Action, RequestError> {
+    let arguments = arguments
+        .into_iter()
+        .map(|argument| argument.into_string().map_err(not_unicode))
+        .collect::<Result<Vec<_>, _>>()?;
+    let arguments = match command_first(arguments.clone()) {
+        ordered if ordered.first().is_some_and(|word| word == "snapshot") => ordered,
+        _ => arguments,
+    };
+    let print = |usage: &str| Action::Print(format!("{usage}\n"));
+    if let Some(usage) = requested_usage(&arguments) {
+        return Ok(print(usage));
+    }
+    Ok(match arguments.first().map(String::as_str) {
+        Some("dev") => dev::parse(arguments)?.map_or_else(|| print(dev::USAGE), Action::Dev),
+        Some("snapshot") => Action::Snapshot(snapshot::parse(arguments)?),
+        Some("migrate") => match follow::parse(arguments)? {
+            Migration::Convert(arguments) => Action::Convert(arguments),
+            Migration::Request(request) => Action::Follower(request),
+            Migration::Back(settings) => Action::MigrateBack(settings),
+            Migration::Follow(source, flags) => match serve::parse(flags, environment)? {
+                Serve::Member(member, diagnostics) => {
+                    Action::Follow(FollowArguments { source, member }, diagnostics)
+                }
+                Serve::Print(text) => Action::Print(text),
+            },
+        },
+        Some("wal") => Action::Wal(wal::parse(&arguments)?),
+        Some("version") if arguments.len() == 1 => Action::Print(Program::of_process().version()),
+        Some(command @ ("gateway" | "grpc-proxy")) => {
+            return Err(ConfigError::UnsupportedCommand(command.to_owned()).into());
+        }
+        _ => match serve::parse(arguments, environment)? {
+            Serve::Member(member, diagnostics) => Action::Serve(member, diagnostics),
+            Serve::Print(text) => Action::Print(text),
+        },
+    })
+}
+
+/// The usage of a subcommand, if its help is requested.
+fn requested_usage(arguments: &[String]) -> Option<&'static str> {
+    let (command, rest) = arguments.split_first()?;
+    let usage = match command.as_str() {
+        "dev" => dev::USAGE,
+        "snapshot" => snapshot::USAGE,
+        "migrate" => migrate::USAGE,
+        "wal" => wal::USAGE,
+        _ => return None,
+    };
+    let is_help = |argument: &String| matches!(argument.as_str(), "--help" | "-help" | "-h");
+    rest.iter().any(is_help).then_some(usage)
+}
+
+fn not_unicode(argument: OsString) -> ConfigError {
+    ConfigError::NotUnicode(format!("argument {:?}", argument.to_string_lossy()))
+}

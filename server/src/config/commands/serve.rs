@@ -1,0 +1,137 @@
+//! The settings of a member, from its flags, its environment or its configuration file.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use crate::config::error::ConfigError;
+use crate::config::etcd_only::check_etcd_only;
+use crate::config::file::keys;
+use crate::config::flags::arguments::{Asked, collect_flags};
+use crate::config::flags::help;
+use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings};
+use crate::config::flags::table::find;
+use crate::config::model::{
+    MemberConfig, audit, auth, clients, feature_gates, gateway, logs, maintenance, raft, resources,
+    security, telemetry, traces,
+};
+use crate::config::no_effect;
+use crate::config::program::Program;
+use crate::config::request_error::RequestError;
+
+/// The result of reading a member's flags.
+pub(super) enum Serve {
+    Member(Box<MemberConfig>, Diagnostics),
+    /// The help or the version was requested.
+    Print(String),
+}
+
+pub(super) fn parse(
+    arguments: Vec<String>,
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Serve, RequestError> {
+    let (mut given, mut etcd_only) = (Settings::default(), Vec::new());
+    match collect_flags(arguments, &mut given, |_| true, &mut etcd_only)? {
+        Asked::Help => return Ok(Serve::Print(help::serve_text())),
+        Asked::Nothing => {}
+    }
+    if given.switch("version")? {
+        return Ok(Serve::Print(Program::of_process().version()));
+    }
+    let variables: Vec<_> = environment.into_iter().collect();
+    let environment = unicode_environment(variables.iter().cloned())?;
+    find("config-file").map_or(Ok(()), |flag| given.add_variables(flag, &environment))?;
+    let (mut config, mut diagnostics) = match given.text("config-file").map(str::to_owned) {
+        Some(path) => from_file(&path, given, etcd_only, &environment)?,
+        None => from_flags(given, etcd_only, &environment)?,
+    };
+    // The variables of OpenTelemetry count beside a configuration file too.
+    if let Some(options) = &mut config.telemetry.traces {
+        traces::add_variables(options, &variables, &mut diagnostics.warnings);
+    }
+    Ok(Serve::Member(config, diagnostics))
+}
+
+fn from_flags(
+    mut given: Settings,
+    mut etcd_only: Vec<EtcdOnlySetting>,
+    environment: &BTreeMap<String, String>,
+) -> Result<(Box<MemberConfig>, Diagnostics), RequestError> {
+    let mut diagnostics = Diagnostics::default();
+    etcd_only.extend(given.set_from_environment(environment, &mut diagnostics)?);
+    check_etcd_only(etcd_only, &given, &mut diagnostics)?;
+    no_effect::set_aside(&mut given, &mut diagnostics);
+    Ok((member(&given, &mut diagnostics)?, diagnostics))
+}
+
+/// Takes the settings from a configuration file. As in etcd, flags and variables do not count then, except for those
+/// that etcd does not have.
+fn from_file(
+    path: &str,
+    given: Settings,
+    etcd_only: Vec<EtcdOnlySetting>,
+    environment: &BTreeMap<String, String>,
+) -> Result<(Box<MemberConfig>, Diagnostics), RequestError> {
+    let (mut settings, mut diagnostics) = keys::read(path)?;
+    let mut ignored = settings.add_own(given, environment)?;
+    ignored.extend(etcd_only.into_iter().map(|flag| flag.source));
+    diagnostics.notes.push(format!("settings come from the configuration file {path}"));
+    if !ignored.is_empty() {
+        let ignored = ignored.join(", ");
+        diagnostics
+            .warnings
+            .push(format!("ignored beside a configuration file, as in etcd: {ignored}"));
+    }
+    no_effect::set_aside(&mut settings, &mut diagnostics);
+    let config = member(&settings, &mut diagnostics);
+    Ok((config.map_err(|error| error.in_file(path, &settings))?, diagnostics))
+}
+
+/// Reads and checks all settings of a member.
+fn member(
+    settings: &Settings,
+    diagnostics: &mut Diagnostics,
+) -> Result<Box<MemberConfig>, RequestError> {
+    let mut config = Box::new(MemberConfig::read_identity(settings)?);
+    config.clients = clients::read(settings, diagnostics)?;
+    config.raft = raft::read(settings, diagnostics)?;
+    config.maintenance = maintenance::read(settings)?;
+    config.resources = resources::read(settings)?;
+    config.telemetry = telemetry::read(settings)?;
+    config.security = security::read(settings)?;
+    config.gateway = gateway::gateway(settings)?;
+    config.security.check(&config.network, &config.gateway)?;
+    diagnostics.warnings.extend(config.security.warnings(&config.network, &config.bootstrap));
+    diagnostics
+        .warnings
+        .extend(gateway::warnings(&config.gateway, &config.network.listen_client_urls));
+    let gates = feature_gates::read(settings)?;
+    config.network.peer_local_address =
+        gates.local_address(&config.network.initial_advertise_peer_urls, diagnostics);
+    gates.add_diagnostics(diagnostics);
+    let (auth, auth_warnings) = auth::auth(settings)?;
+    config.auth = auth;
+    diagnostics.warnings.extend(auth_warnings);
+    if settings.text("discovery-srv").is_some() && settings.text("initial-cluster").is_some() {
+        return Err(RequestError::ManyBootstraps);
+    }
+    config.telemetry.log = logs::with_outputs(settings, config.telemetry.log.options)?;
+    config.audit = audit::audit(settings)?;
+    Ok(config)
+}
+
+/// Keeps the variables that could set a flag; others need not be UTF-8.
+fn unicode_environment(
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<BTreeMap<String, String>, ConfigError> {
+    let mut kept = BTreeMap::new();
+    for (variable, value) in environment {
+        let Ok(variable) = variable.into_string() else { continue };
+        if variable.starts_with("KVORUM_") || variable.starts_with("ETCD_") {
+            let value = value
+                .into_string()
+                .map_err(|_| ConfigError::NotUnicode(format!("the value of {variable}")))?;
+            kept.insert(variable, value);
+        }
+    }
+    Ok(kept)
+}

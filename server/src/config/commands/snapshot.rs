@@ -1,0 +1,324 @@
+//! The arguments of `kvorum snapshot`, as in etcdutl.
+
+use std::path::PathBuf;
+
+use crate::config::error::ConfigError;
+use crate::config::flags::arguments::{Asked, read_flags};
+use crate::config::flags::settings::Settings;
+use crate::config::model::MemberConfig;
+
+pub(super) const USAGE: &str = "\
+usage: kvorum snapshot status FILE... [-w simple|json|table|fields]
+       kvorum snapshot restore FILE... [--name NAME] [--data-dir DIR] [--wal-dir DIR] [--initial-cluster NAME=URL,...]
+                               [--initial-cluster-token TOKEN] [--initial-advertise-peer-urls URL,...]
+                               [--skip-hash-check] [--bump-revision N --mark-compacted]
+       kvorum snapshot drill FILE... [--skip-hash-check]
+       kvorum snapshot salvage DATA_DIR FILE [--wal-dir DIR]
+
+An increment needs the files that it continues: give them too, or keep them in its directory.";
+
+/// The member flags that a restore accepts, with the same meaning.
+const MEMBER_FLAGS: [&str; 6] = [
+    "name",
+    "data-dir",
+    "wal-dir",
+    "initial-cluster",
+    "initial-cluster-token",
+    "initial-advertise-peer-urls",
+];
+
+/// Subcommand of `kvorum snapshot`.
+#[derive(Debug)]
+pub(crate) enum SnapshotAction {
+    /// Print a summary of a backup. `others` are its further files.
+    Status {
+        path: PathBuf,
+        others: Vec<PathBuf>,
+        output: SnapshotOutput,
+    },
+    Restore(RestoreArguments),
+    Drill(DrillSettings),
+    Salvage(SalvageSettings),
+}
+
+/// Output format of `kvorum snapshot status`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum SnapshotOutput {
+    /// One line.
+    Simple,
+    /// A JSON object.
+    Json,
+    /// A table for people.
+    Table,
+    /// One line for each field.
+    Fields,
+}
+
+/// Arguments of `kvorum snapshot restore`.
+#[derive(Clone, Debug)]
+pub(crate) struct RestoreArguments {
+    /// The backup file.
+    pub(crate) path: PathBuf,
+    /// Other files of the same backup, in any order: the full one, or increments.
+    pub(crate) others: Vec<PathBuf>,
+    /// Name, URLs and directories of the new member.
+    pub(crate) member: Box<MemberConfig>,
+    /// Skips the check of the backup's digest.
+    pub(crate) skip_hash_check: bool,
+    /// Amount by which the revision is raised.
+    pub(crate) bump_revision: u64,
+    /// Marks all history up to the raised revision as compacted.
+    pub(crate) mark_compacted: bool,
+}
+
+/// Arguments of `kvorum snapshot drill`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct DrillSettings {
+    /// The backup file.
+    pub path: PathBuf,
+    /// Other files of the same backup, in any order: the full one, or increments.
+    pub others: Vec<PathBuf>,
+    /// Skips the check of the backup's digest.
+    pub skip_hash_check: bool,
+}
+
+/// Arguments of `kvorum snapshot salvage`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct SalvageSettings {
+    /// The data directory of a stopped member.
+    pub data_dir: PathBuf,
+    /// The directory of its log, if that is not in the data directory.
+    pub wal_dir: Option<PathBuf>,
+    /// The backup file to write.
+    pub path: PathBuf,
+}
+
+pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotAction, ConfigError> {
+    let mut arguments = arguments.into_iter().skip(1);
+    match arguments.next().as_deref() {
+        Some("status") => status(arguments.collect()),
+        Some("restore") => restore(arguments.collect()).map(SnapshotAction::Restore),
+        Some("drill") => drill(arguments.collect()).map(SnapshotAction::Drill),
+        Some("salvage") => salvage(arguments.collect()).map(SnapshotAction::Salvage),
+        Some(_) | None => Err(ConfigError::Usage(USAGE)),
+    }
+}
+
+fn status(arguments: Vec<String>) -> Result<SnapshotAction, ConfigError> {
+    let taken = Arguments::of(arguments)?;
+    let ((path, others), output) = (taken.paths()?, taken.output);
+    let output = output.unwrap_or(SnapshotOutput::Simple);
+    match taken.rest.is_empty() && !taken.is_for_restore() {
+        true => Ok(SnapshotAction::Status { path, others, output }),
+        false => Err(ConfigError::Usage(USAGE)),
+    }
+}
+
+fn restore(arguments: Vec<String>) -> Result<RestoreArguments, ConfigError> {
+    let taken = Arguments::of(arguments)?;
+    let (path, others) = taken.paths()?;
+    // The error has etcdutl's text.
+    if taken.bump_revision.is_some() != taken.mark_compacted {
+        let missing = if taken.mark_compacted { "bump-revision" } else { "mark-compacted" };
+        return Err(ConfigError::MissingTogether { missing });
+    }
+    let (skip_hash_check, mark_compacted) = (taken.skip_hash_check, taken.mark_compacted);
+    let bump_revision = taken.bump_revision.unwrap_or(0);
+    let mut settings = Settings::default();
+    match read_flags(taken.rest, &mut settings, |flag| MEMBER_FLAGS.contains(&flag.name))? {
+        Asked::Help => return Err(ConfigError::Usage(USAGE)),
+        Asked::Nothing => {}
+    }
+    let member = Box::new(MemberConfig::read_identity(&settings)?);
+    Ok(RestoreArguments { path, others, member, skip_hash_check, bump_revision, mark_compacted })
+}
+
+fn drill(arguments: Vec<String>) -> Result<DrillSettings, ConfigError> {
+    let taken = Arguments::of(arguments)?;
+    let ((path, others), skip_hash_check) = (taken.paths()?, taken.skip_hash_check);
+    let is_other = taken.mark_compacted || taken.bump_revision.is_some() || taken.output.is_some();
+    match taken.rest.is_empty() && !is_other {
+        true => Ok(DrillSettings { path, others, skip_hash_check }),
+        false => Err(ConfigError::Usage(USAGE)),
+    }
+}
+
+fn salvage(arguments: Vec<String>) -> Result<SalvageSettings, ConfigError> {
+    let taken = Arguments::of(arguments)?;
+    let wal_dir = match &taken.rest[..] {
+        [] => None,
+        [flag, dir] if flag == "--wal-dir" => Some(dir.into()),
+        _ => return Err(ConfigError::Usage(USAGE)),
+    };
+    match &taken.files[..] {
+        [data_dir, path] if !taken.is_for_restore() && taken.output.is_none() => {
+            Ok(SalvageSettings { data_dir: data_dir.into(), wal_dir, path: path.into() })
+        }
+        _ => Err(ConfigError::Usage(USAGE)),
+    }
+}
+
+/// Arguments of the subcommands themselves, removed before the member flags are parsed.
+#[derive(Default)]
+struct Arguments {
+    files: Vec<String>,
+    output: Option<SnapshotOutput>,
+    skip_hash_check: bool,
+    bump_revision: Option<u64>,
+    mark_compacted: bool,
+    rest: Vec<String>,
+}
+
+impl Arguments {
+    fn of(arguments: Vec<String>) -> Result<Arguments, ConfigError> {
+        let mut taken = Arguments::default();
+        let mut arguments = arguments.into_iter();
+        while let Some(argument) = arguments.next() {
+            let Some(flag) = argument.strip_prefix('-') else {
+                taken.files.push(argument);
+                continue;
+            };
+            let flag = flag.strip_prefix('-').unwrap_or(flag);
+            let (name, value) = match flag.split_once('=') {
+                Some((name, value)) => (name, Some(value.to_owned())),
+                None => (flag, None),
+            };
+            match name {
+                "skip-hash-check" => taken.skip_hash_check = is_on(value)?,
+                "mark-compacted" => taken.mark_compacted = is_on(value)?,
+                "help" | "h" => return Err(ConfigError::Usage(USAGE)),
+                _ => {
+                    let value = value.or_else(|| arguments.next());
+                    let value = value.ok_or_else(|| ConfigError::MissingValue(name.to_owned()))?;
+                    taken.take(name, value)?;
+                }
+            }
+        }
+        Ok(taken)
+    }
+
+    fn take(&mut self, name: &str, value: String) -> Result<(), ConfigError> {
+        match name {
+            "write-out" | "w" => self.output = Some(output(&value)?),
+            "bump-revision" => {
+                // Half of the revisions, which are an `i64`, must stay available.
+                let number = value.parse().ok().filter(|bump| *bump <= i64::MAX as u64 / 2);
+                self.bump_revision = Some(number.ok_or(ConfigError::Usage(USAGE))?);
+            }
+            // This flag concerns only etcd's storage.
+            "initial-memory-map-size" => {}
+            _ => self.rest.extend([format!("--{name}"), value]),
+        }
+        Ok(())
+    }
+
+    /// One file, and the others.
+    fn paths(&self) -> Result<(PathBuf, Vec<PathBuf>), ConfigError> {
+        let (path, others) = self.files.split_last().ok_or(ConfigError::Usage(USAGE))?;
+        Ok((PathBuf::from(path), others.iter().map(PathBuf::from).collect()))
+    }
+
+    fn is_for_restore(&self) -> bool {
+        self.skip_hash_check || self.bump_revision.is_some() || self.mark_compacted
+    }
+}
+
+fn is_on(value: Option<String>) -> Result<bool, ConfigError> {
+    match value.as_deref() {
+        None | Some("true") => Ok(true),
+        Some("false") => Ok(false),
+        Some(_) => Err(ConfigError::Usage(USAGE)),
+    }
+}
+
+fn output(value: &str) -> Result<SnapshotOutput, ConfigError> {
+    match value {
+        "simple" => Ok(SnapshotOutput::Simple),
+        "json" => Ok(SnapshotOutput::Json),
+        "table" => Ok(SnapshotOutput::Table),
+        "fields" => Ok(SnapshotOutput::Fields),
+        _ => Err(ConfigError::Usage(USAGE)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(line: &str) -> Result<SnapshotAction, ConfigError> {
+        parse(["snapshot"].into_iter().chain(line.split(' ')).map(str::to_owned).collect())
+    }
+
+    #[test]
+    fn a_restore_takes_the_flags_of_a_member_and_its_own_in_any_order() {
+        let line = "restore --name a b.db --initial-cluster a=http://1.2.3.4:1,b=http://1.2.3.5:1 \
+                    --bump-revision 7 --initial-advertise-peer-urls=http://1.2.3.4:1 --mark-compacted \
+                    --initial-cluster-token t --skip-hash-check";
+        let Ok(SnapshotAction::Restore(settings)) = parsed(line) else { panic!("a restore") };
+        assert_eq!(settings.path, PathBuf::from("b.db"));
+        assert_eq!(settings.member.name, "a");
+        assert_eq!(settings.member.storage.data_dir, PathBuf::from("a.kvorum"));
+        assert_eq!(settings.member.bootstrap.initial_cluster_token, "t");
+        assert!(settings.member.check_bootstrap().is_ok());
+        assert!(settings.skip_hash_check && settings.mark_compacted);
+        assert_eq!(settings.bump_revision, 7);
+    }
+
+    #[test]
+    fn a_drill_takes_a_file_and_nothing_that_changes_what_it_proves() {
+        let drill = |line: &str| parse(line.split(' ').map(str::to_owned).collect());
+        let Ok(SnapshotAction::Drill(settings)) = drill("snapshot drill b.db --skip-hash-check")
+        else {
+            panic!("a drill")
+        };
+        let others = Vec::new();
+        assert_eq!(settings, DrillSettings { path: "b.db".into(), others, skip_hash_check: true });
+        let Ok(SnapshotAction::Drill(settings)) = drill("snapshot drill a b c") else {
+            panic!("a drill")
+        };
+        assert_eq!((settings.path, settings.others), ("c".into(), vec!["a".into(), "b".into()]));
+        for line in ["", " a --name x", " a -w json", " a --bump-revision 1"] {
+            let refused = drill(&format!("snapshot drill{line}"));
+            assert_eq!(refused.err(), Some(ConfigError::Usage(USAGE)), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_full_backup_is_given_together_with_its_increments() {
+        for line in ["status a b c -w json", "restore a b --name m c"] {
+            let Ok(
+                SnapshotAction::Status { path, others, .. }
+                | SnapshotAction::Restore(RestoreArguments { path, others, .. }),
+            ) = parsed(line)
+            else {
+                panic!("{line}")
+            };
+            assert_eq!((path, others), ("c".into(), vec!["a".into(), "b".into()]));
+        }
+    }
+
+    #[test]
+    fn contradicting_arguments_are_refused() {
+        let missing = |missing| Some(ConfigError::MissingTogether { missing });
+        assert_eq!(parsed("restore f --bump-revision 7").err(), missing("mark-compacted"));
+        assert_eq!(parsed("restore f --mark-compacted").err(), missing("bump-revision"));
+        for line in [
+            "restore",
+            "status",
+            "status f --bump-revision 1",
+            "status f --name a",
+            "status f -w protobuf",
+            "restore f --bump-revision -1 --mark-compacted",
+            "save f",
+        ] {
+            assert_eq!(parsed(line).err(), Some(ConfigError::Usage(USAGE)), "{line}");
+        }
+        let other = parsed("restore f --listen-client-urls http://1.2.3.4:1");
+        assert!(matches!(other, Err(ConfigError::UnknownFlag { .. })), "{other:?}");
+        let status = parsed("status f -w json");
+        let Ok(SnapshotAction::Status { output, .. }) = status else { panic!("{status:?}") };
+        assert_eq!(output, SnapshotOutput::Json);
+    }
+}

@@ -1,0 +1,322 @@
+//! The settings of a member as public structs, and their conversion from and to [`MemberConfig`].
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kvorum_heap::Settings as MemorySettings;
+use kvorum_peer::url::ServerUrl;
+
+use crate::config::error::ConfigError;
+use crate::config::model::MemberConfig;
+use crate::config::model::audit::AuditOptions;
+use crate::config::model::auth::AuthOptions;
+use crate::config::model::bootstrap::{BootstrapConfig, ClusterState, SrvDiscovery};
+use crate::config::model::clients::{ClientConfig, Limits};
+use crate::config::model::gateway::GatewayOptions;
+use crate::config::model::initial_cluster::InitialCluster;
+use crate::config::model::logs::{LogConfig, LogOptions, LogOutput, Rotation};
+use crate::config::model::maintenance::{AutoCompaction, CorruptionChecks, MaintenanceConfig};
+use crate::config::model::network::{KeepAlive, NetworkConfig};
+use crate::config::model::profile::Profile;
+use crate::config::model::raft::{MembershipRules, RaftConfig};
+use crate::config::model::resources::ResourceConfig;
+use crate::config::model::security::Security;
+use crate::config::model::storage::StorageConfig;
+use crate::config::model::telemetry::{SlowRequests, TelemetryConfig};
+use crate::config::model::traces::TraceOptions;
+
+/// All settings of a member.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct MemberOptions {
+    /// Name, addresses, storage, consensus and limits.
+    pub config: Config,
+    /// Sizes of caches, threads and log segments.
+    pub profile: Profile,
+    /// TLS for clients and peers.
+    pub security: Security,
+    /// Converts the data directory if it is that of an etcd. Otherwise the member refuses it.
+    pub import_etcd_data: bool,
+    /// Plain HTTP and the JSON gateway.
+    pub gateway: GatewayOptions,
+    /// Log outputs, and memory that is kept out of swap.
+    pub process: ProcessOptions,
+    /// Connections of clients, slow requests, and the discovery of initial members.
+    pub operations: Operations,
+    /// Tokens and passwords of users.
+    pub auth: AuthOptions,
+    /// The audit log. `None`: there is none.
+    pub audit: Option<AuditOptions>,
+}
+
+/// Settings of a member. Fields have the meaning of etcd's flags of the same names.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Config {
+    /// Human-readable name of the member.
+    pub name: String,
+    /// The data directory. It contains the log too, unless `wal_dir` is set.
+    pub data_dir: PathBuf,
+    /// Directory of the log. `None`: inside `data_dir`.
+    pub wal_dir: Option<PathBuf>,
+    /// URLs to listen on for clients. Never empty.
+    pub listen_client_urls: Vec<ServerUrl>,
+    /// Extra URLs that serve only metrics and health. May be empty.
+    pub listen_metrics_urls: Vec<ServerUrl>,
+    /// Client URLs to advertise.
+    pub advertise_client_urls: Vec<ServerUrl>,
+    /// URLs to listen on for peers. Never empty.
+    pub listen_peer_urls: Vec<ServerUrl>,
+    /// Peer URLs to advertise. Never empty.
+    pub initial_advertise_peer_urls: Vec<ServerUrl>,
+    /// The initial members, including this one. Only read by a member without a log.
+    pub initial_cluster: InitialCluster,
+    /// Tells a member without a log to create a cluster or to join one.
+    pub initial_cluster_state: ClusterState,
+    /// Distinguishes clusters with the same addresses.
+    pub initial_cluster_token: String,
+    /// Removes all other members and goes on alone.
+    pub force_new_cluster: bool,
+    /// Rules for membership changes.
+    pub membership: MembershipRules,
+    /// Runs a pre-vote before an election.
+    pub pre_vote: bool,
+    /// Interval between the leader's heartbeats. Above 0.
+    pub heartbeat_interval: Duration,
+    /// Time without a leader after which a follower starts an election. At least five heartbeats.
+    pub election_timeout: Duration,
+    /// Number of log entries kept for followers that fell behind.
+    pub snapshot_catchup_entries: u64,
+    /// Minimum size in bytes of an entry that is compressed for followers. `None`: no compression.
+    pub peer_append_compression_bytes: Option<usize>,
+    /// Limits on client requests.
+    pub limits: Limits,
+    /// Idle time after which a watcher that asked for progress notifications gets one. At least
+    /// [`WATCH_PROGRESS_INTERVAL_MIN`](crate::config::WATCH_PROGRESS_INTERVAL_MIN).
+    pub watch_progress_notify_interval: Duration,
+    /// Interval at which the leader writes the remaining TTL of leases to the log, so that the next leader need not
+    /// give every lease its full TTL again. At least
+    /// [`LEASE_CHECKPOINT_INTERVAL_MIN`](crate::config::LEASE_CHECKPOINT_INTERVAL_MIN).
+    pub lease_checkpoint_interval: Duration,
+    /// Quota in bytes for keys and their history. `None`: no limit but the disk.
+    pub quota_backend_bytes: Option<u64>,
+    /// Disarms the NOSPACE alarm automatically once there is space.
+    pub auto_disarm: bool,
+    /// Automatic compaction of history.
+    pub auto_compaction: AutoCompaction,
+    /// Maximum number of changes that one step of a compaction processes. Above 0.
+    pub compaction_batch_limit: usize,
+    /// Minimum time between two steps of a compaction.
+    pub compaction_sleep_interval: Duration,
+    /// Comparisons of the members' data.
+    pub corruption_checks: CorruptionChecks,
+    /// Memory settings, used if the allocator is this program's own. Fields that are `None` are derived from the
+    /// machine.
+    pub memory: MemorySettings,
+    /// Log level and format.
+    pub log: LogOptions,
+    /// Disables all syncs to disk. Acknowledged writes may be lost.
+    pub unsafe_no_fsync: bool,
+}
+
+/// Settings of connections, slow requests, discovery and traces.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Operations {
+    /// Pings on client connections.
+    pub keep_alive: KeepAlive,
+    /// Shares listening ports with other processes that do so too.
+    pub reuse_port: bool,
+    /// Warnings about slow requests.
+    pub slow_requests: SlowRequests,
+    /// The origin of the initial members, if they are not listed.
+    pub discovery: Option<SrvDiscovery>,
+    /// Traces for OpenTelemetry. `None`: nothing is traced.
+    pub traces: Option<TraceOptions>,
+    /// Threads poll instead of sleeping while a client sends one write right after the other. `None`: they do in the
+    /// program `kvorum` with the standard profile, and nowhere else.
+    pub busy_poll: Option<bool>,
+    /// The address from which connections to peers are opened. `None`: the system chooses one.
+    pub peer_local_address: Option<IpAddr>,
+}
+
+/// Settings of the process that runs a member.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct ProcessOptions {
+    /// The outputs of the log. Empty: standard error.
+    pub log_outputs: Vec<LogOutput>,
+    /// Rotation of the only file among the outputs.
+    pub log_rotation: Option<Rotation>,
+    /// Writes lines with exactly the fields of etcd's, if the format is JSON.
+    pub logs_as_etcd: bool,
+    /// Keeps the memory of the process out of swap.
+    pub lock_memory: bool,
+}
+
+impl Config {
+    /// Checks settings that only matter to a member without a log: the initial members must include this one at the
+    /// URLs it advertises, and no URL twice.
+    ///
+    /// - A member that joins a running cluster was added with its URLs before, so they are not compared.
+    /// - May resolve host names, which blocks.
+    pub fn check_bootstrap(&self) -> Result<(), ConfigError> {
+        MemberOptions::from(self.clone()).into_model().check_bootstrap()
+    }
+}
+
+impl From<Config> for MemberOptions {
+    /// Leaves all other settings at their defaults.
+    fn from(config: Config) -> MemberOptions {
+        MemberOptions { config, ..MemberOptions::of(MemberConfig::default()) }
+    }
+}
+
+impl MemberOptions {
+    pub(super) fn of(member: MemberConfig) -> MemberOptions {
+        let MemberConfig {
+            name,
+            storage,
+            network,
+            bootstrap,
+            raft,
+            clients,
+            gateway,
+            security,
+            auth,
+            audit,
+            maintenance,
+            resources,
+            telemetry,
+        } = member;
+        let config = Config {
+            name,
+            log: telemetry.log.options,
+            data_dir: storage.data_dir,
+            wal_dir: storage.wal_dir,
+            unsafe_no_fsync: storage.unsafe_no_fsync,
+            quota_backend_bytes: storage.quota_backend_bytes,
+            auto_disarm: storage.auto_disarm,
+            listen_client_urls: network.listen_client_urls,
+            listen_metrics_urls: network.listen_metrics_urls,
+            advertise_client_urls: network.advertise_client_urls,
+            listen_peer_urls: network.listen_peer_urls,
+            initial_advertise_peer_urls: network.initial_advertise_peer_urls,
+            initial_cluster: bootstrap.initial_cluster,
+            initial_cluster_state: bootstrap.initial_cluster_state,
+            initial_cluster_token: bootstrap.initial_cluster_token,
+            force_new_cluster: bootstrap.force_new_cluster,
+            heartbeat_interval: raft.heartbeat_interval,
+            election_timeout: raft.election_timeout,
+            pre_vote: raft.pre_vote,
+            snapshot_catchup_entries: raft.snapshot_catchup_entries,
+            peer_append_compression_bytes: raft.peer_append_compression_bytes,
+            membership: raft.membership,
+            lease_checkpoint_interval: raft.lease_checkpoint_interval,
+            limits: clients.limits,
+            watch_progress_notify_interval: clients.watch_progress_notify_interval,
+            auto_compaction: maintenance.auto_compaction,
+            compaction_batch_limit: maintenance.compaction_batch_limit,
+            compaction_sleep_interval: maintenance.compaction_sleep_interval,
+            corruption_checks: maintenance.corruption_checks,
+            memory: resources.memory,
+        };
+        let operations = Operations {
+            slow_requests: telemetry.slow_requests,
+            traces: telemetry.traces,
+            peer_local_address: network.peer_local_address,
+            reuse_port: network.reuse_port,
+            keep_alive: network.keep_alive,
+            discovery: bootstrap.discovery,
+            busy_poll: resources.busy_poll,
+        };
+        let process = ProcessOptions {
+            log_outputs: telemetry.log.outputs,
+            log_rotation: telemetry.log.rotation,
+            logs_as_etcd: telemetry.log.is_as_etcd,
+            lock_memory: resources.lock_memory,
+        };
+        let (profile, import_etcd_data) = (resources.profile, bootstrap.import_etcd_data);
+        MemberOptions {
+            config,
+            profile,
+            security,
+            import_etcd_data,
+            gateway,
+            process,
+            operations,
+            auth,
+            audit,
+        }
+    }
+
+    pub(crate) fn into_model(self) -> MemberConfig {
+        let MemberOptions { config, operations, process, gateway, security, auth, audit, .. } =
+            self;
+        let log = LogConfig {
+            options: config.log,
+            outputs: process.log_outputs,
+            rotation: process.log_rotation,
+            is_as_etcd: process.logs_as_etcd,
+        };
+        let Operations { slow_requests, traces, .. } = operations;
+        MemberConfig {
+            name: config.name,
+            storage: StorageConfig {
+                data_dir: config.data_dir,
+                wal_dir: config.wal_dir,
+                unsafe_no_fsync: config.unsafe_no_fsync,
+                quota_backend_bytes: config.quota_backend_bytes,
+                auto_disarm: config.auto_disarm,
+            },
+            network: NetworkConfig {
+                listen_client_urls: config.listen_client_urls,
+                listen_metrics_urls: config.listen_metrics_urls,
+                advertise_client_urls: config.advertise_client_urls,
+                listen_peer_urls: config.listen_peer_urls,
+                initial_advertise_peer_urls: config.initial_advertise_peer_urls,
+                peer_local_address: operations.peer_local_address,
+                reuse_port: operations.reuse_port,
+                keep_alive: operations.keep_alive,
+            },
+            bootstrap: BootstrapConfig {
+                initial_cluster: config.initial_cluster,
+                initial_cluster_state: config.initial_cluster_state,
+                initial_cluster_token: config.initial_cluster_token,
+                discovery: operations.discovery,
+                force_new_cluster: config.force_new_cluster,
+                import_etcd_data: self.import_etcd_data,
+            },
+            raft: RaftConfig {
+                heartbeat_interval: config.heartbeat_interval,
+                election_timeout: config.election_timeout,
+                pre_vote: config.pre_vote,
+                snapshot_catchup_entries: config.snapshot_catchup_entries,
+                peer_append_compression_bytes: config.peer_append_compression_bytes,
+                membership: config.membership,
+                lease_checkpoint_interval: config.lease_checkpoint_interval,
+            },
+            clients: ClientConfig {
+                limits: config.limits,
+                watch_progress_notify_interval: config.watch_progress_notify_interval,
+            },
+            maintenance: MaintenanceConfig {
+                auto_compaction: config.auto_compaction,
+                compaction_batch_limit: config.compaction_batch_limit,
+                compaction_sleep_interval: config.compaction_sleep_interval,
+                corruption_checks: config.corruption_checks,
+            },
+            resources: ResourceConfig {
+                profile: self.profile,
+                memory: config.memory,
+                lock_memory: process.lock_memory,
+                busy_poll: operations.busy_poll,
+            },
+            telemetry: TelemetryConfig { log, slow_requests, traces },
+            gateway,
+            security,
+            auth,
+            audit,
+        }
+    }
+}

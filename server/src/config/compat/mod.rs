@@ -1,0 +1,8 @@
+//! The public shapes of the settings, which programs written for released versions rely on.
+//!
+//! They are views of [`MemberConfig`](super::MemberConfig) and [`Action`](super::Action), made only at the crate's border.
+//! No other code uses them.
+
+pub(super) mod config;
+pub(super) mod invocation;
+pub(super) mod request;

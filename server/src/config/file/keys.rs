@@ -1,0 +1,305 @@
+//! The configuration file of `--config-file`: etcd's keys, in YAML.
+//!
+//! A key has the name of its flag. The flags of TLS stand in `client-transport-security` and `peer-transport-security`,
+//! under shorter names. kvorum's own flags may be set too. Errors name the line.
+//!
+//! | in the file | result |
+//! |---|---|
+//! | an empty value | the default |
+//! | a time without a unit | nanoseconds, as etcd reads them; `10m` works too |
+//! | a quoted number or switch, `yes`, `on` | like the plain one |
+//! | a key that nobody knows | a warning, as it may be a typing error; etcd ignores it silently |
+//! | a key outside its section | a warning; etcd ignores it silently |
+//! | a key twice | the last one counts, as in etcd, with a warning |
+
+use std::{fs, io};
+
+use super::yaml::{self, Entry, Fault};
+use crate::config::error::ConfigError;
+use crate::config::etcd_only::check_etcd_only;
+use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings, parse_number};
+use crate::config::flags::table::{Flag, Kind, find, find_unsupported, nearest};
+
+/// Maximum size of a configuration file.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// An error in the configuration file.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The file cannot be read.
+    #[error("cannot read the configuration file {path}: {reason}")]
+    Unreadable {
+        /// The path, as it was given.
+        path: String,
+        /// The I/O error.
+        reason: String,
+    },
+    /// The file has the wrong form.
+    #[error("{path}:{line}: {fault}")]
+    Fault {
+        /// The path, as it was given.
+        path: String,
+        /// The line, from 1.
+        line: usize,
+        /// The fault.
+        fault: Fault,
+    },
+    /// Never returned: a setting outside its section gives a warning.
+    #[error("{path}:{line}: {key} belongs into the section {section}")]
+    Misplaced {
+        /// The path, as it was given.
+        path: String,
+        /// The line, from 1.
+        line: usize,
+        /// The key.
+        key: String,
+        /// The section.
+        section: &'static str,
+    },
+    /// A setting that kvorum lacks.
+    #[error("{path}:{line}: {error}")]
+    Unsupported {
+        /// The path, as it was given.
+        path: String,
+        /// The line, from 1.
+        line: usize,
+        /// The error.
+        error: Box<ConfigError>,
+    },
+}
+
+/// Place of a key among the flags.
+#[derive(Debug, Eq, PartialEq)]
+enum Place {
+    /// The key sets this flag.
+    Flag(String),
+    /// The flag is set by a key in this section.
+    In(&'static str),
+}
+
+const CLIENT_SECTION: &str = "client-transport-security";
+const PEER_SECTION: &str = "peer-transport-security";
+const DISCOVERY_SECTION: &str = "discovery-config";
+const SECTIONS: [&str; 4] = [CLIENT_SECTION, PEER_SECTION, "socket-options", DISCOVERY_SECTION];
+
+/// Reads the settings of the file.
+pub(crate) fn read(path: &str) -> Result<(Settings, Diagnostics), FileError> {
+    let bytes = read_bytes(path).map_err(|error| FileError::Unreadable {
+        path: path.to_owned(),
+        reason: error.to_string(),
+    })?;
+    let faulty = |(line, fault)| FileError::Fault { path: path.to_owned(), line, fault };
+    let entries = yaml::entries(&yaml::decode(&bytes).map_err(faulty)?).map_err(faulty)?;
+    let (mut settings, mut diagnostics) = (Settings::default(), Diagnostics::default());
+    settings.is_file = true;
+    let mut etcd_only = Vec::new();
+    for entry in entries {
+        let line = entry.line;
+        let added = add(path, entry, &mut settings, &mut diagnostics);
+        etcd_only.extend(added.map_err(|fault| faulty((line, fault)))?.map(|found| (line, found)));
+    }
+    // These are checked last: the data directory may stand anywhere in the file.
+    for (line, setting) in etcd_only {
+        check_etcd_only(vec![setting], &settings, &mut diagnostics).map_err(|error| {
+            FileError::Unsupported { path: path.to_owned(), line, error: Box::new(error) }
+        })?;
+    }
+    Ok((settings, diagnostics))
+}
+
+fn read_bytes(path: &str) -> io::Result<Vec<u8>> {
+    let metadata = fs::metadata(path)?;
+    if metadata.is_file() && metadata.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("it is longer than {FILE_BYTES_MAX} bytes")));
+    }
+    fs::read(path)
+}
+
+/// Sets the flag of one entry. Returns the setting if only etcd has it.
+fn add(
+    path: &str,
+    entry: Entry,
+    settings: &mut Settings,
+    diagnostics: &mut Diagnostics,
+) -> Result<Option<EtcdOnlySetting>, Fault> {
+    let Entry { section, key, value, line } = entry;
+    // A key may begin with a character that looks like a space.
+    let shown = match &section {
+        Some(section) => format!("{}.{}", section.escape_debug(), key.escape_debug()),
+        None => key.escape_debug().to_string(),
+    };
+    let name = match place(section.as_deref(), &key) {
+        Some(Place::Flag(name)) => name,
+        Some(Place::In(section)) => {
+            diagnostics.warnings.push(format!(
+                "{path}:{line}: {shown} is ignored: it belongs into the section {section}"
+            ));
+            return Ok(None);
+        }
+        None => {
+            let nearest = nearest(&key);
+            diagnostics.warnings.push(format!(
+                "{path}:{line}: unknown setting {shown} is ignored; the nearest is {nearest}"
+            ));
+            return Ok(None);
+        }
+    };
+    let value = value?;
+    // As in etcd, an empty value is the default.
+    if value.is_empty() || SECTIONS.contains(&name.as_str()) {
+        return Ok(None);
+    }
+    let Some(flag) = find(&name) else {
+        return Ok(Some(EtcdOnlySetting { name, source: shown, value }));
+    };
+    let written = as_flag(flag, &value);
+    if is_octal(&value) && written != value {
+        diagnostics.warnings.push(format!(
+            "{path}:{line}: {shown} has a leading zero, so it is octal as in etcd: {written}"
+        ));
+    }
+    if let Some(earlier) = settings.set_from_file(flag, written, (shown.clone(), line)) {
+        diagnostics.warnings.push(format!(
+            "{path}:{line}: {shown} is set a second time, line {earlier} does not count"
+        ));
+    }
+    Ok(None)
+}
+
+/// Finds the flag that a key sets. `None`: no etcd has such a key, nor has kvorum.
+fn place(section: Option<&str>, key: &str) -> Option<Place> {
+    let name = match (section, key) {
+        (None, "experimental-snapshot-catch-up-entries") => {
+            "experimental-snapshot-catchup-entries".to_owned()
+        }
+        (None, "config-file" | "version") => return None,
+        (None, _) if SECTIONS.contains(&key) => key.to_owned(),
+        (None, _) => {
+            if let Some(section) = section_of(key) {
+                return Some(Place::In(section));
+            }
+            key.to_owned()
+        }
+        // The addresses of clients are not compared with their certificates.
+        (Some(CLIENT_SECTION), "skip-client-san-verification") => CLIENT_SECTION.to_owned(),
+        (Some(CLIENT_SECTION), "allowed-cn" | "allowed-hostname") => format!("client-cert-{key}"),
+        (Some(CLIENT_SECTION), _) => key.to_owned(),
+        (Some(PEER_SECTION), "allowed-cn" | "allowed-hostname") => format!("peer-cert-{key}"),
+        (Some(PEER_SECTION), _) => format!("peer-{key}"),
+        (Some("socket-options"), _) => format!("socket-{key}"),
+        (Some(DISCOVERY_SECTION), _) if key.starts_with("discovery-") => key.to_owned(),
+        (Some(DISCOVERY_SECTION), _) => format!("discovery-{key}"),
+        _ => return None,
+    };
+    let is_section = SECTIONS.contains(&name.as_str());
+    let is_flag = find(&name).is_some() || find_unsupported(&name).is_some();
+    // A setting that was indented by mistake does not belong to the section above it.
+    let is_right = match section {
+        Some(CLIENT_SECTION | PEER_SECTION) => section_of(&name) == section,
+        _ => true,
+    };
+    (is_section || is_flag && is_right).then_some(Place::Flag(name))
+}
+
+/// The section in which a flag of TLS or of v3 discovery is set.
+fn section_of(flag: &str) -> Option<&'static str> {
+    match flag {
+        "discovery-endpoints" | "discovery-token" => Some(DISCOVERY_SECTION),
+        "cert-file" | "key-file" | "trusted-ca-file" | "auto-tls" => Some(CLIENT_SECTION),
+        "peer-auto-tls" | "peer-trusted-ca-file" | "peer-skip-client-san-verification" => {
+            Some(PEER_SECTION)
+        }
+        _ if flag.starts_with("client-c") || flag.starts_with("client-key") => Some(CLIENT_SECTION),
+        _ if flag.starts_with("peer-c") || flag.starts_with("peer-key") => Some(PEER_SECTION),
+        _ => None,
+    }
+}
+
+/// Writes a value of YAML as the flag has it.
+fn as_flag(flag: &Flag, value: &str) -> String {
+    let written = match flag.kind {
+        Kind::Number => whole(value),
+        // The flag is a text because it may be negative.
+        Kind::Text if flag.name == "quota-backend-bytes" => whole(value),
+        Kind::Time => whole(value).map(|nanoseconds| format!("{nanoseconds}ns")),
+        Kind::Switch => match value.to_ascii_lowercase().as_str() {
+            "true" | "yes" | "on" | "y" => Some("true".to_owned()),
+            "false" | "no" | "off" | "n" => Some("false".to_owned()),
+            _ => None,
+        },
+        Kind::Text | Kind::Urls => None,
+    };
+    written.unwrap_or_else(|| value.to_owned())
+}
+
+/// The decimal form of a whole number, which YAML 1.1 may write as `1e3`, `1000.0`, `1_000`, `0x3e8` or `01750`. `None`:
+/// it is something else.
+fn whole(value: &str) -> Option<String> {
+    let (sign, amount) = value.strip_prefix('-').map_or(("", value), |amount| ("-", amount));
+    if is_octal(amount) {
+        return u64::from_str_radix(amount, 8).ok().map(|number| format!("{sign}{number}"));
+    }
+    if let Ok(number) = parse_number(amount) {
+        return Some(format!("{sign}{number}"));
+    }
+    let number = amount.replace('_', "").parse::<f64>().ok()?;
+    let is_whole = number.fract() == 0.0 && (0.0..=u64::MAX as f64).contains(&number);
+    is_whole.then(|| format!("{sign}{number:.0}"))
+}
+
+fn is_octal(value: &str) -> bool {
+    value.len() > 1 && value.starts_with('0') && value.bytes().all(|b| matches!(b, b'0'..=b'7'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_set_the_flags_of_their_section() {
+        let flag = |section, key| match place(section, key) {
+            Some(Place::Flag(name)) => name,
+            other => panic!("{key}: {other:?}"),
+        };
+        let (client, peer) = (Some(CLIENT_SECTION), Some(PEER_SECTION));
+        assert_eq!(flag(None, "name"), "name");
+        assert_eq!(flag(client, "cert-file"), "cert-file");
+        assert_eq!(flag(client, "client-cert-auth"), "client-cert-auth");
+        assert_eq!(flag(client, "allowed-cn"), "client-cert-allowed-cn");
+        assert_eq!(flag(peer, "client-cert-auth"), "peer-client-cert-auth");
+        assert_eq!(flag(peer, "auto-tls"), "peer-auto-tls");
+        assert_eq!(flag(peer, "skip-client-san-verification"), "peer-skip-client-san-verification");
+        assert_eq!(flag(Some("socket-options"), "reuse-port"), "socket-reuse-port");
+        assert_eq!(flag(Some("discovery-config"), "endpoints"), "discovery-endpoints");
+        assert_eq!(place(None, "cert-file"), Some(Place::In(CLIENT_SECTION)));
+        assert_eq!(place(None, "peer-cert-file"), Some(Place::In(PEER_SECTION)));
+        for (section, key) in [(client, "name"), (peer, "name"), (None, "nam"), (Some("x"), "name")]
+        {
+            assert_eq!(place(section, key), None, "{section:?} {key}");
+        }
+    }
+
+    #[test]
+    fn values_are_written_as_flags_have_them() {
+        let written = |flag: &str, value: &str| as_flag(find(flag).unwrap(), value);
+        for (flag, value, wanted) in [
+            ("heartbeat-interval", "1e2", "100"),
+            ("heartbeat-interval", "100.0", "100"),
+            ("heartbeat-interval", "x", "x"),
+            ("heartbeat-interval", "-1", "-1"),
+            ("grpc-keepalive-interval", "600000000000", "600000000000ns"),
+            ("grpc-keepalive-interval", "10m", "10m"),
+            ("pre-vote", "Yes", "true"),
+            ("pre-vote", "maybe", "maybe"),
+            ("name", "0100", "0100"),
+            ("heartbeat-interval", "0100", "64"),
+            ("heartbeat-interval", "0x10", "16"),
+            ("heartbeat-interval", "1_000", "1000"),
+            ("quota-backend-bytes", "8.589934592e+09", "8589934592"),
+            ("quota-backend-bytes", "-1e0", "-1"),
+        ] {
+            assert_eq!(written(flag, value), wanted, "{flag}: {value}");
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The text of `--help`.
+
+use std::fmt::Write;
+
+use super::table::{FLAGS, Group, Kind};
+
+const USAGE: &str = "\
+Usage:
+
+  kvorum [flags]
+    Start a member.
+
+  kvorum dev [--members N] [--tls]
+    Start a throw-away cluster in this process.
+
+  kvorum wal dump|verify DIR
+    Print or verify the write-ahead log of a stopped member.
+
+  kvorum snapshot status|restore FILE
+    Inspect a backup, or restore a member of a new cluster from it.
+
+  kvorum snapshot drill FILE
+    Prove that a backup can be restored, with a temporary member.
+
+  kvorum snapshot salvage DATA_DIR FILE
+    Write a backup of what is left of a member that does not start.
+
+  kvorum migrate --from DIR|FILE|URL --data-dir NEW
+    Convert the data of an etcd: a data directory, or a backup. Or follow an etcd that runs, and take over from it:
+    see kvorum migrate --help.
+
+  kvorum --version
+    Show the version.
+
+  kvorum -h | --help
+    Show this help.
+
+A flag is given as --flag value or --flag=value. If it is missing, the environment variable KVORUM_FLAG is read, then
+ETCD_FLAG (upper case, underscores for dashes). If the sources of a flag differ, the member does not start.
+With a configuration file, flags and variables are ignored, except for those that are not in etcd.
+";
+
+const GROUPS: [(Group, &str); 13] = [
+    (Group::Member, "Member"),
+    (Group::Clustering, "Clustering"),
+    (Group::Limits, "Limits"),
+    (Group::Watches, "Watches"),
+    (Group::Leases, "Leases"),
+    (Group::Compaction, "Compaction"),
+    (Group::Checks, "Checks"),
+    (Group::Memory, "Memory"),
+    (Group::Security, "Security"),
+    (Group::Monitoring, "Monitoring"),
+    (Group::Logging, "Logging"),
+    (Group::Unsafe, "Unsafe"),
+    (Group::Other, "Other"),
+];
+
+pub(crate) fn serve_text() -> String {
+    let mut text = USAGE.to_owned();
+    for (group, heading) in GROUPS {
+        // Writing to a string cannot fail.
+        let _ = write!(text, "\n{heading}:\n");
+        for flag in FLAGS.iter().filter(|flag| flag.group == group) {
+            let _ = match flag.kind {
+                Kind::Switch if flag.default == "false" => writeln!(text, "  --{}", flag.name),
+                _ => writeln!(text, "  --{} '{}'", flag.name, flag.default),
+            };
+            let _ = writeln!(text, "    {}", flag.help);
+        }
+    }
+    text
+}

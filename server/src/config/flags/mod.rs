@@ -1,0 +1,9 @@
+//! Flags as text: the table of those that exist, and their values from the command line and the environment.
+
+pub(super) mod arguments;
+pub(super) mod help;
+pub(super) mod ignored;
+pub(super) mod settings;
+pub(super) mod table;
+pub(super) mod time;
+pub(super) mod word_order;

@@ -1,0 +1,344 @@
+//! The values of all flags, whatever their source.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kvorum_peer::url::ServerUrl;
+
+use super::table::{FLAGS, Flag, Kind, find, find_unsupported};
+use super::time::parse_time;
+use crate::config::error::{BadValue, ConfigError};
+
+/// Prefixes of environment variables that set flags, in order of precedence.
+const PREFIXES: [&str; 2] = ["KVORUM", "ETCD"];
+
+/// The flags that were set, with the source of each value.
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    values: BTreeMap<&'static str, Setting>,
+    /// True if the values come from a configuration file.
+    pub(crate) is_file: bool,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+struct Setting {
+    value: String,
+    /// The source: `--name`, `KVORUM_NAME`, or a key of the configuration file.
+    source: String,
+    /// The line of the configuration file.
+    line: Option<usize>,
+}
+
+/// Notes and warnings about the settings, to be logged once logging has started.
+#[derive(Debug, Default)]
+pub(crate) struct Diagnostics {
+    /// Settings for which nothing needs doing.
+    pub(crate) notes: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A flag or variable that kvorum lacks and some etcd has.
+#[derive(Debug)]
+pub(crate) struct EtcdOnlySetting {
+    pub(crate) name: String,
+    /// The flag or variable as it was written: `--proxy` or `ETCD_PROXY`.
+    pub(crate) source: String,
+    pub(crate) value: String,
+}
+
+impl Diagnostics {
+    /// Warns that a setting has no effect.
+    pub(crate) fn ignore(&mut self, source: &str, reason: &str) {
+        self.warnings.push(format!("{source} is ignored: {reason}"));
+    }
+
+    /// Raises the interval of a flag to `least`, with a warning, if it is shorter.
+    pub(crate) fn at_least(&mut self, flag: &str, interval: Duration, least: Duration) -> Duration {
+        if interval < least {
+            self.warnings.push(format!("--{flag}[{interval:?}] is too short, {least:?} is used"));
+        }
+        interval.max(least)
+    }
+}
+
+impl Settings {
+    /// Sets a value from the command line. As in etcd, the last one wins, and an empty list of URLs changes nothing.
+    pub(crate) fn set_from_flag(&mut self, flag: &'static Flag, value: String) {
+        if flag.kind == Kind::Urls && value.is_empty() {
+            return;
+        }
+        let source = format!("--{}", flag.name);
+        self.values.insert(flag.name, Setting { value, source, line: None });
+    }
+
+    /// Sets a value from the configuration file. As in etcd, the last one wins. Returns the line of an earlier one.
+    pub(crate) fn set_from_file(
+        &mut self,
+        flag: &'static Flag,
+        value: String,
+        (key, line): (String, usize),
+    ) -> Option<usize> {
+        let setting = Setting { value, source: key, line: Some(line) };
+        self.values.insert(flag.name, setting)?.line
+    }
+
+    /// Sets values from the environment, and returns the variables that only etcd has. An empty variable counts as unset.
+    pub(crate) fn set_from_environment(
+        &mut self,
+        environment: &BTreeMap<String, String>,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<Vec<EtcdOnlySetting>, ConfigError> {
+        for flag in FLAGS.iter().filter(|flag| flag.name != "version") {
+            self.add_variables(flag, environment)?;
+        }
+        let set = environment.iter().filter(|(_, value)| !value.is_empty());
+        let etcd_only = set.filter_map(|(variable, value)| {
+            let name = flag_of(variable)?;
+            find_unsupported(&name)?;
+            Some(EtcdOnlySetting { name, source: variable.clone(), value: value.clone() })
+        });
+        let unused = environment.keys().filter_map(|variable| unused_warning(variable));
+        diagnostics.warnings.extend(unused);
+        Ok(etcd_only.collect())
+    }
+
+    /// Sets the value of one flag from its variables. It must not contradict a value that is set already.
+    pub(crate) fn add_variables(
+        &mut self,
+        flag: &'static Flag,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<(), ConfigError> {
+        variables_of(flag, environment).try_for_each(|found| self.add(flag, found))
+    }
+
+    /// Adds the flags and variables that count beside a configuration file, which are those that no etcd has. Returns
+    /// the names of the others.
+    pub(crate) fn add_own(
+        &mut self,
+        given: Settings,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<Vec<String>, ConfigError> {
+        let mut ignored = Vec::new();
+        for flag in FLAGS.iter().filter(|flag| !matches!(flag.name, "config-file" | "version")) {
+            let written = given.values.get(flag.name).cloned();
+            for found in written.into_iter().chain(variables_of(flag, environment)) {
+                if flag.is_own() {
+                    self.add(flag, found)?;
+                } else {
+                    ignored.push(found.source);
+                }
+            }
+        }
+        Ok(ignored)
+    }
+
+    fn add(&mut self, flag: &'static Flag, found: Setting) -> Result<(), ConfigError> {
+        match self.values.get(flag.name) {
+            Some(standing) => check_same(flag.kind, standing, &found),
+            None => {
+                self.values.insert(flag.name, found);
+                Ok(())
+            }
+        }
+    }
+
+    /// Unsets a flag, and returns the source of its value.
+    pub(crate) fn remove(&mut self, flag: &str) -> Option<String> {
+        self.values.remove(flag).map(|setting| setting.source)
+    }
+
+    /// Changes the value of a flag that is set.
+    pub(crate) fn replace(&mut self, flag: &str, value: String) {
+        if let Some(setting) = self.values.get_mut(flag) {
+            setting.value = value;
+        }
+    }
+
+    /// True if the value of a flag comes from the command line.
+    pub(crate) fn is_on_command_line(&self, flag: &str) -> bool {
+        self.values.get(flag).is_some_and(|setting| setting.source.starts_with("--"))
+    }
+
+    /// The line of the configuration file that sets a flag.
+    pub(crate) fn line_of(&self, flag: &str) -> Option<usize> {
+        self.values.get(flag)?.line
+    }
+
+    /// The line of the configuration file with this key.
+    pub(crate) fn line_of_key(&self, key: &str) -> Option<usize> {
+        self.values.values().find(|setting| setting.source == key)?.line
+    }
+
+    /// The first line of the configuration file with this text in its value.
+    pub(crate) fn line_with(&self, text: &str) -> Option<usize> {
+        let with_text = self.values.values().filter(|setting| setting.value.contains(text));
+        with_text.filter_map(|setting| setting.line).min().filter(|_| !text.is_empty())
+    }
+
+    /// True when the flag was set.
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        self.values.contains_key(name)
+    }
+
+    /// The value as given. `None`: not set, or set to nothing.
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(|setting| setting.value.as_str()).filter(|text| !text.is_empty())
+    }
+
+    /// The value as a number.
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, ConfigError> {
+        self.read(name, parse_number)
+    }
+
+    /// The duration of a flag with two names.
+    pub(crate) fn time(&self, names: [&str; 2]) -> Result<Option<Duration>, ConfigError> {
+        self.read_either(Kind::Time, names, parse_time)
+    }
+
+    /// The number of a flag with two names.
+    pub(crate) fn number_of(&self, names: [&str; 2]) -> Result<Option<u64>, ConfigError> {
+        self.read_either(Kind::Number, names, parse_number)
+    }
+
+    /// The value of a flag with two names, as given. `None`: not set, or set to nothing.
+    pub(crate) fn text_of(
+        &self,
+        kind: Kind,
+        names: [&str; 2],
+    ) -> Result<Option<&str>, ConfigError> {
+        if let [Some(first), Some(second)] = names.map(|name| self.values.get(name)) {
+            check_same(kind, first, second)?;
+        }
+        Ok(names.into_iter().find_map(|name| self.text(name)))
+    }
+
+    /// The switch of a flag with two names; false if unset.
+    pub(crate) fn switch_of(&self, names: [&str; 2]) -> Result<bool, ConfigError> {
+        Ok(self.read_either(Kind::Switch, names, parse_switch)?.unwrap_or(false))
+    }
+
+    /// Reads a flag that has two names. Values under both names must be equal.
+    pub(crate) fn read_either<T>(
+        &self,
+        kind: Kind,
+        names: [&str; 2],
+        parse: fn(&str) -> Result<T, BadValue>,
+    ) -> Result<Option<T>, ConfigError> {
+        if let [Some(first), Some(second)] = names.map(|name| self.values.get(name)) {
+            check_same(kind, first, second)?;
+        }
+        let [name, former_name] = names;
+        let value = self.read(name, parse)?;
+        if value.is_some() { Ok(value) } else { self.read(former_name, parse) }
+    }
+
+    /// The value of a switch; false if unset.
+    pub(crate) fn switch(&self, name: &str) -> Result<bool, ConfigError> {
+        self.switch_or(name, false)
+    }
+
+    /// The value of a switch, or `unset`.
+    pub(crate) fn switch_or(&self, name: &str, unset: bool) -> Result<bool, ConfigError> {
+        Ok(self.read(name, parse_switch)?.unwrap_or(unset))
+    }
+
+    /// The value as a sorted list of URLs.
+    pub(crate) fn urls(&self, name: &str) -> Result<Option<Vec<ServerUrl>>, ConfigError> {
+        self.read(name, |text| ServerUrl::parse_list(text).map_err(BadValue::Url))
+    }
+
+    /// The value as parsed by `parse`; an error names the source of the value.
+    pub(crate) fn read<T>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, BadValue>,
+    ) -> Result<Option<T>, ConfigError> {
+        let Some(setting) = self.values.get(name) else { return Ok(None) };
+        parse(&setting.value).map(Some).map_err(|reason| ConfigError::BadValue {
+            source_name: setting.source.clone(),
+            value: setting.value.clone(),
+            reason,
+        })
+    }
+}
+
+/// The environment variable of a flag: `snapshot-catchup-entries` is set by `KVORUM_SNAPSHOT_CATCHUP_ENTRIES`.
+pub(crate) fn variable_name(prefix: &str, flag: &str) -> String {
+    format!("{prefix}_{}", flag.replace('-', "_").to_ascii_uppercase())
+}
+
+fn check_same(kind: Kind, standing: &Setting, found: &Setting) -> Result<(), ConfigError> {
+    if canonical(kind, &standing.value) == canonical(kind, &found.value) {
+        return Ok(());
+    }
+    let show = |setting: &Setting| format!("{}={}", setting.source, setting.value);
+    Err(ConfigError::Conflict { first: show(standing), second: show(found) })
+}
+
+/// The canonical spelling of a value, so that `1` and `true` are equal. An invalid value is returned unchanged; it is
+/// refused later, with its source.
+fn canonical(kind: Kind, value: &str) -> String {
+    let read = match kind {
+        Kind::Text => None,
+        Kind::Number => parse_number(value).ok().map(|number| number.to_string()),
+        Kind::Time => parse_time(value).ok().map(|time| time.as_nanos().to_string()),
+        Kind::Switch => parse_switch(value).ok().map(|on| on.to_string()),
+        Kind::Urls => ServerUrl::parse_list(value).ok().map(|urls| join(&urls)),
+    };
+    read.unwrap_or_else(|| value.to_owned())
+}
+
+/// URLs in the syntax of a flag.
+pub(crate) fn join(urls: &[ServerUrl]) -> String {
+    urls.iter().map(ServerUrl::as_str).collect::<Vec<_>>().join(",")
+}
+
+/// The flag name that an environment variable stands for, if it is spelled like one.
+fn flag_of(variable: &str) -> Option<String> {
+    let (prefix, rest) = variable.split_once('_')?;
+    let flag = rest.replace('_', "-").to_ascii_lowercase();
+    let is_spelled_so = || variable_name(prefix, &flag) == variable;
+    (PREFIXES.contains(&prefix) && is_spelled_so()).then_some(flag)
+}
+
+/// The values that the environment sets for a flag.
+fn variables_of(
+    flag: &'static Flag,
+    environment: &BTreeMap<String, String>,
+) -> impl Iterator<Item = Setting> {
+    PREFIXES.into_iter().filter_map(move |prefix| {
+        let variable = variable_name(prefix, flag.name);
+        let value = environment.get(&variable).filter(|value| !value.is_empty())?;
+        Some(Setting { value: value.clone(), source: variable, line: None })
+    })
+}
+
+fn unused_warning(variable: &str) -> Option<String> {
+    let flag = flag_of(variable);
+    let known = flag.as_deref().and_then(find);
+    match known.map(|known| known.name) {
+        Some("version") => Some(format!("environment variable {variable} has no effect")),
+        Some(_) => None,
+        // A variable of a flag that only etcd has was judged before.
+        None if flag.as_deref().is_some_and(|flag| find_unsupported(flag).is_some()) => None,
+        None => Some(format!("unrecognized environment variable {variable}")),
+    }
+}
+
+/// Parses a number that may have Go's prefixes for other bases, and underscores.
+pub(crate) fn parse_number(text: &str) -> Result<u64, BadValue> {
+    let text = text.replace('_', "").to_ascii_lowercase();
+    let mut bases = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter();
+    let prefixed = bases.find_map(|(prefix, base)| Some((text.strip_prefix(prefix)?, base)));
+    let (digits, base) = prefixed.unwrap_or((&text, 10));
+    u64::from_str_radix(digits, base).map_err(|_| BadValue::Number)
+}
+
+/// Parses a boolean in Go's spellings.
+pub(crate) fn parse_switch(text: &str) -> Result<bool, BadValue> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
+        _ => Err(BadValue::Switch),
+    }
+}

@@ -1,0 +1,316 @@
+//! All flags: those of kvorum, and those that only etcd has.
+
+use super::ignored::{self, Arity};
+
+/// The name of the flag that chooses the defaults for a kind of machine.
+pub(crate) const PROFILE: &str = "profile";
+
+/// A flag that kvorum has.
+#[derive(Debug)]
+pub(crate) struct Flag {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub group: Group,
+    /// The default, as it would be written on the command line; shown by `--help`.
+    pub default: &'static str,
+    pub help: &'static str,
+}
+
+/// The type of a flag's value. Two values of one flag are equal if they parse to the same value.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Kind {
+    Text,
+    Number,
+    /// A duration in Go's format: `10m`, `1h30m`, `100ms`.
+    Time,
+    /// A comma-separated list of URLs.
+    Urls,
+    Switch,
+}
+
+/// The headings of `--help`, in order.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Group {
+    Member,
+    Clustering,
+    Limits,
+    Watches,
+    Leases,
+    Compaction,
+    Checks,
+    Memory,
+    Security,
+    Monitoring,
+    Logging,
+    Unsafe,
+    Other,
+}
+
+impl Flag {
+    const fn new(
+        group: Group,
+        kind: Kind,
+        name: &'static str,
+        default: &'static str,
+        help: &'static str,
+    ) -> Flag {
+        Flag { name, kind, group, default, help }
+    }
+}
+
+use Group::{
+    Checks, Clustering, Compaction, Leases, Limits, Logging, Member, Memory, Monitoring, Other,
+    Security, Unsafe, Watches,
+};
+use Kind::{Number, Switch, Text, Time, Urls};
+
+pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+pub(crate) const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
+
+/// Interval of progress notifications: current name, and the name in etcd 3.5.
+pub(crate) const WATCH_PROGRESS: [&str; 2] =
+    ["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"];
+
+/// Maximum number of learners: current name, and the name in etcd 3.5.
+pub(crate) const MAX_LEARNERS: [&str; 2] = ["max-learners", "experimental-max-learners"];
+
+/// Interval of the periodic corruption check, and interval at which the leader looks for a new compaction to check.
+/// Each with its current name and the name in etcd 3.5.
+pub(crate) const CORRUPT_CHECK: [&str; 2] =
+    ["corrupt-check-time", "experimental-corrupt-check-time"];
+pub(crate) const COMPACT_HASH_CHECK: [&str; 2] =
+    ["compact-hash-check-time", "experimental-compact-hash-check-time"];
+
+/// Switches of the corruption checks. etcd has feature gates for them since 3.6.
+pub(crate) const COMPACT_HASH_CHECK_ENABLED: [&str; 2] =
+    ["compact-hash-check-enabled", "experimental-compact-hash-check-enabled"];
+pub(crate) const INITIAL_CORRUPT_CHECK: [&str; 2] =
+    ["initial-corrupt-check", "experimental-initial-corrupt-check"];
+
+/// Size of a compaction step, and pause between two steps. Each with its current name and the name in etcd 3.5.
+pub(crate) const COMPACTION_BATCH: [&str; 2] =
+    ["compaction-batch-limit", "experimental-compaction-batch-limit"];
+pub(crate) const COMPACTION_SLEEP: [&str; 2] =
+    ["compaction-sleep-interval", "experimental-compaction-sleep-interval"];
+
+/// Switch that accepts peers whose certificate is for another address: current name, and the name in etcd 3.5.
+pub(crate) const PEER_SKIP_SAN: [&str; 2] =
+    ["peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification"];
+
+/// Number of log entries kept for followers that fell behind: current name, and the name in etcd 3.5.
+pub(crate) const SNAPSHOT_CATCHUP: [&str; 2] =
+    ["snapshot-catchup-entries", "experimental-snapshot-catchup-entries"];
+
+/// Durations from which on a request counts as slow. Each with its current name and the name in etcd 3.5 or 3.6.
+pub(crate) const SLOW_APPLY: [&str; 2] =
+    ["warning-apply-duration", "experimental-warning-apply-duration"];
+pub(crate) const SLOW_UNARY: [&str; 2] =
+    ["warning-unary-request-duration", "experimental-warning-unary-request-duration"];
+
+/// Traces for OpenTelemetry. Each flag with its current name and the name in etcd 3.5.
+pub(crate) const TRACES: [&str; 2] =
+    ["enable-distributed-tracing", "experimental-enable-distributed-tracing"];
+pub(crate) const TRACES_ADDRESS: [&str; 2] =
+    ["distributed-tracing-address", "experimental-distributed-tracing-address"];
+pub(crate) const TRACES_SERVICE: [&str; 2] =
+    ["distributed-tracing-service-name", "experimental-distributed-tracing-service-name"];
+pub(crate) const TRACES_INSTANCE: [&str; 2] =
+    ["distributed-tracing-instance-id", "experimental-distributed-tracing-instance-id"];
+pub(crate) const TRACES_RATE: [&str; 2] =
+    ["distributed-tracing-sampling-rate", "experimental-distributed-tracing-sampling-rate"];
+
+/// Switch that keeps the process's memory out of swap: current name, and the name in etcd 3.5.
+pub(crate) const MEMORY_LOCK: [&str; 2] = ["memory-mlock", "experimental-memory-mlock"];
+
+/// Interval between two checkpoints of a lease's remaining TTL. In etcd only an embedding program can set it.
+pub(crate) const LEASE_CHECKPOINT: &str = "lease-checkpoint-interval";
+
+#[rustfmt::skip]
+pub(crate) static FLAGS: &[Flag] = &[
+    Flag::new(Member, Text, "name", "default", "Human-readable name of this member."),
+    Flag::new(Member, Text, "config-file", "", "Path to a configuration file in YAML. All other flags and variables that etcd has too are then ignored."),
+    Flag::new(Member, Text, "data-dir", "${name}.kvorum", "Path to the data directory."),
+    Flag::new(Member, Text, PROFILE, "standard", "Sizes of caches, threads and log segments: 'standard', or 'small' for a board with 512 MB of memory and an SD card. Flags for single sizes win; not in etcd."),
+    Flag::new(Member, Switch, "busy-poll", "true", "Keep up to two threads awake while a client sends one write right after the other: less latency for more CPU time. Off with --profile small; not in etcd."),
+    Flag::new(Member, Text, "wal-dir", "", "Path to the directory of the write-ahead log; empty: inside the data directory."),
+    Flag::new(Member, Switch, "import-etcd-data", "false", "Convert the data directory if it is that of an etcd, and keep the original in it as member.etcd; not in etcd."),
+    Flag::new(Member, Urls, "listen-client-urls", DEFAULT_CLIENT_URL, "URLs to listen on for client traffic."),
+    Flag::new(Member, Urls, "listen-client-http-urls", "", "URLs to listen on for HTTP alone; --listen-client-urls then serves gRPC alone."),
+    Flag::new(Member, Switch, "enable-grpc-gateway", "true", "Serve etcd's API as JSON, below /v3/."),
+    Flag::new(Member, Urls, "listen-peer-urls", DEFAULT_PEER_URL, "URLs to listen on for peer traffic."),
+    Flag::new(Member, Number, "heartbeat-interval", "100", "Time in milliseconds between two heartbeats of the leader."),
+    Flag::new(Member, Number, "election-timeout", "1000", "Time in milliseconds without a leader until an election starts; at least 5 heartbeats, at most 50000."),
+    Flag::new(Member, Number, SNAPSHOT_CATCHUP[0], "5000", "Number of log entries to keep for followers that fell behind."),
+    Flag::new(Member, Number, SNAPSHOT_CATCHUP[1], "5000", "Name of --snapshot-catchup-entries in etcd 3.5."),
+    Flag::new(Member, Switch, "socket-reuse-port", "false", "Share listening ports with other processes that do so too."),
+    Flag::new(Member, Switch, MEMORY_LOCK[0], "false", "Keep the memory of the process out of swap."),
+    Flag::new(Member, Switch, MEMORY_LOCK[1], "false", "Name of --memory-mlock in etcd 3.5."),
+    Flag::new(Member, Text, "feature-gates", "", "Switches of etcd 3.6 and later, as Name=true,Name=false: InitialCorruptCheck, CompactHashCheck and SetMemberLocalAddr have an effect."),
+    Flag::new(Clustering, Urls, "advertise-client-urls", DEFAULT_CLIENT_URL, "Client URLs to advertise to the cluster; must be set when --listen-client-urls is."),
+    Flag::new(Clustering, Urls, "initial-advertise-peer-urls", DEFAULT_PEER_URL, "Peer URLs to advertise to the other members."),
+    Flag::new(Clustering, Text, "initial-cluster", "${name}=${initial-advertise-peer-urls}", "Initial members of the cluster, as name=url,name=url."),
+    Flag::new(Clustering, Text, "initial-cluster-state", "new", "'new' to create a cluster, 'existing' to join one that this member was added to."),
+    Flag::new(Clustering, Text, "initial-cluster-token", "etcd-cluster", "Token that distinguishes clusters with the same addresses."),
+    Flag::new(Clustering, Text, "discovery-srv", "", "Domain whose SRV records name the initial members, instead of --initial-cluster."),
+    Flag::new(Clustering, Text, "discovery-srv-name", "", "Suffix of the service in those records: etcd-server-NAME."),
+    Flag::new(Member, Number, "peer-append-compression-bytes", "0", "Compress log entries of at least this many bytes when sending them to followers; 0: never; not in etcd."),
+    Flag::new(Clustering, Switch, "strict-reconfig-check", "true", "Reject membership changes that could cost the cluster its quorum."),
+    Flag::new(Clustering, Number, MAX_LEARNERS[0], "1", "Maximum number of learners in the cluster."),
+    Flag::new(Clustering, Number, MAX_LEARNERS[1], "1", "Name of --max-learners in etcd 3.5."),
+    Flag::new(Clustering, Switch, "auto-promote", "false", "Promote learners to voters once they have caught up; not in etcd."),
+    Flag::new(Clustering, Switch, "pre-vote", "true", "Run a pre-vote before an election, to avoid elections that cannot be won."),
+    Flag::new(Limits, Number, "max-request-bytes", "1572864", "Maximum size of a client request in bytes; a value above 33554432 is capped at that."),
+    Flag::new(Limits, Number, "max-txn-ops", "128", "Maximum number of operations in a transaction. Above 512 it allows no deeper nesting: that ends at 512 levels."),
+    Flag::new(Limits, Number, "max-concurrent-streams", "4294967295", "Maximum number of concurrent calls on one client connection; 0: no limit."),
+    Flag::new(Limits, Time, "grpc-keepalive-min-time", "5s", "Shortest interval at which a client without TLS may ping; one that pings more often is disconnected; 0: no limit."),
+    Flag::new(Limits, Time, "grpc-keepalive-interval", "2h", "Time without data after which the member pings a client; 0: never."),
+    Flag::new(Limits, Time, "grpc-keepalive-timeout", "20s", "Time that a client has to answer such a ping; 0: no pings."),
+    Flag::new(Limits, Text, "quota-backend-bytes", "0", "Quota in bytes for keys and their history; 0: 2147483648, below 0: no limit."),
+    Flag::new(Limits, Switch, "auto-disarm", "false", "Disarm the NOSPACE alarm automatically once there is space again; not in etcd."),
+    Flag::new(Watches, Time, WATCH_PROGRESS[0], "10m", "Interval of progress notifications for idle watchers that asked for them; at least 100ms."),
+    Flag::new(Watches, Time, WATCH_PROGRESS[1], "10m", "Name of --watch-progress-notify-interval in etcd 3.5."),
+    Flag::new(Leases, Time, LEASE_CHECKPOINT, "5m", "Interval between checkpoints of the remaining TTL of leases; at least 1s."),
+    Flag::new(Compaction, Text, "auto-compaction-mode", "periodic", "'periodic' to keep history for a time, 'revision' to keep a number of revisions."),
+    Flag::new(Compaction, Text, "auto-compaction-retention", "0", "History to keep: a time such as 30m, a number of hours, or a number of revisions; 0: no auto-compaction."),
+    Flag::new(Compaction, Number, COMPACTION_BATCH[0], "4096", "Maximum number of changes that one step of a compaction processes; above 0."),
+    Flag::new(Compaction, Number, COMPACTION_BATCH[1], "4096", "Name of --compaction-batch-limit in etcd 3.5."),
+    Flag::new(Compaction, Time, COMPACTION_SLEEP[0], "0s", "Minimum time between two steps of a compaction."),
+    Flag::new(Compaction, Time, COMPACTION_SLEEP[1], "0s", "Name of --compaction-sleep-interval in etcd 3.5."),
+    Flag::new(Checks, Time, CORRUPT_CHECK[0], "0s", "Interval at which the leader compares the members' data; 0: never."),
+    Flag::new(Checks, Time, CORRUPT_CHECK[1], "0s", "Name of --corrupt-check-time in etcd 3.5."),
+    Flag::new(Checks, Switch, COMPACT_HASH_CHECK_ENABLED[0], "false", "Compare the members' data after compactions as well."),
+    Flag::new(Checks, Switch, COMPACT_HASH_CHECK_ENABLED[1], "false", "Name of --compact-hash-check-enabled in etcd 3.5."),
+    Flag::new(Checks, Time, COMPACT_HASH_CHECK[0], "1m", "Interval at which the leader looks for a new compaction to check."),
+    Flag::new(Checks, Time, COMPACT_HASH_CHECK[1], "1m", "Name of --compact-hash-check-time in etcd 3.5."),
+    Flag::new(Checks, Switch, INITIAL_CORRUPT_CHECK[0], "false", "Compare this member's data with the other members' before serving clients."),
+    Flag::new(Checks, Switch, INITIAL_CORRUPT_CHECK[1], "false", "Name of --initial-corrupt-check in etcd 3.5."),
+    Flag::new(Memory, Text, "memory-soft-limit", "60% of total memory", "Process memory above which freed memory is returned to the system, in bytes or as 512MiB, 4GiB; 0: no limit; not in etcd."),
+    Flag::new(Memory, Text, "memory-hard-limit", "75% of total memory", "Process memory above which large requests are refused, at least 64MiB; 0: no limit; not in etcd."),
+    Flag::new(Memory, Text, "heap-policy", "balanced", "Policy for keeping freed memory: 'balanced', 'latency' or 'compact'; not in etcd."),
+    Flag::new(Memory, Switch, "heap-background-threads", "true", "Return freed memory to the system from background threads of the allocator; not in etcd."),
+    Flag::new(Memory, Time, "heap-dirty-decay", "the policy's", "Time that freed memory is kept for reuse, from 0s to 24h; not in etcd."),
+    Flag::new(Memory, Time, "heap-muzzy-decay", "the policy's", "Time after that during which the system may take the memory lazily, from 0s to 24h; not in etcd."),
+    Flag::new(Memory, Time, "heap-quiet-purge", "30s", "Time without requests after which freed memory is returned to the system, from 1s to 24h; 0: never; not in etcd."),
+    Flag::new(Memory, Switch, "heap-profiling", "false", "Start with the allocator's profiler active; not in etcd."),
+    Flag::new(Memory, Number, "heap-arenas", "the allocator's", "Number of arenas that threads are spread over, from 1 to 1024; not in etcd."),
+    Flag::new(Memory, Number, "heap-thread-cache-bytes", "32768", "Maximum size of an allocation that a thread caches when it is freed, from 0 to 32768; not in etcd."),
+    Flag::new(Security, Text, "cors", "", "Servers, separated by commas, whose web pages may use the JSON gateway; *: all; empty: none but the member itself."),
+    Flag::new(Security, Text, "host-whitelist", "*", "Host names, separated by commas, that HTTP requests without TLS may be for; * or empty: all."),
+    Flag::new(Security, Text, "cert-file", "", "Certificate for clients that connect to https URLs, in PEM."),
+    Flag::new(Security, Text, "key-file", "", "Key of --cert-file."),
+    Flag::new(Security, Switch, "client-cert-auth", "false", "Require a certificate of every client; --trusted-ca-file requires it too."),
+    Flag::new(Security, Text, "client-cert-file", "", "Certificate to show to servers instead of --cert-file."),
+    Flag::new(Security, Text, "client-key-file", "", "Key of --client-cert-file."),
+    Flag::new(Security, Text, "client-crl-file", "", "List of revoked client certificates, in PEM or DER."),
+    Flag::new(Security, Text, "client-cert-allowed-hostname", "", "Host names, separated by commas, of which a client's certificate must have one."),
+    Flag::new(Security, Text, "client-cert-allowed-cn", "", "Common names, separated by commas, of which a client's certificate must have one. In etcd only a configuration file can set it."),
+    Flag::new(Security, Text, "trusted-ca-file", "", "Authorities that sign the certificates of clients."),
+    Flag::new(Security, Switch, "auto-tls", "false", "Make a certificate for clients if there is no --cert-file."),
+    Flag::new(Security, Text, "peer-cert-file", "", "Certificate for other members, in PEM."),
+    Flag::new(Security, Text, "peer-key-file", "", "Key of --peer-cert-file."),
+    Flag::new(Security, Switch, "peer-client-cert-auth", "false", "Require a certificate of every peer that connects; --peer-trusted-ca-file requires it too."),
+    Flag::new(Security, Text, "peer-client-cert-file", "", "Certificate to connect to peers with instead of --peer-cert-file."),
+    Flag::new(Security, Text, "peer-client-key-file", "", "Key of --peer-client-cert-file."),
+    Flag::new(Security, Text, "peer-trusted-ca-file", "", "Authorities that sign the certificates of members."),
+    Flag::new(Security, Text, "peer-cert-allowed-cn", "", "Common names, separated by commas, of which a member's certificate must have one."),
+    Flag::new(Security, Text, "peer-cert-allowed-hostname", "", "Host names, separated by commas, of which a member's certificate must have one."),
+    Flag::new(Security, Switch, "peer-auto-tls", "false", "Make a certificate for peers if there is no --peer-cert-file. Peers do not check each other."),
+    Flag::new(Security, Switch, PEER_SKIP_SAN[0], "false", "Accept peers whose certificate is for another address than the one they connect from."),
+    Flag::new(Security, Switch, PEER_SKIP_SAN[1], "false", "Name of --peer-skip-client-san-verification in etcd 3.5."),
+    Flag::new(Security, Text, "peer-crl-file", "", "List of revoked certificates of members, in PEM or DER."),
+    Flag::new(Security, Number, "self-signed-cert-validity", "1", "Validity in years of certificates made by --auto-tls and --peer-auto-tls."),
+    Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m."),
+    Flag::new(Security, Number, "auth-token-ttl", "300", "Time in seconds after which an unused simple token is invalid."),
+    Flag::new(Security, Number, "bcrypt-cost", "10", "Cost of hashing a password, from 4 to 31; each step doubles it."),
+    Flag::new(Security, Text, "cipher-suites", "", "Cipher suites of TLS 1.2, separated by commas, in the names of Go; empty: all that are safe."),
+    Flag::new(Security, Text, "tls-min-version", "TLS1.2", "Lowest version of TLS: TLS1.2 or TLS1.3."),
+    Flag::new(Security, Text, "tls-max-version", "", "Highest version of TLS: TLS1.2 or TLS1.3; empty: the highest."),
+    Flag::new(Monitoring, Urls, "listen-metrics-urls", "", "Additional URLs to serve /metrics and health on."),
+    Flag::new(Monitoring, Text, "console", "off", "Serve a console for browsers below /console/: 'read', or 'write' to change keys there too (not in etcd)."),
+    Flag::new(Monitoring, Switch, "enable-pprof", "false", "Serve profiles of the process on the client URLs, below /debug/pprof/."),
+    Flag::new(Monitoring, Time, SLOW_APPLY[0], "100ms", "Log a warning about commands that take longer to apply, and about reads that take longer."),
+    Flag::new(Monitoring, Time, SLOW_APPLY[1], "100ms", "Name of --warning-apply-duration in etcd 3.5."),
+    Flag::new(Monitoring, Time, SLOW_UNARY[0], "300ms", "Log a warning about calls that take longer; 0: 300ms."),
+    Flag::new(Monitoring, Time, SLOW_UNARY[1], "300ms", "Name of --warning-unary-request-duration in etcd 3.5."),
+    Flag::new(Monitoring, Switch, TRACES[0], "false", "Send traces of requests to a collector of OpenTelemetry."),
+    Flag::new(Monitoring, Text, TRACES_ADDRESS[0], "localhost:4317", "Host and port of the collector, for OTLP over gRPC without TLS."),
+    Flag::new(Monitoring, Text, TRACES_SERVICE[0], "etcd", "Name of the service in traces, the same for all members."),
+    Flag::new(Monitoring, Text, TRACES_INSTANCE[0], "", "Name of this member in traces."),
+    Flag::new(Monitoring, Number, TRACES_RATE[0], "0", "Requests in a million that are traced although their client has no trace."),
+    Flag::new(Monitoring, Switch, TRACES[1], "false", "Name of --enable-distributed-tracing in etcd 3.5."),
+    Flag::new(Monitoring, Text, TRACES_ADDRESS[1], "localhost:4317", "Name of --distributed-tracing-address in etcd 3.5."),
+    Flag::new(Monitoring, Text, TRACES_SERVICE[1], "etcd", "Name of --distributed-tracing-service-name in etcd 3.5."),
+    Flag::new(Monitoring, Text, TRACES_INSTANCE[1], "", "Name of --distributed-tracing-instance-id in etcd 3.5."),
+    Flag::new(Monitoring, Number, TRACES_RATE[1], "0", "Name of --distributed-tracing-sampling-rate in etcd 3.5."),
+    Flag::new(Logging, Text, "log-level", "info", "Log level: debug, info, warn, error, panic or fatal."),
+    Flag::new(Logging, Text, "log-format", "json", "Log format: 'json' or 'console'."),
+    Flag::new(Logging, Text, "logger", "", "'zap' for log lines with exactly the fields of etcd's: level, ts, caller, msg."),
+    Flag::new(Logging, Text, "log-outputs", "default", "Where the log goes, separated by commas: 'stderr' (the default), 'stdout', 'systemd/journal', or paths of files."),
+    Flag::new(Logging, Text, "log-output", "default", "Name of --log-outputs in etcd 3.4."),
+    Flag::new(Logging, Switch, "enable-log-rotation", "false", "Begin a new log file when the old one is large enough. Needs a single file in --log-outputs."),
+    Flag::new(Logging, Text, "log-rotation-config-json", "{}", "Rotation as JSON: maxsize in MB (100), maxage in days (0: no limit), maxbackups (0: no limit), localtime (false), compress (false)."),
+    Flag::new(Logging, Text, "audit-log", "", "Path of a file that gets a line for each request, with its user and keys; empty: none; not in etcd."),
+    Flag::new(Logging, Text, "audit-log-kinds", "", "Requests to log, separated by commas: read, write, watch, lease, keep-alive, lock, login, auth, admin; empty: all; not in etcd."),
+    Flag::new(Logging, Text, "audit-log-users", "", "Users whose requests to log, separated by commas; empty: all; not in etcd."),
+    Flag::new(Logging, Text, "audit-log-roles", "", "Roles whose users' requests to log, separated by commas; empty: all; not in etcd."),
+    Flag::new(Logging, Switch, "audit-log-hash-keys", "false", "Write SHA-256 hashes of keys into the audit log; not in etcd."),
+    Flag::new(Logging, Text, "audit-log-rotation-config-json", "{}", "Rotation of the audit log, as --log-rotation-config-json; without maxbackups 10 old files are kept; not in etcd."),
+    Flag::new(Logging, Switch, "debug", "false", "Name of --log-level=debug in etcd 3.4."),
+    Flag::new(Unsafe, Switch, "force-new-cluster", "false", "Remove all other members and go on as a cluster of one: for a cluster that has lost its majority for good."),
+    Flag::new(Unsafe, Switch, "unsafe-no-fsync", "false", "Disable fsync: acknowledged writes may be lost."),
+    Flag::new(Other, Switch, "version", "false", "Print the version and exit."),
+];
+
+/// Flags that no etcd has. They count beside a configuration file too: its keys are etcd's.
+const OWN: [&str; 14] = [
+    "audit-log",
+    "audit-log-hash-keys",
+    "audit-log-kinds",
+    "audit-log-roles",
+    "audit-log-rotation-config-json",
+    "audit-log-users",
+    "auto-disarm",
+    "auto-promote",
+    "busy-poll",
+    "console",
+    "import-etcd-data",
+    LEASE_CHECKPOINT,
+    "peer-append-compression-bytes",
+    PROFILE,
+];
+
+impl Flag {
+    /// True if no etcd has this flag.
+    pub(crate) fn is_own(&self) -> bool {
+        self.group == Memory || OWN.contains(&self.name)
+    }
+}
+
+/// Finds a flag by name.
+pub(crate) fn find(name: &str) -> Option<&'static Flag> {
+    FLAGS.iter().find(|flag| flag.name == name)
+}
+
+/// The flag with the most similar name.
+pub(crate) fn nearest(name: &str) -> &'static str {
+    let known = FLAGS.iter().map(|known| known.name);
+    let distance = |known: &&str| strsim::damerau_levenshtein(name, known);
+    known.min_by_key(distance).unwrap_or("help")
+}
+
+/// Finds a flag that some etcd from 3.4 to 3.8 has and kvorum lacks, and returns its syntax.
+pub(crate) fn find_unsupported(name: &str) -> Option<Arity> {
+    if UNSUPPORTED_VALUES.contains(&name) {
+        Some(Arity::Value)
+    } else {
+        ignored::find(name).map(|flag| flag.arity)
+    }
+}
+
+/// Flags that ask for something that is missing. Without a value they are accepted.
+#[rustfmt::skip]
+pub(crate) static UNSUPPORTED_VALUES: &[&str] = &[
+    "discovery",
+    "discovery-endpoints",
+    "discovery-token",
+];

@@ -1,0 +1,215 @@
+//! Settings of users' tokens and passwords.
+//!
+//! `--auth-token` is `simple`, or `jwt` with options: `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m`. Set to
+//! nothing, it switches tokens off, and users are known by their certificates alone.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kvorum_types::parse_go_duration;
+
+use crate::config::error::ConfigError;
+use crate::config::flags::settings::Settings;
+
+/// The costs that bcrypt knows.
+const BCRYPT_COSTS: std::ops::RangeInclusive<u64> = 4..=31;
+const BCRYPT_COST: u32 = 10;
+
+/// The life of a JWT without `ttl`.
+const JWT_TTL: Duration = Duration::from_secs(300);
+
+/// The options that may follow `jwt`.
+pub(crate) const JWT_OPTIONS: [&str; 4] = ["sign-method", "pub-key", "priv-key", "ttl"];
+
+const JWT_METHODS: &str =
+    "HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512 or EdDSA";
+
+/// Tokens and passwords, with which users prove who they are.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct AuthOptions {
+    /// The tokens that this member makes and accepts. All members need the same.
+    pub tokens: TokenOptions,
+    /// The time after which an unused simple token is invalid.
+    pub token_ttl: Duration,
+    /// The cost of hashing a password, from 4 to 31. Each step doubles it.
+    pub bcrypt_cost: u32,
+}
+
+impl Default for AuthOptions {
+    fn default() -> AuthOptions {
+        AuthOptions {
+            tokens: TokenOptions::Simple,
+            token_ttl: Duration::from_secs(300),
+            bcrypt_cost: BCRYPT_COST,
+        }
+    }
+}
+
+/// The kind of tokens.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum TokenOptions {
+    /// Tokens signed with a key that the members share.
+    Simple,
+    /// JSON web tokens, signed with keys from files.
+    Jwt(JwtOptions),
+    /// None: users are known by their certificates.
+    Off,
+}
+
+/// Options of JSON web tokens.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct JwtOptions {
+    /// The signing method, such as `RS256`.
+    pub sign_method: String,
+    /// The file with the public key. Not needed beside a private key.
+    pub public_key: Option<PathBuf>,
+    /// The file with the private key, or with the secret of an `HS` method. Without it, tokens are only checked.
+    pub private_key: Option<PathBuf>,
+    /// The life of a token.
+    pub ttl: Duration,
+}
+
+/// An error in `--auth-token`.
+#[derive(Debug, Eq, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AuthOptionError {
+    /// A value that is no number.
+    #[error(transparent)]
+    Value(#[from] ConfigError),
+    /// Neither `simple` nor `jwt`.
+    #[error("--auth-token is 'simple' or 'jwt,sign-method=METHOD,priv-key=FILE', not {0:?}")]
+    UnknownKind(String),
+    /// An option that is no `name=value`, does not exist, or is given twice.
+    #[error(
+        "--auth-token has the option {0:?}: the options of jwt are sign-method, pub-key, priv-key and ttl, each once \
+         and as name=value"
+    )]
+    BadOption(String),
+    /// No signing method, or an unknown one.
+    #[error("--auth-token needs sign-method={JWT_METHODS}, not {0:?}")]
+    SignMethod(String),
+    /// No key.
+    #[error("--auth-token needs {0}")]
+    MissingKey(&'static str),
+    /// The life of a token is no duration above zero.
+    #[error("--auth-token has ttl={0}: it must be a time above 0 such as 5m")]
+    Ttl(String),
+}
+
+/// Reads the flags. Also returns warnings.
+pub(crate) fn auth(settings: &Settings) -> Result<(AuthOptions, Vec<String>), AuthOptionError> {
+    let tokens = match settings.text("auth-token") {
+        Some(text) => tokens(text)?,
+        None if settings.is_set("auth-token") => TokenOptions::Off,
+        None => TokenOptions::Simple,
+    };
+    let defaults = AuthOptions::default();
+    let token_ttl = settings.number("auth-token-ttl")?.filter(|seconds| *seconds > 0);
+    let token_ttl = token_ttl.map_or(defaults.token_ttl, Duration::from_secs);
+    let mut warnings = Vec::new();
+    let given = settings.number("bcrypt-cost")?;
+    // etcd starts with another cost too.
+    let cost = given.filter(|cost| BCRYPT_COSTS.contains(cost));
+    if let (Some(given), None) = (given, cost) {
+        warnings
+            .push(format!("--bcrypt-cost must be from 4 to 31, not {given}: using {BCRYPT_COST}"));
+    }
+    let bcrypt_cost = cost.and_then(|cost| u32::try_from(cost).ok()).unwrap_or(BCRYPT_COST);
+    Ok((AuthOptions { tokens, token_ttl, bcrypt_cost }, warnings))
+}
+
+fn tokens(text: &str) -> Result<TokenOptions, AuthOptionError> {
+    let (kind, options) = text.split_once(',').unwrap_or((text, ""));
+    match kind {
+        "simple" => Ok(TokenOptions::Simple),
+        "jwt" => jwt(options).map(TokenOptions::Jwt),
+        other => Err(AuthOptionError::UnknownKind(other.to_owned())),
+    }
+}
+
+fn jwt(options: &str) -> Result<JwtOptions, AuthOptionError> {
+    let [mut sign_method, mut public_key, mut private_key, mut ttl] = [const { None }; 4];
+    for option in options.split(',').filter(|option| !option.is_empty()) {
+        let bad = || AuthOptionError::BadOption(option.to_owned());
+        let (name, value) = option.split_once('=').ok_or_else(bad)?;
+        let place = match name {
+            "sign-method" => &mut sign_method,
+            "pub-key" => &mut public_key,
+            "priv-key" => &mut private_key,
+            "ttl" => &mut ttl,
+            _ => return Err(bad()),
+        };
+        if place.replace(value).is_some() {
+            return Err(bad());
+        }
+    }
+    let sign_method = sign_method.unwrap_or_default().to_owned();
+    let is_known = !sign_method.is_empty()
+        && JWT_METHODS.split([',', ' ']).any(|method| method == sign_method && method != "or");
+    if !is_known {
+        return Err(AuthOptionError::SignMethod(sign_method));
+    }
+    let file = |value: Option<&str>| value.filter(|path| !path.is_empty()).map(PathBuf::from);
+    let (public_key, private_key) = (file(public_key), file(private_key));
+    match (sign_method.starts_with("HS"), &public_key, &private_key) {
+        (true, _, None) => {
+            return Err(AuthOptionError::MissingKey("priv-key=FILE with the secret"));
+        }
+        (false, None, None) => {
+            return Err(AuthOptionError::MissingKey(
+                "priv-key=FILE, or pub-key=FILE to only check",
+            ));
+        }
+        _ => {}
+    }
+    let ttl = match ttl.filter(|ttl| !ttl.is_empty()) {
+        None => JWT_TTL,
+        Some(text) => match parse_go_duration(text) {
+            Ok(ttl) if !ttl.is_zero() => ttl,
+            _ => return Err(AuthOptionError::Ttl(text.to_owned())),
+        },
+    };
+    Ok(JwtOptions { sign_method, public_key, private_key, ttl })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kinds_of_tokens_are_read_with_their_options() {
+        assert_eq!(tokens("simple"), Ok(TokenOptions::Simple));
+        let wanted = JwtOptions {
+            sign_method: "RS256".to_owned(),
+            public_key: Some("a.pub".into()),
+            private_key: Some("a.key".into()),
+            ttl: Duration::from_secs(600),
+        };
+        let text = "jwt,pub-key=a.pub,priv-key=a.key,sign-method=RS256,ttl=10m";
+        assert_eq!(tokens(text), Ok(TokenOptions::Jwt(wanted.clone())));
+        let checked = JwtOptions { private_key: None, ttl: JWT_TTL, ..wanted };
+        assert_eq!(tokens("jwt,sign-method=RS256,pub-key=a.pub"), Ok(TokenOptions::Jwt(checked)));
+    }
+
+    #[test]
+    fn wrong_options_are_refused_with_those_that_are_possible() {
+        for (text, wanted) in [
+            ("simpel", "not \"simpel\""),
+            ("jwt", "sign-method="),
+            ("jwt,sign-method=or", "HS256"),
+            ("jwt,sign-method=none,priv-key=a", "HS256"),
+            ("jwt,sign-method=RS256", "needs priv-key"),
+            ("jwt,sign-method=HS256,pub-key=a", "with the secret"),
+            ("jwt,sign-method=RS256,priv-key=a,ttl=5", "ttl=5"),
+            ("jwt,sign-method=RS256,priv-key=a,ttl=0s", "ttl=0s"),
+            ("jwt,sign-method=RS256,sign-method=RS256", "each once"),
+            ("jwt,key=a", "pub-key, priv-key"),
+            ("jwt,key", "name=value"),
+        ] {
+            let refused = tokens(text).unwrap_err().to_string();
+            assert!(refused.contains(wanted), "{text}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! `--profile`: the sizes that suit a machine, in one place.
+//!
+//! | | `standard` | `small` |
+//! |---|---|---|
+//! | for | a server | a board with 512 MB of memory and an SD card |
+//! | log segments; there are at least two | 64 MiB | 4 MiB, or room for two of the largest requests |
+//! | log between two checkpoints, and kept for lagging followers | 256 and 512 MiB | 32 MiB each |
+//! | cache for blocks of the store | 32 MiB | 8 MiB |
+//! | changes that wait to be written to the store | 64 MiB | 8 MiB |
+//! | requests that wait for their outcome | 64 MiB | 8 MiB |
+//! | idle buffers | 64 MiB | 2 MiB |
+//! | threads for clients | half of the cores | 1 |
+//! | `--busy-poll` | on | off |
+//! | allocator | policy `balanced`, its own number of arenas | policy `compact`, 1 arena, no threads of its own |
+//!
+//! A profile only changes defaults: a flag, a variable or a key of the configuration file wins.
+
+use std::str::FromStr;
+use std::thread;
+
+use kvorum_heap::{Policy, Settings as MemorySettings};
+
+use super::maintenance::MaintenanceConfig;
+use crate::config::error::{BadValue, ConfigError};
+use crate::config::flags::settings::Settings;
+use crate::config::flags::table::PROFILE;
+
+const MIB: usize = 1 << 20;
+
+/// A set of defaults for a kind of machine.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum Profile {
+    /// A server.
+    #[default]
+    Standard,
+    /// A board with 512 MB of memory and an SD card.
+    Small,
+}
+
+impl FromStr for Profile {
+    type Err = BadValue;
+
+    fn from_str(name: &str) -> Result<Profile, BadValue> {
+        match name {
+            "standard" => Ok(Profile::Standard),
+            "small" => Ok(Profile::Small),
+            _ => Err(BadValue::Choice("standard, small")),
+        }
+    }
+}
+
+/// The sizes of a profile.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Sizes {
+    /// Length of a log segment. The log always has the current one and the next.
+    pub(crate) segment_bytes: u64,
+    /// Recent log entries in memory, and those that stay when all members have them.
+    pub(crate) log_tail_bytes: usize,
+    pub(crate) log_idle_tail_bytes: usize,
+    /// Disk space that the log leaves to the store, which still has to write out revisions already applied.
+    pub(crate) left_bytes: u64,
+    /// Log between two checkpoints, at least.
+    pub(crate) checkpoint_bytes: u64,
+    /// Log that is kept for followers that fell behind, at most.
+    pub(crate) catchup_bytes: u64,
+    /// Cache for blocks of the store. That of a store of version 0.1.0 has half as much again.
+    pub(crate) block_cache_bytes: usize,
+    /// Changes that wait to be written to the store, at most.
+    pub(crate) store_tail_bytes: usize,
+    /// Old blocks that are kept on the disk for readers, at most.
+    pub(crate) held_bytes: u64,
+    /// Requests that wait for their outcome, at most.
+    pub(crate) request_bytes: usize,
+    /// Idle buffers, at most.
+    pub(crate) pool_bytes: usize,
+    /// Threads that serve clients.
+    pub(crate) client_thread_count: usize,
+}
+
+impl Profile {
+    /// The sizes for a member that takes requests of up to `request_bytes_max` bytes.
+    pub(crate) fn sizes(self, request_bytes_max: usize) -> Sizes {
+        match self {
+            Profile::Standard => standard(),
+            Profile::Small => small(request_bytes_max),
+        }
+    }
+
+    /// The settings of the allocator.
+    pub(crate) fn memory(self) -> MemorySettings {
+        match self {
+            Profile::Standard => MemorySettings::default(),
+            Profile::Small => MemorySettings {
+                policy: Some(Policy::Compact),
+                background_threads: Some(false),
+                arenas: Some(1),
+                quiet_purge_ms: Some(5_000),
+                ..MemorySettings::default()
+            },
+        }
+    }
+}
+
+impl Sizes {
+    /// The options of the write-ahead log.
+    pub(crate) fn wal(&self) -> kvorum_wal::Options {
+        kvorum_wal::Options {
+            segment_bytes: self.segment_bytes,
+            tail_bytes: self.log_tail_bytes,
+            idle_tail_bytes: self.log_idle_tail_bytes,
+            left_bytes: self.left_bytes,
+            ..kvorum_wal::Options::default()
+        }
+    }
+
+    /// The options of the store, with the steps of compactions that the configuration has.
+    pub(crate) fn store(&self, config: &MaintenanceConfig) -> kvorum_mvcc::Options {
+        kvorum_mvcc::Options {
+            block_cache_bytes: self.block_cache_bytes,
+            tail_bytes_max: self.store_tail_bytes,
+            held_bytes_max: self.held_bytes,
+            compaction_step_changes: config.compaction_batch_limit,
+            compaction_pause: config.compaction_sleep_interval,
+            ..kvorum_mvcc::Options::default()
+        }
+    }
+}
+
+fn standard() -> Sizes {
+    let (wal, mvcc) = (kvorum_wal::Options::default(), kvorum_mvcc::Options::default());
+    let consensus = kvorum_consensus::Limits::default();
+    Sizes {
+        segment_bytes: wal.segment_bytes,
+        log_tail_bytes: wal.tail_bytes,
+        log_idle_tail_bytes: wal.idle_tail_bytes,
+        left_bytes: 96 * MIB as u64,
+        checkpoint_bytes: 256 * MIB as u64,
+        catchup_bytes: 512 * MIB as u64,
+        block_cache_bytes: mvcc.block_cache_bytes,
+        store_tail_bytes: mvcc.tail_bytes_max,
+        held_bytes: mvcc.held_bytes_max,
+        request_bytes: consensus.bytes,
+        pool_bytes: 64 * MIB,
+        client_thread_count: thread::available_parallelism()
+            .map_or(1, |cores| cores.get().div_ceil(2)),
+    }
+}
+
+fn small(request_bytes_max: usize) -> Sizes {
+    Sizes {
+        // A request that fits into half of a segment never has to wait for the next one.
+        segment_bytes: request_bytes_max.saturating_mul(2).max(4 * MIB) as u64,
+        log_tail_bytes: 4 * MIB,
+        log_idle_tail_bytes: MIB / 4,
+        left_bytes: 16 * MIB as u64,
+        checkpoint_bytes: 32 * MIB as u64,
+        catchup_bytes: 32 * MIB as u64,
+        block_cache_bytes: 8 * MIB,
+        store_tail_bytes: 8 * MIB,
+        held_bytes: 64 * MIB as u64,
+        request_bytes: 8 * MIB,
+        pool_bytes: 2 * MIB,
+        client_thread_count: 1,
+    }
+}
+
+/// The profile that the flag names.
+pub(crate) fn read(settings: &Settings) -> Result<Profile, ConfigError> {
+    Ok(settings.read(PROFILE, str::parse)?.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use kvorum_heap::Policy;
+
+    use super::*;
+    use crate::config::tests::values::{options, refusal};
+
+    #[test]
+    fn every_way_to_set_the_profile_is_read() {
+        assert_eq!(options("", &[]).profile, Profile::Standard);
+        assert_eq!(options("--profile=standard", &[]).profile, Profile::Standard);
+        assert_eq!(options("--profile small", &[]).profile, Profile::Small);
+        assert_eq!(options("", &[("KVORUM_PROFILE", "small")]).profile, Profile::Small);
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("kvorum.yaml");
+        fs::write(&file, "profile: small\n").unwrap();
+        let line = format!("--config-file {}", file.display());
+        assert_eq!(options(&line, &[]).profile, Profile::Small);
+        fs::write(&file, "name: a\n").unwrap();
+        assert_eq!(options(&line, &[("KVORUM_PROFILE", "small")]).profile, Profile::Small);
+    }
+
+    #[test]
+    fn an_unknown_profile_is_refused_with_the_known_ones() {
+        let refused = refusal("--profile tiny", &[]);
+        assert!(refused.contains("--profile") && refused.contains("standard, small"), "{refused}");
+    }
+
+    #[test]
+    fn flags_win_over_the_profile() {
+        let unset = options("--profile small", &[]).config.memory;
+        assert_eq!(unset, Profile::Small.memory());
+        let line = "--profile small --heap-policy latency --heap-arenas 3";
+        let memory = options(line, &[]).config.memory;
+        assert_eq!((memory.policy, memory.arenas), (Some(Policy::Latency), Some(3)));
+        assert_eq!(memory.quiet_purge_ms, unset.quiet_purge_ms, "it was not given");
+        assert_eq!(options("", &[]).config.memory, MemorySettings::default());
+    }
+
+    #[test]
+    fn the_small_sizes_are_smaller_and_fit_the_largest_request() {
+        let (small, standard) =
+            (Profile::Small.sizes(1536 << 10), Profile::Standard.sizes(1536 << 10));
+        assert_eq!((small.segment_bytes, standard.segment_bytes), (4 << 20, 64 << 20));
+        assert!(small.store_tail_bytes as u64 <= small.left_bytes, "the store can be written");
+        assert!(small.block_cache_bytes < standard.block_cache_bytes);
+        assert_eq!(Profile::Small.sizes(32 << 20).segment_bytes, standard.segment_bytes);
+    }
+}

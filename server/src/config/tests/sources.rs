@@ -1,0 +1,243 @@
+//! Tests of the places that settings come from: flags, variables, and the commands that take them.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use super::values::{Environment, refusal, run, serve};
+use crate::config::flags::table::{FLAGS, UNSUPPORTED_VALUES};
+use crate::config::*;
+
+#[test]
+fn every_way_to_write_a_flag_is_read() {
+    for line in ["--name a", "--name=a", "-name a", "-name=a", "--name b --name a", "--name=a --"] {
+        assert_eq!(serve(line, &[]).name, "a", "{line}");
+    }
+    let switches = [
+        ("--unsafe-no-fsync", true),
+        ("--unsafe-no-fsync=true", true),
+        ("--unsafe-no-fsync=1", true),
+        ("--unsafe-no-fsync=false", false),
+        ("--unsafe-no-fsync --name=a", true),
+    ];
+    for (line, wanted) in switches {
+        assert_eq!(serve(line, &[]).unsafe_no_fsync, wanted, "{line}");
+    }
+}
+
+#[test]
+fn variables_set_flags_and_an_empty_one_is_unset() {
+    assert_eq!(serve("", &[("KVORUM_NAME", "a")]).name, "a");
+    assert_eq!(serve("", &[("ETCD_NAME", "a")]).name, "a");
+    assert_eq!(serve("", &[("ETCD_NAME", "")]).name, "default");
+    assert_eq!(serve("--name a", &[("ETCD_NAME", "")]).name, "a");
+    assert_eq!(serve("", &[("ETCD_SNAPSHOT_CATCHUP_ENTRIES", "9")]).snapshot_catchup_entries, 9);
+    assert!(serve("", &[("KVORUM_UNSAFE_NO_FSYNC", "t")]).unsafe_no_fsync);
+}
+
+#[test]
+fn an_empty_list_of_urls_changes_nothing() {
+    let line = "--listen-metrics-urls= --listen-peer-urls http://127.0.0.1:1 --listen-peer-urls=";
+    let config = serve(line, &[]);
+    assert!(config.listen_metrics_urls.is_empty());
+    assert_eq!(config.listen_peer_urls[0].as_str(), "http://127.0.0.1:1");
+}
+
+#[test]
+fn equal_settings_do_not_conflict() {
+    let same = [("KVORUM_NAME", "a"), ("ETCD_NAME", "a")];
+    assert_eq!(serve("--name a", &same).name, "a");
+    assert!(serve("--unsafe-no-fsync", &[("ETCD_UNSAFE_NO_FSYNC", "1")]).unsafe_no_fsync);
+    let urls = [("ETCD_INITIAL_ADVERTISE_PEER_URLS", "http://h:2,http://h:1")];
+    serve("--initial-advertise-peer-urls http://h:1,http://h:2", &urls);
+}
+
+#[test]
+fn different_settings_are_refused_by_name() {
+    let cases: [(&str, Environment<'_>, &str); 4] = [
+        ("--name a", &[("KVORUM_NAME", "b")], "--name=a and KVORUM_NAME=b"),
+        ("--name a", &[("ETCD_NAME", "b")], "--name=a and ETCD_NAME=b"),
+        ("", &[("KVORUM_NAME", "a"), ("ETCD_NAME", "b")], "KVORUM_NAME=a and ETCD_NAME=b"),
+        ("--name a", &[("KVORUM_NAME", "a"), ("ETCD_NAME", "b")], "--name=a and ETCD_NAME=b"),
+    ];
+    for (line, environment, wanted) in cases {
+        let found = refusal(line, environment);
+        assert_eq!(found, format!("{wanted} differ: set only one of them"));
+    }
+}
+
+#[test]
+fn variables_without_effect_cause_warnings() {
+    let environment = [
+        ("ETCD_QUOTA_BACKEND_BYTES", ""),
+        ("ETCD_SERVICE_HOST", "10.0.0.1"),
+        ("ETCD_log_level", "debug"),
+        ("KVORUM_NO_SUCH", "1"),
+        ("KVORUM_VERSION", "1"),
+        ("ETCDCTL_API", "3"),
+        ("KVORUMCTL_ENDPOINTS", "x"),
+        ("HOME", "/"),
+    ];
+    let warnings = run("", &environment).unwrap().warnings;
+    assert_eq!(
+        warnings,
+        [
+            "unrecognized environment variable ETCD_SERVICE_HOST",
+            "unrecognized environment variable ETCD_log_level",
+            "unrecognized environment variable KVORUM_NO_SUCH",
+            "environment variable KVORUM_VERSION has no effect",
+        ]
+    );
+}
+
+#[test]
+fn variables_of_v3_discovery_are_refused_together_and_by_name() {
+    let environment = [
+        ("KVORUM_DISCOVERY_ENDPOINTS", "x"),
+        ("ETCD_DISCOVERY_TOKEN", "t"),
+        ("ETCD_MAX_WALS", "1"),
+        ("ETCD_NAME", "a"),
+        ("ETCD_NO_SUCH", "1"),
+    ];
+    let refused = run("--name a", &environment).unwrap_err();
+    let wanted = "not supported by kvorum: ETCD_DISCOVERY_TOKEN, KVORUM_DISCOVERY_ENDPOINTS";
+    assert_eq!(refused.to_string(), wanted);
+    assert_eq!(refused.exit_code(), 2);
+}
+
+#[test]
+fn flags_that_only_etcd_has_are_refused_together_and_by_name() {
+    assert_eq!(
+        refusal("--max-wals 0 --discovery x --proxy on --name a --discovery-token=5", &[]),
+        "not supported by kvorum: --discovery, --proxy=on, --discovery-token"
+    );
+    for flag in UNSUPPORTED_VALUES {
+        let wanted = format!("not supported by kvorum: --{flag}");
+        assert_eq!(refusal(&format!("--{flag} x"), &[]), wanted);
+        assert!(FLAGS.iter().all(|known| known.name != *flag), "{flag} is in both lists");
+    }
+}
+
+#[test]
+fn flags_for_which_nothing_needs_doing_are_noted() {
+    let line = "--snapshot-count=10000 --metrics=basic --feature-gates=LeaseCheckpoint=true";
+    let environment = [("ETCD_PROXY", "off"), ("ETCD_ENABLE_V2", "false")];
+    let Request { notes, warnings, .. } = run(line, &environment).unwrap();
+    assert_eq!(warnings, [""; 0]);
+    let starts = [
+        "--snapshot-count=10000 needs nothing: ",
+        "--metrics=basic needs nothing: ",
+        "ETCD_ENABLE_V2=false needs nothing: ",
+        "ETCD_PROXY=off needs nothing: ",
+        "--feature-gates LeaseCheckpoint=true needs nothing: ",
+    ];
+    assert_eq!(notes.len(), starts.len(), "{notes:?}");
+    assert!(notes.iter().zip(starts).all(|(note, start)| note.starts_with(start)), "{notes:?}");
+}
+
+#[test]
+fn every_flag_stands_in_one_list() {
+    let idle = flags::ignored::IGNORED.iter().map(|flag| flag.name);
+    let mut names: Vec<&str> = FLAGS.iter().map(|flag| flag.name).chain(idle).collect();
+    names.extend(UNSUPPORTED_VALUES);
+    names.sort_unstable();
+    let repeated = names.windows(2).find(|pair| pair[0] == pair[1]);
+    assert_eq!(repeated, None);
+    for flag in FLAGS.iter().filter(|flag| flag.help.contains("not in etcd")) {
+        assert!(flag.is_own(), "--{} must count beside a configuration file", flag.name);
+    }
+}
+
+#[test]
+fn help_and_version_are_printed_whatever_the_environment_says() {
+    for line in ["--help", "-h", "-help", "--name a --help"] {
+        match run(line, &[("ETCD_ELECTION_TIMEOUT", "x")]).unwrap().command {
+            Command::Print(text) => {
+                assert!(FLAGS.iter().all(|flag| text.contains(&format!("  --{}", flag.name))));
+            }
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+    for line in ["--version", "version"] {
+        match run(line, &[]).unwrap().command {
+            Command::Print(text) => {
+                let wanted = concat!(
+                    "kvorum Version: ",
+                    env!("CARGO_PKG_VERSION"),
+                    "\netcd API Version: 3.7.4\n"
+                );
+                assert!(text.starts_with(wanted), "{text}");
+            }
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn the_help_names_the_deepest_nesting_of_transactions() {
+    let flag = FLAGS.iter().find(|flag| flag.name == "max-txn-ops").unwrap();
+    let levels = kvorum_proto::txn::LEVELS_MAX;
+    assert!(flag.help.contains(&format!("Above {levels} ")), "{}", flag.help);
+    assert!(flag.help.contains(&format!("ends at {levels} levels")), "{}", flag.help);
+}
+
+#[test]
+fn subcommands_are_read() {
+    let cases = [("dev", 1), ("dev --members 3", 3), ("dev --members=5 --log-level info", 5)];
+    for (line, wanted) in cases {
+        match run(line, &[]).unwrap().command {
+            Command::Dev(dev) => assert_eq!(dev.options.member_count, wanted, "{line}"),
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+    match run("dev --tls --members 2", &[]).unwrap().command {
+        Command::Dev(dev) => assert!(dev.tls && dev.options.member_count == 2),
+        other => panic!("{other:?}"),
+    }
+    for line in
+        ["dev --members", "dev --members 0", "dev --tls=x", "dev --members=10", "dev --member 3"]
+    {
+        assert!(
+            matches!(run(line, &[]), Err(RequestError::Config(ConfigError::Usage(_)))),
+            "{line}"
+        );
+    }
+    match run("wal verify /d", &[]).unwrap().command {
+        Command::Wal(command) => {
+            let wanted = WalCommand { action: WalAction::Verify, dir: PathBuf::from("/d") };
+            assert_eq!(command, wanted);
+        }
+        other => panic!("{other:?}"),
+    }
+    for line in ["wal", "wal dump", "wal show /d", "wal dump /d /e"] {
+        assert!(
+            matches!(run(line, &[]), Err(RequestError::Config(ConfigError::Usage(_)))),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn the_help_of_a_subcommand_is_no_error() {
+    for line in ["dev -h", "migrate --help", "migrate back --help", "snapshot --help", "wal -help"]
+    {
+        match run(line, &[]).unwrap().command {
+            Command::Print(text) => assert!(text.starts_with("usage: kvorum "), "{line}: {text}"),
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn arbitrary_arguments_never_panic() {
+    let pieces =
+        ["--", "-", "=", "name", "--name", "=x", "dev", "--version", "--members", "wal", ""];
+    for first in pieces {
+        for second in pieces {
+            for third in pieces {
+                let joined = format!("{first}{second}");
+                let arguments = [OsString::from(&joined), third.into(), second.into()];
+                let _ = read(arguments, []);
+            }
+        }
+    }
+}
