@@ -1,6 +1,6 @@
-//! The default clock of a member, and a limit on repeated warnings that uses it.
+//! The default clock of a member, a limit on repeated warnings that uses it, and wall-clock time as a number.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_consensus::{Clock, RepeatLimit};
 use rustix::time::{ClockId, clock_gettime};
@@ -17,4 +17,23 @@ pub fn machine() -> Clock {
 /// A limit on repeated warnings, for code that has no member's clock at hand.
 pub fn repeat_limit() -> RepeatLimit {
     RepeatLimit::new(machine())
+}
+
+/// Nanoseconds since 1970, never negative: 0 for an earlier time, and the largest number for one after 2262.
+pub fn unix_nanos(time: SystemTime) -> i64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_out_of_range_is_the_nearest_one_in_range() {
+        let at = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
+        assert_eq!(unix_nanos(at(7)), 7_000_000_000);
+        assert_eq!(unix_nanos(UNIX_EPOCH - Duration::from_secs(7)), 0);
+        assert_eq!(unix_nanos(at(10_000_000_000)), i64::MAX);
+    }
 }

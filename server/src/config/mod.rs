@@ -34,6 +34,7 @@ mod program;
 mod request_error;
 #[cfg(test)]
 mod tests;
+pub mod version;
 
 pub(crate) use commands::follow::FollowArguments;
 pub use commands::follow::{

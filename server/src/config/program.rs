@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use crate::version;
+use super::version;
 
 /// A program that the executable stands in for.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

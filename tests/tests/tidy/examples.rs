@@ -15,9 +15,9 @@ const LIBRARIES: [&str; 8] = [
     "crates/testkit/src/faults.rs",
     "crates/testkit/src/progress.rs",
     "crates/testkit/src/wait.rs",
-    "server/src/builder.rs",
-    "server/src/cluster.rs",
-    "server/src/server.rs",
+    "server/src/embed/builder.rs",
+    "server/src/embed/cluster.rs",
+    "server/src/embed/server.rs",
 ];
 
 /// The folder of a package's programs, which nobody calls.

@@ -1,0 +1,116 @@
+//! The audit log of a member: chooses the requests that get a line, and writes the lines.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use kvorum_auth::Rules;
+use kvorum_machine::MachineReader;
+use kvorum_types::MemberId;
+
+use super::content::{Content, kind};
+use super::file::AuditFile;
+use super::line::Line;
+use crate::api::auth::{Authenticator, Credentials, Name};
+use crate::config::RequestKind;
+use crate::telemetry::printable;
+
+/// Maximum number of a user's roles in a line.
+const ROLES_MAX: usize = 32;
+
+/// The audit log of a member.
+pub(crate) struct AuditLog {
+    file: AuditFile,
+    member: MemberId,
+    pub(super) reader: MachineReader,
+    authenticator: Arc<Authenticator>,
+}
+
+/// A request that has ended.
+pub(super) struct EndedRequest<'a> {
+    pub(super) method: &'static str,
+    pub(super) content: Content,
+    /// The address of its client; `None` for a Unix socket.
+    pub(super) from: Option<IpAddr>,
+    /// The user that sent it, under the rules that it was checked against.
+    pub(super) user: Option<Name>,
+    pub(super) rules: Arc<Rules>,
+    pub(super) outcome: &'static str,
+    pub(super) error: Option<&'a str>,
+}
+
+impl AuditLog {
+    pub(crate) fn new(
+        file: AuditFile,
+        member: MemberId,
+        reader: MachineReader,
+        authenticator: Arc<Authenticator>,
+    ) -> AuditLog {
+        AuditLog { file, member, reader, authenticator }
+    }
+
+    /// True if requests of this method may get a line.
+    pub(super) fn takes(&self, method: &str) -> bool {
+        let is_txn = method.ends_with("/Txn");
+        kind(method).is_some_and(|kind| {
+            self.takes_kind(kind) || (is_txn && self.takes_kind(RequestKind::Read))
+        })
+    }
+
+    fn takes_kind(&self, kind: RequestKind) -> bool {
+        let kinds = &self.file.options.kinds;
+        kinds.is_empty() || kinds.contains(&kind)
+    }
+
+    /// The user whose token or certificate a client has shown, also if it is no longer valid.
+    pub(super) fn user(&self, credentials: &Credentials, rules: &Rules) -> Option<Name> {
+        self.authenticator.name(credentials, rules).filter(|_| rules.is_enabled())
+    }
+
+    /// Writes the line of a request, unless the settings leave it out.
+    pub(super) fn write(&self, ended: &EndedRequest<'_>) {
+        let EndedRequest { method, content, from, user, rules, outcome, error } = ended;
+        let kind = match kind(method) {
+            None => return,
+            Some(RequestKind::Write) if content.only_reads() && method.ends_with("/Txn") => {
+                RequestKind::Read
+            }
+            Some(kind) => kind,
+        };
+        // A client that signs in is the user that it names, whether it is or not.
+        let claimed = content.user.as_deref().filter(|_| kind == RequestKind::Login);
+        let user = claimed.or(user.as_deref());
+        let roles = user.and_then(|user| rules.user(user)).map(|user| user.roles());
+        let roles = roles.unwrap_or_default();
+        let options = &self.file.options;
+        let is_wanted = self.takes_kind(kind)
+            && (options.users.is_empty()
+                || user.is_some_and(|user| options.users.iter().any(|wanted| wanted == user)))
+            && (options.roles.is_empty()
+                || roles.iter().any(|role| options.roles.iter().any(|wanted| **wanted == **role)));
+        if !is_wanted {
+            return;
+        }
+        let mut line = Line::new();
+        line.add("member", self.member.to_string());
+        line.add("from", from.map_or_else(|| "unix".to_owned(), |address| address.to_string()));
+        line.add_text("user", user);
+        if !roles.is_empty() {
+            let roles = roles.iter().take(ROLES_MAX).map(|role| role.as_ref());
+            line.add("roles", roles.map(printable::cut).collect::<Vec<&str>>());
+        }
+        line.add("kind", kind.name());
+        line.add("method", method.trim_start_matches('/'));
+        line.add("outcome", *outcome);
+        line.add_text("error", *error);
+        line.add_keys(content, options.hash_keys);
+        if let Some(lease) = content.lease {
+            line.add("lease", lease.to_string());
+        }
+        if kind != RequestKind::Login {
+            line.add_text("of_user", content.user.as_deref());
+        }
+        line.add_text("of_role", content.role.as_deref());
+        line.add_text("target", content.target.as_deref());
+        self.file.write(line);
+    }
+}

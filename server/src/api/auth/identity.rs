@@ -1,0 +1,141 @@
+//! The credentials of a client, and the user that it is.
+
+use std::sync::Arc;
+
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use kvorum_auth::{Claim, Rules};
+
+use super::Name;
+use crate::net::caller::Caller;
+
+const TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// A proxy that turns JSON into gRPC sends this header. The certificate is the proxy's then, and not the client's.
+const GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
+
+/// The prefix of a token in the header `authorization`.
+const BEARER: &[u8] = b"Bearer ";
+
+/// The proof of its sender that a request carries.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Credentials {
+    token: Option<HeaderValue>,
+    common_name: Option<Arc<str>>,
+}
+
+impl Credentials {
+    pub(crate) fn of(headers: &HeaderMap, caller: &Caller) -> Credentials {
+        let token = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION)).cloned();
+        let is_direct = !headers.contains_key(GATEWAY);
+        let common_name = caller.common_name.clone().filter(|_| is_direct);
+        Credentials { token, common_name }
+    }
+
+    /// The token, without a prefix.
+    pub(crate) fn token(&self) -> Option<&[u8]> {
+        let token = self.token.as_ref()?.as_bytes();
+        Some(token.strip_prefix(BEARER).unwrap_or(token))
+    }
+
+    pub(super) fn common_name(&self) -> Option<Name> {
+        self.common_name.clone()
+    }
+}
+
+/// A token that was not made here, has expired, or is from before a change that ended it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct InvalidToken;
+
+/// The user that a client has proved to be.
+#[derive(Clone, Debug)]
+pub(crate) struct Identity {
+    pub(super) name: Name,
+    pub(super) proof: Proof,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Proof {
+    /// A token for the user as it was added, or got its password, at this auth revision.
+    Token {
+        since: u64,
+    },
+    /// A JWT made at this auth revision.
+    Jwt {
+        revision: u64,
+    },
+    Certificate,
+}
+
+impl Identity {
+    pub(crate) fn of_certificate(name: Name) -> Identity {
+        Identity { name, proof: Proof::Certificate }
+    }
+
+    pub(crate) fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// Returns an error if the user has a new password since the token was made, or is gone.
+    pub(crate) fn check(&self, rules: &Rules) -> Result<(), InvalidToken> {
+        match self.proof {
+            Proof::Token { since } => {
+                let is_valid = rules.user(&self.name).is_some_and(|user| user.since() == since);
+                if is_valid { Ok(()) } else { Err(InvalidToken) }
+            }
+            Proof::Jwt { .. } | Proof::Certificate => Ok(()),
+        }
+    }
+
+    /// The user of a request that these rules have permitted and that goes on, such as a stream. A new password or the end of
+    /// the account ends it, and the age of its token does not.
+    pub(crate) fn admitted(&self, rules: &Rules) -> Identity {
+        let proof = match (self.proof, rules.user(&self.name)) {
+            (Proof::Jwt { .. }, Some(user)) => Proof::Token { since: user.since() },
+            (proof, _) => proof,
+        };
+        Identity { name: self.name.clone(), proof }
+    }
+
+    /// The user with the auth revision of its requests: that of the rules, or for a JWT the one in the token.
+    pub(crate) fn claim(&self, rules: &Rules) -> Claim<'_> {
+        let revision = match self.proof {
+            Proof::Jwt { revision } => revision,
+            Proof::Token { .. } | Proof::Certificate => rules.revision(),
+        };
+        Claim { user: &self.name, revision }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(headers: &[(&'static str, &'static str)]) -> (Option<String>, Option<Name>) {
+        let caller = Caller { common_name: Some("ada".into()), ..Caller::default() };
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)))
+            .collect();
+        let credentials = Credentials::of(&headers, &caller);
+        let token = credentials.token().map(|token| String::from_utf8(token.to_vec()).unwrap());
+        (token, credentials.common_name())
+    }
+
+    #[test]
+    fn tokens_are_found_where_etcds_clients_put_them() {
+        let token = |text: &str| Some(text.to_owned());
+        assert_eq!(shown(&[]).0, None);
+        assert_eq!(shown(&[("token", "a.1")]).0, token("a.1"));
+        assert_eq!(shown(&[("authorization", "a.1")]).0, token("a.1"));
+        assert_eq!(shown(&[("authorization", "Bearer a.1")]).0, token("a.1"));
+        assert_eq!(shown(&[("authorization", "b"), ("token", "a")]).0, token("a"));
+    }
+
+    /// Regression test for CVE-2018-16886: a proxy's certificate gave its clients the rights of the proxy.
+    #[test]
+    fn cve_2018_16886_the_certificate_of_a_gateway_is_not_its_clients() {
+        assert_eq!(shown(&[]).1, Some("ada".into()));
+        assert_eq!(shown(&[("grpcgateway-accept", "*/*")]).1, None);
+    }
+}

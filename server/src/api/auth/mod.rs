@@ -1,0 +1,151 @@
+//! The users that clients prove to be: by a token, a certificate, or name and password. What a user may do stands in the
+//! replicated rules ([`kvorum_auth`]), and `grpc/admission` asks both.
+//!
+//! ```text
+//! Authenticate: name, password --> passwords (a blocking thread) --> tokens: issue
+//! any call:     header `token` --> tokens: find --> identity --> the rules
+//!               certificate    ------------------> identity --> the rules
+//! ```
+//!
+//! | proof | valid |
+//! |---|---|
+//! | simple token | at every member, until its user gets a new password or is deleted, or it is not used for a while |
+//! | JWT | until it expires, or users, roles or permissions change |
+//! | certificate | as long as the connection, with `--client-cert-auth`; a token in the request counts more |
+
+mod guesses;
+mod identity;
+mod jwt;
+mod passwords;
+mod simple;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kvorum_auth::Rules;
+use kvorum_consensus::Clock;
+
+use self::jwt::{JwtTokens, VerifyOnly};
+use self::simple::SimpleTokens;
+use crate::config::{AuthOptions, TokenOptions};
+
+pub(crate) use self::identity::{Credentials, Identity, InvalidToken};
+pub(crate) use self::jwt::KeyError;
+pub(crate) use self::passwords::{PasswordTooLong, Passwords};
+
+/// Finds out who a client is, and makes tokens.
+pub(crate) struct Authenticator {
+    pub(crate) passwords: Passwords,
+    tokens: Tokens,
+    /// True if the common name of a client's certificate is its user.
+    uses_certificates: bool,
+}
+
+enum Tokens {
+    Simple(SimpleTokens),
+    Jwt(Box<JwtTokens>),
+    /// Users prove who they are by their certificates.
+    Off,
+}
+
+/// Reasons why no token was made.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum NotIssued {
+    /// The member has no private key for JWTs.
+    VerifyOnly,
+    /// Tokens are switched off, or there is no key for them yet.
+    NoKey,
+}
+
+impl Authenticator {
+    /// Reads the keys that `options` name.
+    pub(crate) fn load(
+        options: &AuthOptions,
+        uses_certificates: bool,
+        clock: Clock,
+    ) -> Result<Authenticator, KeyError> {
+        let tokens = match &options.tokens {
+            TokenOptions::Simple => {
+                Tokens::Simple(SimpleTokens::new(options.token_ttl, clock.clone()))
+            }
+            TokenOptions::Jwt(jwt) => Tokens::Jwt(Box::new(JwtTokens::load(jwt)?)),
+            TokenOptions::Off => Tokens::Off,
+        };
+        let passwords = Passwords::new(options.bcrypt_cost, clock);
+        Ok(Authenticator { passwords, tokens, uses_certificates })
+    }
+
+    /// The user that a client is, under these rules. `None`: it does not say.
+    pub(crate) fn identify(
+        &self,
+        credentials: &Credentials,
+        rules: &Rules,
+    ) -> Result<Option<Identity>, InvalidToken> {
+        if let Some(token) = credentials.token() {
+            let identity = self.find(token, rules).ok_or(InvalidToken)?;
+            return identity.check(rules).map(|()| Some(identity));
+        }
+        Ok(self.certified_user(credentials))
+    }
+
+    /// The user that a client's certificate names, unless it has sent a token.
+    pub(crate) fn certified_user(&self, credentials: &Credentials) -> Option<Identity> {
+        let is_used = self.uses_certificates && credentials.token().is_none();
+        credentials.common_name().filter(|_| is_used).map(Identity::of_certificate)
+    }
+
+    /// The name of the user that a client is or was: its token may have ended with a password or an account.
+    pub(crate) fn name(&self, credentials: &Credentials, rules: &Rules) -> Option<Name> {
+        let identity = match credentials.token() {
+            Some(token) => self.find(token, rules),
+            None => self.identify(credentials, rules).ok().flatten(),
+        };
+        identity.map(|identity| identity.name)
+    }
+
+    fn find(&self, token: &[u8], rules: &Rules) -> Option<Identity> {
+        match &self.tokens {
+            Tokens::Simple(tokens) => tokens.find(token, rules, now()),
+            Tokens::Jwt(tokens) => tokens.find(token, now()),
+            Tokens::Off => None,
+        }
+    }
+
+    /// True if tokens are signed with a key that is part of the rules.
+    pub(crate) fn needs_token_key(&self) -> bool {
+        matches!(self.tokens, Tokens::Simple(_))
+    }
+
+    /// Makes a token for a user of these rules.
+    pub(crate) fn issue(&self, name: &str, rules: &Rules) -> Result<String, NotIssued> {
+        match &self.tokens {
+            Tokens::Simple(tokens) => {
+                let (key, user) = (rules.token_key(), rules.user(name));
+                let (key, user) = key.zip(user).ok_or(NotIssued::NoKey)?;
+                tokens.issue(name, user.since(), key, now()).ok_or(NotIssued::NoKey)
+            }
+            Tokens::Jwt(tokens) => tokens
+                .issue(name, rules.revision(), now())
+                .map_err(|VerifyOnly| NotIssued::VerifyOnly),
+            Tokens::Off => Err(NotIssued::NoKey),
+        }
+    }
+}
+
+/// The time since 1970. Members compare it, so their clocks must not differ by more than the life of a token.
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// A new random key for tokens.
+pub(crate) fn new_token_key() -> Option<Vec<u8>> {
+    let mut key = vec![0; 32];
+    aws_lc_rs::rand::fill(&mut key).ok()?;
+    Some(key)
+}
+
+/// Kept by a table of tokens that were found valid: a token that is not in it is checked again.
+const KNOWN_TOKENS_MAX: usize = 65_536;
+
+/// A reference to a user's name that many requests share.
+pub(crate) type Name = Arc<str>;

@@ -1,0 +1,58 @@
+//! The check of a request before its handler runs, and the order of errors.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::HeaderMap;
+use kvorum_machine::validate;
+use kvorum_proto::wire::RangeRequest;
+
+use super::context::{Access, Context, Keys, Permit, Requester};
+use super::decode::decode;
+use super::method::Method;
+use crate::api::errors::CallError;
+use crate::net::caller::Caller;
+
+/// Checks that the client may send a request, while authentication is on.
+pub(super) async fn admit(
+    context: &Arc<Context>,
+    method: &Method,
+    (headers, caller): (&HeaderMap, &Caller),
+    encoded: &Bytes,
+) -> Result<Permit, CallError> {
+    let requester = Requester::new((method.path, method.access), headers, caller);
+    let denied = match requester.check(context, encoded).await {
+        Ok(permit) => return Ok(permit),
+        Err(denied) => denied,
+    };
+    check_request(context, method, headers, encoded)?;
+    // Locks and elections are clients of the other services, and pass their errors on.
+    let is_relayed = ["/v3lockpb.", "/v3electionpb."].iter().any(|it| method.path.starts_with(it));
+    Err(if is_relayed { CallError::Relayed(Box::new(denied)) } else { denied })
+}
+
+/// Makes the checks that come before permissions in etcd: an invalid request has the same error for everybody.
+fn check_request(
+    context: &Context,
+    method: &Method,
+    headers: &HeaderMap,
+    encoded: &Bytes,
+) -> Result<(), CallError> {
+    let is_stream = method.streams().1;
+    let mut serves_learner = method.serves_learner;
+    if method.access == Access::Keys(Keys::Range) && !is_stream {
+        serves_learner = decode::<RangeRequest>(encoded)?.serializable;
+    }
+    context.admit(headers, serves_learner)?;
+    match method.access {
+        Access::Keys(Keys::Range) if is_stream => validate::range_stream(&decode(encoded)?)?,
+        Access::Keys(Keys::Range) => validate::range(&decode(encoded)?)?,
+        Access::Keys(Keys::Put) => validate::put(&decode(encoded)?)?,
+        Access::Keys(Keys::DeleteRange) => validate::delete_range(&decode(encoded)?)?,
+        Access::Keys(Keys::Txn) => {
+            validate::txn(&decode(encoded)?, context.components.config.clients.limits.max_txn_ops)?;
+        }
+        _ => {}
+    }
+    Ok(())
+}

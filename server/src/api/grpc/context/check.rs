@@ -1,0 +1,85 @@
+//! The check of requests against the rules that this member has applied.
+
+use bytes::Bytes;
+
+use super::permit::{Checker, Permit, Requester};
+use super::shared::Context;
+use crate::api::auth::Identity;
+use crate::api::errors::CallError;
+
+impl Context {
+    pub(super) fn checker(&self) -> Checker<'_> {
+        Checker {
+            reader: self.components.member.0.reader(),
+            authenticator: &self.components.authenticator,
+        }
+    }
+}
+
+impl Requester {
+    /// Checks one request of the call.
+    pub(crate) async fn check(
+        &self,
+        context: &Context,
+        request: &Bytes,
+    ) -> Result<Permit, CallError> {
+        if context.phase().is_following
+            && let Some(permit) = Box::pin(context.vouch(self, request)).await?
+        {
+            return Ok(permit);
+        }
+        let denied = match self.check_here(context, request) {
+            Ok(permit) => return Ok(permit),
+            Err(denied) => denied,
+        };
+        // This member may not have applied yet what makes the request valid: a new user, token or permission.
+        if context.leader().is_none() || context.read_barrier().await.is_err() {
+            return Err(denied);
+        }
+        self.check_here(context, request)
+    }
+
+    /// The permit for a request, if it can be given without waiting.
+    pub(crate) fn permit_now(&self, context: &Context, request: &Bytes) -> Option<Permit> {
+        if context.phase().is_following { None } else { self.check_here(context, request).ok() }
+    }
+
+    /// Checks a request under the newest rules that are applied here.
+    fn check_here(&self, context: &Context, request: &Bytes) -> Result<Permit, CallError> {
+        match context.checker().permit_while_open() {
+            Some(permit) => Ok(permit),
+            None => context.checker().check(self, request),
+        }
+    }
+
+    /// Checks a request again that goes on. `user` is the one that it was permitted for.
+    pub(crate) fn check_again(
+        &self,
+        context: &Context,
+        user: &Identity,
+        request: &Bytes,
+    ) -> Result<(), CallError> {
+        context.checker().check_again(self, Some(user), request)
+    }
+}
+
+impl Permit {
+    /// The permit for any request while authentication is off, and no etcd is followed.
+    pub(crate) fn while_open(context: &Context) -> Option<Permit> {
+        context.checker().permit_while_open().filter(|_| !context.phase().is_following)
+    }
+
+    /// The permit for changes on this member. One that an etcd gave before a take-over is checked anew.
+    pub(crate) fn for_changes(&self, context: &Context) -> Result<Permit, CallError> {
+        match self.is_relayed() && !context.phase().is_following {
+            true => context.checker().renew(self),
+            false => Ok(self.clone()),
+        }
+    }
+
+    /// Returns an error if the request would not be permitted any more. Call it after taking a view of the keys: the rules
+    /// are then not older than the view.
+    pub(crate) fn confirm(&self, context: &Context) -> Result<(), CallError> {
+        context.checker().confirm(self)
+    }
+}

@@ -1,0 +1,139 @@
+//! Reads and proposals of permitted requests.
+
+use std::sync::Arc;
+use std::time::{Instant, SystemTime};
+
+use bytes::Bytes;
+use kvorum_auth::AuthError;
+use kvorum_consensus::{MilestoneRecorder, ProposeError};
+use kvorum_machine::{PartialReply, Reply};
+use kvorum_mvcc::View;
+use kvorum_proto::entry::CommandKind;
+use kvorum_proto::errors::EtcdError;
+
+use super::permit::Permit;
+use super::shared::Context;
+use crate::api::errors::CallError;
+use crate::limits::alerts::Limit;
+use crate::telemetry::traces::{self, Trace};
+
+/// Number of times that a command is proposed whose rules change before it is applied.
+const PROPOSALS_MAX: usize = 8;
+
+/// Bytes that etcd adds to a request in its log; they count towards the request limit.
+const REQUEST_OVERHEAD_BYTES: usize = 18;
+
+impl Context {
+    /// A view of the newest keys applied here, for a request that is still permitted.
+    pub(in super::super) fn view(&self, permit: &Permit) -> Result<View, CallError> {
+        // The view comes first: the rules are then not older than its keys.
+        let view = self.components.member.0.reader().store().view();
+        permit.confirm(self)?;
+        Ok(view)
+    }
+
+    /// Proposes a request whose reply has few values or none.
+    pub(in super::super) async fn propose(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<Reply, CallError> {
+        let reply = self.propose_deferred(permit, kind, request).await?;
+        reply.complete().map_err(|error| self.range_error(error).after_write())
+    }
+
+    /// Proposes a request, encoded as the client sent it. The caller reads the values of the reply.
+    pub(in super::super) async fn propose_deferred(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, CallError> {
+        if self.components.relay.is_armed() {
+            return Box::pin(self.propose_anywhere(permit, kind, request)).await;
+        }
+        self.propose_here(permit, kind, request).await
+    }
+
+    /// Proposes a request to this cluster's log.
+    pub(super) async fn propose_here(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, CallError> {
+        if permit.is_open() {
+            return self.propose_once(permit, kind, request).await;
+        }
+        Box::pin(self.propose_checked(permit, kind, request)).await
+    }
+
+    /// Proposes a request again while the rules change between its check and its place in the log.
+    async fn propose_checked(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, CallError> {
+        let old = CallError::from(AuthError::OldRevision);
+        let mut permit = permit.for_changes(self)?;
+        for _ in 1..PROPOSALS_MAX {
+            // The command was refused as a whole, so it may be proposed again.
+            match self.propose_once(&permit, kind, request.clone()).await {
+                Err(error) if error == old => permit = self.checker().renew(&permit)?,
+                answered => return answered,
+            }
+        }
+        self.propose_once(&permit, kind, request).await
+    }
+
+    async fn propose_once(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, CallError> {
+        let bytes = request.len().saturating_add(REQUEST_OVERHEAD_BYTES);
+        if bytes > self.components.config.clients.limits.max_request_bytes {
+            return Err(EtcdError::RequestTooLarge.into());
+        }
+        let (events, since) = (&self.components.metrics.events, Instant::now());
+        let _pending = events.propose();
+        let _write =
+            self.components.busy_poll.as_ref().map(|busy_poll| busy_poll.begin_write(since));
+        let outcome = match self.components.tracer.as_ref().and_then(|_| traces::current()) {
+            None => {
+                self.components
+                    .member
+                    .0
+                    .propose_deferred(permit.sender(), kind, request, None)
+                    .await
+            }
+            Some(trace) => Box::pin(self.propose_traced(&trace, permit, kind, request)).await,
+        };
+        self.components.metrics.operations.requests.count_proposed(kind, since, outcome.is_ok());
+        if outcome.is_err() {
+            events.proposals_failed.increment();
+        }
+        if matches!(outcome, Err(ProposeError::TooManyRequests)) {
+            self.components.metrics.limits.reached(Limit::Proposals, || "all");
+        }
+        Ok(outcome?)
+    }
+
+    async fn propose_traced(
+        &self,
+        trace: &Trace,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, ProposeError> {
+        let (began, milestones) = (SystemTime::now(), Arc::<MilestoneRecorder>::default());
+        let member = &self.components.member.0;
+        let outcome =
+            member.propose_deferred(permit.sender(), kind, request, Some(milestones.clone())).await;
+        trace.add_write(began, milestones.read());
+        outcome
+    }
+}

@@ -1,0 +1,148 @@
+//! The member as the services see it: whatever reads or changes data takes a permit.
+
+use std::collections::BTreeSet;
+
+use kvorum_consensus::{
+    Backup, BackupError, BackupRules, FatalError, Leadership, LeaseError, MemberChange,
+    MemberChangeError, ReadBarrierError, Reconfiguration, Status, TimeToLive, TransferError,
+};
+use kvorum_machine::{Defragmenter, Member};
+use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
+use kvorum_peer::{CoreMember, PeerTransport};
+use kvorum_types::{KeyRange, LeaseId, MemberId};
+use tokio::sync::watch;
+
+use super::permit::Permit;
+use super::public::PublicState;
+use crate::tasks::corruption::{self, Comparison};
+
+/// The member, which only the files of this folder can take out.
+#[derive(Clone)]
+pub(crate) struct GuardedMember(pub(super) CoreMember);
+
+/// Facts that anybody may know, and health checks.
+impl GuardedMember {
+    pub(super) fn state(&self) -> PublicState<'_> {
+        PublicState::new(self.0.reader())
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.0.status()
+    }
+
+    pub(crate) fn watch_status(&self) -> watch::Receiver<Leadership> {
+        self.0.watch_status()
+    }
+
+    pub(crate) fn reachable(&self) -> Vec<MemberId> {
+        self.0.reachable()
+    }
+
+    /// The last log index that another member is known to hold, or was a moment ago.
+    pub(crate) fn held_by(&self, id: MemberId) -> Option<u64> {
+        self.0.held_by(id)
+    }
+
+    pub(crate) fn full_disks(&self) -> BTreeSet<MemberId> {
+        self.0.full_disks()
+    }
+
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.0.has_caught_up()
+    }
+
+    pub(crate) async fn caught_up(&self) -> Result<(), ReadBarrierError> {
+        self.0.caught_up().await
+    }
+
+    pub(crate) fn has_vote(&self) -> bool {
+        self.0.has_vote()
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.0.is_stopped()
+    }
+
+    pub(crate) fn fail(&self, error: FatalError) {
+        self.0.fail(error);
+    }
+
+    /// Reads a key and drops it.
+    pub(crate) fn check_read(&self) -> Result<(), ReadError> {
+        let options = RangeOptions { limit: 1, keys_only: true, count: false };
+        self.0.reader().store().view().range(&KeyRange::all(), 0, &options).map(drop)
+    }
+}
+
+/// Data, and everything that changes the cluster. [`Context`](super::Context) has views and proposals.
+impl GuardedMember {
+    /// The store, for estimates of the memory that a request needs.
+    pub(crate) fn store(&self, _: &Permit) -> &StoreReader {
+        self.0.reader().store()
+    }
+
+    /// Renews a lease. Returns its TTL in seconds, 0 if it does not exist.
+    pub(crate) async fn keep_alive(&self, _: &Permit, id: LeaseId) -> Result<i64, LeaseError> {
+        self.0.keep_alive(id).await
+    }
+
+    /// Renews a lease if that is possible without waiting.
+    pub(crate) fn keep_alive_now(&self, _: &Permit, id: LeaseId) -> Option<i64> {
+        self.0.keep_alive_now(id)
+    }
+
+    pub(crate) async fn time_to_live(
+        &self,
+        _: &Permit,
+        id: LeaseId,
+    ) -> Result<Option<TimeToLive>, LeaseError> {
+        self.0.time_to_live(id).await
+    }
+
+    /// All leases, sorted by expiry on the leader.
+    pub(crate) fn leases(&self, _: &Permit) -> Vec<LeaseId> {
+        self.0.leases()
+    }
+
+    pub(crate) fn has_lease(&self, _: &Permit, id: LeaseId) -> bool {
+        self.0.reader().leases().get(id).is_some()
+    }
+
+    pub(crate) async fn backup(
+        &self,
+        _: &Permit,
+        rules: BackupRules,
+    ) -> Result<Backup, BackupError> {
+        self.0.backup(rules).await
+    }
+
+    /// Compares the data of all members.
+    pub(crate) async fn compare(
+        &self,
+        _: &Permit,
+        transport: &PeerTransport,
+    ) -> Option<Comparison> {
+        corruption::compare(&self.0, transport).await
+    }
+
+    pub(crate) fn defragmenter(&self, _: &Permit) -> &Defragmenter {
+        self.0.defragmenter()
+    }
+
+    pub(crate) async fn transfer_leadership(
+        &self,
+        _: &Permit,
+        to: MemberId,
+    ) -> Result<(), TransferError> {
+        self.0.transfer_leadership(Some(to)).await
+    }
+
+    pub(crate) async fn change_members(
+        &self,
+        _: &Permit,
+        change: MemberChange,
+        rules: Reconfiguration,
+    ) -> Result<Vec<Member>, MemberChangeError> {
+        self.0.change_members(change, rules).await
+    }
+}

@@ -1,0 +1,46 @@
+//! The components that all client calls share: the rules for every call, and the check of its permissions, which is the only way
+//! from a request to the store.
+//!
+//! ```text
+//! request -> Requester::check -> Permit -> handler -> Context::view(permit)       reads
+//!                |                                 -> Context::propose(permit)    the log, where it is checked again
+//!                +-- the table says what the method needs
+//! ```
+//!
+//! - A handler gets its request together with a [`Permit`]. Only a check makes one.
+//! - Outside this folder, nothing but a permit leads to keys, leases or changes: [`member::GuardedMember`] and
+//!   [`watches::GuardedHub`] stand in the place of the member and its watch hub. So a handler that forgets the check does not compile.
+//! - A permit holds the request that it is for. Before a read it is checked again, against rules that are not older than the
+//!   keys read. Before a command is applied, each member checks its sender.
+//! - A stream is checked again whenever the rules change, for the user that it was opened by. Its token may have expired by
+//!   then.
+//! - Denials are confirmed: a member that lags behind may not know a permission yet that the client was just given.
+//! - While authentication is off, a check is two loads and two branches.
+//! - While the cluster follows an etcd, that etcd checks and answers most requests (`relayed.rs`, `vouch.rs`).
+
+mod needs;
+mod permit;
+
+mod member;
+mod public;
+mod watch_meter;
+mod watches;
+
+mod shared;
+
+mod check;
+mod guarded;
+mod permitted;
+mod relayed;
+mod vouch;
+
+pub(super) use self::needs::{Access, Keys};
+pub(super) use self::permit::{Origin, Permit, Requester};
+pub(super) use self::permitted::Permitted;
+pub(super) use self::relayed::Relayed;
+pub(crate) use self::shared::Context;
+pub(super) use self::shared::{CLIENT_API_VERSION, requires_leader};
+pub(super) use self::watches::WatchStream;
+
+#[cfg(test)]
+mod tests;

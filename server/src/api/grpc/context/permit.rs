@@ -1,0 +1,250 @@
+//! Permits: the proof that a request was checked.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::HeaderMap;
+use kvorum_auth::Rules;
+use kvorum_consensus::Sender;
+use kvorum_machine::MachineReader;
+use kvorum_proto::errors::EtcdError;
+
+use super::needs::Access;
+use crate::api::audit::{AuditLog, Audited};
+use crate::api::auth::{Authenticator, Credentials, Identity, InvalidToken, Name};
+use crate::api::errors::CallError;
+use crate::net::caller::Caller;
+
+/// The proof that a request was checked. The fields are private to this file, where the check is.
+#[derive(Clone)]
+pub(crate) struct Permit(State);
+
+#[derive(Clone)]
+enum State {
+    /// Authentication was off when the request arrived.
+    Open,
+    /// The member's own part in a permitted request.
+    Member,
+    Checked(Arc<Checked>),
+    /// The etcd that this cluster follows lets the client see what this request reads here. It checks the writes itself.
+    Relayed(Arc<(Requester, Bytes)>),
+}
+
+/// The sender of a request that is passed on to an etcd.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    /// This member, for its own part in a permitted request.
+    Member,
+    /// A client without a user.
+    Nobody,
+    Client(&'a Credentials),
+}
+
+impl<'a> Origin<'a> {
+    pub(super) fn token(self) -> Option<&'a [u8]> {
+        if let Origin::Client(credentials) = self { credentials.token() } else { None }
+    }
+}
+
+/// A request that was permitted.
+struct Checked {
+    requester: Requester,
+    request: Bytes,
+    user: Option<Identity>,
+    /// The rules that it was checked against last.
+    rules: Arc<Rules>,
+}
+
+/// A client with one call, whose requests are checked.
+#[derive(Clone)]
+pub(crate) struct Requester {
+    method: &'static str,
+    access: Access,
+    credentials: Credentials,
+    address: Option<IpAddr>,
+}
+
+impl Requester {
+    /// The client of a call of `method`, which needs `access`.
+    pub(crate) fn new(
+        (method, access): (&'static str, Access),
+        headers: &HeaderMap,
+        caller: &Caller,
+    ) -> Requester {
+        let credentials = Credentials::of(headers, caller);
+        Requester { method, access, credentials, address: caller.address }
+    }
+
+    pub(super) fn origin(&self) -> Origin<'_> {
+        Origin::Client(&self.credentials)
+    }
+
+    pub(super) fn access(&self) -> Access {
+        self.access
+    }
+
+    /// Begins the line in the audit log for one request of a stream. Other calls get theirs from the service.
+    pub(crate) fn audit(
+        &self,
+        log: Option<&Arc<AuditLog>>,
+        message: impl FnOnce() -> Bytes,
+    ) -> Audited {
+        let client = || (self.credentials.clone(), self.address);
+        let audited = Audited::begin(log, self.method, client);
+        audited.received(message);
+        audited
+    }
+}
+
+/// The check of requests, with everything that it looks at.
+#[derive(Clone, Copy)]
+pub(super) struct Checker<'a> {
+    pub(super) reader: &'a MachineReader,
+    pub(super) authenticator: &'a Authenticator,
+}
+
+impl Checker<'_> {
+    /// The permit for any request while authentication is off.
+    pub(super) fn permit_while_open(self) -> Option<Permit> {
+        (!self.reader.auth().is_enabled()).then_some(Permit(State::Open))
+    }
+
+    /// Checks a request under the newest rules that are applied here.
+    pub(super) fn check(self, requester: &Requester, request: &Bytes) -> Result<Permit, CallError> {
+        let rules = self.reader.auth().rules();
+        if !rules.is_enabled() {
+            return Ok(Permit(State::Open));
+        }
+        let user = match requester.access {
+            // etcd does not even look at the token.
+            Access::Open => None,
+            _ => self
+                .authenticator
+                .identify(&requester.credentials, &rules)
+                .map_err(|InvalidToken| EtcdError::InvalidAuthToken)?,
+        };
+        requester.access.check(user.as_ref(), &rules, request, || self.reader.leases())?;
+        let (requester, request) = (requester.clone(), request.clone());
+        Ok(Permit(State::Checked(Arc::new(Checked { requester, request, user, rules }))))
+    }
+
+    /// Checks a request of `user` again that was permitted before and goes on, such as a stream. How long the user's token
+    /// lives does not matter any more.
+    pub(super) fn check_again(
+        self,
+        requester: &Requester,
+        user: Option<&Identity>,
+        request: &Bytes,
+    ) -> Result<(), CallError> {
+        let rules = self.reader.auth().rules();
+        if !rules.is_enabled() {
+            return Ok(());
+        }
+        if let Some(user) = user {
+            user.check(&rules).map_err(|InvalidToken| EtcdError::InvalidAuthToken)?;
+        }
+        requester.access.check(user, &rules, request, || self.reader.leases())
+    }
+
+    /// Returns an error if the request of a permit would not be permitted any more.
+    pub(super) fn confirm(self, permit: &Permit) -> Result<(), CallError> {
+        let auth = self.reader.auth();
+        if !auth.is_enabled() {
+            return Ok(());
+        }
+        match &permit.0 {
+            State::Open => Err(EtcdError::UserEmpty.into()),
+            State::Member | State::Relayed(_) => Ok(()),
+            State::Checked(checked) => {
+                let is_same = Arc::ptr_eq(&checked.rules, &auth.rules());
+                if is_same && !checked.requester.access.depends_on_leases() {
+                    return Ok(());
+                }
+                let user = checked.user.as_ref().map(|user| user.admitted(&checked.rules));
+                self.check_again(&checked.requester, user.as_ref(), &checked.request)
+            }
+        }
+    }
+
+    /// Checks the request of a permit as a new one, after the rules have changed.
+    pub(super) fn renew(self, permit: &Permit) -> Result<Permit, CallError> {
+        match &permit.0 {
+            State::Checked(checked) => self.check(&checked.requester, &checked.request),
+            State::Relayed(relayed) => self.check(&relayed.0, &relayed.1),
+            State::Open | State::Member => Ok(permit.clone()),
+        }
+    }
+}
+
+impl Permit {
+    /// The permit of the member itself, for its own part in a request that was permitted.
+    pub(super) fn of_member(&self) -> Permit {
+        Permit(State::Member)
+    }
+
+    /// The permit for a request that the etcd has vouched for.
+    pub(super) fn relayed(requester: &Requester, request: &Bytes) -> Permit {
+        Permit(State::Relayed(Arc::new((requester.clone(), request.clone()))))
+    }
+
+    /// True if the etcd that the cluster followed has vouched for the request.
+    pub(crate) fn is_relayed(&self) -> bool {
+        matches!(self.0, State::Relayed(_))
+    }
+
+    /// The sender of the requests that this one leads to at an etcd.
+    pub(super) fn origin(&self) -> Origin<'_> {
+        match &self.0 {
+            State::Open => Origin::Nobody,
+            State::Member => Origin::Member,
+            State::Checked(checked) => checked.requester.origin(),
+            State::Relayed(relayed) => relayed.0.origin(),
+        }
+    }
+
+    /// True if authentication was off when the request arrived.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.0, State::Open)
+    }
+
+    /// Returns an error unless the user may read each of these keys.
+    pub(crate) fn check_reads<'a>(
+        &self,
+        mut keys: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<(), CallError> {
+        let State::Checked(checked) = &self.0 else { return Ok(()) };
+        let Some(user) = &checked.user else { return Err(EtcdError::UserEmpty.into()) };
+        let key_access = checked.rules.key_access(user.claim(&checked.rules))?;
+        Ok(keys.try_for_each(|key| key_access.check_read(key, &[]))?)
+    }
+
+    /// The user that sent the request, and the rules that allow it. `None` if nobody had to be known.
+    pub(crate) fn user(&self) -> Option<(Name, Arc<Rules>)> {
+        let State::Checked(checked) = &self.0 else { return None };
+        checked.user.as_ref().map(|user| (user.name().clone(), checked.rules.clone()))
+    }
+
+    /// The user as it was admitted, its request, and the rules that allow it. `None` if nobody had to be known.
+    pub(crate) fn admitted(&self) -> Option<(Identity, Bytes, Arc<Rules>)> {
+        let State::Checked(checked) = &self.0 else { return None };
+        let user = checked.user.as_ref()?;
+        Some((user.admitted(&checked.rules), checked.request.clone(), checked.rules.clone()))
+    }
+
+    /// The sender of the commands that the request leads to.
+    pub(super) fn sender(&self) -> Sender {
+        match &self.0 {
+            State::Open => Sender::Nobody,
+            // While the cluster follows, it refuses all commands that change keys or leases.
+            State::Member | State::Relayed(_) => Sender::Member,
+            State::Checked(checked) => match &checked.user {
+                None => Sender::Nobody,
+                Some(user) => Sender::User {
+                    name: user.name().clone(),
+                    auth_revision: user.claim(&checked.rules).revision,
+                },
+            },
+        }
+    }
+}

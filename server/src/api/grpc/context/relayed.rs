@@ -1,0 +1,363 @@
+//! Passes requests on to the etcd that this cluster follows, so that a client may call either side.
+//!
+//! | request | while the cluster follows |
+//! |---|---|
+//! | writes, compactions, leases, users | go to the etcd as they came, and are answered once their revision is applied here |
+//! | reads of keys | wait for the etcd's revision, and are answered here; with authentication they go to the etcd |
+//! | locks, elections | wait here, and their writes go to the etcd: so a waiting call survives a take-over |
+//! | watches, members, maintenance | are answered here, with the etcd's permission (`vouch.rs`) |
+//!
+//! A write is sent again only if it was certainly not applied: it found no connection, or the etcd was fenced.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_client::retry::Class;
+use kvorum_client::{Client, Error};
+use kvorum_machine::{AlarmKind, MachineReader, PartialReply, Reply};
+use kvorum_proto::api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use kvorum_proto::entry::CommandKind;
+use kvorum_proto::errors::EtcdError;
+use kvorum_proto::wire::{CompactionRequest, ResponseHeader};
+use kvorum_types::LeaseId;
+use prost::Message;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tonic::Code;
+use tracing::warn;
+
+use super::super::decode::decode;
+use super::needs::{Access, Keys};
+use super::permit::{Origin, Permit};
+use super::shared::Context;
+use crate::api::errors::CallError;
+use crate::api::relay::{
+    Phase, Upstream, UpstreamSlot, is_migration_alarm, revision_request, wait_until,
+};
+
+/// Time limit for a request that waits through a pause. A pause is shorter, unless the cluster has lost its quorum.
+const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Time for which a request is tried again at an etcd that cannot take it, and the delay between attempts.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(25);
+/// Time limit for the etcd's answer to a write. It has a shorter one of its own for most.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
+/// Time limit for a revision of the etcd to be applied here.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(7);
+/// Number of times that a command is proposed which a pause refuses.
+const PROPOSALS_MAX: usize = 8;
+
+/// The first byte of a response that begins with its header: field 1, with a length.
+const HEADER_TAG: u8 = 0x0a;
+
+const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+const COMPACT: &str = "/etcdserverpb.KV/Compact";
+const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+
+/// The way in which a method's requests go to the etcd.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Relayed {
+    /// They do not.
+    Never,
+    /// Only while the etcd has authentication enabled.
+    ReadWithAuth,
+    Read,
+    Write,
+}
+
+/// A request for the etcd.
+#[derive(Clone, Copy)]
+pub(super) struct Forward<'a> {
+    pub(super) origin: Origin<'a>,
+    pub(super) path: &'static str,
+    pub(super) access: Access,
+    pub(super) class: Class,
+    pub(super) request: &'a Bytes,
+}
+
+/// The failure of one attempt at the etcd.
+pub(super) enum Failure {
+    /// The request was not applied, and may be sent again.
+    Unapplied(CallError),
+    Final(CallError),
+}
+
+/// The first field of every response.
+#[derive(Message)]
+struct AnyResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<ResponseHeader>,
+}
+
+impl Context {
+    /// The phase of the migration, as far as this member has applied it.
+    pub(crate) fn phase(&self) -> Phase {
+        match self.components.relay.is_armed() {
+            true => Phase::of(&self.reader().alarms()),
+            false => Phase::default(),
+        }
+    }
+
+    /// True if this member passes requests on to an etcd, or is about to.
+    pub(crate) fn has_upstream(&self) -> bool {
+        !matches!(self.components.relay.upstream(), UpstreamSlot::Missing)
+    }
+
+    /// Passes a client's request on, and returns the etcd's response. None: this member answers it.
+    pub(in super::super) async fn relay(
+        &self,
+        (path, access, relayed): (&'static str, Access, Relayed),
+        origin: Origin<'_>,
+        request: &Bytes,
+    ) -> Result<Option<Bytes>, CallError> {
+        let class = match relayed {
+            // The handler refuses it.
+            _ if self.is_learner() => return Ok(None),
+            // An operator can sign in at a member that was started without its etcd.
+            _ if access == Access::Open && !self.has_upstream() => return Ok(None),
+            Relayed::Never => return Ok(None),
+            Relayed::ReadWithAuth => match self.upstream_rules().await {
+                Some((_, rules)) if rules.is_enabled() => Class::Repeatable,
+                Some(_) | None => return Ok(None),
+            },
+            Relayed::Read => Class::Repeatable,
+            Relayed::Write => Class::Once,
+        };
+        // Go's client signs in with its last token, which may be this cluster's. etcd 3.4 refuses the sign-in then.
+        let origin = if path == AUTHENTICATE { Origin::Nobody } else { origin };
+        let response = self.forward(Forward { origin, path, access, class, request }).await?;
+        if let (Some(_), Class::Once, UpstreamSlot::Ready(upstream)) =
+            (&response, class, self.components.relay.upstream())
+            && path.starts_with("/etcdserverpb.Auth/")
+        {
+            // After an error the next poll reads them.
+            drop(upstream.refresh_rules().await);
+        }
+        Ok(response.map(|response| self.with_own_ids(response)))
+    }
+
+    /// Puts this member's ids and term into the header of the etcd's response. Some clients take another cluster id for a
+    /// fault.
+    fn with_own_ids(&self, response: Bytes) -> Bytes {
+        let Some(mut rest) = response.strip_prefix(&[HEADER_TAG]) else { return response };
+        let Ok(header) = ResponseHeader::decode_length_delimited(&mut rest) else {
+            return response;
+        };
+        let mut own = AnyResponse { header: self.header(header.revision) }.encode_to_vec();
+        own.extend_from_slice(rest);
+        own.into()
+    }
+
+    /// Makes a command at the side that takes writes. Commands that do not change keys or leases are proposed here.
+    pub(super) async fn propose_anywhere(
+        &self,
+        permit: &Permit,
+        kind: CommandKind,
+        request: Bytes,
+    ) -> Result<PartialReply, CallError> {
+        let Some((path, access)) = method_of(kind) else {
+            return self.propose_here(permit, kind, request).await;
+        };
+        let (origin, class) = (permit.origin(), Class::Once);
+        let forward = Forward { origin, path, access, class, request: &request };
+        for _ in 0..PROPOSALS_MAX {
+            if let Some(response) = self.forward(forward).await? {
+                return Ok(reply_of(kind, &response)?.into());
+            }
+            match self.propose_here(permit, kind, request.clone()).await {
+                // A pause has begun since.
+                Err(CallError::Etcd(EtcdError::Corrupt)) if !self.is_corrupt() => {}
+                done => return done,
+            }
+        }
+        Err(EtcdError::Corrupt.into())
+    }
+
+    /// Renews a lease at the etcd, and returns its TTL. None: this member renews it.
+    pub(in super::super) async fn renew_upstream(
+        &self,
+        permit: &Permit,
+        id: LeaseId,
+    ) -> Result<Option<i64>, CallError> {
+        let request = &LeaseKeepAliveRequest { id: id.0 }.encode_to_vec().into();
+        let (origin, access) = (permit.origin(), Access::Keys(Keys::Renewed));
+        let forward =
+            Forward { origin, path: KEEP_ALIVE, access, class: Class::Repeatable, request };
+        let response = self.at_upstream(forward.class, |upstream| self.send(upstream, forward));
+        let renewed = response.await?.map(|it| decode::<LeaseKeepAliveResponse>(&it));
+        Ok(renewed.transpose()?.map(|renewed| renewed.ttl))
+    }
+
+    /// Returns once every write that the etcd has acknowledged is applied here. Call it after a read barrier.
+    pub(super) async fn upstream_barrier(&self) -> Result<(), CallError> {
+        let ask = |upstream: Arc<Upstream>| async move {
+            let found = upstream.client.range(revision_request(false)).await;
+            found.map_err(|error| Failure::of(error, Class::Repeatable))
+        };
+        let Some(found) = self.at_upstream(Class::Repeatable, ask).await? else { return Ok(()) };
+        let revision = found.header.map_or(0, |header| header.revision);
+        match self.catch_up(|state| state.store().revision() >= revision).await {
+            true => Ok(()),
+            false => Err(EtcdError::Timeout.into()),
+        }
+    }
+
+    /// Sends a request to the etcd, and waits until its effect is applied here. None: this cluster follows no etcd.
+    async fn forward(&self, forward: Forward<'_>) -> Result<Option<Bytes>, CallError> {
+        let response = self.at_upstream(forward.class, |upstream| self.send(upstream, forward));
+        let Some(response) = response.await? else { return Ok(None) };
+        let revision = decode::<AnyResponse>(&response)?.header.map_or(0, |it| it.revision);
+        let compacted = match forward.path {
+            COMPACT => decode::<CompactionRequest>(forward.request)?.revision,
+            _ => i64::MIN,
+        };
+        // The etcd's answer holds, also if this member lags too far to wait for.
+        self.catch_up(|state| {
+            state.store().revision() >= revision && state.store().compact_revision() >= compacted
+        })
+        .await;
+        Ok(Some(response))
+    }
+
+    /// One attempt to send a request.
+    async fn send(&self, upstream: Arc<Upstream>, forward: Forward<'_>) -> Result<Bytes, Failure> {
+        let Forward { path, class, request, .. } = forward;
+        let (client, has_certificate): (Client, bool) = self.sender(&upstream, forward).await?;
+        let client =
+            if class == Class::Once { client.with_timeout(WRITE_TIME_MAX) } else { client };
+        match client.call_encoded(path, class, request.clone()).await {
+            // Authentication was enabled after the rules were read.
+            Err(Error::Etcd(EtcdError::UserEmpty)) if has_certificate => {
+                drop(upstream.refresh_rules().await);
+                Err(Failure::Unapplied(EtcdError::UserEmpty.into()))
+            }
+            answer => answer.map_err(|error| Failure::of(error, class)),
+        }
+    }
+
+    /// Runs `ask` at the etcd, after any pause. None: this cluster follows no etcd, so the member answers itself.
+    pub(super) async fn at_upstream<T, F>(
+        &self,
+        class: Class,
+        ask: impl Fn(Arc<Upstream>) -> F,
+    ) -> Result<Option<T>, CallError>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let must_wait =
+            |phase: Phase| phase.is_paused && (phase.is_following || class == Class::Once);
+        let (deadline, mut failing_since) = (Instant::now() + PAUSE_WAIT_MAX, None);
+        loop {
+            if self.phase().is_migrating() {
+                // A member that lags would otherwise ask an etcd that the cluster has taken over from.
+                self.read_barrier().await?;
+            }
+            let phase = self.phase();
+            if must_wait(phase) {
+                let is_over = |state: &MachineReader| !must_wait(Phase::of(&state.alarms()));
+                let resumed =
+                    timeout_at(deadline, wait_until(&self.components.member.0, is_over)).await;
+                if !resumed.map_err(|_| EtcdError::Timeout)? {
+                    return Err(EtcdError::Stopped.into());
+                }
+                failing_since = None;
+                continue;
+            }
+            if !phase.is_following {
+                return Ok(None);
+            }
+            let error = match self.components.relay.upstream() {
+                UpstreamSlot::Missing => return Err(self.note_missing_upstream()),
+                UpstreamSlot::Pending => CallError::NoUpstream,
+                UpstreamSlot::Ready(upstream) => match ask(upstream).await {
+                    Ok(answer) => return Ok(Some(answer)),
+                    Err(Failure::Final(error)) => return Err(error),
+                    Err(Failure::Unapplied(error)) => error,
+                },
+            };
+            let since = *failing_since.get_or_insert_with(Instant::now);
+            if since.elapsed() > RETRY_TIME_MAX && self.phase() == phase {
+                return Err(error);
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Waits until the applied state meets a condition. False if that takes too long.
+    async fn catch_up(&self, is_met: impl Fn(&MachineReader) -> bool) -> bool {
+        timeout(CATCH_UP_TIME_MAX, wait_until(&self.components.member.0, is_met))
+            .await
+            .unwrap_or(false)
+    }
+
+    /// True if an alarm refuses writes that is not one of a phase.
+    fn is_corrupt(&self) -> bool {
+        let alarms = self.reader().alarms();
+        alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt && !is_migration_alarm(alarm))
+    }
+
+    fn note_missing_upstream(&self) -> CallError {
+        if let Some(suppressed) = self.components.warnings.pass("no upstream") {
+            warn!(
+                member = %self.member_id,
+                suppressed,
+                "the cluster follows an etcd that this member does not know, so it refuses writes and linearizable reads: \
+                 start it with `kvorum migrate --from URL`"
+            );
+        }
+        CallError::NoUpstream
+    }
+}
+
+impl Failure {
+    /// The failure of a call at the etcd, with the error for the client.
+    pub(super) fn of(error: Error, class: Class) -> Failure {
+        let error = match error {
+            Error::Unreachable { .. } => return Failure::Unapplied(CallError::NoUpstream),
+            Error::Etcd(EtcdError::Corrupt) => {
+                return Failure::Unapplied(EtcdError::Corrupt.into());
+            }
+            Error::Etcd(named) => named.into(),
+            Error::InvalidToken => EtcdError::InvalidAuthToken.into(),
+            Error::Status(status) if std::error::Error::source(&status).is_none() => {
+                CallError::Upstream { code: status.code(), message: status.message().to_owned() }
+            }
+            // The answer was lost.
+            _ => EtcdError::Timeout.into(),
+        };
+        match class {
+            Class::Repeatable if error.code() == Code::Unavailable => Failure::Unapplied(error),
+            Class::Repeatable | Class::Once => Failure::Final(error),
+        }
+    }
+}
+
+/// The method that makes a command at the etcd, and the access that it needs.
+fn method_of(kind: CommandKind) -> Option<(&'static str, Access)> {
+    Some(match kind {
+        CommandKind::Put => ("/etcdserverpb.KV/Put", Access::Keys(Keys::Put)),
+        CommandKind::DeleteRange => {
+            ("/etcdserverpb.KV/DeleteRange", Access::Keys(Keys::DeleteRange))
+        }
+        CommandKind::Txn => ("/etcdserverpb.KV/Txn", Access::Keys(Keys::Txn)),
+        CommandKind::Compaction => (COMPACT, Access::Root),
+        CommandKind::LeaseGrant => ("/etcdserverpb.Lease/LeaseGrant", Access::AnyUser),
+        CommandKind::LeaseRevoke => {
+            ("/etcdserverpb.Lease/LeaseRevoke", Access::Keys(Keys::Revoked))
+        }
+        _ => return None,
+    })
+}
+
+/// The etcd's response as the reply to a command.
+fn reply_of(kind: CommandKind, response: &Bytes) -> Result<Reply, CallError> {
+    Ok(match kind {
+        CommandKind::Put => Reply::Put(decode(response)?),
+        CommandKind::DeleteRange => Reply::DeleteRange(decode(response)?),
+        CommandKind::Txn => Reply::Txn(decode(response)?),
+        CommandKind::Compaction => Reply::Compaction(decode(response)?),
+        CommandKind::LeaseGrant => Reply::LeaseGrant(decode(response)?),
+        CommandKind::LeaseRevoke => Reply::LeaseRevoke(decode(response)?),
+        _ => unreachable!("{kind:?} is not passed on"),
+    })
+}

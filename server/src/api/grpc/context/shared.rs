@@ -1,0 +1,265 @@
+//! The rules that all client calls have in common: which of them this member may answer, what
+//! must be known before a read, and which error a client gets.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use http::{HeaderMap, HeaderName};
+use kvorum_consensus::{FatalError, Leadership};
+use kvorum_machine::{Alarm, AlarmKind, Member, RangeError};
+use kvorum_mvcc as mvcc;
+use kvorum_mvcc::StoreError;
+use kvorum_proto::errors::EtcdError;
+use kvorum_proto::wire::ResponseHeader;
+use kvorum_types::{ClusterId, MemberId};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::spawn_blocking;
+use tracing::error;
+
+use super::super::queue_keys::QueueKeys;
+use super::super::shared_runs::SharedRuns;
+use super::member::GuardedMember;
+use super::public::PublicState;
+use super::watches::GuardedHub;
+use crate::api::components::Components;
+use crate::api::errors::CallError;
+use crate::tasks::corruption::Comparison;
+use crate::telemetry::metrics::Pages;
+use crate::telemetry::traces;
+
+/// Maximum number of concurrent reads of many keys. Each has its own thread.
+const LARGE_READS_MAX: usize = 8;
+
+const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+pub(in super::super) const CLIENT_API_VERSION: HeaderName =
+    HeaderName::from_static("client-api-version");
+
+/// The rules for client calls, and what the calls share.
+pub(crate) struct Context {
+    /// The components of the member, whose data is behind permits.
+    pub(crate) components: Components<GuardedMember, GuardedHub>,
+    /// The `/metrics` page.
+    pub(crate) pages: Pages,
+    pub(in super::super) member_id: MemberId,
+    cluster_id: ClusterId,
+    leadership: watch::Receiver<Leadership>,
+    /// Runtime for work that must not end when the client cancels its call.
+    pub(in super::super) core: Handle,
+    /// Becomes true when the member stops accepting calls, and streams must end.
+    pub(in super::super) is_closing: watch::Receiver<bool>,
+    large_reads: Arc<Semaphore>,
+    /// Defragmentations; concurrent calls share one.
+    pub(in super::super) defragmentations: SharedRuns<Result<(), CallError>>,
+    /// Comparisons of all members' data; concurrent calls share one.
+    pub(in super::super) comparisons: SharedRuns<Option<Comparison>>,
+    /// The queue keys of this member's calls that wait for a lock or a leadership.
+    pub(in super::super) queue_keys: QueueKeys,
+    /// Changes with users, roles and permissions.
+    pub(in super::super) rules_changed: watch::Receiver<()>,
+}
+
+impl Context {
+    /// Serves the member `components`, which runs on the runtime `core`, until `is_closing` becomes true.
+    pub(crate) fn new(
+        components: Components,
+        pages: Pages,
+        core: Handle,
+        is_closing: watch::Receiver<bool>,
+    ) -> Context {
+        let status = components.member.status();
+        let (changed, rules_changed) = watch::channel(());
+        let listener = Box::new(move || changed.send_replace(()));
+        components.member.reader().auth().on_change(listener);
+        components.memory_limit.set_has_users(components.member.reader().auth().is_enabled());
+        let components = components.guarded(GuardedMember, GuardedHub);
+        Context {
+            member_id: status.id,
+            cluster_id: status.cluster,
+            leadership: components.member.watch_status(),
+            core,
+            is_closing,
+            large_reads: Arc::new(Semaphore::new(LARGE_READS_MAX)),
+            defragmentations: SharedRuns::default(),
+            comparisons: SharedRuns::default(),
+            queue_keys: QueueKeys::default(),
+            rules_changed,
+            components,
+            pages,
+        }
+    }
+
+    /// The last published state, without keys.
+    pub(crate) fn reader(&self) -> PublicState<'_> {
+        self.components.member.state()
+    }
+
+    /// The leader, as far as this member knows.
+    pub(crate) fn leader(&self) -> Option<MemberId> {
+        self.leadership.borrow().leader
+    }
+
+    /// Finds a member by id in the applied member list.
+    pub(in super::super) fn known(&self, id: MemberId) -> Option<Member> {
+        let members = self.reader().members();
+        members.iter().find(|member| member.id == id).cloned()
+    }
+
+    /// True if this member has no vote, as far as it knows. A joining member that does not find itself in the member
+    /// list yet counts as a learner. A removed member does not: it is about to stop.
+    pub(crate) fn is_learner(&self) -> bool {
+        match self.known(self.member_id) {
+            Some(own) => own.is_learner,
+            None => {
+                self.components.is_joining && !self.reader().removed().contains(&self.member_id)
+            }
+        }
+    }
+
+    /// Refuses a write that would exceed the quota.
+    pub(in super::super) async fn admit_bytes(&self, bytes: usize) -> Result<(), CallError> {
+        let space = &self.components.space;
+        if space.admits(self.reader().in_use_bytes(), bytes) {
+            return Ok(());
+        }
+        let own = Alarm { member: self.member_id, kind: AlarmKind::NoSpace };
+        space.wait_for_alarm(|| self.reader().alarms().contains(&own)).await;
+        Err(EtcdError::NoSpace.into())
+    }
+
+    /// Bytes that optional work such as a backup must leave free on the disk.
+    pub(in super::super) async fn left_bytes(&self) -> Result<u64, CallError> {
+        let space = self.components.space.clone();
+        let left_bytes = spawn_blocking(move || space.left_bytes()).await;
+        Ok(left_bytes.map_err(|_| EtcdError::Stopped)?)
+    }
+
+    /// Runs `work` on the member's runtime. It continues when the client cancels the call.
+    pub(in super::super) async fn on_core<T, E>(
+        &self,
+        work: impl Future<Output = Result<T, E>> + Send + 'static,
+    ) -> Result<T, CallError>
+    where
+        T: Send + 'static,
+        E: Into<CallError> + Send + 'static,
+    {
+        match self.core.spawn(work).await {
+            Ok(done) => done.map_err(Into::into),
+            Err(ended) if ended.is_panic() => Err(self.note_panic()),
+            Err(_) => Err(EtcdError::Stopped.into()),
+        }
+    }
+
+    /// Waits for a slot for one more read of many keys.
+    pub(in super::super) async fn enter_large_read(
+        &self,
+    ) -> Result<OwnedSemaphorePermit, CallError> {
+        self.large_reads.clone().acquire_owned().await.map_err(|_| EtcdError::Stopped.into())
+    }
+
+    /// Checks that etcd makes before any handler runs. `serves_learner` is true for calls that a learner may answer.
+    pub(in super::super) fn admit(
+        &self,
+        headers: &HeaderMap,
+        serves_learner: bool,
+    ) -> Result<(), CallError> {
+        if !serves_learner && self.is_learner() {
+            return Err(EtcdError::NotSupportedForLearner.into());
+        }
+        if let Some(version) = headers.get(CLIENT_API_VERSION)
+            && str::from_utf8(version.as_bytes()).is_err()
+        {
+            return Err(EtcdError::InvalidClientApiVersion.into());
+        }
+        if requires_leader(headers) && self.leader().is_none() {
+            return Err(EtcdError::NoLeader.into());
+        }
+        Ok(())
+    }
+
+    /// Returns once this member's state includes every write acknowledged anywhere before the call.
+    pub(crate) async fn read_barrier(&self) -> Result<(), CallError> {
+        let trace = self.components.tracer.as_ref().and_then(|_| traces::current());
+        let trace = trace.map(|trace| (trace, SystemTime::now()));
+        let done = self.components.member.0.read_barrier().await;
+        if let Some((trace, began)) = trace {
+            trace.add("read barrier", began);
+        }
+        if let Err(error) = &done {
+            self.components.metrics.events.count_read_failed(*error);
+        }
+        Ok(done?)
+    }
+
+    /// Returns once this member's keys may be read. A serializable read waits only on a restarted member that has not
+    /// caught up yet. A linearizable one also waits for the etcd that the cluster follows.
+    pub(crate) async fn admit_read(&self, is_serializable: bool) -> Result<(), CallError> {
+        if !is_serializable {
+            self.read_barrier().await?;
+            if self.phase().is_following {
+                Box::pin(self.upstream_barrier()).await?;
+            }
+            return Ok(());
+        }
+        if self.components.member.has_caught_up() {
+            return Ok(());
+        }
+        Ok(Box::pin(self.components.member.caught_up()).await?)
+    }
+
+    /// Fills in the header fields that the state machine does not know.
+    pub(in super::super) fn fill(&self, header: &mut Option<ResponseHeader>) {
+        let header = header.get_or_insert_default();
+        header.cluster_id = self.cluster_id.0;
+        header.member_id = self.member_id.0;
+        header.raft_term = self.leadership.borrow().term;
+    }
+
+    /// The header of a response at `revision`; 0 for responses without a revision.
+    pub(in super::super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
+        let mut header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+        self.fill(&mut header);
+        header
+    }
+
+    /// The client's error for a failed read. A damaged store also stops the member.
+    pub(crate) fn range_error(&self, error: RangeError) -> CallError {
+        match error {
+            RangeError::Compacted => EtcdError::Compacted.into(),
+            RangeError::FutureRevision => EtcdError::FutureRev.into(),
+            RangeError::Invalid(error) => error.into(),
+            // The store is intact: it could not be reopened for lack of space, and will be once there is some.
+            RangeError::Store(mvcc::ReadError::Backend(error)) if error.is_out_of_space() => {
+                EtcdError::NoSpace.into()
+            }
+            RangeError::Store(mvcc::ReadError::Backend(error)) => {
+                self.components.member.fail(FatalError::Store(StoreError(error).into()));
+                EtcdError::Stopped.into()
+            }
+            RangeError::Store(_) => CallError::Internal,
+        }
+    }
+
+    /// The client's error for a failed read of the store itself.
+    pub(crate) fn read_error(&self, error: mvcc::ReadError) -> CallError {
+        self.range_error(error.into())
+    }
+
+    /// Counts and logs the panic of a handler. It costs only that call: changes of state are proposed as a whole.
+    pub(crate) fn note_panic(&self) -> CallError {
+        let panic_count = self.components.metrics.calls.count_panic();
+        if let Some(suppressed) = self.components.warnings.pass("panic of a request handler") {
+            error!(
+                panic_count,
+                suppressed,
+                "a request handler panicked, its client got an internal error: this is a bug, please report it"
+            );
+        }
+        CallError::Internal
+    }
+}
+
+/// True if the client's `hasleader` header requires a leader.
+pub(in super::super) fn requires_leader(headers: &HeaderMap) -> bool {
+    headers.get(HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
+}

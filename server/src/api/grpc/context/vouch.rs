@@ -1,0 +1,199 @@
+//! Permissions while this cluster follows an etcd, whose users, roles and tokens count then.
+//!
+//! | caller | checked by | is passed on as |
+//! |---|---|---|
+//! | with a token, or without a user | the etcd | itself |
+//! | with a certificate | this member, against the etcd's users and roles | the migration's user |
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvorum_auth::Rules;
+use kvorum_client::retry::Class;
+use kvorum_client::{Client, Error};
+use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
+use kvorum_proto::api::etcdserverpb::{AlarmRequest, RangeRequest};
+use kvorum_proto::api::v3electionpb::{CampaignRequest, LeaderRequest};
+use kvorum_proto::api::v3lockpb::LockRequest;
+use kvorum_proto::errors::EtcdError;
+
+use super::super::decode::decode;
+use super::needs::{Access, Keys};
+use super::permit::{Origin, Permit, Requester};
+use super::relayed::{Failure, Forward};
+use super::shared::Context;
+use crate::api::auth::Identity;
+use crate::api::errors::CallError;
+use crate::api::relay::{Upstream, UpstreamSlot, revision_request};
+
+/// A call that changes nothing, and that the etcd refuses if the caller lacks a permission.
+enum Probe {
+    Nothing,
+    AnyUser,
+    Read { key: Bytes, range_end: Bytes },
+    Root,
+}
+
+impl Context {
+    /// The etcd with its users and roles. None if the cluster follows none, or this member has never reached it.
+    pub(super) async fn upstream_rules(&self) -> Option<(Arc<Upstream>, Arc<Rules>)> {
+        match self.components.relay.upstream() {
+            _ if !self.phase().is_following => return None,
+            UpstreamSlot::Missing => return None,
+            UpstreamSlot::Pending => {}
+            UpstreamSlot::Ready(upstream) => {
+                if let Some(rules) = upstream.rules() {
+                    return Some((upstream, rules));
+                }
+            }
+        }
+        // A member that is starting may not know its cluster's leader yet.
+        self.leader()?;
+        let read = |upstream: Arc<Upstream>| async move {
+            let rules = refresh(&upstream).await?;
+            Ok((upstream, rules))
+        };
+        self.at_upstream(Class::Repeatable, read).await.ok().flatten()
+    }
+
+    /// Checks a request that this member answers by the etcd's users and roles. None: this member's own ones count.
+    pub(super) async fn vouch(
+        &self,
+        requester: &Requester,
+        request: &Bytes,
+    ) -> Result<Option<Permit>, CallError> {
+        let Some((upstream, rules)) = self.upstream_rules().await else { return Ok(None) };
+        let (origin, access) = (requester.origin(), requester.access());
+        let permit = Permit::relayed(requester, request);
+        if !rules.is_enabled() {
+            return Ok(Some(permit));
+        }
+        if let Some(user) = self.certified_user(origin) {
+            self.check_certified(&upstream, &user, access, request).await?;
+            return Ok(Some(permit));
+        }
+        let probe = &Probe::of(access, request)?;
+        let ask = |upstream: Arc<Upstream>| async move {
+            let asked = async { probe.ask(&upstream.client.on_behalf_of(origin.token())?).await };
+            asked.await.map_err(|error| Failure::of(error, Class::Repeatable))
+        };
+        Ok(self.at_upstream(Class::Repeatable, ask).await?.map(|()| permit))
+    }
+
+    /// The client that passes a request on, and true if its caller is known by a certificate.
+    pub(super) async fn sender(
+        &self,
+        upstream: &Upstream,
+        Forward { origin, access, request, .. }: Forward<'_>,
+    ) -> Result<(Client, bool), Failure> {
+        if matches!(origin, Origin::Member) {
+            return Ok((upstream.client.clone(), false));
+        }
+        let user = self.certified_user(origin);
+        if let Some(user) = &user {
+            let rules = match upstream.rules() {
+                Some(rules) => rules,
+                None => refresh(upstream).await?,
+            };
+            if rules.is_enabled() {
+                let checked = self.check_certified(upstream, user, access, request).await;
+                return checked.map(|()| (upstream.client.clone(), true)).map_err(Failure::Final);
+            }
+        }
+        let client = upstream.client.on_behalf_of(origin.token());
+        Ok((client.map_err(|error| Failure::of(error, Class::Once))?, user.is_some()))
+    }
+
+    fn certified_user(&self, origin: Origin<'_>) -> Option<Identity> {
+        let Origin::Client(credentials) = origin else { return None };
+        self.components.authenticator.certified_user(credentials)
+    }
+
+    /// Checks a caller that is known by its certificate. A denial is confirmed with fresh rules.
+    async fn check_certified(
+        &self,
+        upstream: &Upstream,
+        user: &Identity,
+        access: Access,
+        request: &Bytes,
+    ) -> Result<(), CallError> {
+        let check = |rules: &Rules| match rules.is_enabled() {
+            true => access
+                .check(Some(user), rules, request, || self.components.member.0.reader().leases()),
+            false => Ok(()),
+        };
+        let rules = upstream.rules().expect("the caller has read them");
+        let Err(denied) = check(&rules) else { return Ok(()) };
+        if self.phase().is_paused {
+            return Err(denied);
+        }
+        upstream.refresh_rules().await.map_or(Err(denied), |rules| check(&rules))
+    }
+}
+
+async fn refresh(upstream: &Upstream) -> Result<Arc<Rules>, Failure> {
+    upstream.refresh_rules().await.map_err(|error| Failure::of(error, Class::Repeatable))
+}
+
+impl Probe {
+    /// The probe for what a request reads or does on this member. The etcd checks its writes when they are passed on.
+    fn of(access: Access, request: &Bytes) -> Result<Probe, CallError> {
+        let below = |name: Bytes| {
+            let [key, range_end] =
+                [b'/', b'/' + 1].map(|last| [&name[..], &[last]].concat().into());
+            Probe::Read { key, range_end }
+        };
+        Ok(match access {
+            Access::Open => Probe::Nothing,
+            Access::Keys(Keys::Range | Keys::Watch) => {
+                let RangeRequest { key, range_end, .. } = decode(request)?;
+                Probe::Read { key, range_end }
+            }
+            Access::Keys(Keys::Lock) => below(decode::<LockRequest>(request)?.name),
+            Access::Keys(Keys::Candidates) => below(decode::<CampaignRequest>(request)?.name),
+            Access::Keys(Keys::Leader) => below(decode::<LeaderRequest>(request)?.name),
+            Access::RootToChange
+                if decode::<AlarmRequest>(request)?.action == AlarmAction::Get as i32 =>
+            {
+                Probe::AnyUser
+            }
+            Access::AnyUser
+            | Access::Keys(
+                Keys::Put
+                | Keys::DeleteRange
+                | Keys::Revoked
+                | Keys::Renewed
+                | Keys::Locked
+                | Keys::Proclaimed
+                | Keys::Resigned,
+            ) => Probe::AnyUser,
+            // The requests among these that need less are passed on before they get here.
+            Access::Keys(Keys::Txn | Keys::LeaseIfListed | Keys::AllLeases)
+            | Access::RootToChange
+            | Access::RootOrSelf
+            | Access::RootOrOwnRole
+            | Access::Root => Probe::Root,
+        })
+    }
+
+    async fn ask(&self, caller: &Client) -> Result<(), Error> {
+        let (answer, harmless) = match self {
+            Probe::Nothing => return Ok(()),
+            Probe::Root => return caller.role_list().await.map(drop),
+            Probe::AnyUser => {
+                (caller.range(revision_request(true)).await, EtcdError::PermissionDenied)
+            }
+            Probe::Read { key, range_end } => {
+                // The etcd checks the permission first, and then reads nothing.
+                let (key, range_end) = (key.clone(), range_end.clone());
+                let read =
+                    RangeRequest { key, range_end, revision: i64::MAX, ..revision_request(true) };
+                (caller.range(read).await, EtcdError::FutureRev)
+            }
+        };
+        match answer {
+            Err(error) if error.etcd() != Some(harmless) => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Grants and revocations of leases.
+
+use bytes::Bytes;
+use kvorum_machine::Reply;
+use kvorum_proto::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use kvorum_proto::entry::CommandKind;
+use kvorum_proto::errors::EtcdError;
+use kvorum_proto::wire::LeaseGrantResponse;
+use prost::Message;
+
+use super::super::call::Call;
+use super::super::context::Permitted;
+use super::super::reply::frame;
+use crate::api::errors::CallError;
+
+/// Number of random ids tried when the id is taken. With 2^63 ids the second attempt is practically never needed.
+const CHOICES_MAX: usize = 4;
+
+/// Grants a lease.
+pub(in super::super) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request: LeaseGrantRequest = call.accept()?;
+    let context = &call.permitted();
+    let mut response = if request.id == 0 {
+        grant_any(context, request.ttl).await?
+    } else {
+        grant_as(context, request.id, request.ttl).await?
+    };
+    context.fill(&mut response.header);
+    frame(&response)
+}
+
+/// Grants a lease with a random free id.
+pub(in super::super) async fn grant_any(
+    context: &Permitted,
+    ttl: i64,
+) -> Result<LeaseGrantResponse, CallError> {
+    let taken = CallError::Etcd(EtcdError::LeaseExist);
+    for _ in 1..CHOICES_MAX {
+        match grant_as(context, random_id(), ttl).await {
+            Err(error) if error == taken => {}
+            granted => return granted,
+        }
+    }
+    grant_as(context, random_id(), ttl).await
+}
+
+async fn grant_as(context: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
+    let ttl = ttl.max(context.components.config.raft.lease_ttl_min());
+    let request = LeaseGrantRequest { id, ttl }.encode_to_vec();
+    context.components.memory_limit.admit_put()?;
+    context.admit_bytes(request.len()).await?;
+    match context.propose(CommandKind::LeaseGrant, request.into()).await? {
+        Reply::LeaseGrant(response) => {
+            context.components.metrics.operations.count_granted(response.ttl);
+            Ok(response)
+        }
+        _ => Err(CallError::Internal),
+    }
+}
+
+/// A random positive number.
+fn random_id() -> i64 {
+    rand::random_range(1..=i64::MAX)
+}
+
+/// Revokes a lease, and deletes its keys.
+pub(in super::super) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
+    let LeaseRevokeRequest { .. } = call.accept()?;
+    let context = call.context;
+    match context.propose(&call.permit, CommandKind::LeaseRevoke, call.encoded).await? {
+        Reply::LeaseRevoke(mut response) => {
+            context.fill(&mut response.header);
+            frame(&response)
+        }
+        _ => Err(CallError::Internal),
+    }
+}

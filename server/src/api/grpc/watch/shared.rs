@@ -1,0 +1,34 @@
+//! State shared by both sides of a Watch call.
+
+use std::sync::{Arc, OnceLock};
+
+use futures_util::task::AtomicWaker;
+
+use super::super::context::WatchStream;
+use super::guard::WatchGuard;
+use crate::api::errors::CallError;
+
+/// State shared by the request side and the response side of a call.
+pub(super) struct Shared {
+    pub(super) stream: WatchStream,
+    pub(super) guard: WatchGuard,
+    pub(super) wakers: Arc<Wakers>,
+    /// The error that has ended the call.
+    pub(super) end: OnceLock<CallError>,
+}
+
+/// The tasks that the hub wakes.
+#[derive(Default)]
+pub(super) struct Wakers {
+    /// The response side.
+    pub(super) responses: AtomicWaker,
+    /// The request side. Registered only while the hub has no room for requests.
+    pub(super) requests: AtomicWaker,
+}
+
+impl Wakers {
+    pub(super) fn wake(&self) {
+        self.responses.wake();
+        self.requests.wake();
+    }
+}

@@ -1,0 +1,166 @@
+//! Health checks for `/livez` and `/readyz`: named checks, run one after the other.
+//!
+//! A member that is not live should be restarted; one that is not ready should get no clients for now. So liveness
+//! depends on this member alone, and readiness on the cluster too.
+
+use std::fmt::Write;
+
+use http::{Response, StatusCode};
+use kvorum_machine::{Alarm, AlarmKind};
+use tracing::warn;
+
+use super::query::Query;
+use super::respond;
+use crate::api::errors::CallError;
+use crate::api::grpc::{Context, ReplyBody};
+use crate::api::relay::is_migration_alarm;
+
+/// A health check.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Check {
+    /// No CORRUPT alarm is raised.
+    DataCorruption,
+    /// A read of this member's own state succeeds.
+    SerializableRead,
+    /// A linearizable read succeeds, which needs a majority.
+    LinearizableRead,
+    /// This member is a voter.
+    NonLearner,
+}
+
+impl Check {
+    fn name(self) -> &'static str {
+        match self {
+            Check::DataCorruption => "data_corruption",
+            Check::SerializableRead => "serializable_read",
+            Check::LinearizableRead => "linearizable_read",
+            Check::NonLearner => "non_learner",
+        }
+    }
+
+    async fn run(self, context: &Context) -> Result<(), String> {
+        let shown = |error: CallError| error.to_string();
+        match self {
+            Check::DataCorruption => {
+                let corrupt = AlarmKind::Corrupt;
+                let stands = faults(context).iter().any(|alarm| alarm.kind == corrupt);
+                if stands { Err(format!("alarm activated: {}", corrupt.name())) } else { Ok(()) }
+            }
+            Check::SerializableRead => read_check(context, true).await.map_err(shown),
+            Check::LinearizableRead => read_check(context, false).await.map_err(shown),
+            Check::NonLearner if context.is_learner() => {
+                Err("not supported for learner".to_owned())
+            }
+            Check::NonLearner if !context.components.member.has_vote() => {
+                Err("this member has no vote yet".to_owned())
+            }
+            Check::NonLearner => Ok(()),
+        }
+    }
+}
+
+const LIVE: &[Check] = &[Check::SerializableRead];
+const READY: &[Check] =
+    &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
+
+/// The checks that a path selects: a whole list, or a single check.
+pub(super) fn find(path: &str) -> Option<&'static [Check]> {
+    let (list, one) = match path.strip_prefix('/')?.split_once('/') {
+        Some((list, one)) => (list, Some(one)),
+        None => (path.strip_prefix('/')?, None),
+    };
+    let checks = match list {
+        "livez" => LIVE,
+        "readyz" => READY,
+        _ => return None,
+    };
+    match one {
+        None => Some(checks),
+        Some(one) => checks.chunks(1).find(|chunk| chunk.iter().any(|check| check.name() == one)),
+    }
+}
+
+/// The first name in a path that [`find`] knows: `livez` or `readyz`.
+pub(super) fn kind(path: &str) -> &str {
+    path.split('/').nth(1).unwrap_or_default()
+}
+
+/// Runs the checks that [`find`] returned for a path.
+pub(super) async fn answer(
+    context: &Context,
+    path: &str,
+    checks: &[Check],
+    query: &Query<'_>,
+) -> Response<ReplyBody> {
+    // A check requested by its own path always runs, whatever the query excludes.
+    let is_list = checks.len() > 1 || path == "/livez";
+    let mut report = String::new();
+    let mut has_failed = false;
+    for check in checks {
+        let (kind, name) = (kind(path), check.name());
+        if is_list && query.excludes(name) {
+            continue;
+        }
+        let outcome = check.run(context).await;
+        context.components.metrics.events.count_check(kind, name, outcome.is_ok());
+        // Writing to a string cannot fail.
+        let _ = match outcome {
+            Ok(()) => writeln!(report, "[+]{name} ok"),
+            Err(reason) => {
+                has_failed = true;
+                writeln!(report, "[-]{name} failed: {reason}")
+            }
+        };
+    }
+    if has_failed {
+        if let Some(suppressed) = context.components.warnings.pass(&format!("{path}: {report}")) {
+            warn!(
+                path,
+                report,
+                suppressed,
+                "health check failed, answered 503: the report names the failed check and its cause"
+            );
+        }
+        return respond::error(StatusCode::SERVICE_UNAVAILABLE, report);
+    }
+    let mut body = if query.has("verbose") { report } else { String::new() };
+    body.push_str("ok\n");
+    respond::text(body)
+}
+
+/// The alarms that report a fault. Those of a migration do not, on a member that passes requests on.
+pub(super) fn faults(context: &Context) -> Vec<Alarm> {
+    let is_fault = |alarm: &&Alarm| !(is_migration_alarm(alarm) && context.has_upstream());
+    context.reader().alarms().iter().filter(is_fault).copied().collect()
+}
+
+/// Reads one key, after a read barrier unless `is_serializable`.
+pub(super) async fn read_check(context: &Context, is_serializable: bool) -> Result<(), CallError> {
+    if !is_serializable {
+        context.admit_read(false).await?;
+    }
+    context.components.member.check_read().map_err(|error| context.read_error(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_names_a_list_or_one_of_it() {
+        let names = |path: &str| {
+            let checks = find(path)?;
+            Some(checks.iter().map(|check| check.name()).collect::<Vec<_>>())
+        };
+        assert_eq!(names("/livez"), Some(vec!["serializable_read"]));
+        assert_eq!(names("/livez/serializable_read"), Some(vec!["serializable_read"]));
+        let all = ["data_corruption", "serializable_read", "linearizable_read", "non_learner"];
+        assert_eq!(names("/readyz"), Some(all.to_vec()));
+        for name in all {
+            assert_eq!(names(&format!("/readyz/{name}")), Some(vec![name]));
+        }
+        for path in ["/livez/linearizable_read", "/livez/", "/readyz/x", "/", "", "/metrics"] {
+            assert_eq!(names(path), None, "{path}");
+        }
+    }
+}

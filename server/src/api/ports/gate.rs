@@ -1,0 +1,84 @@
+//! A service that requests wait for until the member is open.
+
+use std::sync::Arc;
+
+use http::{Request, Response};
+use tokio::sync::{Semaphore, SetOnce};
+
+use crate::api::grpc::ReplyBody;
+use crate::api::http as plain;
+use crate::net::caller::Caller;
+use crate::net::listen::{Answer, Incoming};
+use crate::telemetry::start_progress::StartProgress;
+
+/// Maximum number of requests that wait for the member to open.
+const WAITING_REQUESTS_MAX: usize = 16_384;
+
+/// A service that is there once the member is open. Clones share everything.
+pub(crate) struct Gate<S> {
+    shared: Arc<Shared<S>>,
+    caller: Caller,
+    /// The service, if the member was open when the connection began.
+    service: Option<S>,
+}
+
+struct Shared<S> {
+    service: SetOnce<S>,
+    progress: Arc<StartProgress>,
+    places: Semaphore,
+}
+
+impl<S: Clone> Clone for Gate<S> {
+    fn clone(&self) -> Gate<S> {
+        Gate {
+            shared: self.shared.clone(),
+            caller: self.caller.clone(),
+            service: self.service.clone(),
+        }
+    }
+}
+
+impl<S> Gate<S> {
+    pub(crate) fn new(progress: Arc<StartProgress>) -> Gate<S> {
+        let places = Semaphore::new(WAITING_REQUESTS_MAX);
+        let shared = Arc::new(Shared { service: SetOnce::new(), progress, places });
+        Gate { shared, caller: Caller::default(), service: None }
+    }
+
+    pub(crate) fn open(&self, service: S) {
+        // A member opens once.
+        let _ = self.shared.service.set(service);
+    }
+}
+
+impl<S: Answer<Body = ReplyBody>> Gate<S> {
+    /// Answers a request on a connection that began before the member was open.
+    async fn answer_early(&self, request: Request<Incoming>) -> Response<ReplyBody> {
+        let Shared { service, progress, places } = &*self.shared;
+        if let Some(service) = service.get() {
+            return service.on_connection(&self.caller).answer(request).await;
+        }
+        if let Some(answer) = plain::answer_early(&request, progress.reached()) {
+            return answer;
+        }
+        let Ok(_place) = places.try_acquire() else { return plain::too_early() };
+        service.wait().await.on_connection(&self.caller).answer(request).await
+    }
+}
+
+impl<S: Answer<Body = ReplyBody>> Answer for Gate<S> {
+    type Body = ReplyBody;
+
+    async fn answer(&self, request: Request<Incoming>) -> Response<ReplyBody> {
+        match &self.service {
+            Some(service) => service.answer(request).await,
+            // Rare requests are boxed to keep every call's task small.
+            None => Box::pin(self.answer_early(request)).await,
+        }
+    }
+
+    fn on_connection(&self, caller: &Caller) -> Gate<S> {
+        let service = self.shared.service.get().map(|service| service.on_connection(caller));
+        Gate { shared: self.shared.clone(), caller: caller.clone(), service }
+    }
+}

@@ -1,0 +1,275 @@
+//! Entry point of the executable `kvorum`: `kvorum [flags]`, `kvorum dev`, `kvorum wal`, `kvorum snapshot`,
+//! `kvorum migrate`.
+//!
+//! | exit code | after |
+//! |---|---|
+//! | 0 | SIGTERM or SIGINT; a printed text such as `--help`; as in etcd, a member that was removed from the cluster |
+//! | 1 | a member that did not start or that stopped because of an error; a damaged log |
+//! | 2 | an invalid command line |
+
+use std::ffi::OsString;
+use std::pin::pin;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use kvorum_heap::Heap;
+use rustix::mm::{MlockAllFlags, mlockall};
+use tokio::runtime;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::process::{Signals, exit, failed, raise_descriptor_limit, removed};
+use super::{dev, drill, snapshot, systemd, wal};
+use crate::api::relay::Relay;
+use crate::config::{
+    Action, Diagnostics, DrillSettings, FollowArguments, LogConfig, MemberConfig, Profile,
+    SnapshotAction, SourceSettings, parse_action, version,
+};
+use crate::embed::builder::Builder;
+use crate::embed::server::Server;
+use crate::limits::memory;
+use crate::migration::live;
+use crate::migration::live::MigrateError;
+use crate::telemetry::logging;
+
+/// Time limit for a shutdown after a signal. Acknowledged writes are on disk, so exiting earlier loses nothing.
+const STOP_TIME_MAX: Duration = Duration::from_millis(1900);
+
+/// Runs the executable with these arguments (without its name) and this environment.
+pub fn run(
+    arguments: impl IntoIterator<Item = OsString>,
+    environment: impl IntoIterator<Item = (OsString, OsString)>,
+) -> ExitCode {
+    let environment: Vec<_> = environment.into_iter().collect();
+    let action = match parse_action(arguments, environment.clone()) {
+        Ok(action) => action,
+        Err(error) => {
+            eprintln!("kvorum: {error}");
+            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1));
+        }
+    };
+    match action {
+        Action::Print(text) => {
+            print!("{text}");
+            ExitCode::SUCCESS
+        }
+        Action::Wal(command) => wal::run(&command),
+        Action::Snapshot(SnapshotAction::Status { path, others, output }) => {
+            snapshot::run_status(&path, &others, output)
+        }
+        Action::Snapshot(SnapshotAction::Restore(arguments)) => snapshot::run_restore(&arguments),
+        Action::Snapshot(SnapshotAction::Drill(settings)) => on_runtime(run_drill(settings)),
+        Action::Snapshot(SnapshotAction::Salvage(settings)) => snapshot::salvage(&settings),
+        Action::Convert(arguments) => crate::migration::offline::run(&arguments),
+        Action::Follower(request) => live::ask(&request),
+        Action::MigrateBack(settings) => on_runtime(live::migrate_back(&settings)),
+        Action::Dev(arguments) => {
+            if let Err(error) = logging::start(&LogConfig::of(arguments.log)) {
+                return failed(&error.to_string());
+            }
+            on_runtime(dev::run(arguments.member_count, arguments.tls))
+        }
+        Action::Serve(config, diagnostics) => {
+            run_member(&config, diagnostics, &environment, serve(&config))
+        }
+        Action::Follow(arguments, diagnostics) => {
+            run_member(&arguments.member, diagnostics, &environment, serve_after(&arguments))
+        }
+    }
+}
+
+/// Sets up the process for a member, and runs it.
+fn run_member(
+    config: &MemberConfig,
+    Diagnostics { notes, warnings }: Diagnostics,
+    environment: &[(OsString, OsString)],
+    member: impl Future<Output = ExitCode>,
+) -> ExitCode {
+    let (data_dir, settings) = (&config.storage.data_dir, &config.resources.memory);
+    let restarted = memory::restart_if_wanted(data_dir, settings, environment);
+    if let Err(error) = prepare(config) {
+        return failed(&error);
+    }
+    for note in notes {
+        info!("{note}");
+    }
+    for warning in warnings.into_iter().chain(restarted.warnings) {
+        warn!("{warning}");
+    }
+    let code = on_runtime(member);
+    logging::finish();
+    code
+}
+
+/// Starts the log, and sets up the process.
+fn prepare(config: &MemberConfig) -> Result<(), String> {
+    logging::start(&config.telemetry.log).map_err(|error| error.to_string())?;
+    if config.resources.lock_memory {
+        // Pages are locked when they are used first. Locking all of them at once would use memory that nothing needs.
+        let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
+        mlockall(flags).map_err(|error| {
+            format!(
+                "cannot keep the memory out of swap (--memory-mlock): {error}; raise the limit with ulimit -l or \
+                 LimitMEMLOCK"
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// Runs an async command on a single-threaded runtime.
+fn on_runtime(command: impl Future<Output = ExitCode>) -> ExitCode {
+    raise_descriptor_limit();
+    match runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime.block_on(command),
+        Err(error) => {
+            eprintln!("kvorum: cannot start: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run_drill(settings: DrillSettings) -> ExitCode {
+    match Signals::listen() {
+        Ok(mut signals) => drill::run(&settings, async { _ = signals.next().await }).await,
+        Err(error) => failed(&format!("cannot listen for signals: {error}")),
+    }
+}
+
+async fn serve(config: &MemberConfig) -> ExitCode {
+    let mut signals = match Signals::listen() {
+        Ok(signals) => signals,
+        Err(error) => return failed(&format!("cannot listen for signals: {error}")),
+    };
+    let served = serve_member(config, None, &mut signals).await;
+    served.unwrap_or_else(|error| failed(&error.to_string()))
+}
+
+/// Serves as a member that follows an etcd until it takes over from it.
+async fn serve_after(settings: &FollowArguments) -> ExitCode {
+    let mut signals = match Signals::listen() {
+        Ok(signals) => signals,
+        Err(error) => return failed(&format!("cannot listen for signals: {error}")),
+    };
+    loop {
+        let prepared = tokio::select! {
+            prepared = live::prepare(settings) => prepared,
+            never = systemd::extend_preparation() => match never {},
+            name = signals.next() => {
+                info!(signal = name, "exiting before the data of the etcd was there");
+                exit(0)
+            }
+        };
+        if let Err(error) = prepared {
+            return failed(&error.to_string());
+        }
+        match serve_member(&settings.member, Some(&settings.source), &mut signals).await {
+            Ok(code) => return code,
+            Err(reason) if reason.needs_backup() => {
+                warn!(%reason, "the new member starts again from another backup of the etcd");
+                if let Err(error) = live::delete_member(settings) {
+                    return failed(&error.to_string());
+                }
+            }
+            Err(error) => return failed(&error.to_string()),
+        }
+    }
+}
+
+/// Starts a member, and serves until it ends. `from` is the etcd that it follows. If a migration cannot go on, the member
+/// is stopped.
+async fn serve_member(
+    config: &MemberConfig,
+    from: Option<&SourceSettings>,
+    signals: &mut Signals,
+) -> Result<ExitCode, MigrateError> {
+    info!(
+        name = config.name,
+        data_dir = %config.storage.data_dir.display(),
+        version = version::VERSIONS.kvorum,
+        "starting"
+    );
+    let (relay, orders) = Relay::with_task();
+    let mut member = member(config.clone());
+    member.spec.relay = relay.clone();
+    let progress = member.spec.progress.clone();
+    let starting = async {
+        tokio::select! {
+            started = member.start() => started,
+            never = systemd::extend_start(progress) => match never {},
+        }
+    };
+    let server = tokio::select! {
+        started = starting => match started {
+            Ok(server) => server,
+            Err(error) if error.is_removed() => return Ok(removed(&error.to_string())),
+            Err(error) => return Ok(failed(&error.to_string())),
+        },
+        // No request has been acknowledged yet, so there is nothing to shut down in order.
+        name = signals.next() => {
+            info!(signal = name, "exiting before the start was done");
+            exit(0)
+        }
+    };
+    let ended = tokio::select! {
+        ended = server.wait() => {
+            return Ok(match ended {
+                Ok(()) => ExitCode::SUCCESS,
+                Err(error) if error.is_removed() => removed(&error.to_string()),
+                Err(error) => failed(&error.to_string()),
+            });
+        }
+        never = systemd::run_watchdog(&server) => match never {},
+        ended = live::run(&server, (config, from), (&relay, orders)) => Some(ended),
+        name = signals.next() => {
+            info!(signal = name, "stopping");
+            systemd::stopping();
+            None
+        }
+    };
+    match ended {
+        None => Ok(shut_down(server).await),
+        Some(ended) => {
+            // The reason to stop is the migration's, and more important than a failure on the way.
+            let _ = server.stop().await;
+            Err(ended)
+        }
+    }
+}
+
+/// The member, which manages the allocator if this process uses ours.
+fn member(mut config: MemberConfig) -> Builder {
+    config.resources.busy_poll.get_or_insert(config.resources.profile == Profile::Standard);
+    let member = Builder::of(config);
+    match Heap::of_process() {
+        Some(heap) => member.heap(heap),
+        None => member,
+    }
+}
+
+/// Waits for an orderly shutdown, at most [`STOP_TIME_MAX`]. Further signals change nothing: some supervisors send
+/// several at once.
+async fn shut_down(server: Server) -> ExitCode {
+    let member = server.member().clone();
+    let mut stopping = pin!(server.stop());
+    match timeout(STOP_TIME_MAX, stopping.as_mut()).await {
+        Ok(Ok(())) => {
+            info!("stopped");
+            ExitCode::SUCCESS
+        }
+        Ok(Err(error)) if error.is_removed() => removed(&error.to_string()),
+        Ok(Err(error)) => failed(&error.to_string()),
+        // The threads took too long. Dropping `stopping` would wait for them as well, so the process exits from here.
+        Err(_) => match member.fatal().now_or_never() {
+            Some(failure) => {
+                failed(&failure.to_string());
+                exit(1)
+            }
+            None => {
+                warn!("shutdown took too long, exiting now; no acknowledged write is lost");
+                exit(0)
+            }
+        },
+    }
+}

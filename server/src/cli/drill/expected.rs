@@ -1,0 +1,237 @@
+//! The HashKV that a member must have after a restore, computed from the backup alone.
+//!
+//! It does not use the store, so that an error there cannot hide itself. Of the changes up to the compaction, only those
+//! count that a compaction at the last revision would keep. So the file is read twice: once to find them, and once to
+//! hash. Each key takes some memory meanwhile, as it does in a member.
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use kvorum_disk::RealDisk;
+use kvorum_etcd_data::EtcdData;
+use kvorum_machine::{BackupChain, BackupCheck, InitialState};
+use kvorum_mvcc::{HashResult, changes_in};
+use kvorum_proto::wire::KeyValue;
+use kvorum_types::Revision;
+
+use crate::cli::snapshot::{BackupFiles, Progress};
+use crate::member::etcd_data;
+
+/// The name of etcd's bucket for key-values, with which each hash begins.
+const BUCKET: &[u8] = b"key";
+/// The marker after the revision of a tombstone.
+const TOMBSTONE_MARK: &[u8] = b"t";
+
+/// Number of times that a file is read: for its digest, its checksums, and twice here.
+const READING_COUNT: u64 = 4;
+
+/// Hash and size of the state in a backup.
+#[derive(Debug, PartialEq)]
+pub(super) struct Expected {
+    pub(super) hash: HashResult,
+    /// Live keys at the last revision.
+    pub(super) key_count: usize,
+    /// Changes in the file.
+    pub(super) change_count: u64,
+}
+
+impl Expected {
+    /// Verifies a backup that consists of these files and of those that they need, and computes its hash at a revision,
+    /// or at the last one for 0.
+    pub(super) fn of(
+        given: &[PathBuf],
+        skip_hash_check: bool,
+        at: i64,
+    ) -> Result<Expected, String> {
+        let files = BackupFiles::find(&RealDisk::new(), given)?;
+        let progress = Arc::new(Progress::new(&files.all(), READING_COUNT));
+        files.all().iter().for_each(|path| progress.say(&format!("reading {}", path.display())));
+        let source = Source::open(&progress, &files, skip_hash_check)?;
+        let (last, compact_revision) = source.revisions();
+        // The texts are etcdutl's.
+        let revision = match at {
+            0 => last,
+            _ if at > last => return Err("mvcc: required revision is a future revision".to_owned()),
+            _ if at < compact_revision => {
+                return Err("mvcc: required revision has been compacted".to_owned());
+            }
+            _ => at,
+        };
+        hash(revision, compact_revision, |take| source.each_change(take))
+    }
+}
+
+/// A change as a backup holds it.
+struct Change<'a> {
+    revision: Revision,
+    is_tombstone: bool,
+    key: &'a [u8],
+    record: &'a [u8],
+}
+
+/// A backup in one of the two formats.
+enum Source {
+    Kvorum(Box<BackupChain>),
+    Etcd(Box<EtcdData>),
+}
+
+impl Source {
+    fn open(
+        disk: &Arc<Progress>,
+        files: &BackupFiles,
+        skip_hash_check: bool,
+    ) -> Result<Source, String> {
+        if etcd_data::is_database(&**disk, &files.last) {
+            let data = EtcdData::open(disk.clone(), &files.last, None);
+            return data.map(|data| Source::Etcd(Box::new(data))).map_err(|e| e.to_string());
+        }
+        let check = if skip_hash_check { BackupCheck::NoDigest } else { BackupCheck::Digest };
+        let backup = BackupChain::verify(&**disk, &files.earlier, &files.last, check);
+        Ok(Source::Kvorum(Box::new(backup.map_err(|error| error.to_string())?)))
+    }
+
+    /// The last revision, and that of the compaction.
+    fn revisions(&self) -> (i64, i64) {
+        match self {
+            Source::Kvorum(backup) => (backup.revision(), backup.compact_revision()),
+            Source::Etcd(data) => (data.revision(), data.compact_revision()),
+        }
+    }
+
+    /// Reads all changes, in the order of their revisions.
+    fn each_change(&self, take: &mut dyn FnMut(Change<'_>)) -> Result<(), String> {
+        match self {
+            Source::Kvorum(backup) => {
+                for block in backup.blocks().map_err(|error| error.to_string())? {
+                    let block = block.map_err(|error| error.to_string())?;
+                    for change in changes_in(block).map_err(|error| error.to_string())? {
+                        take(Change {
+                            revision: change.revision,
+                            is_tombstone: change.is_tombstone,
+                            key: change.record.key(),
+                            record: change.record.bytes(),
+                        });
+                    }
+                }
+            }
+            Source::Etcd(data) => {
+                for change in data.changes() {
+                    let change = change.map_err(|error| error.to_string())?;
+                    let record = KeyValue::from_encoded(change.record.clone());
+                    let record = record.map_err(|error| error.to_string())?;
+                    take(Change {
+                        revision: change.revision,
+                        is_tombstone: change.is_tombstone,
+                        key: record.key(),
+                        record: &change.record,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The state of a key after the changes read so far.
+#[derive(Default)]
+struct Key {
+    /// Its live version at the compaction.
+    compacted: Option<Revision>,
+    is_changed_since: bool,
+    is_live: bool,
+}
+
+/// Computes the hash in two passes over all changes. Those after `revision` do not count.
+fn hash(
+    revision: i64,
+    compact_revision: i64,
+    every_change: impl Fn(&mut dyn FnMut(Change<'_>)) -> Result<(), String>,
+) -> Result<Expected, String> {
+    let each_change = |take: &mut dyn FnMut(Change<'_>)| {
+        every_change(&mut |change| {
+            if change.revision.main <= revision {
+                take(change);
+            }
+        })
+    };
+    let mut keys: HashMap<Box<[u8]>, Key> = HashMap::new();
+    let mut change_count = 0;
+    each_change(&mut |change| {
+        change_count += 1;
+        let key = keys.entry(change.key.into()).or_default();
+        key.is_live = !change.is_tombstone;
+        match change.revision.main <= compact_revision {
+            true => key.compacted = (!change.is_tombstone).then_some(change.revision),
+            false => key.is_changed_since = true,
+        }
+    })?;
+    // The empty key stands for the empty record of a revision that etcdutl has raised. No read returns it.
+    let key_count = keys.iter().filter(|(name, key)| key.is_live && !name.is_empty()).count();
+    let is_any_live = keys.values().any(|key| key.is_live);
+    // As in etcd, everything that the compaction kept counts if no key is live.
+    let counts = |key: &&Key| !is_any_live || !key.is_changed_since;
+    let kept = keys.values().filter(counts).filter_map(|key| key.compacted);
+    let kept: BTreeSet<Revision> = kept.collect();
+    drop(keys);
+    let mut hash = crc32c::crc32c(BUCKET);
+    each_change(&mut |change| {
+        if change.revision.main > compact_revision || kept.contains(&change.revision) {
+            let mark = if change.is_tombstone { TOMBSTONE_MARK } else { &[] };
+            let record = if change.key.is_empty() { &[] } else { change.record };
+            for bytes in [&change.revision.to_bytes(), mark, record] {
+                hash = crc32c::crc32c_append(hash, bytes);
+            }
+        }
+    })?;
+    Ok(Expected { hash: HashResult { hash, compact_revision, revision }, key_count, change_count })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The hash of a history: main revision, key, and true for a put.
+    fn of(compact_revision: i64, history: &[(i64, &str, bool)]) -> Expected {
+        at(9, compact_revision, history)
+    }
+
+    fn at(revision: i64, compact_revision: i64, history: &[(i64, &str, bool)]) -> Expected {
+        let each_change = |take: &mut dyn FnMut(Change<'_>)| {
+            for (main, key, is_put) in history {
+                let (revision, key) = (Revision::new(*main, 0), key.as_bytes());
+                take(Change { revision, is_tombstone: !is_put, key, record: key });
+            }
+            Ok(())
+        };
+        hash(revision, compact_revision, each_change).unwrap()
+    }
+
+    #[test]
+    fn later_changes_do_not_count() {
+        let all = [(2, "a", true), (3, "b", true), (4, "a", false), (5, "b", false)];
+        for (revision, key_count) in [(2, 1), (3, 2), (4, 1), (5, 0)] {
+            let until = all.partition_point(|change| change.0 <= revision);
+            let found = at(revision, 2, &all);
+            assert_eq!(found, at(revision, 2, &all[..until]), "{revision}");
+            assert_eq!(found.key_count, key_count, "{revision}");
+        }
+    }
+
+    #[test]
+    fn superfluous_versions_do_not_count_and_all_others_do() {
+        let all = [(2, "a", true), (3, "a", true), (4, "b", true), (5, "b", false), (6, "c", true)];
+        let whole = of(-1, &all);
+        assert_eq!((whole.key_count, whole.change_count), (2, 5));
+        assert_ne!(whole.hash.hash, of(-1, &all[1..]).hash.hash);
+        let compacted = of(5, &all);
+        assert_eq!(compacted.hash, of(5, &[(3, "a", true), (6, "c", true)]).hash);
+        assert_ne!(compacted.hash, of(5, &[(6, "c", true)]).hash);
+        // The version of `a` at the compaction is superfluous once there is another.
+        let changed = [&all[..], &[(7, "a", true)]].concat();
+        assert_eq!(of(5, &changed).hash, of(5, &[(6, "c", true), (7, "a", true)]).hash);
+        // Unless no key is left.
+        let deleted = [(3, "a", true), (6, "a", false)];
+        assert_ne!(of(5, &deleted).hash, of(5, &deleted[1..]).hash);
+    }
+}

@@ -1,0 +1,238 @@
+//! `kvorum snapshot drill`: proves that a backup can be restored.
+//!
+//! ```text
+//!  backup --every change--> expected HashKV --------------------------+
+//!    |                                                                 +--> equal, or the drill has failed
+//!    +--restore--> temporary member, which serves --> its own HashKV --+
+//! ```
+//!
+//! The member listens only on sockets in its temporary directory, which nobody else may enter: it holds all keys of the
+//! backup. Directory and member are gone when the drill ends.
+
+mod expected;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use kvorum_mvcc::HashResult;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use self::expected::Expected;
+use super::snapshot::restore;
+use crate::config::{DrillSettings, InitialCluster, MemberConfig, RestoreArguments, ServerUrl};
+use crate::embed::builder::Builder;
+use crate::embed::server::Server;
+
+/// The name of the temporary member.
+const NAME: &str = "drill";
+
+/// Time limit until the member leads, and for one read. It is alone, and its data is on its disk already.
+const READY_TIME_MAX: Duration = Duration::from_secs(600);
+const READ_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Size limit of the answer to a health check.
+const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+
+/// Runs a drill until its end, or until `stop`.
+pub(crate) async fn run(settings: &DrillSettings, stop: impl Future<Output = ()>) -> ExitCode {
+    let started = Instant::now();
+    let dir = match TempDir::with_prefix("kvorum-drill-") {
+        Ok(dir) => dir,
+        Err(error) => return failed(&format!("cannot make a temporary directory: {error}")),
+    };
+    let outcome = tokio::select! {
+        outcome = drill(settings, dir.path()) => outcome,
+        () = stop => {
+            // The thread that reads the backup cannot be stopped, and must not outlive the directory.
+            drop(dir);
+            std::process::exit(1);
+        }
+    };
+    match outcome {
+        Ok(expected) => {
+            let text = passed(&settings.path, &expected, started.elapsed());
+            // A write error means that the reader has closed the pipe, which is fine.
+            let _ = io::stdout().write_all(text.as_bytes());
+            ExitCode::SUCCESS
+        }
+        Err(error) => failed(&format!("{} cannot be trusted: {error}", settings.path.display())),
+    }
+}
+
+/// The HashKV of a backup at a revision, or at its last one for 0. As with etcdutl, the file needs no digest.
+pub(crate) fn hash_kv(path: PathBuf, revision: i64) -> Result<HashResult, String> {
+    Ok(Expected::of(&[path], true, revision)?.hash)
+}
+
+fn failed(error: &str) -> ExitCode {
+    eprintln!("Error: {error}");
+    ExitCode::FAILURE
+}
+
+fn passed(path: &Path, expected: &Expected, took: Duration) -> String {
+    let HashResult { hash, compact_revision, revision } = expected.hash;
+    let compacted = match compact_revision {
+        ..=0 => "never compacted".to_owned(),
+        revision => format!("compacted at {revision}"),
+    };
+    format!(
+        "{} can be trusted: a member was restored from it, serves, and holds the same\n  \
+         revision   {revision}, {compacted}\n  keys       {}\n  changes    {}\n  HashKV     {hash}\n  \
+         took       {:.1}s\n",
+        path.display(),
+        expected.key_count,
+        expected.change_count,
+        took.as_secs_f64(),
+    )
+}
+
+/// Restores the backup below `dir`, and compares the member with the file.
+async fn drill(settings: &DrillSettings, dir: &Path) -> Result<Expected, String> {
+    let config = member(dir)?;
+    let DrillSettings { path, others, skip_hash_check } = settings.clone();
+    let restoring = RestoreArguments {
+        path: path.clone(),
+        others: others.clone(),
+        member: Box::new(config.clone()),
+        skip_hash_check,
+        bump_revision: 0,
+        mark_compacted: false,
+    };
+    let read = spawn_blocking(move || {
+        let given = [&others[..], &[path]].concat();
+        let expected = Expected::of(&given, skip_hash_check, 0)?;
+        restore(&restoring)?;
+        Ok::<_, String>(expected)
+    });
+    let expected = read.await.map_err(|error| error.to_string())??;
+    let server = Builder::of(config).start().await.map_err(|error| error.to_string())?;
+    let ready = timeout(READY_TIME_MAX, server.ready()).await;
+    ready
+        .map_err(|_| "the restored member does not get ready".to_owned())?
+        .map_err(|error| format!("the restored member has ended: {error}"))?;
+    check_health(&socket(dir)).await?;
+    let found = hash_of(&server, expected.hash.revision).await?;
+    server.stop().await.map_err(|error| format!("the restored member has failed: {error}"))?;
+    compare(&expected.hash, &found)?;
+    Ok(expected)
+}
+
+/// The socket at which the member serves clients.
+fn socket(dir: &Path) -> PathBuf {
+    dir.join("clients")
+}
+
+/// The settings of the temporary member.
+fn member(dir: &Path) -> Result<MemberConfig, String> {
+    let url = |path: &Path| -> Result<ServerUrl, String> {
+        let url = format!("unix://{}", path.display());
+        url.parse::<ServerUrl>().map_err(|error| format!("{url}: {error}"))
+    };
+    let peers = vec![url(&dir.join("peers"))?];
+    let mut config = MemberConfig { name: NAME.to_owned(), ..MemberConfig::default() };
+    config.network.listen_client_urls = vec![url(&socket(dir))?];
+    config.network.listen_peer_urls = peers.clone();
+    config.network.initial_advertise_peer_urls = peers.clone();
+    config.bootstrap.initial_cluster = InitialCluster::of_one(NAME, peers);
+    config.storage.data_dir = dir.join("data");
+    // The backup may be larger than the default quota, and nobody needs this member after a power loss.
+    config.storage.quota_backend_bytes = None;
+    config.storage.unsafe_no_fsync = true;
+    Ok(config)
+}
+
+/// Asks the member for its health as a load balancer does, which includes a linearizable read.
+async fn check_health(socket: &Path) -> Result<(), String> {
+    let asked = async {
+        let mut stream = UnixStream::connect(socket).await?;
+        stream.write_all(b"GET /health HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
+        let mut answer = String::new();
+        stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer).await?;
+        Ok::<_, io::Error>(answer)
+    };
+    let answer = timeout(READ_TIME_MAX, asked).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
+    match answer {
+        Ok(answer) if answer.contains(r#""health":"true""#) => Ok(()),
+        Ok(answer) => {
+            let body = answer.split("\r\n\r\n").last().unwrap_or_default();
+            Err(format!("the restored member is not healthy: {body}"))
+        }
+        Err(error) => Err(format!("the restored member does not answer: {error}")),
+    }
+}
+
+/// The member's HashKV. It is computed here, and not asked for by a call, since a backup may have users.
+async fn hash_of(server: &Server, revision: i64) -> Result<HashResult, String> {
+    let view = server.member().reader().store().view().kept();
+    let hashed = spawn_blocking(move || view.hash(revision)).await;
+    hashed
+        .map_err(|error| error.to_string())?
+        .map_err(|error| format!("the restored member cannot be read: {error}"))
+}
+
+fn compare(expected: &HashResult, found: &HashResult) -> Result<(), String> {
+    if expected == found {
+        return Ok(());
+    }
+    Err(format!(
+        "the member that was restored from it differs from it (expected HashKV {} at \
+         revision {}, compacted at {}; found {} at {}, compacted at {})",
+        expected.hash,
+        expected.revision,
+        expected.compact_revision,
+        found.hash,
+        found.revision,
+        found.compact_revision,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_differs_in_any_number_fails_the_drill() {
+        let expected = HashResult { hash: 7, compact_revision: 3, revision: 9 };
+        assert_eq!(compare(&expected, &expected), Ok(()));
+        for found in [
+            HashResult { hash: 8, ..expected },
+            HashResult { compact_revision: 4, ..expected },
+            HashResult { revision: 8, ..expected },
+        ] {
+            let error = compare(&expected, &found).unwrap_err();
+            assert!(error.contains("differs from it (expected HashKV 7 at"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_that_is_not_healthy_fails_the_drill() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = socket(dir.path());
+        assert!(check_health(&path).await.unwrap_err().contains("does not answer"));
+        let listener = tokio::net::UnixListener::bind(&path).unwrap();
+        for (body, is_healthy) in
+            [(r#"{"health":"true"}"#, true), (r#"{"health":"false","reason":"x"}"#, false)]
+        {
+            let serving = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                // Closing a socket with unread bytes would be an error for the other side.
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n") {
+                    stream.read_buf(&mut request).await.unwrap();
+                }
+                stream
+                    .write_all(format!("HTTP/1.0 200 OK\r\n\r\n{body}").as_bytes())
+                    .await
+                    .unwrap();
+            };
+            let (checked, ()) = tokio::join!(check_health(&path), serving);
+            assert_eq!(checked.is_ok(), is_healthy, "{checked:?}");
+        }
+    }
+}

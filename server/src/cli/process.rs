@@ -1,0 +1,78 @@
+//! This process: its limit on open files, the signals that ask for its end, and the reason that it gives.
+
+use std::io;
+use std::process::ExitCode;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tracing::{error, warn};
+
+use crate::telemetry::logging;
+
+/// Limit on open file descriptors that the process asks for, up to the system's hard limit.
+const DESCRIPTORS_WANTED: u64 = 1 << 20;
+
+/// The signals that ask the process to end.
+pub(crate) struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    /// Starts to catch the signals; from now on they no longer kill the process.
+    pub(crate) fn listen() -> io::Result<Signals> {
+        Ok(Signals {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+        })
+    }
+
+    /// The name of the next signal.
+    pub(crate) async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+        }
+    }
+}
+
+/// Raises the limit on open files as far as the system allows: every connection needs a descriptor, and every file of a
+/// backup with increments.
+pub(crate) fn raise_descriptor_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.map_or(DESCRIPTORS_WANTED, |most| most.min(DESCRIPTORS_WANTED));
+    if limit.current.is_none_or(|current| current >= wanted) {
+        return;
+    }
+    let raised = Rlimit { current: Some(wanted), maximum: limit.maximum };
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+        warn!(
+            %error,
+            current = limit.current,
+            wanted,
+            "cannot raise the limit on open files, going on with the current one; raise it with ulimit -n or \
+             LimitNOFILE"
+        );
+    }
+}
+
+/// Reports the reason why the process ends, to the log and to standard error.
+pub(crate) fn failed(message: &str) -> ExitCode {
+    error!("{message}");
+    eprintln!("kvorum: {message}");
+    ExitCode::FAILURE
+}
+
+/// Reports that the cluster has removed this member. The exit code is success, so that a supervisor does not restart
+/// it.
+pub(crate) fn removed(message: &str) -> ExitCode {
+    warn!("{message}");
+    eprintln!("kvorum: {message}");
+    ExitCode::SUCCESS
+}
+
+/// Ends the process, with the log complete.
+pub(crate) fn exit(code: i32) -> ! {
+    logging::finish();
+    std::process::exit(code)
+}

@@ -1,0 +1,153 @@
+//! `kvorum snapshot salvage`: writes a backup of what is left in the data directory of a member that does not start.
+
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use kvorum_disk::{Disk, DiskLock, LockError, OpenMode, RealDisk};
+use kvorum_machine::salvage::{REGRANTED_TTL, SalvageError, Salvaged};
+use kvorum_machine::{Backup, RejectedState};
+use kvorum_wal::{Remains, inspect};
+use tempfile::TempDir;
+
+use crate::cli::process::raise_descriptor_limit;
+use crate::config::SalvageSettings;
+
+/// The bytes of the backup that are written at a time.
+const WRITE_BYTES: usize = 1 << 20;
+
+/// Runs the subcommand. The report goes to standard output, an error to standard error.
+pub(crate) fn run(settings: &SalvageSettings) -> ExitCode {
+    raise_descriptor_limit();
+    match salvage(settings) {
+        Ok(report) => {
+            // A write error means that the reader has closed the pipe, which is fine.
+            let _ = io::stdout().write_all(report.as_bytes());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("Error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn salvage(
+    SalvageSettings { data_dir, wal_dir, path }: &SalvageSettings,
+) -> Result<String, String> {
+    let member_dir = data_dir.join("member");
+    if !member_dir.is_dir() {
+        return Err(format!("{} is no data directory: it has no `member`", data_dir.display()));
+    }
+    if path.exists() {
+        return Err(format!("{} exists: name a new file", path.display()));
+    }
+    let wal_dir = wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
+    let disk = RealDisk::new();
+    let _lock = lock_out_member(&disk, data_dir)?;
+    let beside = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let scratch = TempDir::with_prefix_in("kvorum-salvage-", beside)
+        .map_err(|error| format!("cannot write to {}: {error}", beside.display()))?;
+    let mut log = Remains::read(&disk, &wal_dir).map_err(|error| error.to_string())?;
+    // Nothing in the scratch directory has to survive a crash.
+    let (unsynced, dirs) = (Arc::new(RealDisk::without_sync()), (&*member_dir, scratch.path()));
+    let mut salvaged = kvorum_consensus::salvage(unsynced, dirs, &mut log).map_err(|error| {
+        let SalvageError::NothingLeft(rejected) = &error else { return error.to_string() };
+        format!("{error}\n{}", damage_lines(rejected, log_damage(&disk, &wal_dir)).trim_end())
+    })?;
+    let written = write_backup(&disk, &mut salvaged.backup, &scratch.path().join("backup"), path);
+    written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+    Ok(report(path, &salvaged, &log, log_damage(&disk, &wal_dir)))
+}
+
+/// Keeps the member from starting meanwhile, and refuses one that runs. A directory that cannot be locked, as on a
+/// read-only mount, is read without the lock.
+fn lock_out_member(disk: &RealDisk, data_dir: &Path) -> Result<Option<Box<dyn DiskLock>>, String> {
+    let file = data_dir.join("LOCK");
+    match file.exists().then(|| disk.lock(&file)) {
+        Some(Err(held @ LockError::Held { .. })) => {
+            Err(format!("{held}: stop it, or save a backup with `kvorumctl snapshot save`"))
+        }
+        locked => Ok(locked.and_then(Result::ok)),
+    }
+}
+
+/// Writes the backup to `temporary`, and renames it to `path` once it is durable.
+fn write_backup(
+    disk: &RealDisk,
+    backup: &mut Backup,
+    temporary: &Path,
+    path: &Path,
+) -> io::Result<()> {
+    let (file, mut offset) = (disk.open(temporary, OpenMode::Create)?, 0);
+    while offset < backup.bytes() {
+        let chunk = backup.read_at(offset, WRITE_BYTES).map_err(io::Error::other)?;
+        file.write_all_at(offset, &[&chunk])?;
+        offset += chunk.len() as u64;
+    }
+    file.sync_data()?;
+    disk.rename(temporary, path)
+}
+
+/// The first damage in the log, or its incomplete end. None if the log is whole.
+fn log_damage(disk: &RealDisk, wal_dir: &Path) -> Option<String> {
+    match inspect::verify(disk, wal_dir) {
+        Err(error) => Some(error.to_string()),
+        Ok(summary) => summary.torn.map(|torn| {
+            format!("log segment {} is unreadable from offset {} on", torn.segment, torn.offset)
+        }),
+    }
+}
+
+fn damage_lines(rejected: &[RejectedState], log_damage: Option<String>) -> String {
+    let damage = log_damage.into_iter().chain(rejected.iter().map(ToString::to_string));
+    damage.map(|damage| format!("  damaged    {damage}\n")).collect()
+}
+
+fn report(path: &Path, salvaged: &Salvaged, log: &Remains, log_damage: Option<String>) -> String {
+    let Salvaged { backup, origin, position, rejected, .. } = salvaged;
+    let mut text = format!(
+        "salvaged revision {} into {}\n  source     {origin}, and the log up to entry {}\n",
+        backup.revision(),
+        path.display(),
+        position.index
+    );
+    let mut missing = missing(salvaged, log, log_damage.is_some());
+    text += &damage_lines(rejected, log_damage);
+    if missing.is_empty() {
+        missing.push("nothing that this member had".to_owned());
+    }
+    for missing in missing {
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "  missing    {missing}");
+    }
+    text
+}
+
+/// The parts of the member's data that the backup lacks, or may lack.
+fn missing(salvaged: &Salvaged, log: &Remains, is_log_damaged: bool) -> Vec<String> {
+    let Salvaged { position, skipped_count, regranted_count, .. } = *salvaged;
+    let mut missing = Vec::new();
+    let last = log.last_index().unwrap_or_default();
+    if last > position.index {
+        missing.push(format!("the writes in log entries {} to {last}", position.index + 1));
+    }
+    if !log.is_end_known() && (is_log_damaged || last < position.index) {
+        let last = last.max(position.index);
+        missing.push(format!("any writes after log entry {last}: the log's end is not known"));
+    }
+    if skipped_count > 0 {
+        missing.push(format!(
+            "any changes to leases, users and roles in unreadable log entries ({skipped_count}): check them, and \
+             `auth status`, after the restore"
+        ));
+    }
+    if regranted_count > 0 {
+        missing.push(format!(
+            "the grants of leases that have keys ({regranted_count}): they get a TTL of {REGRANTED_TTL} s"
+        ));
+    }
+    missing
+}

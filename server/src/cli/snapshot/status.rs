@@ -1,0 +1,157 @@
+//! `kvorum snapshot status`: verifies a backup and prints a summary.
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kvorum_disk::RealDisk;
+use kvorum_etcd_data::{DataError, EtcdData};
+use kvorum_machine::{BackupChain, BackupCheck, BackupError, BackupSummary};
+use serde_json::json;
+
+use super::files::BackupFiles;
+use crate::config::SnapshotOutput;
+use crate::config::version::VERSIONS;
+use crate::member::etcd_data;
+
+const HEADINGS: [&str; 5] = ["hash", "revision", "total keys", "total size", "version"];
+
+pub(super) fn run(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> Result<(), String> {
+    let status = match others.is_empty() && etcd_data::is_database(&RealDisk::new(), path) {
+        true => status_of_etcd(path).map_err(|error| error.to_string())?,
+        false => {
+            let BackupSummary { hash, revision, change_count, bytes, .. } =
+                verified(&[others, &[path.to_owned()]].concat())?;
+            let version = VERSIONS.storage.to_owned();
+            Status { hash, revision, key_count: change_count, bytes, version }
+        }
+    };
+    // A write error means that the reader has closed the pipe, which is fine.
+    let _ = io::stdout().write_all(shown(&status, output).as_bytes());
+    Ok(())
+}
+
+/// The figures of a backup that etcdutl shows.
+struct Status {
+    hash: u32,
+    revision: i64,
+    /// Live keys in etcd's format, and all changes to keys in kvorum's.
+    key_count: u64,
+    bytes: u64,
+    version: String,
+}
+
+fn status_of_etcd(path: &Path) -> Result<Status, DataError> {
+    let data = EtcdData::open(Arc::new(RealDisk::new()), path, None)?;
+    let ((hash, key_count), version) = (data.hash_of_file()?, data.version()?);
+    Ok(Status { hash, revision: data.revision(), key_count, bytes: data.bytes(), version })
+}
+
+fn verified(given: &[PathBuf]) -> Result<BackupSummary, String> {
+    let disk = RealDisk::new();
+    let files = BackupFiles::find(&disk, given)?;
+    // Standard output is etcdutl's, for scripts.
+    let all = files.all();
+    for (base, increment) in all.iter().zip(all.iter().skip(1)) {
+        eprintln!("{} is an increment of {}", increment.display(), base.display());
+    }
+    let verify = |check| BackupChain::verify(&disk, &files.earlier, &files.last, check);
+    let file = match verify(BackupCheck::Digest) {
+        // As in etcdutl, a file copied from a data directory, which has no digest, is accepted too.
+        Err(BackupError::NoDigest) => verify(BackupCheck::NoDigest),
+        verified => verified,
+    };
+    Ok(file.map_err(|error| error.to_string())?.summary())
+}
+
+fn shown(status: &Status, output: SnapshotOutput) -> String {
+    let Status { hash, revision, key_count, bytes, version } = status;
+    let row = [
+        format!("{hash:x}"),
+        revision.to_string(),
+        key_count.to_string(),
+        human(*bytes),
+        version.clone(),
+    ];
+    match output {
+        SnapshotOutput::Simple => format!("{}\n", row.join(", ")),
+        SnapshotOutput::Table => table(&HEADINGS, &row),
+        SnapshotOutput::Json => {
+            let shown = json!({
+                "hash": hash,
+                "revision": revision,
+                "totalKey": key_count,
+                "totalSize": bytes,
+                "version": version,
+            });
+            format!("{shown}\n")
+        }
+        SnapshotOutput::Fields => format!(
+            "\"Hash\" : {hash}\n\"Revision\" : {revision}\n\"Keys\" : {key_count}\n\"Size\" : {bytes}\n\
+             \"Version\" : {version}\n"
+        ),
+    }
+}
+
+/// One row below its headings, for people.
+pub(crate) fn table(headings: &[&str], row: &[String]) -> String {
+    let widths: Vec<usize> =
+        headings.iter().zip(row).map(|(heading, cell)| heading.len().max(cell.len())).collect();
+    let rule: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
+    let headings = headings.iter().zip(&widths);
+    let headings: String =
+        headings.map(|(heading, width)| format!("| {:^width$} ", heading.to_uppercase())).collect();
+    let cells: String =
+        row.iter().zip(&widths).map(|(cell, width)| format!("| {cell:>width$} ")).collect();
+    format!("{rule}+\n{headings}|\n{rule}+\n{cells}|\n{rule}+\n")
+}
+
+/// A size in etcdutl's format: two digits, and units of 1,000.
+fn human(bytes: u64) -> String {
+    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
+    let (mut value, mut unit) = (bytes as f64, 0);
+    while value >= 1000.0 && unit + 1 < UNITS.len() {
+        value /= 1000.0;
+        unit += 1;
+    }
+    let name = UNITS.get(unit).copied().unwrap_or_default();
+    if bytes < 10 {
+        return format!("{bytes} {name}");
+    }
+    let rounded = (value * 10.0 + 0.5).floor() / 10.0;
+    if rounded < 10.0 { format!("{rounded:.1} {name}") } else { format!("{rounded:.0} {name}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status() -> Status {
+        let (hash, version) = (0x0dcb_7ac1, VERSIONS.storage.to_owned());
+        Status { hash, revision: 42, key_count: 41, bytes: 20_512, version }
+    }
+
+    #[test]
+    fn a_status_is_shown_in_etcdutls_formats() {
+        let of = |output| shown(&status(), output);
+        let version = VERSIONS.storage;
+        assert_eq!(of(SnapshotOutput::Simple), format!("dcb7ac1, 42, 41, 20 kB, {version}\n"));
+        let json: serde_json::Value = serde_json::from_str(&of(SnapshotOutput::Json)).unwrap();
+        assert_eq!(json["hash"], 0x0dcb_7ac1);
+        assert_eq!((&json["totalKey"], &json["totalSize"]), (&json!(41), &json!(20_512)));
+        assert!(
+            of(SnapshotOutput::Fields).starts_with("\"Hash\" : 231439041\n\"Revision\" : 42\n")
+        );
+        let table = of(SnapshotOutput::Table);
+        let lines: Vec<&str> = table.lines().collect();
+        assert_eq!(lines.len(), 5);
+        assert!(lines.iter().all(|line| line.len() == lines[0].len()), "{table}");
+        assert!(lines[1].contains("TOTAL KEYS") && lines[3].contains("20 kB"), "{table}");
+    }
+
+    #[test]
+    fn sizes_are_written_as_etcdutl_writes_them() {
+        let shown = [9, 10, 999, 1_000, 20_512, 999_949, 1_234_567].map(human);
+        assert_eq!(shown, ["9 B", "10 B", "999 B", "1.0 kB", "20 kB", "1000 kB", "1.2 MB"]);
+    }
+}

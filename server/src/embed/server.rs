@@ -1,0 +1,436 @@
+//! The handle to a running member.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::thread::{self, JoinHandle};
+
+use kvorum_consensus::Status;
+use kvorum_peer::CoreMember;
+use tokio::sync::{oneshot, watch};
+
+use super::builder::Builder;
+use crate::member::error::{FatalError, StartError};
+use crate::member::lifecycle::{self, Started, Stop};
+use crate::member::spec::MemberSpec;
+use crate::tasks::corruption::CorruptionFigures;
+use crate::telemetry::metrics::MetricsError;
+
+/// Result of a member that has ended; `None` while it runs.
+type Outcome = Option<Result<(), FatalError>>;
+
+/// A member running in this process.
+///
+/// - Dropping it stops the member without notice to its cluster, joins all its threads and closes all its files. That
+///   blocks for as long as a disk write takes. [`Server::stop`] shuts down gracefully.
+/// - A thread that hangs in a disk call for several seconds is not waited for. It keeps the lock on the data directory
+///   for as long as it lives, so that nobody else writes there, and [`Server::wait`] returns an error.
+pub struct Server {
+    started: Started,
+    thread: CoreThread,
+}
+
+/// # One of several members
+///
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
+///
+/// use kvorum_server::Server;
+/// use kvorum_server::config::{ClusterState, InitialCluster, ServerUrl};
+///
+/// let peer = |host: &str| (format!("db-{host}"), vec![ServerUrl::http(host, 2380)]);
+/// let server = Server::builder()
+///     .name("db-10.0.0.1")
+///     .data_dir("/var/lib/app")
+///     .wal_dir("/var/lib/app-log")
+///     .listen_client_urls(vec![ServerUrl::http("10.0.0.1", 2379)])
+///     .advertise_client_urls(vec![ServerUrl::http("db.example.org", 2379)])
+///     .listen_metrics_urls(vec![ServerUrl::http("127.0.0.1", 2381)])
+///     .listen_peer_urls(vec![ServerUrl::http("10.0.0.1", 2380)])
+///     .advertise_peer_urls(vec![ServerUrl::http("10.0.0.1", 2380)])
+///     .peer_local_address([10, 0, 0, 1].into())
+///     .initial_cluster(InitialCluster::new(["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(peer)))
+///     .initial_cluster_state(ClusterState::New)
+///     .initial_cluster_token("app")
+///     .heartbeat_interval(Duration::from_millis(100))
+///     .election_timeout(Duration::from_secs(1))
+///     .pre_vote(true)
+///     .start()
+///     .await?;
+/// server.ready().await?;
+/// println!("members connect to {:?}", server.peer_urls());
+/// println!("metrics are at {:?}, plain HTTP at {:?}", server.metrics_urls(), server.http_urls());
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Limits and upkeep
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use kvorum_server::Server;
+/// use kvorum_server::config::{
+///     AutoCompaction, CorruptionChecks, Limits, MembershipRules, Profile, SlowRequests,
+/// };
+///
+/// let [second, hour] = [1, 60 * 60].map(Duration::from_secs);
+/// let mut slow = SlowRequests::default();
+/// slow.call = second;
+/// let builder = Server::builder()
+///     .data_dir("/var/lib/app")
+///     .profile(Profile::Small)
+///     .limits(Limits { max_txn_ops: 1024, ..Default::default() })
+///     .connections_max(1000)
+///     .client_threads(2)
+///     .quota_backend_bytes(Some(8 << 30))
+///     .auto_disarm()
+///     .memory_settings(kvorum_heap::Settings { soft_limit_bytes: Some(1 << 30), ..Default::default() })
+///     .auto_compaction(AutoCompaction::Periodic(hour))
+///     .compaction_steps(1000, Duration::from_millis(10))
+///     .checkpoint_bytes(256 << 20)
+///     .snapshot_catchup_entries(10_000)
+///     .peer_append_compression_bytes(4096)
+///     .backup_rate_min(1 << 20, 30 * second)
+///     .corruption_checks(CorruptionChecks { interval: Some(hour), ..Default::default() })
+///     .lease_checkpoint_interval(60 * second)
+///     .watch_progress_notify_interval(60 * second)
+///     .membership_rules(MembershipRules { auto_promote: true, ..Default::default() })
+///     .slow_requests(slow);
+/// ```
+///
+/// # Certificates, users and connections
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use kvorum_server::Server;
+/// use kvorum_server::config::{
+///     AuditOptions, AuthOptions, KeepAlive, KeyPair, SrvDiscovery, TlsSettings, TraceOptions,
+/// };
+///
+/// let tls = |name: &str| TlsSettings {
+///     certificate: Some(KeyPair::new(format!("{name}.pem"), format!("{name}-key.pem"))),
+///     trusted_ca: Some("ca.pem".into()),
+///     ..Default::default()
+/// };
+/// let mut pings = KeepAlive::default();
+/// pings.client_interval_min = Duration::from_secs(10);
+/// let builder = Server::builder()
+///     .data_dir("/var/lib/app")
+///     .client_tls(tls("server"))
+///     .peer_tls(tls("peer"))
+///     .auth_options(AuthOptions::default())
+///     .audit_log(AuditOptions::new("/var/log/app/audit.log"))
+///     .traces(TraceOptions::default())
+///     .keep_alive(pings)
+///     .reuse_port()
+///     .busy_poll()
+///     .discovery(SrvDiscovery::new("db.example.org"));
+/// ```
+///
+/// # Within another program
+///
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::net::TcpListener;
+/// use std::time::Instant;
+///
+/// use kvorum_server::Server;
+///
+/// let begun = Instant::now();
+/// let server = Server::builder()
+///     .in_memory()
+///     .backend(kvorum_machine::BackendKind::Memory)
+///     .client_listeners(vec![TcpListener::bind("127.0.0.1:0")?])
+///     .peer_listeners(vec![TcpListener::bind("127.0.0.1:0")?])
+///     .clock(move || begun.elapsed())
+///     .logs_to(tracing_subscriber::fmt().with_writer(std::io::stderr).finish())
+///     .thread_name_prefix("app-db-")
+///     .wal_options(kvorum_wal::Options { segment_bytes: 8 << 20, ..Default::default() })
+///     .store_options(kvorum_mvcc::Options { block_cache_bytes: 1 << 20, ..Default::default() })
+///     .start()
+///     .await?;
+/// println!("{} watchers", server.watch_figures().watchers);
+/// println!("{:?}", server.corruption_figures());
+/// // Several members end at the same time if all of them are told first.
+/// server.begin_stop();
+/// server.wait().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # The command line of `kvorum`
+///
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// use kvorum_server::Builder;
+/// use kvorum_server::config::{Command, read};
+///
+/// let flags = ["--data-dir", "/var/lib/app"].map(Into::into);
+/// if let Command::Serve(options) = read(flags, std::env::vars_os())?.command {
+///     // If the data are those of an etcd, they are converted, and the original stays beside them.
+///     let server = Builder::from_options(*options).import_etcd_data().start().await;
+///     if server.err().is_some_and(|error| error.is_removed()) {
+///         println!("the cluster has removed this member");
+///     }
+/// }
+///
+/// // The one member that is left of a cluster goes on alone.
+/// let last = Builder::from_options(options()?).force_new_cluster();
+/// // Nothing protects this data from a loss of power.
+/// let quick = Builder::from_config(options()?.config).unsafe_no_fsync();
+/// # Ok(())
+/// # }
+/// # fn options() -> Result<kvorum_server::config::MemberOptions, Box<dyn std::error::Error>> {
+/// #     Err("this example has no command line".into())
+/// # }
+/// ```
+impl Builder {
+    /// Starts the member. Returns once it answers on its sockets, which may be before a leader is known:
+    /// [`Server::ready`] waits for that.
+    pub async fn start(self) -> Result<Server, StartError> {
+        if !self.is_data_dir_set {
+            return Err(StartError::NoDataDir);
+        }
+        Server::run(self.spec).await
+    }
+}
+
+impl Server {
+    /// A builder with default settings.
+    pub fn builder() -> Builder {
+        Builder::new()
+    }
+
+    async fn run(spec: MemberSpec) -> Result<Server, StartError> {
+        let (started, has_started) = oneshot::channel();
+        let (stop, stop_asked) = watch::channel(Stop::No);
+        let (ended, outcome) = watch::channel(None);
+        let name = format!("{}core", spec.thread_name_prefix);
+        let logs = spec.logs.clone();
+        let run = move || {
+            let _logs = logs.on_thread();
+            let run = AssertUnwindSafe(|| lifecycle::run(spec, started, stop_asked));
+            let result = catch_unwind(run).unwrap_or_else(|panic| Err(panicked(&*panic)));
+            ended.send_replace(Some(result));
+        };
+        let thread = thread::Builder::new().name(name).spawn(run);
+        let thread = thread.map_err(StartError::Thread)?;
+        // From here on, dropping this future also drops the thread handle, which stops and joins the thread.
+        let thread = CoreThread { stop, outcome, thread: Some(thread) };
+        let started = has_started.await.map_err(|_| StartError::Panicked)??;
+        Ok(Server { started, thread })
+    }
+
+    /// The URLs that clients are served on.
+    pub fn endpoints(&self) -> &[String] {
+        &self.started.endpoints
+    }
+
+    /// The URLs that serve HTTP without gRPC.
+    pub fn http_urls(&self) -> &[String] {
+        &self.started.http_urls
+    }
+
+    /// The extra URLs that serve only metrics and health.
+    pub fn metrics_urls(&self) -> &[String] {
+        &self.started.metrics_urls
+    }
+
+    /// The URLs that peers are accepted on.
+    pub fn peer_urls(&self) -> &[String] {
+        &self.started.peer_urls
+    }
+
+    /// The member's current Raft status.
+    pub fn status(&self) -> Status {
+        self.started.member.status()
+    }
+
+    /// Statistics of the member's watchers.
+    pub fn watch_figures(&self) -> kvorum_watch::HubFigures {
+        self.started.hub.figures()
+    }
+
+    /// Number of successful corruption checks.
+    pub fn corruption_figures(&self) -> CorruptionFigures {
+        self.started.checks_done.figures()
+    }
+
+    /// The member's metrics in Prometheus text format, as `/metrics` on its client port shows them. Each member has its
+    /// own, and none are registered for the whole process.
+    pub async fn metrics(&self) -> Result<String, MetricsError> {
+        let page = self.started.pages.page().await?;
+        Ok(String::from_utf8_lossy(&page.plain).into_owned())
+    }
+
+    /// Returns once the core thread has run a task, which proves that it does not hang.
+    pub(crate) async fn respond(&self) {
+        // The task fails only if the member has ended.
+        let _ = self.started.core.spawn(async {}).await;
+    }
+
+    /// The runtime of the core thread.
+    pub(crate) fn core(&self) -> &tokio::runtime::Handle {
+        &self.started.core
+    }
+
+    /// The consensus member itself, for operations that no client request offers.
+    pub fn member(&self) -> &CoreMember {
+        &self.started.member
+    }
+
+    /// Waits until the member follows a leader, has caught up, and has published its name and client URLs.
+    pub async fn ready(&self) -> Result<(), FatalError> {
+        let mut ready = self.started.ready.clone();
+        tokio::select! {
+            Ok(_) = ready.wait_for(|is_ready| *is_ready) => Ok(()),
+            ended = self.wait() => ended,
+        }
+    }
+
+    /// Waits until the member has ended. Returns an error if it failed, or if its shutdown went wrong.
+    pub async fn wait(&self) -> Result<(), FatalError> {
+        let mut outcome = self.thread.outcome.clone();
+        match outcome.wait_for(Option::is_some).await {
+            Ok(outcome) => outcome.clone().unwrap_or(Ok(())),
+            Err(_) => Err(FatalError::Panicked),
+        }
+    }
+
+    /// Begins to stop the member at once, without notice to its cluster. [`Server::wait`] waits for its end, and so does
+    /// dropping the handle. With several members, their shutdowns run at the same time.
+    pub fn begin_stop(&self) {
+        self.thread.stop.send_replace(Stop::Now);
+    }
+
+    /// Transfers the leadership, lets open requests finish, and stops the member. When this returns, all threads are
+    /// joined and all files closed, except for those of a hanging thread, which is an error. A sync that fails at the
+    /// very end is an error too.
+    pub async fn stop(self) -> Result<(), FatalError> {
+        self.thread.stop.send_if_modified(|stop| {
+            let is_new = *stop == Stop::No;
+            if is_new {
+                *stop = Stop::Gracefully;
+            }
+            is_new
+        });
+        self.wait().await
+    }
+}
+
+/// Controls for tests that run members in their own process.
+impl Server {
+    /// Holds the member's threads still until [`Server::resume`], as SIGSTOP does with a process: its sockets stay open,
+    /// and nobody gets an answer.
+    #[doc(hidden)]
+    pub fn pause(&self) {
+        self.started.pause.hold_threads();
+    }
+
+    /// Undoes [`Server::pause`]. Dropping the member does so too.
+    #[doc(hidden)]
+    pub fn resume(&self) {
+        self.started.pause.release_threads();
+    }
+}
+
+fn panicked(panic: &(dyn Any + Send)) -> FatalError {
+    let message = panic
+        .downcast_ref::<&str>()
+        .copied()
+        .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("no message");
+    tracing::error!(
+        message,
+        "the core thread panicked, stopping this member: this is a bug, please report it"
+    );
+    FatalError::Panicked
+}
+
+/// The core thread of a member. Dropping it stops the member at once and joins the thread.
+struct CoreThread {
+    stop: watch::Sender<Stop>,
+    outcome: watch::Receiver<Outcome>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Drop for CoreThread {
+    fn drop(&mut self) {
+        self.stop.send_replace(Stop::Now);
+        if let Some(thread) = self.thread.take() {
+            // A panic has been caught already and is stored in `outcome`.
+            let _ = thread.join();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener};
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::Duration;
+
+    use super::*;
+    use crate::config::{
+        InitialCluster, KeepAlive, MemberConfig, ServerUrl, SlowRequests, SrvDiscovery,
+        TraceOptions,
+    };
+
+    async fn member() -> Server {
+        let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let (client, peer) = (listen(), listen());
+        let url = ServerUrl::http("127.0.0.1", peer.local_addr().unwrap().port());
+        let builder = Server::builder()
+            .name("one")
+            .in_memory()
+            .client_listeners(vec![client])
+            .peer_listeners(vec![peer])
+            .initial_cluster(InitialCluster::new(vec![("one".to_owned(), vec![url])]));
+        let server = builder.start().await.unwrap();
+        server.ready().await.unwrap();
+        server
+    }
+
+    #[test]
+    fn settings_of_connections_and_telemetry_reach_the_model() {
+        let second = Duration::from_secs(1);
+        let keep_alive = KeepAlive { client_interval_min: second, pings: None };
+        let slow_requests = SlowRequests { apply: second, call: second };
+        let (records, traces) = (SrvDiscovery::new("example.org"), TraceOptions::default());
+        let builder = Server::builder()
+            .keep_alive(keep_alive)
+            .reuse_port()
+            .busy_poll()
+            .slow_requests(slow_requests)
+            .discovery(records.clone())
+            .peer_local_address(Ipv4Addr::LOCALHOST.into())
+            .traces(traces.clone());
+        let mut expected = MemberConfig::default();
+        expected.network.keep_alive = keep_alive;
+        expected.network.reuse_port = true;
+        expected.network.peer_local_address = Some(Ipv4Addr::LOCALHOST.into());
+        expected.resources.busy_poll = Some(true);
+        expected.bootstrap.discovery = Some(records);
+        expected.telemetry.slow_requests = slow_requests;
+        expected.telemetry.traces = Some(traces);
+        assert_eq!(builder.spec.config, expected);
+    }
+
+    #[tokio::test]
+    async fn a_panic_of_the_watch_hub_stops_the_member() {
+        let server = member().await;
+        let hub = server.started.hub.clone();
+        let other = hub.open(Arc::new(|| {})).unwrap();
+        let panics = AtomicBool::new(true);
+        let wake = move || assert!(!panics.swap(false, Ordering::SeqCst), "by the test");
+        let stream = hub.open(Arc::new(wake)).unwrap();
+        // The hub wakes the stream within its own step when it answers this request.
+        stream.create(kvorum_watch::Create::default());
+        let ended = server.wait().await.unwrap_err();
+        assert!(ended.to_string().contains("the worker `kv-watch` panicked"), "{ended}");
+        assert_eq!(other.ended(), Some(kvorum_watch::Ended::Stopped));
+    }
+}

@@ -1,0 +1,7 @@
+//! Limits on what a member uses: memory, the quota and free disk space. [`alerts`] reports those that clients reach.
+//!
+//! It may use `config`.
+
+pub(crate) mod alerts;
+pub(crate) mod memory;
+pub(crate) mod space;

@@ -1,0 +1,63 @@
+//! A member's directories, and the locks that keep other processes out of them.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_disk::{Disk, DiskLock, LockError};
+use tokio::time::{Instant, sleep};
+
+use super::error::StartError;
+use crate::config::MemberConfig;
+use crate::limits::space::Disks;
+
+/// Time to wait for a lock that another process holds, and the interval between attempts.
+const LOCK_TIME_MAX: Duration = Duration::from_secs(1);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The directories of a member.
+pub(crate) struct Dirs {
+    pub(crate) data: PathBuf,
+    pub(crate) member: PathBuf,
+    pub(crate) wal: PathBuf,
+}
+
+impl Dirs {
+    /// The disks that hold these directories.
+    pub(crate) fn disks(&self, disk: Arc<dyn Disk>, segment_bytes: u64) -> Disks {
+        Disks { disk, dirs: vec![self.member.clone(), self.wal.clone()], segment_bytes }
+    }
+
+    pub(crate) fn of(config: &MemberConfig) -> Dirs {
+        let member = config.storage.data_dir.join("member");
+        let wal = config.storage.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
+        Dirs { data: config.storage.data_dir.clone(), member, wal }
+    }
+
+    /// Locks the data directory, and the log directory if it lies elsewhere.
+    pub(crate) async fn lock(&self, disk: &dyn Disk) -> Result<Vec<Box<dyn DiskLock>>, StartError> {
+        let mut locks = vec![lock(disk, &self.data.join("LOCK")).await?];
+        if !self.wal.starts_with(&self.data) {
+            // The lock file stands beside the log's directory, which holds only the log's own files.
+            locks.push(lock(disk, &self.wal.with_added_extension("LOCK")).await?);
+        }
+        Ok(locks)
+    }
+}
+
+/// Takes a lock, retrying for [`LOCK_TIME_MAX`]. It may still be held for a moment by a member that is stopping, or by
+/// a child that this process has just forked and that has not started its own program yet.
+async fn lock(disk: &dyn Disk, file: &Path) -> Result<Box<dyn DiskLock>, StartError> {
+    let dir = file.parent().unwrap_or(file);
+    disk.create_dir_all(dir)
+        .map_err(|source| StartError::DataDir { path: dir.to_owned(), source })?;
+    let deadline = Instant::now() + LOCK_TIME_MAX;
+    loop {
+        match disk.lock(file) {
+            Err(LockError::Held { .. }) if Instant::now() < deadline => {
+                sleep(LOCK_RETRY_INTERVAL).await;
+            }
+            taken => return Ok(taken?),
+        }
+    }
+}

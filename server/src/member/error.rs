@@ -1,0 +1,91 @@
+//! Errors of a member's start, and errors that stop a running member.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::join::JoinError;
+use crate::config::ConfigError;
+use crate::net::error::ListenError;
+
+/// Error of a start. Nothing of the member is left running.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The configuration contradicts itself.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// No data directory was given.
+    #[error("no data directory is set: call data_dir or in_memory")]
+    NoDataDir,
+    /// The data directory cannot be used, or could not be created.
+    #[error("cannot use {path}: {source}")]
+    DataDir {
+        /// The directory.
+        path: PathBuf,
+        /// The I/O error.
+        source: io::Error,
+    },
+    /// Another process uses the data directory.
+    #[error(transparent)]
+    Locked(#[from] kvorum_disk::LockError),
+    /// A socket could not be opened.
+    #[error("cannot listen on {url}: {source}")]
+    Listen {
+        /// The URL to listen on.
+        url: String,
+        /// The I/O error.
+        source: io::Error,
+    },
+    /// The member cannot join the running cluster.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    /// The log or the state could not be opened.
+    #[error(transparent)]
+    Member(#[from] kvorum_consensus::StartError),
+    /// This member's data differs from other members' data.
+    #[error("found data inconsistency with peers: {others}")]
+    Corrupt {
+        /// The ids of the members that hold different data.
+        others: String,
+    },
+    /// The memory settings are invalid or cannot be read.
+    #[error(transparent)]
+    Memory(#[from] crate::limits::memory::MemoryError),
+    /// A thread or a runtime could not be started.
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
+    /// The member panicked during its start, which is a bug.
+    #[error("the member panicked while it started")]
+    Panicked,
+}
+
+impl From<ListenError> for StartError {
+    fn from(ListenError { url, source }: ListenError) -> StartError {
+        StartError::Listen { url, source }
+    }
+}
+
+/// Error that stopped a running member. Writes acknowledged before it are safe; none is acknowledged after it.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum FatalError {
+    /// The member's data, log or consensus engine failed.
+    #[error(transparent)]
+    Member(#[from] kvorum_consensus::FatalError),
+    /// The member's core thread panicked, which is a bug.
+    #[error("the member's core thread panicked")]
+    Panicked,
+}
+
+impl FatalError {
+    /// True when the member stopped because it was removed from the cluster. Nothing is wrong with it, but it cannot
+    /// rejoin under its id.
+    pub fn is_removed(&self) -> bool {
+        matches!(self, FatalError::Member(kvorum_consensus::FatalError::Removed))
+    }
+}
+
+impl StartError {
+    /// True when the member does not start because it was removed from the cluster.
+    pub fn is_removed(&self) -> bool {
+        matches!(self, StartError::Member(kvorum_consensus::StartError::Removed))
+    }
+}

@@ -1,0 +1,374 @@
+//! A member that is started on an etcd's data directory.
+//!
+//! Without `--import-etcd-data` it refuses, and names the command that converts the data. A directory that
+//! `etcdutl snapshot restore` has just made needs no flag: no etcd has served from it, so none is replaced by accident.
+//!
+//! The data is converted within the directory, which may be a mount point:
+//!
+//! | step | `member` | `member.new` | `member.etcd` |
+//! |---|---|---|---|
+//! | before | etcd's | | |
+//! | converted | etcd's | complete | |
+//! | etcd's data set aside | | complete | etcd's |
+//! | done | kvorum's | | etcd's |
+//!
+//! A start that finds the third state goes on from there, with or without the flag. A restored log with a directory of its
+//! own is replaced in that state: `LOG` becomes `LOG.etcd`, and `LOG.kvorum-new` becomes `LOG`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kvorum_consensus::{Founding, InitialMember};
+use kvorum_disk::Disk;
+use kvorum_etcd_data::{EtcdData, ReadOptions, database_in, is_just_restored};
+use kvorum_types::MemberId;
+use tracing::{info, warn};
+
+use super::convert::{convert_with_log, marks, members_flag, open, shown};
+use super::members::{Difference, compare};
+use super::source::Source;
+use super::{MEMBER, NEW};
+use crate::config::{DEFAULT_TOKEN, InitialCluster, MemberConfig, ServerUrl, identity};
+
+/// The directory of the etcd's data after it was converted.
+const KEPT: &str = "member.etcd";
+
+/// The most originals of earlier restores beside one directory.
+const KEPT_COUNT_MAX: usize = 100;
+
+/// The reason why a member does not start on an etcd's data directory.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImportError {
+    /// The data directory belongs to an etcd.
+    #[error(
+        "{dir} is the data directory of an etcd. To convert it into a new directory: `{command}`{}",
+        if *.has_wal_dir { "" } else {
+            ". To convert it here, and keep the original beside it: start with --import-etcd-data"
+        }
+    )]
+    EtcdData {
+        /// True if the log has a directory of its own, so that the data cannot be converted in place.
+        has_wal_dir: bool,
+        /// The data directory.
+        dir: PathBuf,
+        /// The command that converts it.
+        command: String,
+    },
+    /// No data directory was chosen, and an etcd has left one under its own default name.
+    #[error(
+        "{0} is the data directory of an etcd: to convert it, start with --data-dir {0} --import-etcd-data; to begin an \
+         empty cluster, name another --data-dir"
+    )]
+    DefaultDir(PathBuf),
+    /// The directory for the log has that of an etcd.
+    #[error(
+        "{0} has the log of an etcd: name another --wal-dir, or convert its data with `kvorum migrate --from DIR \
+         --from-wal-dir {0} --data-dir NEW`"
+    )]
+    EtcdLog(PathBuf),
+    /// The original data could not be kept under its name.
+    #[error("{0} exists already: move it away, or remove it if it is no longer needed")]
+    KeptExists(PathBuf),
+    /// The log is in a directory of its own.
+    #[error(
+        "--import-etcd-data works without --wal-dir only: use `kvorum migrate --from {data_dir} --from-wal-dir \
+         {wal_dir} --data-dir NEW`"
+    )]
+    WalDir {
+        /// The data directory.
+        data_dir: PathBuf,
+        /// The directory of the log.
+        wal_dir: PathBuf,
+    },
+    /// The data has several members, and this one is not among them.
+    #[error(
+        "{0}: its members do not include the one that wrote it: start with --force-new-cluster"
+    )]
+    NotAMember(PathBuf),
+    /// Only the database names the members, and nothing confirms them.
+    #[error(
+        "{dir}: cannot read the members from etcd's snapshot and log ({cause}), and those in its database differ from \
+         --initial-cluster: start with --force-new-cluster, or with --initial-cluster {members} if those are right"
+    )]
+    UnconfirmedMembers {
+        /// The data directory.
+        dir: PathBuf,
+        /// The error of the snapshot or the log.
+        cause: String,
+        /// The members in the database, as a value of `--initial-cluster`.
+        members: String,
+    },
+    /// A learner has no place in the members of a new cluster.
+    #[error(
+        "{0}: member {1:?} is a learner: promote or remove it in etcd, or start with --force-new-cluster"
+    )]
+    Learner(PathBuf, String),
+    /// The data could not be read or converted.
+    #[error("cannot take over the data of an etcd: {0}")]
+    Failed(String),
+    /// A directory could not be read or renamed.
+    #[error("{path}: {source}")]
+    Io {
+        /// The directory.
+        path: PathBuf,
+        /// The I/O error.
+        source: io::Error,
+    },
+}
+
+/// Refuses directories that an etcd has left. Changes nothing in them, not even a lock.
+pub(crate) fn refuse(
+    config: &MemberConfig,
+    disk: &Arc<dyn Disk>,
+    wal_dir: &Path,
+) -> Result<(), ImportError> {
+    let dir = &config.storage.data_dir;
+    let io = |source| ImportError::Io { path: dir.clone(), source };
+    let has_database =
+        |dir: &Path| database_in(&**disk, dir).map(|found| found.is_some()).map_err(io);
+    if is_ours(&**disk, wal_dir) || is_interrupted(&**disk, dir).map_err(io)? {
+        return Ok(());
+    }
+    if has_database(dir)? {
+        if is_restored(&**disk, wal_dir) {
+            return Ok(());
+        }
+        let (dir, has_wal_dir) = (dir.clone(), config.storage.wal_dir.is_some());
+        return Err(ImportError::EtcdData { has_wal_dir, dir, command: migrate_command(config) });
+    }
+    let default = |suffix: &str| PathBuf::from(format!("{}.{suffix}", config.name));
+    let is_new = !disk.exists(&dir.join(MEMBER)).map_err(io)?;
+    if is_new && *dir == default("kvorum") && has_database(&default("etcd"))? {
+        return Err(ImportError::DefaultDir(default("etcd")));
+    }
+    // A log directory of its own that does not exist yet cannot be listed.
+    let names = disk.list(wal_dir).unwrap_or_default();
+    match names.iter().any(|name| is_log_of_etcd(name)) {
+        true => Err(ImportError::EtcdLog(wal_dir.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// True if a kvorum has used the log. Version 0.1.0 started on an etcd's data, with a log of its own beside etcd's.
+fn is_ours(disk: &dyn Disk, wal_dir: &Path) -> bool {
+    kvorum_wal::is_unused(disk, wal_dir).is_ok_and(|is_unused| !is_unused)
+}
+
+/// True if `etcdutl snapshot restore` has just written the log. One that cannot be read needs the flag, and the conversion
+/// then reports the error.
+fn is_restored(disk: &dyn Disk, wal_dir: &Path) -> bool {
+    is_just_restored(disk, wal_dir).unwrap_or(false)
+}
+
+/// True if a conversion has set etcd's data aside, and has not put its own in place.
+fn is_interrupted(disk: &dyn Disk, data_dir: &Path) -> io::Result<bool> {
+    let exists = |name: &str| match disk.exists(&data_dir.join(name)) {
+        // The lock of the data directory reports that it is a file.
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),
+        found => found,
+    };
+    Ok(exists(KEPT)? && exists(NEW)? && !exists(MEMBER)?)
+}
+
+/// True for the names of etcd's log files: two numbers of 16 hexadecimal digits.
+fn is_log_of_etcd(name: &str) -> bool {
+    let is_number =
+        |text: &str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let numbers = name.strip_suffix(".wal").and_then(|name| name.split_once('-'));
+    numbers.is_some_and(|(first, second)| is_number(first) && is_number(second))
+}
+
+/// The command that converts the data directory for a member with these settings. Without `--initial-cluster` it names no
+/// members: the command itself then asks for them, if the etcd had several.
+fn migrate_command(config: &MemberConfig) -> String {
+    let (name, initial_cluster) = (&config.name, &config.bootstrap.initial_cluster);
+    let own_urls = &config.network.initial_advertise_peer_urls;
+    let texts = |urls: &[ServerUrl]| -> Vec<String> {
+        urls.iter().map(|url| url.as_str().to_owned()).collect()
+    };
+    let mut command = format!("kvorum migrate --from {}", config.storage.data_dir.display());
+    if let Some(wal_dir) = &config.storage.wal_dir {
+        command += &format!(" --from-wal-dir {}", wal_dir.display());
+    }
+    command += " --data-dir NEW";
+    if name != "default" {
+        command += &format!(" --name {name}");
+    }
+    if *own_urls != [ServerUrl::http("localhost", 2380)] {
+        command += &format!(" --initial-advertise-peer-urls {}", texts(own_urls).join(","));
+    }
+    let has_members = initial_cluster.members().next().is_some();
+    if has_members && *initial_cluster != InitialCluster::of_one(name, own_urls.clone()) {
+        let members = initial_cluster.members().map(|(name, urls)| (name, texts(urls)));
+        command += &format!(" --initial-cluster {}", members_flag(members));
+    }
+    if config.bootstrap.initial_cluster_token != DEFAULT_TOKEN {
+        command += &format!(" --initial-cluster-token {}", config.bootstrap.initial_cluster_token);
+    }
+    command
+}
+
+/// Finishes an interrupted conversion, or converts the data directory of an etcd if the flag is set or it was just restored.
+/// Without the flag, [`refuse`] has looked at the directories before.
+pub(crate) fn take_over(
+    config: &MemberConfig,
+    disk: &Arc<dyn Disk>,
+    wal_dir: &Path,
+) -> Result<(), ImportError> {
+    let dir = &config.storage.data_dir;
+    let io = |source| ImportError::Io { path: dir.clone(), source };
+    let member_dir = dir.join(MEMBER);
+    let separate_log = (wal_dir != member_dir.join("wal")).then_some(wal_dir);
+    if is_interrupted(&**disk, dir).map_err(io)? {
+        info!(data_dir = %dir.display(), "finishing an interrupted conversion of etcd's data");
+        return put_in_place(&**disk, dir, separate_log).map_err(io);
+    }
+    let has_database = database_in(&**disk, dir).map_err(io)?.is_some();
+    if !has_database || is_ours(&**disk, wal_dir) {
+        return if config.bootstrap.import_etcd_data {
+            refuse(config, disk, wal_dir)
+        } else {
+            Ok(())
+        };
+    }
+    let is_restored = is_restored(&**disk, wal_dir);
+    if !config.bootstrap.import_etcd_data && !is_restored {
+        return refuse(config, disk, wal_dir);
+    }
+    if separate_log.is_some() && (!is_restored || wal_dir.starts_with(&member_dir)) {
+        return Err(ImportError::WalDir { data_dir: dir.clone(), wal_dir: wal_dir.to_owned() });
+    }
+    // A runbook may move a restored `member` into a directory that was converted before.
+    let kept = free_name(&**disk, &dir.join(KEPT)).map_err(io)?;
+    if !is_restored && kept != dir.join(KEPT) {
+        return Err(ImportError::KeptExists(dir.join(KEPT)));
+    }
+    info!(data_dir = %dir.display(), is_restored, "converting the data of an etcd");
+    let options = ReadOptions { log_dir: separate_log, ..ReadOptions::default() };
+    let (data, _guard) = open(disk.clone(), dir, &options).map_err(ImportError::Failed)?;
+    let founding = founding(config, &data)?;
+    let (source, new_log) = (Source(data), separate_log.map(new_log));
+    convert_with_log(disk, &source, dir, new_log.as_deref(), founding)
+        .map_err(|error| ImportError::Failed(shown(&error, dir)))?;
+    disk.rename(&member_dir, &kept).map_err(io)?;
+    put_in_place(&**disk, dir, separate_log).map_err(io)?;
+    report(&source.0, &kept);
+    Ok(())
+}
+
+/// The directory for the converted log, until it replaces `wal_dir`.
+fn new_log(wal_dir: &Path) -> PathBuf {
+    wal_dir.with_added_extension("kvorum-new")
+}
+
+/// Gives the converted directories their names. It may be repeated after an interruption.
+fn put_in_place(disk: &dyn Disk, data_dir: &Path, separate_log: Option<&Path>) -> io::Result<()> {
+    if let Some(log) = separate_log
+        && disk.exists(&new_log(log))?
+    {
+        if disk.exists(log)? {
+            disk.rename(log, &free_name(disk, &log.with_added_extension("etcd"))?)?;
+        }
+        disk.rename(&new_log(log), log)?;
+    }
+    disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
+}
+
+/// The path itself, or if that exists the first free one of `PATH.2`, `PATH.3` and so on.
+fn free_name(disk: &dyn Disk, path: &Path) -> io::Result<PathBuf> {
+    let numbered = (2..=KEPT_COUNT_MAX).map(|number| path.with_added_extension(number.to_string()));
+    for candidate in std::iter::once(path.to_owned()).chain(numbered) {
+        if !disk.exists(&candidate)? {
+            return Ok(candidate);
+        }
+    }
+    let text = format!("too many originals of earlier restores: remove {}.*", path.display());
+    Err(io::Error::new(io::ErrorKind::AlreadyExists, text))
+}
+
+fn report(data: &EtcdData, kept: &Path) {
+    info!(
+        revision = data.revision(),
+        compact_revision = data.compact_revision(),
+        leases = data.leases().len(),
+        original = %kept.display(),
+        "converted the data of an etcd"
+    );
+    if data.is_corrupt() {
+        warn!(
+            "the data has the alarm CORRUPT, so this cluster takes no writes: another one may have taken over from the etcd; \
+             if not, end the alarm with `kvorumctl alarm disarm`"
+        );
+    }
+}
+
+/// Warns if the members in the data are not those of `--initial-cluster`, and refuses them if they may be stale too.
+fn check_members(config: &MemberConfig, data: &EtcdData) -> Result<(), ImportError> {
+    let Some(Difference { only_in_data, only_in_flag }) =
+        compare(data, &config.bootstrap.initial_cluster)
+    else {
+        return Ok(());
+    };
+    if let Some(cause) = data.members_error() {
+        let members = data.members().values();
+        return Err(ImportError::UnconfirmedMembers {
+            dir: config.storage.data_dir.clone(),
+            cause: cause.to_string(),
+            members: members_flag(members.map(|one| (one.name.as_str(), one.peer_urls.clone()))),
+        });
+    }
+    warn!(
+        member = %config.name,
+        %only_in_data,
+        %only_in_flag,
+        "the members in etcd's data differ from --initial-cluster: using those of the data, as etcd does; remove any that \
+         is gone with `kvorumctl member remove`"
+    );
+    Ok(())
+}
+
+/// The members of the new cluster: those of the etcd's, or this one alone if the operator says so.
+fn founding(config: &MemberConfig, data: &EtcdData) -> Result<Founding, ImportError> {
+    let dir = || config.storage.data_dir.clone();
+    let own = data.member().unwrap_or_default();
+    if !config.bootstrap.force_new_cluster {
+        check_members(config, data)?;
+    }
+    let known = data.members().get(&own.0);
+    if known.is_none() && !config.bootstrap.force_new_cluster {
+        return Err(ImportError::NotAMember(dir()));
+    }
+    let alone = || {
+        let urls =
+            config.network.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned());
+        vec![InitialMember { id: own, name: config.name.clone(), peer_urls: urls.collect() }]
+    };
+    let members = match config.bootstrap.force_new_cluster {
+        true => alone(),
+        false => {
+            let all = data.members().values();
+            if let Some(learner) = all.clone().find(|member| member.is_learner) {
+                return Err(ImportError::Learner(dir(), learner.name.clone()));
+            }
+            all.map(|member| InitialMember {
+                id: MemberId(member.id),
+                name: member.name.clone(),
+                peer_urls: member.peer_urls.clone(),
+            })
+            .collect()
+        }
+    };
+    let ids: Vec<MemberId> = members.iter().map(|member| member.id).collect();
+    let mut marks = marks(data).map_err(ImportError::Failed)?;
+    if !config.bootstrap.force_new_cluster {
+        marks.push(data.members_fingerprint());
+    }
+    Ok(Founding {
+        cluster: identity::restored_cluster_id(identity::cluster_id(&ids), &marks),
+        member: own,
+        members,
+        bump_revision: 0,
+        mark_compacted: false,
+    })
+}

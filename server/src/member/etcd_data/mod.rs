@@ -1,0 +1,22 @@
+//! The data directory of an etcd: refused or converted when a member starts on it. `migration` converts by the same steps.
+//!
+//! The new member's files are written to `member.new` in its data directory and renamed to `member` once they are
+//! complete, so an interrupted conversion is simply started again. The data of the etcd is only read.
+
+mod convert;
+mod import;
+mod lock;
+mod members;
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use convert::{convert, marks, members_flag, open, shown};
+pub(crate) use import::{ImportError, refuse, take_over};
+pub(crate) use members::compare;
+pub(crate) use source::{Source, is_database};
+
+/// The directory of a member, in its data directory.
+pub(crate) const MEMBER: &str = "member";
+/// The new member's directory while it is written.
+pub(crate) const NEW: &str = "member.new";

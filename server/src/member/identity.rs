@@ -1,0 +1,110 @@
+//! The identity of a member when it starts: its flags and sockets, given to [`kvorum_consensus::identify`].
+
+use std::io;
+use std::net::IpAddr;
+
+use kvorum_consensus::{Discovery, Identity, IdentityError, InitialMember, identify};
+use kvorum_disk::Disk;
+use kvorum_peer::{PeerTls, discover_from};
+use kvorum_pool::BufferPool;
+use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
+
+use super::dirs::Dirs;
+use super::error::StartError;
+use super::join::{self, JoinError};
+use crate::config::{ClusterState, InitialCluster, MemberConfig};
+use crate::net::sockets::Sockets;
+
+/// Determines the identity: from the log if it is in use, from the configuration if the member creates a cluster, and from
+/// the other members if it joins one.
+pub(crate) async fn find(
+    config: &MemberConfig,
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    (sockets, tls, local_address): (&Sockets, &PeerTls, Option<IpAddr>),
+    pool: &BufferPool,
+) -> Result<Identity, StartError> {
+    let config = &with_bound_peers(config, &sockets.peer_urls);
+    let listed = ListedMembers { config, pool, tls, local_address };
+    let found = identify(disk, (&dirs.member, &dirs.wal), configured(config), &listed).await;
+    found.map_err(|error| match error {
+        IdentityError::Log(error) => kvorum_consensus::StartError::Log(error).into(),
+        IdentityError::List(error) => error,
+        IdentityError::NoAnswer(reasons) => {
+            JoinError::NoAnswer { reasons: reasons.join("; ") }.into()
+        }
+        IdentityError::Started(id) => JoinError::Started { id }.into(),
+    })
+}
+
+/// The members of `--initial-cluster`.
+struct ListedMembers<'a> {
+    config: &'a MemberConfig,
+    pool: &'a BufferPool,
+    tls: &'a PeerTls,
+    local_address: Option<IpAddr>,
+}
+
+impl Discovery for ListedMembers<'_> {
+    type Error = StartError;
+
+    fn check_list(&self) -> Result<(), StartError> {
+        Ok(self.config.check_bootstrap()?)
+    }
+
+    fn peer_urls(&self) -> Vec<String> {
+        let listed = self.config.bootstrap.initial_cluster.members();
+        let others = listed.filter(|(name, _)| *name != self.config.name);
+        others.flat_map(|(_, urls)| urls).map(ToString::to_string).collect()
+    }
+
+    async fn ask(&self, url: &str) -> io::Result<DiscoverReply> {
+        let url = url.parse().map_err(io::Error::other)?;
+        discover_from(self.local_address, &url, self.pool, self.tls).await
+    }
+
+    fn find_self<'a>(
+        &self,
+        members: &'a [DiscoveredMember],
+    ) -> Result<&'a DiscoveredMember, StartError> {
+        Ok(join::find_self(self.config, members)?)
+    }
+}
+
+/// The identity that the flags give to a member of a new cluster.
+fn configured(config: &MemberConfig) -> Identity {
+    let token = &config.bootstrap.initial_cluster_token;
+    let ids = config.bootstrap.initial_cluster.member_ids(token);
+    let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
+    let initial_members = config
+        .bootstrap
+        .initial_cluster
+        .members()
+        .map(|(name, urls)| InitialMember {
+            id: id_of(name),
+            name: name.to_owned(),
+            peer_urls: urls.iter().map(|url| url.as_str().to_owned()).collect(),
+        })
+        .collect();
+    Identity {
+        cluster: config.bootstrap.initial_cluster.cluster_id(token),
+        member: id_of(&config.name),
+        initial_members,
+        initialise: config.bootstrap.initial_cluster_state == ClusterState::New,
+    }
+}
+
+/// Fills in defaults of an embedding program: the bound peer addresses, and a cluster of this member only.
+fn with_bound_peers(config: &MemberConfig, bound: &[String]) -> MemberConfig {
+    let mut config = config.clone();
+    if config.network.initial_advertise_peer_urls.is_empty() {
+        config.network.initial_advertise_peer_urls =
+            bound.iter().filter_map(|url| url.parse().ok()).collect();
+        config.network.initial_advertise_peer_urls.sort();
+    }
+    if config.bootstrap.initial_cluster.members().next().is_none() {
+        let urls = config.network.initial_advertise_peer_urls.clone();
+        config.bootstrap.initial_cluster = InitialCluster::of_one(&config.name, urls);
+    }
+    config
+}

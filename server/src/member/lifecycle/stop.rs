@@ -1,0 +1,120 @@
+//! The shutdown of a member.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use kvorum_consensus::FatalError::Hung;
+use kvorum_consensus::TransferError;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::{Running, Stop};
+use crate::member::error::FatalError;
+use crate::member::workers::END_TIME_MAX;
+
+/// Time limit for transferring the leadership during a shutdown, at the default election timeout of 1 s or less.
+///
+/// It grows with a longer election timeout, as the outage does that a transfer avoids.
+const TRANSFER_TIME_MAX: Duration = Duration::from_millis(800);
+
+/// Time that open requests may continue during a shutdown.
+const DRAIN_TIME_MAX: Duration = Duration::from_millis(300);
+
+/// Further time for writes that are still pending then, while there is a leader. Their clients could not tell whether they
+/// were applied. It grows with the election timeout too.
+const WRITES_TIME_MAX: Duration = Duration::from_millis(600);
+
+/// Interval at which pending writes are counted meanwhile.
+const WRITES_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Time for requests still pending after that to receive their answer, `server stopped`.
+const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
+
+impl Running {
+    /// Waits until the member fails or is asked to stop, then shuts it down; only threads are left to join.
+    pub(super) async fn run_until_stopped(&mut self, mut stop: watch::Receiver<Stop>) {
+        tokio::select! {
+            // The member has logged it.
+            _ = self.member.fatal() => {}
+            () = stop_requested(&mut stop, Stop::Gracefully) => {
+                tokio::select! {
+                    () = self.transfer_and_drain(), if *stop.borrow() == Stop::Gracefully => {}
+                    () = stop_requested(&mut stop, Stop::Now) => {}
+                }
+            }
+        }
+        self.close();
+        self.member.shutdown().await;
+        let _ = timeout(ANSWER_TIME_MAX, self.ports.drained()).await;
+        self.ports.close_connections().await;
+        self.tasks.shutdown().await;
+        if let Some(exporter) = self.exporter.take() {
+            tokio::select! {
+                biased;
+                () = stop_requested(&mut stop, Stop::Now) => {}
+                () = exporter.flush() => {}
+            }
+        }
+    }
+
+    /// Stops accepting clients, and ends the watch streams, which would never end by themselves.
+    fn close(&self) {
+        self.ports.close();
+        self.watches.stop();
+    }
+
+    /// Joins the threads. The result is known only now: the last sync may fail, and a thread may hang.
+    pub(super) fn join_threads(self) -> Result<(), FatalError> {
+        let Running { tasks, ports, member, workers, metrics, .. } = self;
+        drop(tasks);
+        metrics.shut_down(END_TIME_MAX);
+        // A request may hang in the same disk call as a worker.
+        ports.shut_down(END_TIME_MAX);
+        if let Err(worker) = workers.join() {
+            member.fail(Hung { worker, time: END_TIME_MAX });
+        }
+        match member.fatal().now_or_never() {
+            Some(failure) => Err(failure.into()),
+            None => Ok(()),
+        }
+    }
+
+    async fn transfer_and_drain(&mut self) {
+        if self.member.status().is_leader {
+            let time_max = TRANSFER_TIME_MAX.mul_f64(self.time_scale);
+            match timeout(time_max, self.member.transfer_leadership(None)).await {
+                Ok(Ok(())) => info!("handed over the leadership"),
+                // A single voter has nobody to transfer to, and a member that lost the leadership has nothing to
+                // transfer.
+                Ok(Err(TransferError::BadTransferee | TransferError::NotLeader)) => {}
+                Ok(Err(error)) => {
+                    warn!(
+                        member = %self.member.status().id,
+                        %error,
+                        "cannot transfer the leadership, stopping anyway; the others elect a leader"
+                    );
+                }
+                Err(_) => {
+                    warn!(
+                        member = %self.member.status().id,
+                        "leadership transfer timed out, stopping anyway; the others elect a leader"
+                    );
+                }
+            }
+        }
+        self.close();
+        let _ = timeout(DRAIN_TIME_MAX, self.ports.drained()).await;
+        let writing = async {
+            while self.pending_writes.value() > 0 && self.member.status().leader.is_some() {
+                sleep(WRITES_INTERVAL).await;
+            }
+        };
+        let _ = timeout(WRITES_TIME_MAX.mul_f64(self.time_scale), writing).await;
+    }
+}
+
+async fn stop_requested(stop: &mut watch::Receiver<Stop>, at_least: Stop) {
+    // The sender is gone only if the `Server` handle is: then the member stops too.
+    let _ = stop.wait_for(|stop| *stop >= at_least).await;
+}

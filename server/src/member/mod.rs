@@ -1,0 +1,25 @@
+//! One member, from its [`spec`] to its end.
+//!
+//! | step | modules |
+//! |---|---|
+//! | lock the directories, and open the ports | [`dirs`], [`open_ports`] |
+//! | convert the data of an etcd | [`etcd_data`] |
+//! | bootstrap a cluster, or join one | [`srv_discovery`], [`identity`], [`join`] |
+//! | open the data, and start the threads | [`build`], [`workers`] |
+//!
+//! [`lifecycle`] takes these steps, and those of the shutdown.
+//!
+//! It may use `api`, `net`, `telemetry`, `tasks`, `limits` and `config`.
+
+mod build;
+pub(crate) mod dirs;
+pub(crate) mod error;
+pub(crate) mod etcd_data;
+mod identity;
+pub(crate) mod join;
+pub(crate) mod lifecycle;
+mod open_ports;
+pub(crate) mod pause;
+pub(crate) mod spec;
+mod srv_discovery;
+mod workers;

@@ -1,0 +1,82 @@
+//! All that a member starts from.
+
+use std::sync::Arc;
+
+use kvorum_consensus::{Clock, MinRate};
+use kvorum_disk::{Disk, RealDisk};
+use kvorum_heap::Heap;
+use kvorum_machine::BackendKind;
+use kvorum_peer::PeerCuts;
+
+use crate::api::host_services::HostServices;
+use crate::api::relay::Relay;
+use crate::config::{MemberConfig, Sizes};
+use crate::net::sockets::GivenSockets;
+use crate::telemetry::dispatch::Logs;
+use crate::telemetry::start_progress::StartProgress;
+
+/// The settings of a member, and what only a program can give it: sockets, a disk, a clock, services of its own.
+pub(crate) struct MemberSpec {
+    pub(crate) config: MemberConfig,
+    pub(crate) progress: Arc<StartProgress>,
+    pub(crate) sockets: GivenSockets,
+    /// `None`: the machine's disk.
+    pub(crate) disk: Option<Arc<dyn Disk>>,
+    pub(crate) backend: BackendKind,
+    pub(crate) wal: kvorum_wal::Options,
+    pub(crate) mvcc: kvorum_mvcc::Options,
+    pub(crate) checkpoint_bytes: u64,
+    /// Sizes without a setting of their own.
+    pub(crate) sizes: Sizes,
+    pub(crate) client_thread_count: usize,
+    pub(crate) thread_name_prefix: String,
+    pub(crate) connections_max: usize,
+    /// `None`: the machine's clock.
+    pub(crate) clock: Option<Clock>,
+    pub(crate) backup_rate: MinRate,
+    /// `None`: the member leaves the allocator alone.
+    pub(crate) heap: Option<Heap>,
+    pub(crate) services: HostServices,
+    pub(crate) logs: Logs,
+    /// Lets a test cut the member off from its peers.
+    pub(crate) cuts: Option<PeerCuts>,
+    pub(crate) relay: Arc<Relay>,
+}
+
+impl MemberSpec {
+    pub(crate) fn new(mut config: MemberConfig) -> MemberSpec {
+        let profile = config.resources.profile;
+        let sizes = profile.sizes(config.clients.limits.max_request_bytes);
+        config.resources.memory = profile.memory().overlaid(&config.resources.memory);
+        MemberSpec {
+            sockets: GivenSockets::default(),
+            disk: None,
+            backend: BackendKind::Files,
+            wal: sizes.wal(),
+            mvcc: sizes.store(&config.maintenance),
+            checkpoint_bytes: sizes.checkpoint_bytes,
+            client_thread_count: sizes.client_thread_count,
+            sizes,
+            thread_name_prefix: "kvorum-".to_owned(),
+            connections_max: usize::MAX,
+            clock: None,
+            backup_rate: MinRate::default(),
+            heap: None,
+            services: HostServices::default(),
+            logs: Logs::default(),
+            cuts: None,
+            relay: Arc::default(),
+            progress: Arc::default(),
+            config,
+        }
+    }
+
+    /// The disk the member reads and writes.
+    pub(crate) fn open_disk(&self) -> Arc<dyn Disk> {
+        match &self.disk {
+            Some(disk) => disk.clone(),
+            None if self.config.storage.unsafe_no_fsync => Arc::new(RealDisk::without_sync()),
+            None => Arc::new(RealDisk::new()),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The worker threads of a member.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use kvorum_consensus::Workers;
+use kvorum_disk::DiskLock;
+
+use crate::telemetry::dispatch::Logs;
+
+/// Time limit for threads to end after the member's shutdown. A thread that takes longer hangs in a disk call.
+pub(crate) const END_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The locks on the directories that the workers write to.
+type Locks = Arc<Vec<Box<dyn DiskLock>>>;
+
+/// One thread for each worker. A worker ends when its member has shut down.
+///
+/// - Dropping this waits for all threads, up to [`END_TIME_MAX`]; a thread that hangs is left behind.
+/// - The locks are held until the last thread has ended, even one that was left behind: it may still write.
+pub(crate) struct WorkerThreads {
+    threads: Vec<(&'static str, JoinHandle<()>)>,
+    /// Closed when all threads have ended.
+    running: Receiver<Infallible>,
+    _locks: Locks,
+}
+
+impl WorkerThreads {
+    /// Starts a thread for each worker. After an error, the threads already started keep running.
+    pub(crate) fn start(
+        workers: Workers,
+        prefix: &str,
+        logs: &Logs,
+        locks: Vec<Box<dyn DiskLock>>,
+    ) -> (WorkerThreads, io::Result<()>) {
+        let (locks, (runs, running)) = (Locks::new(locks), mpsc::sync_channel(0));
+        let threads = Vec::with_capacity(workers.all.len());
+        let mut started = WorkerThreads { threads, running, _locks: locks.clone() };
+        for worker in workers.all {
+            let builder = thread::Builder::new().name(format!("{prefix}{}", worker.name));
+            let (name, held) = (worker.name, (locks.clone(), runs.clone()));
+            let logs = logs.clone();
+            let run = move || {
+                let _logs = logs.on_thread();
+                worker.run();
+                // Drop in this order: once `running` is closed, the locks must be free.
+                let (locks, runs) = held;
+                drop(locks);
+                drop(runs);
+            };
+            match builder.spawn(run) {
+                Ok(thread) => started.threads.push((name, thread)),
+                Err(error) => return (started, Err(error)),
+            }
+        }
+        (started, Ok(()))
+    }
+
+    /// Waits until all threads have ended, or returns the name of a worker that hangs.
+    pub(crate) fn join(mut self) -> Result<(), &'static str> {
+        self.join_all()
+    }
+
+    fn join_all(&mut self) -> Result<(), &'static str> {
+        let waited = self.running.recv_timeout(END_TIME_MAX);
+        let have_all_ended = matches!(waited, Err(RecvTimeoutError::Disconnected));
+        let mut hangs = Ok(());
+        for (worker, thread) in self.threads.drain(..) {
+            if have_all_ended || thread.is_finished() {
+                // A worker's panic is caught in its step and stops the member, so there is nothing left to report here.
+                let _ = thread.join();
+            } else {
+                tracing::error!(
+                    worker,
+                    "thread hangs, most likely in a disk call: leaving it behind with the lock on the data directory; \
+                     check the disk, and kill this process before the member is started again"
+                );
+                hangs = Err(worker);
+            }
+        }
+        hangs
+    }
+}
+
+impl Drop for WorkerThreads {
+    fn drop(&mut self) {
+        if !self.threads.is_empty() {
+            let _ = self.join_all();
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Saves the data of a kvorum for an etcd that is to follow it.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use kvorum_disk::{Disk, DiskFile, OpenMode, RealDisk};
+use kvorum_etcd_data::{DatabaseWriter, EtcdData, EtcdState};
+use kvorum_types::Revision;
+use tokio::task::spawn_blocking;
+
+use super::guard;
+use crate::migration::live::error::{BackError, MigrateError, Result};
+use crate::migration::live::remote::Remote;
+use crate::migration::live::snapshot::receive;
+
+/// Number of bytes that are added to the digest at a time.
+const PIECE_BYTES: usize = 1024 * 1024;
+
+/// Saves a copy. Clients of the etcd that is restored from it cannot write until it has taken over.
+pub(super) async fn save(source: &Remote, file: &Path) -> Result<()> {
+    if file.exists() {
+        return Err(BackError::FileExists(file.to_owned()).into());
+    }
+    let part = file.with_added_extension("part");
+    receive(source, &part).await?;
+    let (from, to) = (part.clone(), file.to_owned());
+    let saved = spawn_blocking(move || close(&from, &to)).await;
+    let (revision, is_closed) = saved.map_err(|_| MigrateError::Stopped)??;
+    let file = file.display();
+    println!("saved revision {revision}; the kvorum goes on taking writes");
+    println!("next: etcdutl snapshot restore {file} --data-dir NEW ..., start etcd on it, and run");
+    println!("      kvorum migrate back --from {} --to URL", source.endpoints());
+    if !is_closed {
+        println!("keep clients away from the etcd until it takes over: it has users who may write");
+    }
+    Ok(())
+}
+
+/// Copies a backup, so that only one user may write to the etcd that is restored from it. One with users of its own stays
+/// as it is. Returns its revision, and true if it is closed.
+fn close(part: &Path, file: &Path) -> Result<(i64, bool)> {
+    let disk = Arc::new(RealDisk::new());
+    let data = EtcdData::open(disk.clone(), part, None).map_err(BackError::backup)?;
+    let io = MigrateError::of_file(file);
+    if data.auth().users().next().is_some() {
+        disk.open(part, OpenMode::Write).and_then(|part| part.sync_data()).map_err(io)?;
+        disk.rename(part, file).map_err(io)?;
+        return Ok((data.revision(), false));
+    }
+    let closed = part.with_added_extension("closed");
+    let etcd_state = EtcdState {
+        applied_index: data.applied_index(),
+        term: 1,
+        compact_revision: data.compact_revision(),
+        leases: data.leases().iter().map(|(id, lease)| (*id, *lease)).collect(),
+        voters: data.members().keys().copied().collect(),
+        auth: Arc::new(guard::closed(data.auth())),
+    };
+    let mut writer = DatabaseWriter::new(disk.open(&closed, OpenMode::Replace).map_err(io)?);
+    let mut last = 1;
+    for change in data.changes() {
+        let change = change.map_err(BackError::backup)?;
+        last = change.revision.main;
+        writer.push(change.revision, change.is_tombstone, &change.record).map_err(io)?;
+    }
+    if data.revision() > last.max(data.compact_revision()) {
+        // etcd takes its revision from the last record. Its own tools raise it by an empty one.
+        writer.push(Revision::new(data.revision(), 0), false, &[]).map_err(io)?;
+    }
+    let (written, bytes) = writer.finish(&etcd_state).map_err(io)?;
+    seal(&*written, bytes).map_err(io)?;
+    disk.rename(&closed, file).map_err(io)?;
+    disk.remove(part).map_err(io)?;
+    Ok((data.revision(), true))
+}
+
+/// Adds the digest that etcd's tools check.
+fn seal(file: &dyn DiskFile, bytes: u64) -> io::Result<()> {
+    let (mut digest, mut piece, mut covered) = (Context::new(&SHA256), vec![0; PIECE_BYTES], 0);
+    while covered < bytes {
+        let read = file.read_at(covered, &mut piece)?;
+        if read == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        digest.update(&piece[..read]);
+        covered += read as u64;
+    }
+    file.write_all_at(bytes, &[digest.finish().as_ref()])?;
+    file.sync_data()
+}

@@ -1,0 +1,119 @@
+//! Keeps clients from writing to the etcd before it takes over: authentication is enabled, with one user.
+//!
+//! The password is no secret. Before and after, everybody may write to this etcd, and this keeps away only clients that
+//! already know its address. A user that everybody knows lets an interrupted run go on.
+
+use std::fmt;
+
+use kvorum_auth::{Change, ROOT, Rules, Secret};
+use kvorum_client::{Error, EtcdError};
+use tonic::Code;
+
+use crate::api::relay::revision_request;
+use crate::config::SourceUser;
+use crate::migration::live::error::Result;
+use crate::migration::live::remote::Remote;
+
+/// The password of the user `root`, which etcd needs for authentication.
+const PASSWORD: &str = "kvorum migrate back";
+/// The least that bcrypt takes: there is nothing to protect.
+const HASH_COST: u32 = 4;
+
+/// Returns rules without users so that clients of the etcd that is restored with them cannot write.
+pub(super) fn closed(rules: &Rules) -> Rules {
+    let hash = bcrypt::hash_with_result(PASSWORD, HASH_COST).expect("password and cost are valid");
+    let password = Some(Secret::new(hash.format_for_version(bcrypt::Version::TwoA)));
+    let mut rules = rules.clone();
+    for change in [
+        Change::AddUser { name: ROOT.to_owned(), password },
+        Change::GrantRole { user: ROOT.to_owned(), role: ROOT.to_owned() },
+        Change::Enable,
+    ] {
+        rules.apply(change).expect("there are no users");
+    }
+    rules
+}
+
+/// The state of the guard.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Guard {
+    /// Only this program can write.
+    Closed,
+    /// Everybody can write.
+    Open,
+    /// The etcd has users of its own, whose clients can write.
+    OwnUsers,
+}
+
+impl Guard {
+    /// Finds the guard of an etcd, and changes nothing there. Returns it with the etcd as a user who may write.
+    pub(super) async fn find(etcd: &Remote) -> Result<(Guard, Remote)> {
+        let nobody = etcd.checked(etcd.client.on_behalf_of(None))?;
+        match nobody.range(revision_request(true)).await {
+            Err(Error::Etcd(EtcdError::UserEmpty)) => {}
+            read => return etcd.checked(read).map(|_| (Guard::Open, etcd.clone())),
+        }
+        let closed = etcd.as_user(Some(user()))?;
+        match closed.client.range(revision_request(true)).await {
+            // The second is the answer for a root without a password.
+            Err(error)
+                if error.etcd() == Some(EtcdError::AuthFailed) || error.code() == Code::Unknown =>
+            {
+                Ok((Guard::OwnUsers, etcd.clone()))
+            }
+            read => etcd.checked(read).map(|_| (Guard::Closed, closed)),
+        }
+    }
+
+    /// Closes an open etcd to all others, unless the kvorum has users, who are in the etcd as well.
+    pub(super) async fn close(self, source: &Remote, etcd: Remote) -> Result<(Guard, Remote)> {
+        if self != Guard::Open || !source.accounts().await?.users.is_empty() {
+            return Ok((self, etcd));
+        }
+        etcd.once(etcd.client.user_add(ROOT, PASSWORD).await, EtcdError::UserAlreadyExist)?;
+        etcd.checked(etcd.client.user_grant_role(ROOT, ROOT).await)?;
+        etcd.checked(etcd.client.auth_enable().await)?;
+        Ok((Guard::Closed, etcd.as_user(Some(user()))?))
+    }
+}
+
+impl fmt::Display for Guard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Guard::Closed => write!(
+                f,
+                "the etcd refuses clients until it has taken over; to give that up: etcdctl --user '{ROOT}:{PASSWORD}' auth disable"
+            ),
+            Guard::Open | Guard::OwnUsers => {
+                write!(
+                    f,
+                    "keep clients away from the etcd until it has taken over: they can write to it"
+                )
+            }
+        }
+    }
+}
+
+/// Returns an etcd as a user who may write there. Only one that `may_be_guarded` is asked.
+pub(in crate::migration::live) async fn sign_in(
+    etcd: &Remote,
+    may_be_guarded: bool,
+) -> Result<Remote> {
+    if may_be_guarded { Ok(Guard::find(etcd).await?.1) } else { Ok(etcd.clone()) }
+}
+
+/// Lets everybody write to the copy of a kvorum without users. With `is_unfinished`, an earlier attempt may have left the
+/// guard's user there.
+pub(in crate::migration::live) async fn open(etcd: &Remote, is_unfinished: bool) -> Result<()> {
+    match Guard::find(etcd).await? {
+        (Guard::Closed, closed) => drop(closed.checked(closed.client.auth_disable().await)?),
+        (Guard::Open, _) if is_unfinished => {}
+        (Guard::Open | Guard::OwnUsers, _) => return Ok(()),
+    }
+    etcd.once(etcd.client.user_delete(ROOT).await, EtcdError::UserNotFound)
+}
+
+/// The user who may write to a closed etcd.
+fn user() -> SourceUser {
+    SourceUser { name: ROOT.to_owned(), password: PASSWORD.to_owned() }
+}

@@ -1,0 +1,178 @@
+//! The beginning: a backup of the running etcd becomes the data directory of a new member.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use kvorum_client::{Error, SnapshotFormat};
+use kvorum_disk::{Disk, RealDisk};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tracing::info;
+
+use super::error::{MigrateError, Result};
+use super::origin;
+use super::remote::{Remote, WORK_TIME_MAX};
+use crate::api::relay::FOLLOWING;
+use crate::config::{ClusterState, FollowArguments, MemberConfig};
+use crate::member::dirs::Dirs;
+use crate::migration::first_copy::convert_followed;
+use crate::net::sockets::check_free;
+
+/// A backup of the etcd, in the new data directory until it is read.
+pub(super) const BACKUP: &str = "etcd-backup.db";
+/// The directory of the member once it is complete.
+const MEMBER: &str = "member";
+/// The directory of a member that starts again, until it is deleted.
+const FORGOTTEN: &str = "member.old";
+/// Files and directories that an interrupted run may leave.
+const LEFT: [&str; 7] =
+    [BACKUP, FORGOTTEN, "LOCK", "member.new", "migrate.sock", origin::FILE, origin::UNFINISHED];
+
+/// Interval between two messages about the progress.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Longest silence of the etcd during a backup.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Creates the data directory from a backup of the etcd, unless an earlier run has done so. A member that joins the cluster
+/// gets its data from there.
+pub(crate) async fn prepare(settings: &FollowArguments) -> Result<()> {
+    let config = &settings.member;
+    let data_dir = &config.storage.data_dir;
+    if data_dir.join(MEMBER).exists() && data_dir.join(origin::FILE).exists() {
+        return resume(config).await;
+    }
+    if config.bootstrap.initial_cluster_state == ClusterState::Existing {
+        return Ok(());
+    }
+    check(config)?;
+    // A large backup takes minutes, so what would stop the member after it is found before.
+    check_free(&settings.member).map_err(MigrateError::setup)?;
+    let source = Remote::new(&settings.source)?;
+    let cluster = source.cluster().await?;
+    if !source.corrupt_alarms().await?.is_empty() {
+        return Err(MigrateError::ForeignAlarm(source.endpoints()));
+    }
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(data_dir);
+    made.map_err(MigrateError::of_file(data_dir))?;
+    // A second process would write into the same backup. The member takes this lock again when it starts.
+    let _locks = Dirs::of(config).lock(&RealDisk::new()).await.map_err(MigrateError::setup)?;
+    if data_dir.join(MEMBER).exists() {
+        let dir = data_dir.display();
+        return Err(MigrateError::Setup(format!(
+            "{dir}: another process has just created a member here"
+        )));
+    }
+    delete(&data_dir.join(FORGOTTEN))?;
+    // Before there is a member, so that every member which follows has this record.
+    origin::record(data_dir, cluster)?;
+    let backup = data_dir.join(BACKUP);
+    receive(&source, &backup).await?;
+    info!("converting the backup");
+    let (file, config) = (backup.clone(), config.clone());
+    let converted = spawn_blocking(move || convert_followed(&file, &config, FOLLOWING)).await;
+    let revision = converted.map_err(MigrateError::setup)?.map_err(MigrateError::Setup)?;
+    fs::remove_file(&backup).map_err(MigrateError::of_file(&backup))?;
+    info!(revision, data_dir = %data_dir.display(), "converted the backup of the etcd");
+    Ok(())
+}
+
+/// Deletes what an earlier run has left.
+async fn resume(config: &MemberConfig) -> Result<()> {
+    let data_dir = &config.storage.data_dir;
+    let _locks = Dirs::of(config).lock(&RealDisk::new()).await.map_err(MigrateError::setup)?;
+    delete(&data_dir.join(FORGOTTEN))?;
+    let backup = data_dir.join(BACKUP);
+    match fs::remove_file(&backup) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(MigrateError::of_file(&backup)),
+    }
+}
+
+/// Deletes the data of the new member, so that [`prepare`] begins again.
+pub(crate) fn delete_member(settings: &FollowArguments) -> Result<()> {
+    let data_dir = &settings.member.storage.data_dir;
+    let (member, forgotten) = (data_dir.join(MEMBER), data_dir.join(FORGOTTEN));
+    delete(&forgotten)?;
+    // Half a member would start as an empty one if this process were killed now.
+    RealDisk::new().rename(&member, &forgotten).map_err(MigrateError::of_file(&member))?;
+    delete(&forgotten)
+}
+
+/// Deletes a directory, if it exists.
+fn delete(dir: &Path) -> Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(MigrateError::of_file(dir)),
+    }
+}
+
+/// Checks the settings and the directory of the first member.
+fn check(config: &MemberConfig) -> Result<()> {
+    let data_dir = &config.storage.data_dir;
+    if data_dir.join(MEMBER).exists() {
+        return Err(MigrateError::Setup(format!(
+            "{} belongs to a kvorum that follows no etcd: give `kvorum migrate` a new --data-dir, or start this member with \
+             `kvorum`",
+            data_dir.display()
+        )));
+    }
+    config.check_bootstrap().map_err(MigrateError::setup)?;
+    if config.storage.wal_dir.is_some() {
+        return Err(MigrateError::setup(
+            "the first member that follows an etcd keeps its log in --data-dir: leave out --wal-dir",
+        ));
+    }
+    if config.bootstrap.initial_cluster.members().count() != 1 {
+        return Err(MigrateError::setup(
+            "the first member follows the etcd alone: leave the others out of --initial-cluster, add them with `kvorumctl \
+             member add`, and start them with this command and --initial-cluster-state existing",
+        ));
+    }
+    let mut entries = match fs::read_dir(data_dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries.map_err(MigrateError::of_file(data_dir))?.flatten(),
+    };
+    match entries.all(|entry| LEFT.iter().any(|name| entry.file_name() == *name)) {
+        true => Ok(()),
+        false => Err(MigrateError::Setup(format!("data-dir {} is not empty", data_dir.display()))),
+    }
+}
+
+/// Receives a backup into a file.
+pub(super) async fn receive(source: &Remote, path: &Path) -> Result<()> {
+    let failed = MigrateError::of_file(path);
+    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let mut file = BufWriter::new(file.map_err(failed)?);
+    // A kvorum makes the whole backup first.
+    let opened = timeout(WORK_TIME_MAX, source.client.snapshot_in(SnapshotFormat::Etcd)).await;
+    let mut pieces = source.checked(opened.unwrap_or(Err(Error::DeadlineExceeded)))?;
+    let (begun, mut reported) = (Instant::now(), Instant::now());
+    let mut received_bytes = 0_u64;
+    loop {
+        let piece =
+            timeout(SILENCE_MAX, pieces.next()).await.unwrap_or(Err(Error::DeadlineExceeded));
+        let Some(piece) = source.checked(piece)? else { break };
+        file.write_all(&piece.bytes).map_err(failed)?;
+        received_bytes += piece.bytes.len() as u64;
+        if reported.elapsed() >= REPORT_INTERVAL {
+            reported = Instant::now();
+            report(received_bytes, piece.remaining_bytes, begun.elapsed());
+        }
+    }
+    file.flush().map_err(failed)?;
+    info!(mib = received_bytes >> 20, took = ?begun.elapsed(), "received a backup of the etcd");
+    Ok(())
+}
+
+fn report(received_bytes: u64, remaining_bytes: u64, elapsed: Duration) {
+    let left = elapsed.mul_f64(remaining_bytes as f64 / received_bytes.max(1) as f64);
+    info!(
+        mib = received_bytes >> 20,
+        mib_left = remaining_bytes >> 20,
+        seconds_left = left.as_secs(),
+        "receiving a backup of the etcd"
+    );
+}

@@ -1,0 +1,117 @@
+//! The etcd that a member knows: its checks before requests go there, and the polls of every member.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_peer::CoreMember;
+use kvorum_proto::api::mvccpb::KeyValue;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+use tracing::{debug, info};
+
+use super::error::{MigrateError, Result};
+use super::fence;
+use super::progress::ProgressTracker;
+use super::remote::Remote;
+use super::target::read_page;
+use crate::api::relay::{EVERY_KEY, Phase, Upstream, revision_request};
+
+/// Interval at which the etcd is asked for its revision and its users.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of polls between two messages in the log.
+const POLLS_PER_REPORT: u64 = 10;
+
+/// An etcd that the cluster follows, or is about to.
+pub(super) struct Source {
+    pub(super) remote: Remote,
+    /// The id of the etcd cluster. None on a member that has joined.
+    cluster: Option<u64>,
+    /// True if it was named by `kvorum migrate back`, and so may be guarded.
+    pub(super) is_way_back: bool,
+    /// Set once requests may go there.
+    poller: Option<JoinHandle<()>>,
+}
+
+impl Source {
+    pub(super) fn new(remote: Remote, cluster: Option<u64>, is_way_back: bool) -> Source {
+        Source { remote, cluster, is_way_back, poller: None }
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.poller.is_some()
+    }
+
+    /// Checks that `etcd`, which is this source as some user, is the cluster whose data the member has. Returns its id.
+    pub(super) async fn check(&self, etcd: &Remote, member: &CoreMember) -> Result<u64> {
+        let (endpoints, found) = (etcd.endpoints(), etcd.cluster().await?);
+        if let Some(followed) = self.cluster.filter(|followed| *followed != found) {
+            return Err(MigrateError::OtherCluster { endpoints, found, followed });
+        }
+        let own = member.status().cluster;
+        if etcd.corrupt_alarms().await?.into_iter().any(|alarm| !fence::is_of(own, alarm)) {
+            return Err(MigrateError::ForeignAlarm(endpoints));
+        }
+        // A member that has joined knows only by the data whether its leader follows the same etcd.
+        let own_revision = member.reader().store().revision();
+        let revision = own_revision.min(etcd.revision(true).await?);
+        let is_behind =
+            revision < own_revision && Phase::of(&member.reader().alarms()).is_following;
+        let ours = read_page(member.reader(), revision, EVERY_KEY).await?;
+        let differs = etcd.sample(revision).await?.zip(ours).is_some_and(|((_, theirs), ours)| {
+            let head = |kv: &KeyValue| (kv.key.clone(), kv.create_revision, kv.mod_revision);
+            let is_shorter = ours.is_last && ours.keys.len() < theirs.len();
+            is_shorter
+                || ours.keys.is_empty() != theirs.is_empty()
+                || theirs.iter().zip(&ours.keys).any(|(theirs, ours)| head(theirs) != head(ours))
+        });
+        if is_behind || differs {
+            Err(MigrateError::OtherData { endpoints, revision })
+        } else {
+            Ok(found)
+        }
+    }
+
+    /// Begins to poll the etcd, and returns it for requests.
+    pub(super) fn connect(
+        &mut self,
+        cluster: u64,
+        member: &CoreMember,
+        progress: &Arc<ProgressTracker>,
+    ) -> Arc<Upstream> {
+        let upstream = Arc::new(Upstream::new(&self.remote.client, cluster));
+        self.poller = Some(tokio::spawn(poll(upstream.clone(), member.clone(), progress.clone())));
+        upstream
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.poller.iter().for_each(JoinHandle::abort);
+    }
+}
+
+/// Reads the etcd's revision and its users, while the cluster follows it.
+async fn poll(upstream: Arc<Upstream>, member: CoreMember, progress: Arc<ProgressTracker>) {
+    let first = member.reader().store().revision();
+    for count in 0_u64.. {
+        let phase = Phase::of(&member.reader().alarms());
+        if phase.is_following && !phase.is_paused {
+            drop(upstream.refresh_rules().await);
+            let found = upstream.client.range(revision_request(true)).await;
+            let revision = member.reader().store().revision();
+            match found.map(|found| found.header.unwrap_or_default().revision) {
+                // Until a change has arrived, the etcd may have compacted those that are missing.
+                Ok(newest) if newest > revision && revision == first => {}
+                Ok(newest) => progress.record(newest, revision),
+                Err(error) => {
+                    debug!(%error, "cannot ask the etcd for its revision");
+                    progress.record_outage();
+                }
+            }
+            if count.is_multiple_of(POLLS_PER_REPORT) {
+                info!("{}", progress.current());
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,133 @@
+//! Makes the users and roles of this cluster those of the etcd. No watch shows them, and only a backup has the passwords.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use kvorum_auth::{Rules, User};
+use kvorum_disk::RealDisk;
+use kvorum_etcd_data::EtcdData;
+use kvorum_machine::level;
+use kvorum_proto::entry::auth_change::Change;
+use kvorum_proto::entry::{
+    AuthAddUser, AuthChange, AuthDisable, AuthEnable, AuthPermission, AuthUserRole, CommandKind,
+    RaiseLevel,
+};
+use prost::Message;
+use tokio::task::spawn_blocking;
+
+use super::commands::command;
+use super::control::Reporter;
+use super::error::{MigrateError, Result};
+use super::remote::Remote;
+use super::snapshot::{BACKUP, receive};
+use super::target::Target;
+use crate::api::relay::Accounts;
+
+/// Copies users, passwords, roles, and whether authentication is enabled. Returns the state of the etcd that was copied.
+pub(super) async fn copy(
+    etcd: &Remote,
+    target: &Target,
+    data_dir: &Path,
+    operator: &Reporter,
+) -> Result<Accounts> {
+    let accounts = etcd.accounts().await?;
+    let wanted = if accounts.users.is_empty() {
+        Arc::new(accounts.rules())
+    } else {
+        operator.report("reading the passwords from a backup of the etcd");
+        let rules = read_backup(etcd, &data_dir.join(BACKUP)).await?;
+        let is_older = accounts.state.revision.is_some_and(|revision| rules.revision() < revision);
+        if is_older || !Accounts::of(&rules).has_same_content(&accounts) {
+            return Err(MigrateError::UsersChanged);
+        }
+        rules
+    };
+    let auth = target.reader().auth();
+    let changes = differences(&auth.rules(), &wanted);
+    if changes.is_empty() {
+        return Ok(accounts);
+    }
+    operator.report("users or roles have changed since the first backup: copying them");
+    let level = level::of_command(CommandKind::Auth);
+    if target.reader().level() < level {
+        let raise = RaiseLevel { level, ..RaiseLevel::default() }.encode_to_vec().into();
+        let raised = target.member.propose(CommandKind::RaiseLevel, raise).await;
+        raised.map_err(|error| MigrateError::UsersNotCopied(error.to_string()))?;
+    }
+    let encode = |change| command(CommandKind::Auth, &AuthChange { change: Some(change) });
+    // One entry, so that no request finds authentication disabled in between.
+    target.execute(changes.into_iter().map(encode).collect()).await?;
+    match differences(&auth.rules(), &wanted).is_empty() {
+        true => Ok(accounts),
+        false => Err(MigrateError::UsersNotCopied("this cluster refuses some of them".to_owned())),
+    }
+}
+
+async fn read_backup(etcd: &Remote, path: &Path) -> Result<Arc<Rules>> {
+    let reading = async {
+        receive(etcd, path).await?;
+        let path = path.to_owned();
+        let open = move || {
+            EtcdData::open(Arc::new(RealDisk::new()), &path, None).map(|it| it.auth().clone())
+        };
+        let opened = spawn_blocking(open).await.map_err(|_| MigrateError::Stopped)?;
+        opened.map_err(|error| MigrateError::UsersNotCopied(error.to_string()))
+    };
+    let rules = reading.await;
+    // The next start deletes a file that is left.
+    drop(fs::remove_file(path));
+    rules
+}
+
+/// The changes that turn the rules `ours` into `wanted`. A user or role that differs is deleted and added again.
+fn differences(ours: &Rules, wanted: &Rules) -> Vec<Change> {
+    let sorted = |rules: &Rules, role: &str| {
+        let grants = rules.role(role)?.iter();
+        Some(
+            grants
+                .map(|it| (it.key.clone(), it.range_end.clone(), it.access.number()))
+                .collect::<BTreeSet<_>>(),
+        )
+    };
+    let roles = ours.roles().chain(wanted.roles()).map(|(name, _)| name);
+    let roles: BTreeSet<&str> =
+        roles.filter(|name| sorted(ours, name) != sorted(wanted, name)).collect();
+    let is_equal = |one: &User, other: &User| {
+        let keeps_roles = one.roles().iter().all(|role| !roles.contains(role.as_ref()));
+        keeps_roles && (one.password(), one.roles()) == (other.password(), other.roles())
+    };
+    let differs =
+        |name: &&str| !ours.user(name).zip(wanted.user(name)).is_some_and(|(a, b)| is_equal(a, b));
+    let users: BTreeSet<&str> =
+        ours.users().chain(wanted.users()).map(|(name, _)| name).filter(differs).collect();
+    if roles.is_empty() && users.is_empty() && ours.is_enabled() == wanted.is_enabled() {
+        return Vec::new();
+    }
+    let mut changes = vec![Change::Disable(AuthDisable {})];
+    let old_users = users.iter().filter(|name| ours.user(name).is_some());
+    changes.extend(old_users.map(|name| Change::DeleteUser((*name).to_owned())));
+    for role in roles {
+        changes.extend(ours.role(role).map(|_| Change::DeleteRole(role.to_owned())));
+        let Some(grants) = sorted(wanted, role) else { continue };
+        changes.push(Change::AddRole(role.to_owned()));
+        changes.extend(grants.into_iter().map(|(key, range_end, access)| {
+            Change::GrantPermission(AuthPermission {
+                role: role.to_owned(),
+                access,
+                key,
+                range_end,
+            })
+        }));
+    }
+    for (name, user) in users.into_iter().filter_map(|name| Some((name, wanted.user(name)?))) {
+        let password_hash = user.password().map(|hash| hash.reveal().clone());
+        changes.push(Change::AddUser(AuthAddUser { name: name.to_owned(), password_hash }));
+        changes.extend(user.roles().iter().map(|role| {
+            Change::GrantRole(AuthUserRole { user: name.to_owned(), role: role.to_string() })
+        }));
+    }
+    changes.extend(wanted.is_enabled().then_some(Change::Enable(AuthEnable {})));
+    changes
+}

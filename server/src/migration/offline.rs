@@ -1,0 +1,188 @@
+//! `kvorum migrate`, and `kvorum snapshot restore` of a backup in etcd's format.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use kvorum_consensus::{Founding, found};
+use kvorum_disk::{Disk, RealDisk};
+use kvorum_etcd_data::{EtcdData, ReadOptions};
+
+use super::new_cluster::{bumped_revision, dirs, founding, names};
+use super::progress_bar::WithProgress;
+use crate::config::{ConvertArguments, RestoreArguments};
+use crate::member::etcd_data::{
+    MEMBER, NEW, Source, compare, convert, marks, members_flag, open, shown,
+};
+
+/// The consequence of an alarm CORRUPT in the data of an etcd.
+const IS_CORRUPT: &str = "the etcd took no writes, and neither does this cluster. Another one may have taken over from that etcd; if \
+     not, end the alarm with `kvorumctl alarm disarm`";
+
+/// Runs `kvorum migrate`.
+pub(crate) fn run(settings: &ConvertArguments) -> ExitCode {
+    match migrate(settings) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("Error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn migrate(settings: &ConvertArguments) -> Result<(), String> {
+    let ConvertArguments { from, from_wal_dir, member: config, .. } = settings;
+    config.check_bootstrap().map_err(|error| error.to_string())?;
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
+    let data_dir = &config.storage.data_dir;
+    check_target(&*disk, data_dir)?;
+    check_source(from, from_wal_dir.as_deref())?;
+    let options =
+        ReadOptions { log_dir: from_wal_dir.as_deref(), any_digest: settings.skip_hash_check };
+    let (data, _guard) = open(disk.clone(), from, &options)?;
+    if !settings.names_members {
+        check_alone(&data, from)?;
+    }
+    eprintln!("reading {}", data.path().display());
+    let founding = founding(config, &marks(&data)?);
+    let members = names(&founding);
+    let source = Source(data);
+    convert(&disk, &WithProgress::new(&source), data_dir, founding)
+        .map_err(|error| shown(&error, data_dir))?;
+    disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
+        .map_err(|error| format!("{}: {error}", data_dir.display()))?;
+    eprintln!("migrated {}", from.display());
+    eprintln!("  into       {}", data_dir.display());
+    eprintln!("  member     {}", config.name);
+    eprintln!("  cluster    {members}");
+    if source.0.member().is_some()
+        && let Some(difference) = compare(&source.0, &config.bootstrap.initial_cluster)
+        && !difference.only_in_data.is_empty()
+    {
+        eprintln!("  left out   {}: in the etcd, not in this cluster", difference.only_in_data);
+    }
+    report(&source.0);
+    Ok(())
+}
+
+fn report(data: &EtcdData) {
+    let compacted = match data.compact_revision() {
+        ..=0 => "never compacted".to_owned(),
+        revision => format!("compacted at {revision}"),
+    };
+    eprintln!("  revision   {}, {compacted}", data.revision());
+    report_leases_and_alarm(data);
+}
+
+fn report_leases_and_alarm(data: &EtcdData) {
+    eprintln!("  leases     {}", data.leases().len());
+    if data.is_corrupt() {
+        eprintln!("  alarm      CORRUPT: {IS_CORRUPT}");
+    }
+}
+
+/// Refuses the data directory of a member that was not alone. Without their names the members of the new cluster would
+/// not find each other, and each would serve alone.
+fn check_alone(data: &EtcdData, from: &Path) -> Result<(), String> {
+    let members = data.members();
+    if data.member().is_none() || members.len() <= 1 {
+        return Ok(());
+    }
+    let members = members.values().map(|member| (member.name.as_str(), member.peer_urls.clone()));
+    Err(format!(
+        "{} is of one of several members: name those of the new cluster, also if there is only one. For the same members add \
+         --initial-cluster {}",
+        from.display(),
+        members_flag(members)
+    ))
+}
+
+/// Restores a backup in etcd's format as `kvorum snapshot restore` does with one in kvorum's.
+pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
+    let (data_dir, wal_dir) = dirs(settings)?;
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
+    let options = ReadOptions { any_digest: settings.skip_hash_check, ..ReadOptions::default() };
+    let (data, _guard) = open(disk.clone(), &settings.path, &options)?;
+    if data.digest().is_none() && !settings.skip_hash_check {
+        return Err("snapshot missing hash but --skip-hash-check=false".to_owned());
+    }
+    let revision = bumped_revision(data.revision(), settings.bump_revision)?;
+    let bump = [settings.bump_revision, settings.mark_compacted.into()];
+    let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();
+    let founding = Founding {
+        bump_revision: settings.bump_revision,
+        mark_compacted: settings.mark_compacted,
+        ..founding(&settings.member, &marks)
+    };
+    let members = names(&founding);
+    let source = Source(data);
+    let member_dir = data_dir.join(MEMBER);
+    found(disk, &member_dir, &wal_dir, Default::default(), &WithProgress::new(&source), founding)
+        .map_err(|error| shown(&error, &data_dir))?;
+    eprintln!("restored {}, a backup in etcd's format", settings.path.display());
+    eprintln!("  member     {}", settings.member.name);
+    eprintln!("  cluster    {members}");
+    eprintln!("  revision   {revision}");
+    report_leases_and_alarm(&source.0);
+    Ok(())
+}
+
+/// The new data directory may hold nothing but what an interrupted migration has left.
+fn check_target(disk: &dyn Disk, data_dir: &Path) -> Result<(), String> {
+    let names = match disk.exists(data_dir) {
+        Ok(false) => return Ok(()),
+        Ok(true) => disk.list(data_dir),
+        Err(error) => Err(error),
+    };
+    let is_free = names.is_ok_and(|names| names.iter().all(|name| name == NEW));
+    match is_free {
+        true => Ok(()),
+        false => {
+            let shown = data_dir.display().to_string();
+            Err(format!("data-dir {shown:?} not empty or could not be read"))
+        }
+    }
+}
+
+/// Refuses a part of a data directory: the last writes may stand only in its log.
+fn check_source(from: &Path, log_dir: Option<&Path>) -> Result<(), String> {
+    if log_dir.is_none() && from.join("member/snap").is_dir() && !from.join("member/wal").exists() {
+        return Err(format!(
+            "{} has no log: name the directory that etcd had as --wal-dir with --from-wal-dir",
+            from.display()
+        ));
+    }
+    // The path may be relative to the directory of the file.
+    let database = from.canonicalize().unwrap_or_default();
+    match database.ancestors().nth(3) {
+        Some(dir) if database.ends_with("member/snap/db") && dir.join("member/wal").exists() => {
+            Err(format!(
+                "{} is a part of a data directory, and the last writes may be missing: use --from {}",
+                from.display(),
+                dir.display()
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_of_a_data_directory_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let (snap, wal) = (dir.path().join("member/snap"), dir.path().join("member/wal"));
+        std::fs::create_dir_all(&snap).unwrap();
+        let database = snap.join("db");
+        std::fs::write(&database, "").unwrap();
+        // A copy without a log may be all that is left.
+        assert_eq!(check_source(&database, None), Ok(()));
+        assert!(check_source(dir.path(), None).unwrap_err().contains("--from-wal-dir"));
+        assert_eq!(check_source(dir.path(), Some(&wal)), Ok(()));
+        std::fs::create_dir(wal).unwrap();
+        assert_eq!(check_source(dir.path(), None), Ok(()));
+        assert!(check_source(&database, None).unwrap_err().contains("use --from /"));
+    }
+}

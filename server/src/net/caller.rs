@@ -1,0 +1,36 @@
+//! The client of a connection.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use crate::limits::memory::Account;
+
+/// The other side of a client's connection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Caller {
+    /// The address; `None` for a Unix socket.
+    pub(crate) address: Option<IpAddr>,
+    /// The common name of the client's certificate, which was verified.
+    pub(crate) common_name: Option<Arc<str>>,
+    /// True if the connection uses TLS.
+    pub(crate) is_tls: bool,
+    /// The memory that the connection holds.
+    pub(crate) account: Account,
+}
+
+impl Caller {
+    /// A client at this address, with this certificate in DER.
+    pub(crate) fn new(
+        address: Option<SocketAddr>,
+        certificate: Option<&[u8]>,
+        is_tls: bool,
+        account: Account,
+    ) -> Caller {
+        Caller {
+            is_tls,
+            account,
+            address: address.map(|address| address.ip().to_canonical()),
+            common_name: certificate.and_then(kvorum_tls::common_name).map(Into::into),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Serves an HTTP/1.1 connection. A panic that the service does not catch ends the connection's task.
+
+use std::convert::Infallible;
+use std::io::{self, Cursor};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use kvorum_peer::socket::Socket;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tracing::debug;
+
+use super::HTTP1_IDLE_TIME_MAX;
+use super::request::{Answer, Incoming};
+use super::websocket::{self, WebSocketCall};
+use crate::limits::memory::{Charge, Use};
+
+/// Maximum size of the library's read buffer, and so of a request's head. This is the library's default.
+const BUFFER_BYTES_MAX: usize = 408 * 1024;
+
+/// Memory of the library's buffers on a new connection.
+const IDLE_BYTES: usize = 16 * 1024;
+
+/// Serves a connection from which `first_bytes` have been read, and the WebSocket that it may become. After `closing` it
+/// finishes the open request.
+pub(super) async fn serve<S: Answer>(
+    socket: Socket,
+    first_bytes: Vec<u8>,
+    (service, mut charge): (S, Charge),
+    closing: impl Future<Output = ()>,
+) {
+    charge.resize(IDLE_BYTES);
+    let buffer = Mutex::new(ReadBuffer { charge, read_bytes: 0, peak_bytes: 0, is_head: true });
+    let (reader, mut writer) = tokio::io::split(socket);
+    let mut reader = Cursor::new(first_bytes).chain(reader);
+    let charged = ChargedReader { reader: &mut reader, buffer: &buffer };
+    let socket = TokioIo::new(tokio::io::join(charged, &mut writer));
+    let upgrade = Mutex::new(None);
+    let (service, buffer, upgrade) = (&service, &buffer, &upgrade);
+    let answer = service_fn(|request: http::Request<_>| async move {
+        buffer.lock().restart(false);
+        let mut response = service.answer(request.map(Incoming::Http1)).await;
+        *upgrade.lock() = response.extensions_mut().remove::<WebSocketCall>().map(Box::new);
+        buffer.lock().restart(true);
+        Ok::<_, Infallible>(response)
+    });
+    let mut builder = Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HTTP1_IDLE_TIME_MAX);
+    builder.max_buf_size(BUFFER_BYTES_MAX);
+    let mut connection = builder.serve_connection(socket, answer);
+    let ended = tokio::select! {
+        // A request that has arrived is begun before the connection is shut down.
+        biased;
+        ended = &mut connection => ended,
+        () = closing => {
+            Pin::new(&mut connection).graceful_shutdown();
+            (&mut connection).await
+        }
+    };
+    if let Err(error) = ended {
+        debug!(%error, "client connection ended");
+        return;
+    }
+    let Some(call) = upgrade.lock().take() else { return };
+    let received = {
+        let parts = connection.into_parts();
+        parts.read_buf.to_vec()
+    };
+    // The head of the request stays charged, since the call keeps it.
+    let charge = buffer.lock().charge.account().empty(Use::Buffer);
+    Box::pin(websocket::serve((reader, writer), &received, (service, charge), *call)).await;
+}
+
+/// The estimated size of the library's read buffer, which grows with the longest head or body and does not shrink.
+struct ReadBuffer {
+    charge: Charge,
+    /// Bytes read for the current head or body.
+    read_bytes: usize,
+    peak_bytes: usize,
+    /// True while no handler runs. A handler charges a body itself, and can say why it refuses one.
+    is_head: bool,
+}
+
+impl ReadBuffer {
+    fn restart(&mut self, is_head: bool) {
+        (self.read_bytes, self.is_head) = (0, is_head);
+    }
+
+    fn add(&mut self, bytes: usize) -> io::Result<()> {
+        self.read_bytes = (self.read_bytes + bytes).min(BUFFER_BYTES_MAX);
+        if self.read_bytes <= self.peak_bytes {
+            return Ok(());
+        }
+        self.peak_bytes = self.read_bytes;
+        if self.is_head {
+            return self.charge.grow_now(IDLE_BYTES + self.peak_bytes).map_err(io::Error::other);
+        }
+        self.charge.resize(IDLE_BYTES + self.peak_bytes);
+        Ok(())
+    }
+}
+
+/// A reader that charges what it reads.
+struct ChargedReader<'a, R> {
+    reader: R,
+    buffer: &'a Mutex<ReadBuffer>,
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for ChargedReader<'_, R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        ready!(Pin::new(&mut self.reader).poll_read(cx, into))?;
+        Poll::Ready(self.buffer.lock().add(into.filled().len() - before))
+    }
+}

@@ -1,0 +1,258 @@
+//! Accepts client connections and drives them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{AbortRegistration, Abortable};
+use kvorum_consensus::RepeatLimit;
+use kvorum_http2::Settings;
+use kvorum_peer::clock;
+use kvorum_peer::socket::{Handshake, Handshakes, Listener, Socket};
+use kvorum_tls::{Refusal, Tls, is_tls};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tracing::{debug, warn};
+
+use super::opening::Opening;
+use super::request::Answer;
+use super::{HANDSHAKE_TIME_MAX, PLAIN_BYTES, TLS_BYTES, TLS_HANDSHAKES_MAX, http1, http2};
+use crate::config::KeepAlive;
+use crate::limits::alerts::Limit;
+use crate::limits::memory::{Account, MemoryLimit, Use};
+use crate::net::caller::Caller;
+
+/// Pause after a failed accept, for example when the process has run out of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Limits on client connections.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientPortLimits {
+    /// Maximum number of connections, over all clients and listeners.
+    pub(crate) connections_max: usize,
+    /// Maximum number of streams of one HTTP/2 connection; 0 or `u32::MAX` for no limit.
+    pub(crate) max_concurrent_streams: u32,
+    /// Pings in both directions.
+    pub(crate) keep_alive: KeepAlive,
+}
+
+/// State shared by all listeners and connections of one member.
+pub(crate) struct ClientPort<S> {
+    service: S,
+    limits: ClientPortLimits,
+    permits: Arc<Semaphore>,
+    memory_limit: MemoryLimit,
+    handshakes: Arc<Handshakes>,
+    warnings: RepeatLimit,
+    closing: watch::Receiver<bool>,
+}
+
+/// A connection that the limits have let in.
+struct Admitted {
+    _permit: OwnedSemaphorePermit,
+    account: Account,
+    /// Aborted if the connection must give up its memory.
+    evicted: AbortRegistration,
+}
+
+impl<S: Answer> ClientPort<S> {
+    /// Creates a port that serves `service` until `closing` becomes true.
+    pub(crate) fn new(
+        service: S,
+        (limits, memory_limit): (ClientPortLimits, &MemoryLimit),
+        closing: watch::Receiver<bool>,
+    ) -> Arc<ClientPort<S>> {
+        Arc::new(ClientPort {
+            service,
+            limits,
+            permits: Arc::new(Semaphore::new(limits.connections_max)),
+            memory_limit: memory_limit.clone(),
+            handshakes: Handshakes::new(TLS_HANDSHAKES_MAX),
+            warnings: clock::repeat_limit(),
+            closing,
+        })
+    }
+
+    /// Accepts connections on one listener. Once the port is closing, it accepts no more, lets open requests finish,
+    /// and returns when the last connection has ended. Dropping the future closes all connections.
+    pub(crate) async fn run(self: Arc<Self>, listener: Listener) {
+        let mut tasks = JoinSet::new();
+        let mut closing = self.closing.clone();
+        loop {
+            let accepted = tokio::select! {
+                () = closed(&mut closing) => break,
+                Some(_) = tasks.join_next(), if !tasks.is_empty() => continue,
+                accepted = listener.accept() => accepted,
+            };
+            let socket = match accepted {
+                Ok(socket) => socket,
+                Err(error) => {
+                    if let Some(suppressed) = self.warnings.pass(&error.to_string()) {
+                        warn!(
+                            %error,
+                            suppressed,
+                            "cannot accept a client connection, retrying; check the limit on open files (ulimit -n)"
+                        );
+                    }
+                    sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            match listener.tls() {
+                Some(tls) => {
+                    let handshake = self.handshakes.begin();
+                    let security = (tls.clone(), listener.accepts_plain());
+                    tasks.spawn(self.clone().secure(socket, security, handshake));
+                }
+                None => {
+                    if let Some(admitted) = self.admit(&socket, PLAIN_BYTES) {
+                        tasks.spawn(self.clone().drive(socket, admitted));
+                    }
+                }
+            }
+        }
+        drop(listener);
+        while tasks.join_next().await.is_some() {}
+    }
+
+    /// Lets in one more connection, which takes `bytes` while it is idle.
+    fn admit(&self, socket: &Socket, bytes: u32) -> Option<Admitted> {
+        let from = socket.remote_address();
+        let permit = self.permits.clone().try_acquire_owned().ok();
+        let admitted = permit.and_then(|_permit| {
+            let (account, evicted) = self.memory_limit.connect(from, bytes)?;
+            Some(Admitted { _permit, account, evicted })
+        });
+        if admitted.is_none() {
+            self.memory_limit.alerts().reached(Limit::Connections, || shown(from));
+        }
+        admitted
+    }
+
+    /// Performs the TLS handshake, and then drives the connection. It is admitted only then: connections that never
+    /// finish their handshake keep nobody out. With `accepts_plain` the client's first byte decides if there is one.
+    async fn secure(
+        self: Arc<Self>,
+        socket: Socket,
+        (tls, accepts_plain): (Arc<Tls>, bool),
+        handshake: Handshake,
+    ) {
+        let from = socket.remote_address();
+        let mut closing = self.closing.clone();
+        let shaking = async move {
+            if accepts_plain && !socket.begins_with_tls().await? {
+                return Ok(socket);
+            }
+            socket.accept_tls(&tls).await
+        };
+        let shaken = tokio::select! {
+            shaken = handshake.run(timeout(HANDSHAKE_TIME_MAX, shaking)) => shaken,
+            () = closed(&mut closing) => return,
+        };
+        let refusal = match shaken {
+            Some(Ok(Ok(socket))) => {
+                let bytes = if matches!(socket, Socket::Tls(_)) { TLS_BYTES } else { PLAIN_BYTES };
+                if let Some(admitted) = self.admit(&socket, bytes) {
+                    self.drive(socket, admitted).await;
+                }
+                return;
+            }
+            Some(Ok(Err(error))) => Refusal::of(&error),
+            Some(Err(_)) => Refusal::Lost("no handshake in time".to_owned()),
+            None => return self.memory_limit.alerts().reached(Limit::Handshakes, || shown(from)),
+        };
+        self.log_refusal(from, &refusal);
+    }
+
+    /// Logs why a client was refused, but not more often than once a minute for the same reason.
+    fn log_refusal(&self, from: Option<SocketAddr>, refusal: &Refusal) {
+        let from = shown(from);
+        if !refusal.is_worth_a_warning() {
+            debug!(from, reason = %refusal, "TLS handshake of a client failed");
+        } else if let Some(suppressed) = self.warnings.pass(&refusal.to_string()) {
+            warn!(from, reason = %refusal, suppressed, "client connection refused: TLS handshake failed");
+        }
+    }
+
+    /// Logs that a client speaks TLS on a plain URL.
+    fn log_tls_on_plain(&self, from: Option<SocketAddr>) {
+        if let Some(suppressed) = self.warnings.pass("plain") {
+            let from = shown(from);
+            warn!(
+                from,
+                suppressed,
+                "client connection refused: it speaks TLS, but this URL is http; use http in its endpoints, or https \
+                 here"
+            );
+        }
+    }
+
+    /// Serves a connection until it ends or is evicted.
+    async fn drive(self: Arc<Self>, socket: Socket, admitted: Admitted) {
+        let Admitted { _permit, account, evicted } = admitted;
+        // An eviction has been logged.
+        let _ = Abortable::new(self.serve(socket, account), evicted).await;
+    }
+
+    async fn serve(&self, mut socket: Socket, account: Account) {
+        if let Err(error) = socket.set_nodelay() {
+            debug!(%error, "client connection lost before its first byte");
+            return;
+        }
+        let from = socket.remote_address();
+        let certificate = socket.peer_certificate().map(AsRef::as_ref);
+        let caller = Caller::new(from, certificate, matches!(socket, Socket::Tls(_)), account);
+        let service = (self.service.on_connection(&caller), caller.account.empty(Use::Buffer));
+        let mut closing = self.closing.clone();
+        let handshake_end = Instant::now() + HANDSHAKE_TIME_MAX;
+        let opening = tokio::select! {
+            opening = timeout_at(handshake_end, Opening::read(&mut socket)) => opening,
+            () = closed(&mut closing) => return,
+        };
+        let closing = closed(&mut closing);
+        match opening {
+            Ok(Ok(Opening::Http2)) => {
+                let time_left = handshake_end.saturating_duration_since(Instant::now());
+                let settings = self.limits.http2(time_left, caller.is_tls);
+                http2::serve(socket, service, settings, closing).await;
+            }
+            Ok(Ok(Opening::Other(bytes))) => {
+                if is_tls(&bytes) {
+                    self.log_tls_on_plain(from);
+                }
+                // Boxed, to keep the tasks of other connections small.
+                Box::pin(http1::serve(socket, bytes, service, closing)).await;
+            }
+            Ok(Err(error)) => debug!(%error, "client connection lost before its first request"),
+            Err(_) => debug!(
+                "client connection closed: nothing valid received within the handshake timeout"
+            ),
+        }
+    }
+}
+
+impl ClientPortLimits {
+    fn http2(&self, handshake_time_max: Duration, is_tls: bool) -> Settings {
+        // etcd does not limit pings on a TLS port, and clients rely on that.
+        let client_ping_interval_min =
+            if is_tls { Duration::ZERO } else { self.keep_alive.client_interval_min };
+        Settings {
+            streams_max: Some(self.max_concurrent_streams)
+                .filter(|count| !matches!(*count, 0 | u32::MAX)),
+            handshake_time_max,
+            client_ping_interval_min,
+            pings: self.keep_alive.pings,
+        }
+    }
+}
+
+/// The address of a client, for the log.
+fn shown(from: Option<SocketAddr>) -> String {
+    from.map_or("unix".to_owned(), |from| from.to_string())
+}
+
+/// Waits until the port is closing, or the member is gone.
+async fn closed(closing: &mut watch::Receiver<bool>) {
+    let _ = closing.wait_for(|is_closing| *is_closing).await;
+}

@@ -1,0 +1,89 @@
+//! Publishes this member's name and client URLs to the cluster, through the log.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_consensus::{ProposeError, RepeatLimit};
+use kvorum_machine as machine;
+use kvorum_peer::{CoreMember, clock};
+use kvorum_proto::entry::{CommandKind, MemberAttributes};
+use kvorum_types::MemberId;
+use prost::Message;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+/// Pause between a failed attempt and the next one.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Publishes the name and the client URLs, retrying until it succeeds. Returns `true` once the member is ready: it
+/// follows a leader, has applied every write acknowledged before, and the other members know its name and URLs. Returns
+/// `false` when the member stops first.
+pub(crate) async fn publish(
+    member: CoreMember,
+    is_foreign: impl Fn() -> bool,
+    name: String,
+    client_urls: Vec<String>,
+) -> bool {
+    let id = member.status().id;
+    let is_mine = |known: &machine::Member| {
+        known.id == id && known.name == name && known.client_urls == client_urls
+    };
+    let attributes = MemberAttributes {
+        member_id: id.0,
+        name: name.clone(),
+        client_urls: client_urls.clone(),
+        history_mark: rand::random_range(1..=u64::MAX),
+    };
+    let request = Bytes::from(attributes.encode_to_vec());
+    let warnings = clock::repeat_limit();
+    loop {
+        // After a restart the cluster already knows these attributes; only a read barrier is missing.
+        if member.reader().members().iter().any(is_mine) {
+            match member.read_barrier().await {
+                Ok(()) => return true,
+                Err(kvorum_consensus::ReadBarrierError::Stopped) => return false,
+                Err(_) => {
+                    sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+            }
+        }
+        match member.propose(CommandKind::MemberAttributes, request.clone()).await {
+            Ok(_) => {
+                info!(name, ?client_urls, "published the member's name and client URLs");
+                return true;
+            }
+            Err(ProposeError::Stopped) => return false,
+            Err(error) => warn_unpublished(&warnings, id, &error, is_foreign()),
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Logs why this member is not ready. A member that was added to a running cluster, but started as one of a new
+/// cluster, is refused by its peers as long as it runs.
+fn warn_unpublished(
+    warnings: &RepeatLimit,
+    member: MemberId,
+    error: &ProposeError,
+    is_foreign: bool,
+) {
+    let cause = if is_foreign { "another cluster" } else { "not published" };
+    let Some(suppressed) = warnings.pass(cause) else { return };
+    if is_foreign {
+        warn!(
+            %member,
+            suppressed,
+            "the peers belong to another cluster than this member. If it was added to theirs: start it again with \
+             --initial-cluster-state existing. If all are new: start it again with their \
+             --initial-cluster and --initial-cluster-token"
+        );
+    } else {
+        warn!(
+            %member,
+            %error,
+            suppressed,
+            "cannot publish this member's name and client URLs, retrying; check that a majority of the members is up"
+        );
+    }
+}

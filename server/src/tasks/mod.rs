@@ -1,0 +1,8 @@
+//! Work that a member does in the background, each as a future that runs until the member stops.
+//!
+//! It may use `config`.
+
+pub(crate) mod attributes;
+pub(crate) mod auto_compaction;
+pub(crate) mod compaction_hashes;
+pub(crate) mod corruption;

@@ -1,0 +1,84 @@
+//! Starts the log: filter, format and outputs.
+
+use std::panic;
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use kvorum_peer::clock;
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, fmt};
+
+use super::lines::{BothFields, EtcdLines};
+use super::outputs::{OutputError, Outputs};
+use super::writer::LineWriter;
+use crate::config::{LogConfig, LogFormat};
+
+/// Libraries that log at `info` and `warn` what is of no interest to an operator, such as every failed attempt to reach
+/// a peer that is down. The code that handles such a failure logs it where it matters.
+const TALKATIVE: [&str; 9] = [
+    "h2",
+    "hickory_net",
+    "hickory_proto",
+    "hickory_resolver",
+    "hyper",
+    "hyper_util",
+    "openraft",
+    "sled",
+    "tower",
+];
+
+/// Time limit for writing the last lines when the process ends.
+const FINISH_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// The outputs of this process.
+static OUTPUTS: OnceLock<Outputs> = OnceLock::new();
+
+/// Sends log lines, including panics, to the outputs from now on. To be called once in a process.
+pub(crate) fn start(config: &LogConfig) -> Result<(), OutputError> {
+    let log = config.options;
+    let outputs = Outputs::open(config)?;
+    let level = log.level.filter();
+    let talkative = if level == LevelFilter::DEBUG { level } else { LevelFilter::ERROR };
+    let filter = TALKATIVE.iter().fold(Targets::new().with_default(level), |filter, library| {
+        filter.with_target(*library, talkative)
+    });
+    let lines = fmt::layer().with_ansi(outputs.are_terminal()).with_writer(outputs.clone());
+    let json = || fmt::layer().with_writer(outputs.clone()).json().flatten_event(true);
+    let lines = match log.format {
+        LogFormat::Console => lines.compact().boxed(),
+        LogFormat::Json if config.is_as_etcd => json().map_event_format(|_| EtcdLines).boxed(),
+        LogFormat::Json => json().map_event_format(BothFields).boxed(),
+    };
+    // An embedding program may have installed its own subscriber, which stays.
+    if tracing_subscriber::registry().with(lines.with_filter(filter)).try_init().is_ok() {
+        OUTPUTS.get_or_init(|| outputs);
+        let panics = clock::repeat_limit();
+        panic::set_hook(Box::new(move |panic| {
+            let location = panic.location().map(ToString::to_string).unwrap_or_default();
+            let message = panic.payload_as_str().unwrap_or("no message");
+            if let Some(suppressed) = panics.pass(&location) {
+                tracing::error!(
+                    location,
+                    message,
+                    suppressed,
+                    "panic: this is a bug, please report it"
+                );
+            }
+        }));
+    }
+    Ok(())
+}
+
+/// Number of lines that the outputs have dropped since the start.
+pub(crate) fn dropped_lines() -> u64 {
+    OUTPUTS.get().into_iter().flat_map(Outputs::writers).map(LineWriter::dropped).sum()
+}
+
+/// Writes the lines that still wait. To be called before the process ends.
+pub(crate) fn finish() {
+    let deadline = Instant::now() + FINISH_TIME_MAX;
+    OUTPUTS.get().into_iter().flat_map(Outputs::writers).for_each(|writer| writer.flush(deadline));
+}
