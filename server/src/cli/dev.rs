@@ -57,20 +57,20 @@ pub(crate) async fn run(member_count: usize, tls: bool) -> ExitCode {
     }
 }
 
-/// The files of an authority, and of the certificates that it has signed for members and clients.
+/// The files of a CA, and of the certificates that it has signed for members and clients.
 struct Certificates {
-    authority: PathBuf,
+    ca: PathBuf,
     member: KeyPair,
     client: KeyPair,
 }
 
 impl Certificates {
     fn make(dir: &Path) -> Result<Certificates, Box<dyn Error>> {
-        let authority = Authority::new("kvorum dev", VALIDITY)?;
+        let ca = Authority::new("kvorum dev", VALIDITY)?;
         let issue = |name: &str, purpose| -> Result<KeyPair, Box<dyn Error>> {
             let hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
             let now = SystemTime::now();
-            let issued = authority.issue(name, hosts, purpose, (now, now + VALIDITY))?;
+            let issued = ca.issue(name, hosts, purpose, (now, now + VALIDITY))?;
             let file = |ending: &str| dir.join(format!("{name}{ending}.pem"));
             let pair = KeyPair::new(file(""), file("-key"));
             write_private(&pair.key, &issued.key)?;
@@ -79,14 +79,14 @@ impl Certificates {
         };
         let (member, client) = (issue("member", Purpose::Both)?, issue("client", Purpose::Client)?);
         let file = dir.join("ca.pem");
-        std::fs::write(&file, authority.certificate())?;
-        Ok(Certificates { authority: file, member, client })
+        std::fs::write(&file, ca.certificate())?;
+        Ok(Certificates { ca: file, member, client })
     }
 
     fn settings(&self) -> TlsSettings {
         TlsSettings {
             certificate: Some(self.member.clone()),
-            trusted_ca: Some(self.authority.clone()),
+            trusted_ca: Some(self.ca.clone()),
             client_auth: true,
             ..TlsSettings::default()
         }
@@ -94,10 +94,10 @@ impl Certificates {
 
     /// The flags of `kvorumctl` and `etcdctl` that use the client's certificate.
     fn flags(&self) -> String {
-        let (authority, KeyPair { certificate, key }) = (&self.authority, &self.client);
+        let (ca, KeyPair { certificate, key }) = (&self.ca, &self.client);
         format!(
             " --cacert {} --cert {} --key {}",
-            authority.display(),
+            ca.display(),
             certificate.display(),
             key.display()
         )

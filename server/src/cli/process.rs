@@ -10,7 +10,7 @@ use tracing::{error, warn};
 use crate::telemetry::logging;
 
 /// Limit on open file descriptors that the process asks for, up to the system's hard limit.
-const DESCRIPTORS_WANTED: u64 = 1 << 20;
+const DESCRIPTORS_REQUESTED: u64 = 1 << 20;
 
 /// The signals that ask the process to end.
 pub(crate) struct Signals {
@@ -40,7 +40,8 @@ impl Signals {
 /// backup with increments.
 pub(crate) fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let wanted = limit.maximum.map_or(DESCRIPTORS_WANTED, |most| most.min(DESCRIPTORS_WANTED));
+    let wanted =
+        limit.maximum.map_or(DESCRIPTORS_REQUESTED, |most| most.min(DESCRIPTORS_REQUESTED));
     if limit.current.is_none_or(|current| current >= wanted) {
         return;
     }

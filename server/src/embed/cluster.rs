@@ -162,8 +162,9 @@ impl ClusterBuilder {
             builders.push((name, builder));
         }
         let cluster = InitialCluster::new(members);
-        let told = |(name, builder): (_, Builder)| (name, builder.initial_cluster(cluster.clone()));
-        Ok(builders.into_iter().map(told).collect())
+        let with_cluster =
+            |(name, builder): (_, Builder)| (name, builder.initial_cluster(cluster.clone()));
+        Ok(builders.into_iter().map(with_cluster).collect())
     }
 }
 

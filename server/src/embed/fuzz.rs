@@ -67,9 +67,9 @@ pub fn transaction(json: &[u8]) -> Option<(Bytes, Bytes)> {
     crate::api::http::fuzz::round_trip(json)
 }
 
-/// The request message in a body that arrives in these pieces.
-pub async fn request(pieces: Vec<Bytes>, bytes_max: usize) -> Result<Bytes, String> {
-    grpc::message(Pieces(pieces.into()), bytes_max).await
+/// The request message in a body that arrives in these chunks.
+pub async fn request(chunks: Vec<Bytes>, bytes_max: usize) -> Result<Bytes, String> {
+    grpc::message(Chunks(chunks.into()), bytes_max).await
 }
 
 /// The client's timeout, parsed from this `grpc-timeout` header.
@@ -79,10 +79,10 @@ pub fn timeout(grpc_timeout: &[u8]) -> Option<Duration> {
     grpc::timeout(&headers)
 }
 
-/// A request body that arrives in these pieces.
-struct Pieces(VecDeque<Bytes>);
+/// A request body that arrives in these chunks.
+struct Chunks(VecDeque<Bytes>);
 
-impl Body for Pieces {
+impl Body for Chunks {
     type Data = Bytes;
     type Error = Infallible;
 

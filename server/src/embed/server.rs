@@ -64,7 +64,7 @@ pub struct Server {
 /// # }
 /// ```
 ///
-/// # Limits and upkeep
+/// # Limits and maintenance
 ///
 /// ```
 /// use std::time::Duration;
@@ -255,7 +255,7 @@ impl Server {
 
     /// Number of successful corruption checks.
     pub fn corruption_figures(&self) -> CorruptionFigures {
-        self.started.checks_done.figures()
+        self.started.checks_done.stats()
     }
 
     /// The member's metrics in Prometheus text format, as `/metrics` on its client port shows them. Each member has its

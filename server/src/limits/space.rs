@@ -5,13 +5,13 @@
 //! | quota (`--quota-backend-bytes`) | alarm NOSPACE: no member accepts new data | `alarm disarm`, or `--auto-disarm` |
 //! | disk | the member reports a full disk to the others, which go on without it | by itself, once there is space |
 //!
-//! The effect of a full disk on the cluster is decided in `kvorum_consensus`: writes stop only while no majority of the
+//! The effect of a full disk on the cluster is decided in `kvorum_consensus`: writes stop only while no quorum of the
 //! voters has space. Deletes and compactions go on at either limit.
 //!
 //! ```text
 //! bytes available   0 ......... needed ......... 1.5 x needed ......... 2 x needed ......... all
 //! the disk is       |-- full ---|-- unchanged --|-- not full --------------------------------->
-//! the member        |-- gives up what it can do without ----------------|
+//! the member        |-- deletes what it can do without -----------------|
 //! ```
 //!
 //! The bytes needed are computed by [`Disks::needed_bytes`]. A full disk stays full until half as much again is
@@ -123,12 +123,12 @@ impl Space {
 
     /// Decides about the quota's alarm with this many bytes in use. A member of version 0.1.0 raised the same alarm for
     /// a full disk, so the alarm is not disarmed while the disk is full.
-    fn judge(&self, in_use_bytes: u64, disk: DiskRoom) -> Verdict {
+    fn judge(&self, in_use_bytes: u64, disk: FreeSpace) -> Verdict {
         let was_exceeded = self.was_exceeded.swap(false, Ordering::Relaxed);
         let quota = self.quota_bytes.unwrap_or(u64::MAX);
         if was_exceeded || in_use_bytes >= quota {
             Verdict::Raise
-        } else if in_use_bytes <= quota - quota / FREE_PART && disk != DiskRoom::Little {
+        } else if in_use_bytes <= quota - quota / FREE_PART && disk != FreeSpace::Little {
             Verdict::MayEnd
         } else {
             Verdict::Leave
@@ -145,7 +145,7 @@ enum Verdict {
 
 /// Free space on the fuller of a member's disks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum DiskRoom {
+enum FreeSpace {
     /// Less than the log needs to continue: the disk is full.
     Little,
     Some,
@@ -153,14 +153,14 @@ enum DiskRoom {
     Enough,
 }
 
-impl DiskRoom {
-    fn of(available_bytes: u64, needed_bytes: u64) -> DiskRoom {
+impl FreeSpace {
+    fn of(available_bytes: u64, needed_bytes: u64) -> FreeSpace {
         if available_bytes < needed_bytes {
-            DiskRoom::Little
+            FreeSpace::Little
         } else if available_bytes < needed_bytes.saturating_mul(2) {
-            DiskRoom::Some
+            FreeSpace::Some
         } else {
-            DiskRoom::Enough
+            FreeSpace::Enough
         }
     }
 }
@@ -168,7 +168,7 @@ impl DiskRoom {
 /// Result of checking a disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
 struct DiskCheck {
-    room: DiskRoom,
+    free_space: FreeSpace,
     /// A directory on the disk.
     path: PathBuf,
     available_bytes: u64,
@@ -204,11 +204,11 @@ impl Disks {
         let each = self.dirs.iter().map(|dir| {
             let available_bytes = self.disk.available_bytes(dir).ok()?;
             let needed_bytes = self.needed_bytes(self.disk.total_bytes(dir).ok()?);
-            let room = DiskRoom::of(available_bytes, needed_bytes);
-            Some(DiskCheck { room, path: dir.clone(), available_bytes, needed_bytes })
+            let free_space = FreeSpace::of(available_bytes, needed_bytes);
+            Some(DiskCheck { free_space, path: dir.clone(), available_bytes, needed_bytes })
         });
         let each = each.collect::<Option<Vec<DiskCheck>>>()?;
-        each.into_iter().min_by_key(|check| (check.room as u8, check.available_bytes))
+        each.into_iter().min_by_key(|check| (check.free_space as u8, check.available_bytes))
     }
 }
 
@@ -223,14 +223,14 @@ pub(crate) async fn watch(member: CoreMember, space: Arc<Space>, auto_disarm: bo
         let checking = space.clone();
         let Ok(check) = spawn_blocking(move || checking.disks.check()).await else { continue };
         // A disk that cannot be read counts as having some space, until a write of the store fails.
-        let mut room = check.as_ref().map_or(DiskRoom::Some, |check| check.room);
+        let mut free_space = check.as_ref().map_or(FreeSpace::Some, |check| check.free_space);
         if member.reader().store().lacks_room() {
             // The store has hit a quota of the file system, or another program took the space first.
-            room = DiskRoom::Little;
+            free_space = FreeSpace::Little;
         }
-        let is_near = check.is_some() && room != DiskRoom::Enough;
+        let is_near = check.is_some() && free_space != FreeSpace::Enough;
         interval = if is_near { NEAR_INTERVAL } else { INTERVAL };
-        if room == DiskRoom::Little && member.abort_backups() {
+        if free_space == FreeSpace::Little && member.abort_backups() {
             info!(
                 available_bytes = check.as_ref().map(|check| check.available_bytes),
                 "disk is nearly full: aborted the running backups to free their space"
@@ -238,8 +238,8 @@ pub(crate) async fn watch(member: CoreMember, space: Arc<Space>, auto_disarm: bo
             space.check.notify_one();
             continue;
         }
-        own_disk.follow(&member, room, check.as_ref()).await;
-        keep_quota(&member, &space, room, auto_disarm).await;
+        own_disk.follow(&member, free_space, check.as_ref()).await;
+        keep_quota(&member, &space, free_space, auto_disarm).await;
         space.checked.notify_waiters();
     }
 }
@@ -249,30 +249,35 @@ pub(crate) async fn watch(member: CoreMember, space: Arc<Space>, auto_disarm: bo
 struct OwnDisk {
     is_full: bool,
     /// Number of log segments created when space was last freed; `None` while there was enough.
-    made_room_at: Option<u64>,
+    freed_at: Option<u64>,
 }
 
 impl OwnDisk {
     /// Reports a change to the other members, and frees space when it is short.
-    async fn follow(&mut self, member: &CoreMember, room: DiskRoom, check: Option<&DiskCheck>) {
-        let has_room = check.is_none_or(|check| check.available_bytes >= check.resumes_at_bytes());
-        let is_full = room == DiskRoom::Little || (self.is_full && !has_room);
+    async fn follow(
+        &mut self,
+        member: &CoreMember,
+        free_space: FreeSpace,
+        check: Option<&DiskCheck>,
+    ) {
+        let has_space = check.is_none_or(|check| check.available_bytes >= check.resumes_at_bytes());
+        let is_full = free_space == FreeSpace::Little || (self.is_full && !has_space);
         if is_full != self.is_full {
             log_change(is_full, check);
             self.is_full = is_full;
         }
         member.set_disk_full(is_full);
-        let near = check.filter(|_| room != DiskRoom::Enough);
+        let near = check.filter(|_| free_space != FreeSpace::Enough);
         let Some(near) = near else {
-            self.made_room_at = None;
+            self.freed_at = None;
             return member.make_room(None).await;
         };
         // Freeing space may cost a checkpoint. While writes go on it pays off only once a log segment can be removed
         // with it.
         let log = member.log_stats();
         let is_due = log.is_full || member.is_refusing_for_room();
-        if is_due || self.made_room_at != Some(log.segments_made) {
-            self.made_room_at = Some(log.segments_made);
+        if is_due || self.freed_at != Some(log.segments_made) {
+            self.freed_at = Some(log.segments_made);
             member.make_room(is_full.then_some(near.available_bytes)).await;
             if !is_full {
                 member.shorten_log(near.available_bytes);
@@ -303,11 +308,11 @@ fn log_change(is_full: bool, check: Option<&DiskCheck>) {
 }
 
 /// Raises the quota's alarm, and disarms it if `auto_disarm` is set.
-async fn keep_quota(member: &CoreMember, space: &Space, room: DiskRoom, auto_disarm: bool) {
+async fn keep_quota(member: &CoreMember, space: &Space, free_space: FreeSpace, auto_disarm: bool) {
     let own = Alarm { member: member.status().id, kind: AlarmKind::NoSpace };
     let is_raised = member.reader().alarms().contains(&own);
     let in_use_bytes = member.reader().sizes().in_use_bytes;
-    match space.judge(in_use_bytes, room) {
+    match space.judge(in_use_bytes, free_space) {
         Verdict::Raise if !is_raised => {
             if let Some(suppressed) = space.warnings.pass("quota") {
                 warn!(
@@ -363,11 +368,11 @@ mod tests {
     fn writes_beyond_the_quota_are_refused_and_raise_an_alarm() {
         let space = space(Some(10_000));
         assert!(space.admits(9_000, 743));
-        assert_eq!(space.judge(9_001, DiskRoom::Enough), Verdict::Leave);
+        assert_eq!(space.judge(9_001, FreeSpace::Enough), Verdict::Leave);
         assert!(!space.admits(9_000, 744));
-        assert_eq!(space.judge(9_000, DiskRoom::Enough), Verdict::Raise);
-        assert_eq!(space.judge(9_000, DiskRoom::Enough), Verdict::MayEnd, "it is raised once");
-        assert_eq!(space.judge(10_000, DiskRoom::Enough), Verdict::Raise);
+        assert_eq!(space.judge(9_000, FreeSpace::Enough), Verdict::Raise);
+        assert_eq!(space.judge(9_000, FreeSpace::Enough), Verdict::MayEnd, "it is raised once");
+        assert_eq!(space.judge(10_000, FreeSpace::Enough), Verdict::Raise);
         assert!(!space.admits(u64::MAX, usize::MAX));
     }
 
@@ -375,16 +380,20 @@ mod tests {
     fn without_a_quota_only_the_disk_counts() {
         let space = space(None);
         assert!(space.admits(u64::MAX, usize::MAX));
-        assert_eq!(space.judge(1 << 60, DiskRoom::Enough), Verdict::MayEnd);
-        assert_eq!(space.judge(0, DiskRoom::Little), Verdict::Leave, "a full disk raises no alarm");
-        assert_eq!(space.judge(0, DiskRoom::Some), Verdict::MayEnd);
+        assert_eq!(space.judge(1 << 60, FreeSpace::Enough), Verdict::MayEnd);
+        assert_eq!(
+            space.judge(0, FreeSpace::Little),
+            Verdict::Leave,
+            "a full disk raises no alarm"
+        );
+        assert_eq!(space.judge(0, FreeSpace::Some), Verdict::MayEnd);
     }
 
     #[test]
-    fn a_disk_must_have_room_for_two_segments_and_a_twentieth_of_it() {
-        assert_eq!(DiskRoom::of(209, 210), DiskRoom::Little);
-        assert_eq!(DiskRoom::of(210, 210), DiskRoom::Some);
-        assert_eq!(DiskRoom::of(420, 210), DiskRoom::Enough);
+    fn a_disk_must_have_free_space_for_two_segments_and_a_twentieth_of_it() {
+        assert_eq!(FreeSpace::of(209, 210), FreeSpace::Little);
+        assert_eq!(FreeSpace::of(210, 210), FreeSpace::Some);
+        assert_eq!(FreeSpace::of(420, 210), FreeSpace::Enough);
         let disk = Arc::new(kvorum_disk::FaultyDisk::new());
         let disks = Disks { disk, dirs: Vec::new(), segment_bytes: 100 };
         assert_eq!(disks.needed_bytes(200), 210);
@@ -399,6 +408,6 @@ mod tests {
         let check = disks.check().unwrap();
         assert_eq!((check.available_bytes, check.needed_bytes), (300, 215));
         assert_eq!(check.resumes_at_bytes(), 322);
-        assert_eq!((check.room, check.path), (DiskRoom::Some, "/data".into()));
+        assert_eq!((check.free_space, check.path), (FreeSpace::Some, "/data".into()));
     }
 }

@@ -67,7 +67,7 @@ impl From<ListenError> for StartError {
 /// Error that stopped a running member. Writes acknowledged before it are safe; none is acknowledged after it.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FatalError {
-    /// The member's data, log or consensus engine failed.
+    /// Raft, the log or the member's data failed.
     #[error(transparent)]
     Member(#[from] kvorum_consensus::FatalError),
     /// The member's core thread panicked, which is a bug.

@@ -70,7 +70,7 @@ pub(crate) fn find_self<'a>(
     found: &'a [DiscoveredMember],
 ) -> Result<&'a DiscoveredMember, JoinError> {
     let listed = config.bootstrap.initial_cluster.members().collect::<Vec<_>>();
-    let members = || found.iter().map(shown).collect::<Vec<_>>().join(",");
+    let members = || found.iter().map(describe).collect::<Vec<_>>().join(",");
     if listed.len() != found.len() {
         let (listed_count, count) = (listed.len(), found.len());
         return Err(JoinError::CountsDiffer { members: members(), listed_count, count });
@@ -103,7 +103,7 @@ fn is_at(member: &DiscoveredMember, listed: &[ServerUrl]) -> bool {
     })
 }
 
-fn shown(member: &DiscoveredMember) -> String {
+fn describe(member: &DiscoveredMember) -> String {
     format!("{}=[{}]", MemberId(member.id), member.peer_urls.join(" "))
 }
 

@@ -12,7 +12,7 @@ use super::error::StartError;
 use super::spec::MemberSpec;
 use crate::api::grpc::{Context, GrpcService};
 use crate::api::host_services::HostServices;
-use crate::api::ports::gate::Gate;
+use crate::api::ports::gate::StartGate;
 use crate::api::ports::scrapes::Scrapes;
 use crate::api::ports::service::{PortProtocols, PortService};
 use crate::config::GatewayOptions;
@@ -30,8 +30,8 @@ const RESERVED_DESCRIPTORS_MAX: u64 = 4096;
 /// Dropping it closes them. [`OpenPorts::close_connections`] waits until they are.
 pub(crate) struct OpenPorts {
     /// The client ports. There are two if HTTP has URLs of its own.
-    clients: Vec<(Gate<PortService>, PortProtocols)>,
-    scrapes: Gate<Scrapes>,
+    clients: Vec<(StartGate<PortService>, PortProtocols)>,
+    scrapes: StartGate<Scrapes>,
     gateway: Arc<GatewayOptions>,
     /// Services of the embedding program.
     host: HostServices,
@@ -73,7 +73,7 @@ impl OpenPorts {
         };
         let mut ports_opened = OpenPorts {
             clients: Vec::new(),
-            scrapes: Gate::new(progress.clone()),
+            scrapes: StartGate::new(progress.clone()),
             client_port: JoinSet::new(),
             metrics_port: JoinSet::new(),
             gateway: Arc::new(config.gateway.clone()),
@@ -84,7 +84,7 @@ impl OpenPorts {
         };
         let runtime = ports_opened.threads.insert(runtime);
         for (protocols, listeners) in ports {
-            let gate = Gate::new(progress.clone());
+            let gate = StartGate::new(progress.clone());
             let port = ClientPort::new(gate.clone(), (limits, memory_limit), is_closing.clone());
             ports_opened.clients.push((gate, protocols));
             for bound in listeners {

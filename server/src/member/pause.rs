@@ -16,12 +16,12 @@ pub(crate) struct Pause {
     /// Each runtime with its number of threads.
     runtimes: Vec<(Handle, usize)>,
     /// `None` while the member runs.
-    gate: Mutex<Option<Arc<Gate>>>,
+    latch: Mutex<Option<Arc<Latch>>>,
 }
 
 /// Blocks the threads that enter it, until it is opened.
 #[derive(Default)]
-struct Gate {
+struct Latch {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -34,16 +34,16 @@ struct State {
 
 impl Pause {
     pub(crate) fn new(runtimes: Vec<(Handle, usize)>) -> Pause {
-        Pause { runtimes, gate: Mutex::default() }
+        Pause { runtimes, latch: Mutex::default() }
     }
 
     /// Holds all threads, and returns when they stand still. Does nothing if they already do.
     pub(crate) fn hold_threads(&self) {
-        let mut gate = self.gate.lock();
-        if gate.is_some() {
+        let mut latch = self.latch.lock();
+        if latch.is_some() {
             return;
         }
-        let closed = gate.insert(Arc::default());
+        let closed = latch.insert(Arc::default());
         let mut wanted = 0;
         for (runtime, threads) in &self.runtimes {
             for _ in 0..*threads {
@@ -58,8 +58,8 @@ impl Pause {
 
     /// Lets the threads go on.
     pub(crate) fn release_threads(&self) {
-        if let Some(gate) = self.gate.lock().take() {
-            gate.open();
+        if let Some(latch) = self.latch.lock().take() {
+            latch.open();
         }
     }
 }
@@ -70,7 +70,7 @@ impl Drop for Pause {
     }
 }
 
-impl Gate {
+impl Latch {
     fn enter(&self) {
         let mut state = self.state.lock();
         state.held += 1;
@@ -111,7 +111,7 @@ mod tests {
         let has_run = Arc::new(AtomicBool::new(false));
         let running = has_run.clone();
         let task = runtime.spawn(async move { running.store(true, Ordering::SeqCst) });
-        let held = pause.gate.lock().as_ref().map(|gate| gate.state.lock().held);
+        let held = pause.latch.lock().as_ref().map(|latch| latch.state.lock().held);
         assert_eq!((held, has_run.load(Ordering::SeqCst)), (Some(2), false));
         drop(pause);
         runtime.block_on(task).unwrap();

@@ -8,10 +8,10 @@ use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::ReadOptions;
 use kvorum_machine::{Alarm, CheckpointError, InitialBlocks, InitialLease, InitialState};
 
-use super::new_cluster::founding;
+use super::new_cluster::bootstrap;
 use super::progress_bar::WithProgress;
 use crate::config::MemberConfig;
-use crate::member::etcd_data::{MEMBER, NEW, Source, convert, marks, open, shown};
+use crate::member::etcd_data::{MEMBER, NEW, Source, convert, describe, marks, open};
 
 /// Converts a backup of an etcd that goes on running, and returns its revision. `alarm` keeps the clients of the
 /// new member from writing.
@@ -26,10 +26,10 @@ pub(crate) fn convert_followed(
     if data.digest().is_none() {
         return Err(format!("{}: the end with its digest is missing", backup.display()));
     }
-    let (founding, revision) = (founding(config, &marks(&data)?), data.revision());
+    let (bootstrap, revision) = (bootstrap(config, &marks(&data)?), data.revision());
     let state = FollowedData { source: Source(data), alarm };
-    convert(&disk, &WithProgress::new(&state), data_dir, founding)
-        .map_err(|error| shown(&error, data_dir))?;
+    convert(&disk, &WithProgress::new(&state), data_dir, bootstrap)
+        .map_err(|error| describe(&error, data_dir))?;
     disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
         .map_err(|error| format!("{}: {error}", data_dir.display()))?;
     Ok(revision)

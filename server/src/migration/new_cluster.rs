@@ -41,8 +41,8 @@ pub(crate) fn dirs(settings: &RestoreArguments) -> Result<(PathBuf, PathBuf), St
 }
 
 /// The members of a new cluster, for people.
-pub(crate) fn names(founding: &Founding) -> String {
-    let members = founding.members.iter();
+pub(crate) fn names(bootstrap: &Founding) -> String {
+    let members = bootstrap.members.iter();
     let names: Vec<String> = members
         .map(|member| format!("{}={} ({})", member.name, member.peer_urls.join(","), member.id))
         .collect();
@@ -51,7 +51,7 @@ pub(crate) fn names(founding: &Founding) -> String {
 
 /// Ids and members of the new cluster. `marks` identify the restored state, so that members restored from different
 /// backups, or with different settings, get different cluster ids.
-pub(crate) fn founding(config: &MemberConfig, marks: &[u64]) -> Founding {
+pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Founding {
     let BootstrapConfig { initial_cluster, initial_cluster_token: token, .. } = &config.bootstrap;
     let ids = initial_cluster.member_ids(token);
     let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();

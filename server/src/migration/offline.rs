@@ -8,11 +8,11 @@ use kvorum_consensus::{Founding, found};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{EtcdData, ReadOptions};
 
-use super::new_cluster::{bumped_revision, dirs, founding, names};
+use super::new_cluster::{bootstrap, bumped_revision, dirs, names};
 use super::progress_bar::WithProgress;
 use crate::config::{ConvertArguments, RestoreArguments};
 use crate::member::etcd_data::{
-    MEMBER, NEW, Source, compare, convert, marks, members_flag, open, shown,
+    MEMBER, NEW, Source, compare, convert, describe, marks, members_flag, open,
 };
 
 /// The consequence of an alarm CORRUPT in the data of an etcd.
@@ -44,11 +44,11 @@ fn migrate(settings: &ConvertArguments) -> Result<(), String> {
         check_alone(&data, from)?;
     }
     eprintln!("reading {}", data.path().display());
-    let founding = founding(config, &marks(&data)?);
-    let members = names(&founding);
+    let bootstrap = bootstrap(config, &marks(&data)?);
+    let members = names(&bootstrap);
     let source = Source(data);
-    convert(&disk, &WithProgress::new(&source), data_dir, founding)
-        .map_err(|error| shown(&error, data_dir))?;
+    convert(&disk, &WithProgress::new(&source), data_dir, bootstrap)
+        .map_err(|error| describe(&error, data_dir))?;
     disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
         .map_err(|error| format!("{}: {error}", data_dir.display()))?;
     eprintln!("migrated {}", from.display());
@@ -109,16 +109,16 @@ pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
     let revision = bumped_revision(data.revision(), settings.bump_revision)?;
     let bump = [settings.bump_revision, settings.mark_compacted.into()];
     let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();
-    let founding = Founding {
+    let bootstrap = Founding {
         bump_revision: settings.bump_revision,
         mark_compacted: settings.mark_compacted,
-        ..founding(&settings.member, &marks)
+        ..bootstrap(&settings.member, &marks)
     };
-    let members = names(&founding);
+    let members = names(&bootstrap);
     let source = Source(data);
     let member_dir = data_dir.join(MEMBER);
-    found(disk, &member_dir, &wal_dir, Default::default(), &WithProgress::new(&source), founding)
-        .map_err(|error| shown(&error, &data_dir))?;
+    found(disk, &member_dir, &wal_dir, Default::default(), &WithProgress::new(&source), bootstrap)
+        .map_err(|error| describe(&error, &data_dir))?;
     eprintln!("restored {}, a backup in etcd's format", settings.path.display());
     eprintln!("  member     {}", settings.member.name);
     eprintln!("  cluster    {members}");

@@ -62,7 +62,7 @@ struct Writes {
     backoff_until: Duration,
 }
 
-/// A write under way, until it is dropped.
+/// A write in flight, until it is dropped.
 pub(crate) struct OpenWrite<'a>(&'a BusyPoll);
 
 impl BusyPoll {

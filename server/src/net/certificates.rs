@@ -22,7 +22,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// A certificate with fewer days left causes a warning, once for each of these.
 const WARNING_DAYS: [i64; 3] = [30, 7, 1];
 
-/// Maximum number of log lines for one file. One with all authorities of a system has more than a hundred certificates.
+/// Maximum number of log lines for one file. One with all CAs of a system has more than a hundred certificates.
 const LOGGED_MAX: usize = 10;
 
 /// The protocols offered to HTTP clients, the preferred one first.
@@ -113,7 +113,7 @@ fn load_port(
     let Some(mut settings) = port.tls.clone() else { return Ok(None) };
     if port.auto && settings.certificate.is_none() {
         settings.certificate = Some(automatic(dir, hosts, validity)?);
-        // Every member has an authority of its own then.
+        // Every member has a CA of its own then.
         settings.skip_verification = true;
     }
     settings.application_protocols = protocols.iter().map(|name| (*name).to_owned()).collect();

@@ -67,7 +67,7 @@ pub struct CorruptionFigures {
 }
 
 impl ChecksDone {
-    pub(crate) fn figures(&self) -> CorruptionFigures {
+    pub(crate) fn stats(&self) -> CorruptionFigures {
         CorruptionFigures {
             checks: self.periodic.load(Ordering::Relaxed),
             compaction_checks: self.compactions.load(Ordering::Relaxed),

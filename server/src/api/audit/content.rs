@@ -25,7 +25,7 @@ const KEYS_MAX: usize = 1000;
 /// The parts of a request for its line.
 #[derive(Debug, Default)]
 pub(super) struct Content {
-    /// Keys that it writes, and keys that it reads. The first ones come first in the line, which may have no room for all.
+    /// Keys that it writes, and keys that it reads. The first ones come first in the line, which may have no space for all.
     writes: Vec<KeyUse>,
     reads: Vec<KeyUse>,
     /// Number of keys, with those that were not kept.
@@ -205,8 +205,8 @@ fn of_lease(
             let LeaseRevokeRequest { id } = decode(request)?;
             let mut content = Content::default().with_lease(id);
             let keys = leases.into_iter().flat_map(|leases| leases.keys(LeaseId(id)));
-            for (place, key) in keys.enumerate() {
-                if place < KEYS_MAX {
+            for (index, key) in keys.enumerate() {
+                if index < KEYS_MAX {
                     content.add_key("delete", Bytes::copy_from_slice(key), Bytes::new());
                 } else {
                     content.key_count += 1;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! - Lines never have values or passwords: [`Content`](content::Content) does not hold any.
-//! - A slow or full disk holds up nobody. Lines that find no room are dropped and counted, and the file says how many are
+//! - A slow or full disk holds up nobody. Lines that find the queue full are dropped and counted, and the file says how many are
 //!   missing.
 //! - A request gets its line when it is answered, or when its client goes away before: it may have been carried out.
 //! - Without an audit log a request costs one branch.

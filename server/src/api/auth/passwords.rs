@@ -42,7 +42,7 @@ pub(crate) struct Passwords {
     cost: u32,
     clock: Clock,
     hashing: Arc<Semaphore>,
-    /// Addresses, each with the place that its requests wait for.
+    /// Addresses, each with the semaphore that its requests wait for.
     waiting: Mutex<HashMap<Option<IpAddr>, Arc<Semaphore>>>,
     /// Guesses for users that exist, and for others. Those cost nothing, and must not crowd the first out.
     guesses: [Mutex<Guesses>; 2],
@@ -74,8 +74,8 @@ impl Passwords {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(PasswordTooLong);
         }
-        let (cost, place) = (self.cost, self.place(from).await);
-        let hashed = self.run(place, move || bcrypt::hash_with_result(password, cost).ok()).await;
+        let (cost, permit) = (self.cost, self.permit(from).await);
+        let hashed = self.run(permit, move || bcrypt::hash_with_result(password, cost).ok()).await;
         let hashed = hashed.and_then(|(hash, _)| hash);
         // Etcd's tools expect its version of the format.
         let hashed = hashed.map(|hash| hash.format_for_version(Version::TwoA));
@@ -94,30 +94,30 @@ impl Passwords {
         let password = password.as_bytes().get(..PASSWORD_BYTES_MAX).unwrap_or(password.as_bytes());
         // With the hash, so that a wrong password is checked again once the user has a new one.
         let guess = self.digest(&[hash.unwrap_or_default(), password]);
-        let place = loop {
-            let place = self.place(from).await;
+        let permit = loop {
+            let permit = self.permit(from).await;
             if guesses.lock().is_repeated(&guesser, &guess) {
                 break None;
             }
             // Asked only now, so that attempts at the same time do not share one wait.
             let delay = guesses.lock().delay(&guesser, self.clock.now());
             if delay.is_zero() {
-                break place;
+                break permit;
             }
-            drop(place);
+            drop(permit);
             sleep(delay).await;
         };
-        let Some(hash) = hash.filter(|_| place.is_some()) else {
-            if let Some(_place) = place {
+        let Some(hash) = hash.filter(|_| permit.is_some()) else {
+            if let Some(_permit) = permit {
                 guesses.lock().add(guesser, guess, self.clock.now());
             }
             sleep(self.hash_time().await).await;
             return false;
         };
         let (password, hash) = (password.to_vec(), String::from_utf8_lossy(hash).into_owned());
-        let checked = self.run(place, move || bcrypt::verify(password, &hash).unwrap_or(false));
+        let checked = self.run(permit, move || bcrypt::verify(password, &hash).unwrap_or(false));
         // The next attempt of this address waits until this one is counted.
-        let Some((is_right, _place)) = checked.await else { return false };
+        let Some((is_right, _permit)) = checked.await else { return false };
         match is_right {
             true => guesses.lock().forgive(&guesser),
             false => guesses.lock().add(guesser, guess, self.clock.now()),
@@ -144,28 +144,28 @@ impl Passwords {
     }
 
     /// Waits for the earlier requests of the same address.
-    async fn place(&self, from: Option<IpAddr>) -> Option<OwnedSemaphorePermit> {
-        let place = {
+    async fn permit(&self, from: Option<IpAddr>) -> Option<OwnedSemaphorePermit> {
+        let permit = {
             let mut waiting = self.waiting.lock();
             if waiting.len() >= ADDRESSES_KEPT {
-                waiting.retain(|_, place| Arc::strong_count(place) > 1);
+                waiting.retain(|_, permit| Arc::strong_count(permit) > 1);
             }
             waiting.entry(from).or_insert_with(|| Arc::new(Semaphore::new(1))).clone()
         };
-        place.acquire_owned().await.ok()
+        permit.acquire_owned().await.ok()
     }
 
-    /// Runs `work` on a blocking thread, and returns its result with the place.
+    /// Runs `work` on a blocking thread, and returns its result with the permit.
     async fn run<T: Send + 'static>(
         &self,
-        place: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<(T, Option<OwnedSemaphorePermit>)> {
         let hashing = self.hashing.clone().acquire_owned().await.ok()?;
         let done = spawn_blocking(move || {
             // Held until the work is done, also when the client has gone away.
             let _hashing = hashing;
-            (work(), place)
+            (work(), permit)
         });
         done.await.ok()
     }

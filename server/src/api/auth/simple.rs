@@ -224,11 +224,11 @@ mod tests {
         let ((tokens, _), rules) = (member(), rules(1));
         let now = Duration::from_secs(1_000_000);
         let token = tokens.issue("ada", 7, rules.token_key().unwrap(), now).unwrap();
-        for place in 0..token.len() {
+        for index in 0..token.len() {
             let mut changed = token.clone().into_bytes();
-            changed[place] = if changed[place] == b'A' { b'B' } else { b'A' };
-            assert!(tokens.find(&changed, &rules, now).is_none(), "{place}");
-            assert!(tokens.find(&token.as_bytes()[..place], &rules, now).is_none(), "{place}");
+            changed[index] = if changed[index] == b'A' { b'B' } else { b'A' };
+            assert!(tokens.find(&changed, &rules, now).is_none(), "{index}");
+            assert!(tokens.find(&token.as_bytes()[..index], &rules, now).is_none(), "{index}");
         }
     }
 }

@@ -280,7 +280,7 @@ impl CallError {
                 | MessageError::DecompressedTooLarge { .. }
                 | MessageError::ReplyTooLarge { .. },
             ) => Code::ResourceExhausted,
-            // Its client has given up the call or is gone. etcd's alerts take other codes for failures of the member.
+            // Its client has cancelled the call or is gone. etcd's alerts take other codes for failures of the member.
             CallError::Message(MessageError::ConnectionFailed) => Code::Cancelled,
             CallError::Message(_) | CallError::NotSet(_) | CallError::Internal => Code::Internal,
         }

@@ -29,16 +29,16 @@ pub(super) async fn alarm(call: Call<'_>) -> Result<Bytes, CallError> {
             context.read_barrier().await?;
             let alarms = context.reader().alarms();
             let is_any = request.alarm == AlarmType::None as i32;
-            let is_wanted = |alarm: &&Alarm| is_any || shown(alarm).alarm == request.alarm;
+            let is_wanted = |alarm: &&Alarm| is_any || to_proto(alarm).alarm == request.alarm;
             alarms.iter().filter(is_wanted).copied().collect()
         }
         Err(_) => Vec::new(),
     };
     let header = context.header(context.reader().store().revision());
-    frame(&AlarmResponse { header, alarms: alarms.iter().map(shown).collect() })
+    frame(&AlarmResponse { header, alarms: alarms.iter().map(to_proto).collect() })
 }
 
-fn shown(alarm: &Alarm) -> AlarmMember {
+fn to_proto(alarm: &Alarm) -> AlarmMember {
     AlarmMember { member_id: alarm.member.0, alarm: alarm.kind.number() }
 }
 

@@ -191,11 +191,11 @@ pub(super) async fn get_role(call: Call<'_>) -> Result<Bytes, CallError> {
     let permissions = rules.role(&role).ok_or(EtcdError::RoleNotFound)?;
     let all = [Granted::new(Access::ReadWrite, "", &b"\0"[..])];
     let permissions = if role == ROOT { &all[..] } else { permissions };
-    let perm = permissions.iter().map(shown).collect();
+    let perm = permissions.iter().map(to_proto).collect();
     frame(&AuthRoleGetResponse { header: header(&call), perm })
 }
 
-fn shown(permission: &Granted) -> Permission {
+fn to_proto(permission: &Granted) -> Permission {
     Permission {
         perm_type: permission.access.number(),
         key: permission.key.clone(),

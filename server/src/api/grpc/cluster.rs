@@ -85,7 +85,7 @@ pub(super) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
     // As in etcd, responses about members carry no revision.
     frame(&MemberListResponse {
         header: context.header(0),
-        members: members.iter().map(shown).collect(),
+        members: members.iter().map(to_proto).collect(),
     })
 }
 
@@ -101,7 +101,7 @@ async fn change(call: &Call<'_>, change: MemberChange) -> Result<Vec<Member>, Ca
     let (member, permit) = (context.components.member.clone(), call.permit.clone());
     let changing = async move { member.change_members(&permit, change, rules).await };
     let changed = context.on_core(changing).await;
-    Ok(changed?.iter().map(shown).collect())
+    Ok(changed?.iter().map(to_proto).collect())
 }
 
 /// Parses peer URLs. etcd leaves the check of an update's URLs to the client; here unusable URLs are always refused.
@@ -117,7 +117,7 @@ fn texts(urls: &[ServerUrl]) -> Vec<String> {
     urls.iter().map(|url| url.as_str().to_owned()).collect()
 }
 
-fn shown(member: &machine::Member) -> Member {
+fn to_proto(member: &machine::Member) -> Member {
     Member {
         id: member.id.0,
         name: member.name.clone(),

@@ -14,7 +14,7 @@ use crate::limits::memory::{Memory, MemoryError, SettingsChange, State};
 pub(super) async fn stats(call: Call<'_>) -> Result<Bytes, CallError> {
     let memory = admit(&call)?;
     let wire::StatsRequest { arenas } = call.decode()?;
-    frame(&shown_stats(run(call.context, move || memory.state()).await?, arenas))
+    frame(&stats_to_proto(run(call.context, move || memory.state()).await?, arenas))
 }
 
 pub(super) async fn get_policy(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -95,7 +95,7 @@ fn settings_of(settings: wire::Settings) -> Result<Settings, CallError> {
     })
 }
 
-fn shown(settings: &Settings) -> wire::Settings {
+fn to_proto(settings: &Settings) -> wire::Settings {
     wire::Settings {
         policy: settings.policy.map(|policy| policy.to_string()),
         background_threads: settings.background_threads,
@@ -111,27 +111,27 @@ fn shown(settings: &Settings) -> wire::Settings {
 }
 
 fn policy(state: &State) -> wire::PolicyResponse {
-    let (rules, readings) = (&state.rules, &state.readings);
+    let (effective, readings) = (&state.effective, &state.readings);
     let in_force = Settings {
-        policy: Some(rules.policy),
+        policy: Some(effective.policy),
         background_threads: Some(readings.background_threads),
         dirty_decay_ms: Some(readings.dirty_decay_ms),
         muzzy_decay_ms: Some(readings.muzzy_decay_ms),
         profiling: Some(readings.profiling.active),
         arenas: state.settings.arenas,
         thread_cache_bytes: state.settings.thread_cache_bytes,
-        quiet_purge_ms: Some(rules.quiet_purge.map_or(0, |time| time.as_millis() as u64)),
-        soft_limit_bytes: Some(rules.soft_limit_bytes.unwrap_or(0)),
-        hard_limit_bytes: Some(rules.hard_limit_bytes.unwrap_or(0)),
+        quiet_purge_ms: Some(effective.quiet_purge.map_or(0, |time| time.as_millis() as u64)),
+        soft_limit_bytes: Some(effective.soft_limit_bytes.unwrap_or(0)),
+        hard_limit_bytes: Some(effective.hard_limit_bytes.unwrap_or(0)),
     };
     wire::PolicyResponse {
-        in_force: Some(shown(&in_force)),
-        persisted: Some(shown(&state.persisted.unwrap_or_default())),
+        in_force: Some(to_proto(&in_force)),
+        persisted: Some(to_proto(&state.persisted.unwrap_or_default())),
         memory_bytes: state.memory_bytes.unwrap_or(0),
     }
 }
 
-fn shown_stats(state: State, with_arenas: bool) -> wire::StatsResponse {
+fn stats_to_proto(state: State, with_arenas: bool) -> wire::StatsResponse {
     let State { readings, memory_limit, purges, .. } = state;
     wire::StatsResponse {
         allocated_bytes: readings.allocated_bytes,

@@ -34,12 +34,12 @@ pub(super) async fn range(call: Call<'_>) -> Result<Bytes, CallError> {
     let since = Instant::now();
     let answer = read_range(context, (&call.permit, call.account()), request).await;
     context.components.metrics.operations.count_range(since, answer.is_ok());
-    context.components.slow_requests.read(since, || shown_range(&call));
+    context.components.slow_requests.read(since, || format_range(&call));
     answer
 }
 
 /// The range of a slow request, for the log.
-fn shown_range(call: &Call<'_>) -> String {
+fn format_range(call: &Call<'_>) -> String {
     let request: RangeRequest = call.decode().unwrap_or_default();
     let [key, end] = [&request.key, &request.range_end].map(|key| key.escape_ascii());
     format!(

@@ -46,9 +46,9 @@ pub(super) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
         // An empty store takes some space too.
         db_size_in_use: if in_use_bytes == 0 { db_size } else { in_use_bytes },
         leader: status.leader.map_or(0, |leader| leader.0),
-        raft_index: shown_index(status.committed_index),
+        raft_index: index_to_proto(status.committed_index),
         raft_term: status.term,
-        raft_applied_index: shown_index(status.applied_index),
+        raft_applied_index: index_to_proto(status.applied_index),
         errors,
         is_learner: context.is_learner(),
         storage_version: version::reported(downgrade.is_some()).storage.to_owned(),
@@ -74,7 +74,7 @@ fn quota_bytes(context: &Context) -> i64 {
 }
 
 /// A log index as in etcd, counted from 1; 0 for none.
-fn shown_index(index: Option<u64>) -> u64 {
+fn index_to_proto(index: Option<u64>) -> u64 {
     index.map_or(0, |index| index.saturating_add(1))
 }
 

@@ -38,7 +38,7 @@ impl QueueEntry {
         self.keys.0.lock().entry(self.key.clone()).or_default().is_created_here = true;
     }
 
-    /// True if the key must be deleted when this call gives up: a waiting call created it, and no other call waits with
+    /// True if the key must be deleted when this call is cancelled: a waiting call created it, and no other call waits with
     /// it.
     pub(super) fn should_delete(&self) -> bool {
         let keys = self.keys.0.lock();

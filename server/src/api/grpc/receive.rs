@@ -139,10 +139,10 @@ mod tests {
     #[tokio::test]
     async fn a_message_in_one_frame_is_taken_without_a_copy() {
         let frame = framed(b"message");
-        let place = frame[PREFIX_BYTES..].as_ptr();
+        let address = frame[PREFIX_BYTES..].as_ptr();
         let taken = take([frame]).await.unwrap();
         assert_eq!(taken.as_ref(), b"message");
-        assert_eq!(taken.as_ptr(), place);
+        assert_eq!(taken.as_ptr(), address);
     }
 
     #[tokio::test]
@@ -207,8 +207,8 @@ mod tests {
     async fn a_message_that_never_ends_times_out() {
         let (headers, account) = (HeaderMap::new(), Account::default());
         let prefix = Prefix { headers: &headers, bytes_max: 100 };
-        let silent = Open(VecDeque::new());
-        let refused = within(Duration::ZERO, receive(silent, &prefix, &account)).await;
+        let idle = Open(VecDeque::new());
+        let refused = within(Duration::ZERO, receive(idle, &prefix, &account)).await;
         assert_eq!(refused, Err(CallError::DeadlineExceeded));
     }
 

@@ -63,7 +63,7 @@ pub(super) type Messages = Pin<Box<dyn Stream<Item = Result<Bytes, CallError>> +
 pub(super) enum Answered {
     /// One framed message.
     One(Bytes),
-    /// Framed messages, or the pieces of one, as they become ready.
+    /// Framed messages, or the chunks of one, as they become ready.
     Many(Messages),
 }
 
@@ -147,8 +147,8 @@ impl ReplyBody {
         let account = account.clone();
         let content = match self.content {
             Content::Plain(bytes) => Content::Plain(account.hold(bytes)),
-            Content::Streamed(pieces) => {
-                Content::Streamed(Box::pin(pieces.map(move |it| account.hold(it))))
+            Content::Streamed(chunks) => {
+                Content::Streamed(Box::pin(chunks.map(move |it| account.hold(it))))
             }
             other => other,
         };
@@ -168,8 +168,8 @@ impl ReplyBody {
     }
 
     /// A plain HTTP body that is sent as it becomes ready.
-    pub(crate) fn streamed(pieces: Pin<Box<dyn Stream<Item = Bytes> + Send>>) -> ReplyBody {
-        ReplyBody { content: Content::Streamed(pieces), gzip: None }
+    pub(crate) fn streamed(chunks: Pin<Box<dyn Stream<Item = Bytes> + Send>>) -> ReplyBody {
+        ReplyBody { content: Content::Streamed(chunks), gzip: None }
     }
 }
 
@@ -241,9 +241,9 @@ impl FrameSplitter {
             let [_, length @ ..] = *self.rest.first_chunk::<PREFIX_BYTES>()?;
             self.left = PREFIX_BYTES + u32::from_be_bytes(length) as usize;
         }
-        let piece = self.rest.split_to(self.left.min(self.rest.len()));
-        self.left -= piece.len();
-        Some(piece)
+        let chunk = self.rest.split_to(self.left.min(self.rest.len()));
+        self.left -= chunk.len();
+        Some(chunk)
     }
 }
 
@@ -285,17 +285,17 @@ impl Body for ReplyBody {
             Content::Message(framed) => (pack(framed), Content::Success),
             Content::Success => (success(), Content::Nothing),
             Content::Plain(bytes) => (Frame::data(bytes), Content::Nothing),
-            Content::Streamed(mut pieces) => match pieces.as_mut().poll_next(cx) {
-                Poll::Ready(Some(piece)) => (Frame::data(piece), Content::Streamed(pieces)),
+            Content::Streamed(mut chunks) => match chunks.as_mut().poll_next(cx) {
+                Poll::Ready(Some(chunk)) => (Frame::data(chunk), Content::Streamed(chunks)),
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => {
-                    *content = Content::Streamed(pieces);
+                    *content = Content::Streamed(chunks);
                     return Poll::Pending;
                 }
             },
             Content::Messages(mut messages, mut splitter) => loop {
-                if let Some(piece) = splitter.next() {
-                    break (pack(piece), Content::Messages(messages, splitter));
+                if let Some(chunk) = splitter.next() {
+                    break (pack(chunk), Content::Messages(messages, splitter));
                 }
                 match messages.as_mut().poll_next(cx) {
                     Poll::Ready(Some(Ok(framed))) => splitter.rest = framed,
@@ -391,12 +391,12 @@ mod tests {
 
     #[tokio::test]
     async fn messages_are_followed_by_the_trailers_of_how_they_ended() {
-        let piece = Bytes::from_static(b"piece");
-        let good = stream::iter([Ok(piece.clone()), Ok(piece.clone())]);
-        let both = vec![piece.clone(), piece.clone()];
+        let chunk = Bytes::from_static(b"piece");
+        let good = stream::iter([Ok(chunk.clone()), Ok(chunk.clone())]);
+        let both = vec![chunk.clone(), chunk.clone()];
         assert_eq!(sent(with_messages(Box::pin(good))).await, (both, Some("0".to_owned())));
-        let bad = stream::iter([Ok(piece.clone()), Err(EtcdError::Compacted.into())]);
-        let one = (vec![piece], Some("11".to_owned()));
+        let bad = stream::iter([Ok(chunk.clone()), Err(EtcdError::Compacted.into())]);
+        let one = (vec![chunk], Some("11".to_owned()));
         assert_eq!(sent(with_messages(Box::pin(bad))).await, one);
     }
 

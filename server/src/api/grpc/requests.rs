@@ -211,7 +211,7 @@ mod tests {
     use super::*;
     use crate::limits::memory::MemoryLimit;
 
-    /// A stream of the given frames, which then ends or stays silent.
+    /// A stream of the given frames, which then ends or stays idle.
     struct Frames {
         left: VecDeque<Bytes>,
         ends: bool,
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_that_never_ends_times_out_but_a_silent_stream_does_not() {
+    async fn a_message_that_never_ends_times_out_but_an_idle_stream_does_not() {
         let account = Account::default();
         let whole = framed(b"message");
         for cut in [whole.slice(..1), whole.slice(..7)] {

@@ -153,11 +153,11 @@ impl Streaming {
         }
         // The digest is sent in its own message.
         let state_left = state_bytes.saturating_sub(self.sent_bytes);
-        let piece_bytes = match usize::try_from(state_left).unwrap_or(usize::MAX) {
+        let chunk_bytes = match usize::try_from(state_left).unwrap_or(usize::MAX) {
             0 => PIECE_BYTES,
             state_left => PIECE_BYTES.min(state_left),
         };
-        let blob = self.read.split_to(piece_bytes.min(self.read.len()));
+        let blob = self.read.split_to(chunk_bytes.min(self.read.len()));
         self.sent_bytes += blob.len() as u64;
         let framed = frame(&SnapshotResponse {
             header: self.context.header(self.backup.revision()),

@@ -15,7 +15,7 @@ use crate::telemetry::start_progress::StartProgress;
 const WAITING_REQUESTS_MAX: usize = 16_384;
 
 /// A service that is there once the member is open. Clones share everything.
-pub(crate) struct Gate<S> {
+pub(crate) struct StartGate<S> {
     shared: Arc<Shared<S>>,
     caller: Caller,
     /// The service, if the member was open when the connection began.
@@ -25,12 +25,12 @@ pub(crate) struct Gate<S> {
 struct Shared<S> {
     service: SetOnce<S>,
     progress: Arc<StartProgress>,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
-impl<S: Clone> Clone for Gate<S> {
-    fn clone(&self) -> Gate<S> {
-        Gate {
+impl<S: Clone> Clone for StartGate<S> {
+    fn clone(&self) -> StartGate<S> {
+        StartGate {
             shared: self.shared.clone(),
             caller: self.caller.clone(),
             service: self.service.clone(),
@@ -38,11 +38,11 @@ impl<S: Clone> Clone for Gate<S> {
     }
 }
 
-impl<S> Gate<S> {
-    pub(crate) fn new(progress: Arc<StartProgress>) -> Gate<S> {
-        let places = Semaphore::new(WAITING_REQUESTS_MAX);
-        let shared = Arc::new(Shared { service: SetOnce::new(), progress, places });
-        Gate { shared, caller: Caller::default(), service: None }
+impl<S> StartGate<S> {
+    pub(crate) fn new(progress: Arc<StartProgress>) -> StartGate<S> {
+        let permits = Semaphore::new(WAITING_REQUESTS_MAX);
+        let shared = Arc::new(Shared { service: SetOnce::new(), progress, permits });
+        StartGate { shared, caller: Caller::default(), service: None }
     }
 
     pub(crate) fn open(&self, service: S) {
@@ -51,22 +51,22 @@ impl<S> Gate<S> {
     }
 }
 
-impl<S: Answer<Body = ReplyBody>> Gate<S> {
+impl<S: Answer<Body = ReplyBody>> StartGate<S> {
     /// Answers a request on a connection that began before the member was open.
     async fn answer_early(&self, request: Request<Incoming>) -> Response<ReplyBody> {
-        let Shared { service, progress, places } = &*self.shared;
+        let Shared { service, progress, permits } = &*self.shared;
         if let Some(service) = service.get() {
             return service.on_connection(&self.caller).answer(request).await;
         }
         if let Some(answer) = plain::answer_early(&request, progress.reached()) {
             return answer;
         }
-        let Ok(_place) = places.try_acquire() else { return plain::too_early() };
+        let Ok(_permit) = permits.try_acquire() else { return plain::too_early() };
         service.wait().await.on_connection(&self.caller).answer(request).await
     }
 }
 
-impl<S: Answer<Body = ReplyBody>> Answer for Gate<S> {
+impl<S: Answer<Body = ReplyBody>> Answer for StartGate<S> {
     type Body = ReplyBody;
 
     async fn answer(&self, request: Request<Incoming>) -> Response<ReplyBody> {
@@ -77,8 +77,8 @@ impl<S: Answer<Body = ReplyBody>> Answer for Gate<S> {
         }
     }
 
-    fn on_connection(&self, caller: &Caller) -> Gate<S> {
+    fn on_connection(&self, caller: &Caller) -> StartGate<S> {
         let service = self.shared.service.get().map(|service| service.on_connection(caller));
-        Gate { shared: self.shared.clone(), caller: caller.clone(), service }
+        StartGate { shared: self.shared.clone(), caller: caller.clone(), service }
     }
 }

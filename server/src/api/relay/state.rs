@@ -24,7 +24,7 @@ pub(crate) struct Relay {
 /// The upstream of a member.
 #[derive(Clone, Default)]
 pub(crate) enum UpstreamSlot {
-    /// The member was told of no etcd.
+    /// The member knows no etcd.
     #[default]
     Missing,
     /// The member is starting, or has not reached its etcd yet.

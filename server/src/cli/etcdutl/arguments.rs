@@ -36,7 +36,7 @@ pub(super) enum Task {
     /// Print the HashKV of a backup at a revision, or at the last one for 0.
     HashKv { path: PathBuf, revision: i64, output: SnapshotOutput },
     /// Nothing, if the directory holds the data of a kvorum.
-    Upkeep { data_dir: PathBuf, reason: &'static str },
+    Maintenance { data_dir: PathBuf, reason: &'static str },
 }
 
 /// Reads the arguments, without the name of the program.
@@ -53,8 +53,10 @@ pub(super) fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task
     match command.as_str() {
         "snapshot" => snapshot(words, global.output),
         "hashkv" => hash_kv(words, &global),
-        "defrag" => upkeep(words, &["data-dir"], "kvorum gives free space back while it serves"),
-        "migrate" => upkeep(
+        "defrag" => {
+            maintenance(words, &["data-dir"], "kvorum gives free space back while it serves")
+        }
+        "migrate" => maintenance(
             words,
             &["data-dir", "target-version"],
             "the data of a kvorum does not depend on a version of etcd",
@@ -131,7 +133,11 @@ fn hash_kv(words: Vec<String>, global: &Global) -> Result<Task, String> {
 }
 
 /// A command that only etcd's data needs. All of its flags are required.
-fn upkeep(words: Vec<String>, required: &[&str], reason: &'static str) -> Result<Task, String> {
+fn maintenance(
+    words: Vec<String>,
+    required: &[&str],
+    reason: &'static str,
+) -> Result<Task, String> {
     let words = words.into_iter().filter(|word| word != "--force" && word != "--force=true");
     let (others, mut flags) = split(words.collect(), required)?;
     if let Some(other) = others.first() {
@@ -144,7 +150,7 @@ fn upkeep(words: Vec<String>, required: &[&str], reason: &'static str) -> Result
         .collect();
     match flags.remove("data-dir") {
         Some(data_dir) if missing.is_empty() => {
-            Ok(Task::Upkeep { data_dir: data_dir.into(), reason })
+            Ok(Task::Maintenance { data_dir: data_dir.into(), reason })
         }
         _ => Err(format!("required flag(s) {} not set", missing.join(", "))),
     }
@@ -249,7 +255,7 @@ mod tests {
         assert_eq!(task("hashkv --rev 7 b.db -w json"), hash(7, SnapshotOutput::Json));
         for line in ["defrag --data-dir=/d", "migrate --data-dir /d --target-version 3.5 --force"] {
             assert!(
-                matches!(task(line), Ok(Task::Upkeep { data_dir, .. }) if data_dir.as_os_str() == "/d")
+                matches!(task(line), Ok(Task::Maintenance { data_dir, .. }) if data_dir.as_os_str() == "/d")
             );
         }
         for (line, text) in [

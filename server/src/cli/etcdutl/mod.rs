@@ -32,10 +32,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
         Task::Snapshot(words) => Ok(command::run(words.into_iter().map(OsString::from), [])),
         Task::HashKv { path, revision, output } => {
-            print(&shown(&drill::hash_kv(path, revision)?, output));
+            print(&describe(&drill::hash_kv(path, revision)?, output));
             Ok(ExitCode::SUCCESS)
         }
-        Task::Upkeep { data_dir, reason } => {
+        Task::Maintenance { data_dir, reason } => {
             maintenance::check(&data_dir)?;
             eprintln!("nothing to do for {}: {reason}", data_dir.display());
             Ok(ExitCode::SUCCESS)
@@ -52,7 +52,7 @@ fn print(text: &str) {
     let _ = io::stdout().write_all(text.as_bytes());
 }
 
-fn shown(result: &HashResult, output: SnapshotOutput) -> String {
+fn describe(result: &HashResult, output: SnapshotOutput) -> String {
     let HashResult { hash, revision, compact_revision } = *result;
     let row = [hash.to_string(), revision.to_string(), compact_revision.to_string()];
     match output {
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn a_hash_is_shown_in_etcdutls_formats() {
         let result = HashResult { hash: 8_699_225, revision: 6, compact_revision: 3 };
-        let of = |output| shown(&result, output);
+        let of = |output| describe(&result, output);
         assert_eq!(of(SnapshotOutput::Simple), "8699225, 6, 3\n");
         let json: serde_json::Value = serde_json::from_str(&of(SnapshotOutput::Json)).unwrap();
         assert_eq!(json, json!({ "hash": 8_699_225, "hashRevision": 6, "compactRevision": 3 }));

@@ -10,7 +10,7 @@ use super::files::BackupFiles;
 use super::progress::Progress;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data;
-use crate::migration::new_cluster::{bumped_revision, dirs, founding, names};
+use crate::migration::new_cluster::{bootstrap, bumped_revision, dirs, names};
 
 /// Creates the directories of a member from a backup. Everything is durable on return.
 /// After an error the operator must remove the incomplete directories, as with etcdutl.
@@ -31,15 +31,15 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     let backup = BackupChain::verify(&progress, &files.earlier, &files.last, check);
     let backup = backup.map_err(|error| error.to_string())?;
     let revision = bumped_revision(backup.summary().revision, settings.bump_revision)?;
-    let founding = Founding {
+    let bootstrap = Founding {
         bump_revision: settings.bump_revision,
         mark_compacted: settings.mark_compacted,
-        ..founding(&settings.member, &marks(settings, &backup.summary()))
+        ..bootstrap(&settings.member, &marks(settings, &backup.summary()))
     };
-    let (cluster, member) = (founding.cluster, founding.member);
-    let names = names(&founding);
+    let (cluster, member) = (bootstrap.cluster, bootstrap.member);
+    let names = names(&bootstrap);
     progress.say(&format!("restoring into {}", data_dir.display()));
-    found(disk, &data_dir.join("member"), &wal_dir, Default::default(), &backup, founding)
+    found(disk, &data_dir.join("member"), &wal_dir, Default::default(), &backup, bootstrap)
         .map_err(|error| error.to_string())?;
     drop(progress);
     let summary = backup.summary();

@@ -27,11 +27,11 @@ pub(super) fn run(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> Re
         }
     };
     // A write error means that the reader has closed the pipe, which is fine.
-    let _ = io::stdout().write_all(shown(&status, output).as_bytes());
+    let _ = io::stdout().write_all(describe(&status, output).as_bytes());
     Ok(())
 }
 
-/// The figures of a backup that etcdutl shows.
+/// The statistics of a backup that etcdutl shows.
 struct Status {
     hash: u32,
     revision: i64,
@@ -64,7 +64,7 @@ fn verified(given: &[PathBuf]) -> Result<BackupSummary, String> {
     Ok(file.map_err(|error| error.to_string())?.summary())
 }
 
-fn shown(status: &Status, output: SnapshotOutput) -> String {
+fn describe(status: &Status, output: SnapshotOutput) -> String {
     let Status { hash, revision, key_count, bytes, version } = status;
     let row = [
         format!("{hash:x}"),
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_status_is_shown_in_etcdutls_formats() {
-        let of = |output| shown(&status(), output);
+        let of = |output| describe(&status(), output);
         let version = VERSIONS.storage;
         assert_eq!(of(SnapshotOutput::Simple), format!("dcb7ac1, 42, 41, 20 kB, {version}\n"));
         let json: serde_json::Value = serde_json::from_str(&of(SnapshotOutput::Json)).unwrap();

@@ -76,7 +76,7 @@ pub enum FollowAction {
 pub struct BackSettings {
     /// The running kvorum.
     pub source: SourceSettings,
-    /// The place that its data goes to.
+    /// The destination of its data.
     pub target: BackTarget,
     /// Lets an etcd take over as soon as it has everything. Otherwise it waits until the operator presses Enter.
     pub is_ready_at_once: bool,
@@ -84,7 +84,7 @@ pub struct BackSettings {
     pub is_forced: bool,
 }
 
-/// The place that the data of a kvorum goes to.
+/// The destination of the data of a kvorum.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum BackTarget {
@@ -136,8 +136,8 @@ impl MigrateFlags {
                 Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
                 None => (name, None),
             };
-            let place = OWN_FLAGS.iter().position(|flag| *flag == name);
-            let Some(slot) = place.and_then(|place| own.0.get_mut(place)) else {
+            let index = OWN_FLAGS.iter().position(|flag| *flag == name);
+            let Some(slot) = index.and_then(|index| own.0.get_mut(index)) else {
                 rest.push(argument);
                 continue;
             };
@@ -149,8 +149,8 @@ impl MigrateFlags {
     }
 
     fn get(&self, name: &str) -> Option<&str> {
-        let place = OWN_FLAGS.iter().position(|flag| *flag == name)?;
-        self.0.get(place)?.as_deref()
+        let index = OWN_FLAGS.iter().position(|flag| *flag == name)?;
+        self.0.get(index)?.as_deref()
     }
 }
 

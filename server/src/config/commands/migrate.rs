@@ -60,7 +60,7 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<ConvertArguments, RequestE
             None => (name, None),
         };
         names_members |= name == "initial-cluster";
-        let place = match name.as_str() {
+        let slot = match name.as_str() {
             "skip-hash-check" if matches!(value.as_deref(), None | Some("true" | "false")) => {
                 skip_hash_check = value.as_deref() != Some("false");
                 continue;
@@ -73,7 +73,7 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<ConvertArguments, RequestE
             }
         };
         let value = value.or_else(|| arguments.next()).ok_or(ConfigError::MissingValue(name))?;
-        *place = Some(PathBuf::from(value));
+        *slot = Some(PathBuf::from(value));
     }
     let mut settings = Settings::default();
     match read_flags(rest, &mut settings, |flag| MEMBER_FLAGS.contains(&flag.name))? {

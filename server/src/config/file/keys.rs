@@ -69,9 +69,9 @@ pub enum FileError {
     },
 }
 
-/// Place of a key among the flags.
+/// The meaning of a key.
 #[derive(Debug, Eq, PartialEq)]
-enum Place {
+enum Meaning {
     /// The key sets this flag.
     Flag(String),
     /// The flag is set by a key in this section.
@@ -129,9 +129,9 @@ fn add(
         Some(section) => format!("{}.{}", section.escape_debug(), key.escape_debug()),
         None => key.escape_debug().to_string(),
     };
-    let name = match place(section.as_deref(), &key) {
-        Some(Place::Flag(name)) => name,
-        Some(Place::In(section)) => {
+    let name = match meaning(section.as_deref(), &key) {
+        Some(Meaning::Flag(name)) => name,
+        Some(Meaning::In(section)) => {
             diagnostics.warnings.push(format!(
                 "{path}:{line}: {shown} is ignored: it belongs into the section {section}"
             ));
@@ -168,7 +168,7 @@ fn add(
 }
 
 /// Finds the flag that a key sets. `None`: no etcd has such a key, nor has kvorum.
-fn place(section: Option<&str>, key: &str) -> Option<Place> {
+fn meaning(section: Option<&str>, key: &str) -> Option<Meaning> {
     let name = match (section, key) {
         (None, "experimental-snapshot-catch-up-entries") => {
             "experimental-snapshot-catchup-entries".to_owned()
@@ -177,7 +177,7 @@ fn place(section: Option<&str>, key: &str) -> Option<Place> {
         (None, _) if SECTIONS.contains(&key) => key.to_owned(),
         (None, _) => {
             if let Some(section) = section_of(key) {
-                return Some(Place::In(section));
+                return Some(Meaning::In(section));
             }
             key.to_owned()
         }
@@ -199,7 +199,7 @@ fn place(section: Option<&str>, key: &str) -> Option<Place> {
         Some(CLIENT_SECTION | PEER_SECTION) => section_of(&name) == section,
         _ => true,
     };
-    (is_section || is_flag && is_right).then_some(Place::Flag(name))
+    (is_section || is_flag && is_right).then_some(Meaning::Flag(name))
 }
 
 /// The section in which a flag of TLS or of v3 discovery is set.
@@ -258,8 +258,8 @@ mod tests {
 
     #[test]
     fn keys_set_the_flags_of_their_section() {
-        let flag = |section, key| match place(section, key) {
-            Some(Place::Flag(name)) => name,
+        let flag = |section, key| match meaning(section, key) {
+            Some(Meaning::Flag(name)) => name,
             other => panic!("{key}: {other:?}"),
         };
         let (client, peer) = (Some(CLIENT_SECTION), Some(PEER_SECTION));
@@ -272,11 +272,11 @@ mod tests {
         assert_eq!(flag(peer, "skip-client-san-verification"), "peer-skip-client-san-verification");
         assert_eq!(flag(Some("socket-options"), "reuse-port"), "socket-reuse-port");
         assert_eq!(flag(Some("discovery-config"), "endpoints"), "discovery-endpoints");
-        assert_eq!(place(None, "cert-file"), Some(Place::In(CLIENT_SECTION)));
-        assert_eq!(place(None, "peer-cert-file"), Some(Place::In(PEER_SECTION)));
+        assert_eq!(meaning(None, "cert-file"), Some(Meaning::In(CLIENT_SECTION)));
+        assert_eq!(meaning(None, "peer-cert-file"), Some(Meaning::In(PEER_SECTION)));
         for (section, key) in [(client, "name"), (peer, "name"), (None, "nam"), (Some("x"), "name")]
         {
-            assert_eq!(place(section, key), None, "{section:?} {key}");
+            assert_eq!(meaning(section, key), None, "{section:?} {key}");
         }
     }
 

@@ -134,14 +134,14 @@ fn jwt(options: &str) -> Result<JwtOptions, AuthOptionError> {
     for option in options.split(',').filter(|option| !option.is_empty()) {
         let bad = || AuthOptionError::BadOption(option.to_owned());
         let (name, value) = option.split_once('=').ok_or_else(bad)?;
-        let place = match name {
+        let slot = match name {
             "sign-method" => &mut sign_method,
             "pub-key" => &mut public_key,
             "priv-key" => &mut private_key,
             "ttl" => &mut ttl,
             _ => return Err(bad()),
         };
-        if place.replace(value).is_some() {
+        if slot.replace(value).is_some() {
             return Err(bad());
         }
     }

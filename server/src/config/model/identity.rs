@@ -37,16 +37,16 @@ pub fn cluster_id(members: &[MemberId]) -> ClusterId {
     ClusterId(first_eight(hash))
 }
 
-/// The id of a cluster restored from a backup. `founded` is the id that a new, empty cluster would have, and `marks`
+/// The id of a cluster restored from a backup. `bootstrapped` is the id that a new, empty cluster would have, and `marks`
 /// identify the restored state.
 ///
-/// - It differs from `founded`, which may be the id of the cluster that was backed up: the old and the new members must
+/// - It differs from `bootstrapped`, which may be the id of the cluster that was backed up: the old and the new members must
 ///   not talk to each other. etcd relies on a different token for that.
 /// - It is the same on all members restored from the same state.
-pub fn restored_cluster_id(founded: ClusterId, marks: &[u64]) -> ClusterId {
+pub fn restored_cluster_id(bootstrapped: ClusterId, marks: &[u64]) -> ClusterId {
     let mut hash = Sha1::new();
     hash.update(RESTORED);
-    hash.update(founded.0.to_be_bytes());
+    hash.update(bootstrapped.0.to_be_bytes());
     for mark in marks {
         hash.update(mark.to_be_bytes());
     }
@@ -88,12 +88,12 @@ mod tests {
 
     #[test]
     fn the_id_of_a_restored_cluster_depends_on_the_restored_state() {
-        let founded = ClusterId(7);
-        let restored = restored_cluster_id(founded, &[1, 2]);
-        assert_ne!(restored, founded);
-        assert_eq!(restored, restored_cluster_id(founded, &[1, 2]));
+        let bootstrapped = ClusterId(7);
+        let restored = restored_cluster_id(bootstrapped, &[1, 2]);
+        assert_ne!(restored, bootstrapped);
+        assert_eq!(restored, restored_cluster_id(bootstrapped, &[1, 2]));
         for marks in [&[1, 3][..], &[2, 1], &[1], &[]] {
-            assert_ne!(restored, restored_cluster_id(founded, marks), "{marks:?}");
+            assert_ne!(restored, restored_cluster_id(bootstrapped, marks), "{marks:?}");
         }
         assert_ne!(restored, restored_cluster_id(ClusterId(8), &[1, 2]));
     }

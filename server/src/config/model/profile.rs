@@ -3,7 +3,7 @@
 //! | | `standard` | `small` |
 //! |---|---|---|
 //! | for | a server | a board with 512 MB of memory and an SD card |
-//! | log segments; there are at least two | 64 MiB | 4 MiB, or room for two of the largest requests |
+//! | log segments; there are at least two | 64 MiB | 4 MiB, or space for two of the largest requests |
 //! | log between two checkpoints, and kept for lagging followers | 256 and 512 MiB | 32 MiB each |
 //! | cache for blocks of the store | 32 MiB | 8 MiB |
 //! | changes that wait to be written to the store | 64 MiB | 8 MiB |

@@ -5,8 +5,8 @@
 //! | a certificate without its key, or the reverse | refused |
 //! | an `https` URL without a certificate | refused, unless certificates are made automatically |
 //! | an `http` URL with a certificate | a warning: that URL is plain |
-//! | a file of trusted authorities | every client needs a certificate, whatever `--client-cert-auth` says |
-//! | `--client-cert-auth` without such a file | the authorities of the system are trusted |
+//! | a file of trusted CAs | every client needs a certificate, whatever `--client-cert-auth` says |
+//! | `--client-cert-auth` without such a file | the CAs of the system are trusted |
 
 use std::time::Duration;
 

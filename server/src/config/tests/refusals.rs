@@ -218,7 +218,7 @@ fn an_https_peer_that_a_plain_member_cannot_reach_is_a_warning() {
 }
 
 #[test]
-fn a_founding_member_must_be_listed_where_it_is_advertised() {
+fn an_initial_member_must_be_listed_where_it_is_advertised() {
     let own = "--name a --initial-advertise-peer-urls http://127.0.0.1:1";
     let cases = [
         (

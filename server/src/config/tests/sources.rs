@@ -229,11 +229,11 @@ fn the_help_of_a_subcommand_is_no_error() {
 
 #[test]
 fn arbitrary_arguments_never_panic() {
-    let pieces =
+    let chunks =
         ["--", "-", "=", "name", "--name", "=x", "dev", "--version", "--members", "wal", ""];
-    for first in pieces {
-        for second in pieces {
-            for third in pieces {
+    for first in chunks {
+        for second in chunks {
+            for third in chunks {
                 let joined = format!("{first}{second}");
                 let arguments = [OsString::from(&joined), third.into(), second.into()];
                 let _ = read(arguments, []);

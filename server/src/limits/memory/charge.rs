@@ -136,7 +136,7 @@ impl Charge {
         }
         self.check(after - before)?;
         self.set(after);
-        if after > SMALL_CHARGE_BYTES.cast_signed() && self.is_one_piece() {
+        if after > SMALL_CHARGE_BYTES.cast_signed() && self.is_one_chunk() {
             // Another thread may have passed the same check.
             self.check(0).inspect_err(|_| self.set(before))?;
             let is_first = before <= SMALL_CHARGE_BYTES.cast_signed();
@@ -175,7 +175,7 @@ impl Charge {
     pub(super) fn check(&self, more: i64) -> Result<(), Shortage> {
         let (account, more_bytes) = (&self.account, more.unsigned_abs());
         let (is_anonymous, held_bytes) = (account.is_anonymous(), account.held_bytes());
-        let size = if self.is_one_piece() { self.bytes + more } else { more };
+        let size = if self.is_one_chunk() { self.bytes + more } else { more };
         // The buffers carry messages whose memory is reserved already. Those must not count against them.
         let own_bytes = (self.bytes + more).unsigned_abs();
         let is_few_buffers = self.purpose == Use::Buffer && own_bytes <= SMALL_ACCOUNT_BYTES;
@@ -201,7 +201,7 @@ impl Charge {
     }
 
     /// True if the charge is for one message, and false if it is the sum of many small things.
-    fn is_one_piece(&self) -> bool {
+    fn is_one_chunk(&self) -> bool {
         matches!(self.purpose, Use::Reserved | Use::Response)
     }
 
@@ -281,7 +281,7 @@ mod tests {
         }
         drop(first);
         drop(second.await.unwrap());
-        assert_eq!((promised_mib(&memory_limit), memory_limit.figures().refused_count), (0, 0));
+        assert_eq!((promised_mib(&memory_limit), memory_limit.stats().refused_count), (0, 0));
     }
 
     #[tokio::test]
@@ -293,7 +293,7 @@ mod tests {
             look(&memory_limit, purged_mib);
             assert_eq!(reserving.now_or_never().unwrap().is_ok(), is_granted);
         }
-        assert_eq!(memory_limit.figures().refused_count, 1);
+        assert_eq!(memory_limit.stats().refused_count, 1);
     }
 
     #[tokio::test]
@@ -310,7 +310,7 @@ mod tests {
             limit_bytes: 100 * MIB as u64,
         };
         assert_eq!(charge.grow_until(60 * MIB, Instant::now()).await, Err(shortage));
-        assert_eq!((promised_mib(&memory_limit), memory_limit.figures().granted_count), (20, 1));
+        assert_eq!((promised_mib(&memory_limit), memory_limit.stats().granted_count), (20, 1));
     }
 
     #[tokio::test]
@@ -341,7 +341,7 @@ mod tests {
         look(&memory_limit, 85);
         assert_eq!((promised_mib(&memory_limit), account.held_bytes()), (0, 10 * MIB as u64));
         drop(response);
-        assert_eq!(memory_limit.figures().held_bytes, 0);
+        assert_eq!(memory_limit.stats().held_bytes, 0);
     }
 
     #[tokio::test]

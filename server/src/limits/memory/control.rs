@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::allocator::Allocator;
-use super::effective::{Rules, RulesError, fitted};
+use super::effective::{EffectiveSettings, RulesError, fitted};
 use super::file::{self, SettingsFileError};
 use super::machine::Machine;
-use super::memory_limit::{MemoryLimit, MemoryLimitFigures};
+use super::memory_limit::{MemoryLimit, MemoryLimitStats};
 use super::memory_monitor::{MemoryMonitor, MonitorState, OwnProcess, Steps, Traffic};
-use super::stats::{PurgeFigures, Reason};
+use super::stats::{PurgeStats, Reason};
 use crate::config::LIMIT_BYTES_MIN;
 
 /// Maximum size of a profile. A dump has a line for each sampled call stack.
@@ -94,12 +94,12 @@ pub(crate) struct SettingsChange {
 /// Settings and statistics at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct State {
-    pub(crate) rules: Rules,
+    pub(crate) effective: EffectiveSettings,
     pub(crate) settings: Settings,
     pub(crate) persisted: Option<Settings>,
     pub(crate) readings: Readings,
-    pub(crate) memory_limit: MemoryLimitFigures,
-    pub(crate) purges: PurgeFigures,
+    pub(crate) memory_limit: MemoryLimitStats,
+    pub(crate) purges: PurgeStats,
     pub(crate) memory_bytes: Option<u64>,
 }
 
@@ -112,7 +112,7 @@ struct Inner {
     monitor_state: Arc<MonitorState>,
     /// Settings of the flags, which the next start applies again.
     flags: Settings,
-    rules: watch::Sender<Rules>,
+    effective: watch::Sender<EffectiveSettings>,
     /// Held during a change, from its check until it is on disk. Nothing else waits for it.
     changes: Mutex<()>,
     current: Mutex<CurrentSettings>,
@@ -165,16 +165,16 @@ impl Memory {
         let persisted = file::read(&*resources.disk, &resources.data_dir)?;
         let memory_bytes = resources.machine.memory_bytes();
         let settings = at_start(flags, persisted.as_ref(), memory_bytes);
-        let rules = Rules::of(&settings, memory_bytes).map_err(|source| {
-            match Rules::of(flags, memory_bytes) {
+        let effective = EffectiveSettings::of(&settings, memory_bytes).map_err(|source| {
+            match EffectiveSettings::of(flags, memory_bytes) {
                 Ok(_) => MemoryError::Kept { path: file::path(&resources.data_dir), source },
                 Err(of_flags) => of_flags.into(),
             }
         })?;
-        resources.heap.change(&startup_change(&settings, &rules))?;
+        resources.heap.change(&startup_change(&settings, &effective))?;
         let (memory_limit, monitor_state) =
             (resources.memory_limit.clone(), Arc::<MonitorState>::default());
-        memory_limit.set_hard_limit(rules.hard_limit_bytes);
+        memory_limit.set_hard_limit(effective.hard_limit_bytes);
         let own = OwnProcess {
             heap: resources.heap.clone(),
             machine: resources.machine.clone(),
@@ -183,12 +183,12 @@ impl Memory {
         };
         let steps =
             Steps::new(own, memory_limit.clone(), monitor_state.clone(), std::time::Instant::now());
-        let (rules, rules_seen) = watch::channel(rules);
+        let (effective, rules_seen) = watch::channel(effective);
         let memory_monitor =
             MemoryMonitor::start(steps, rules_seen, monitor_name).map_err(MemoryError::Thread)?;
         let current = Mutex::new(CurrentSettings { settings, persisted });
         let changes = Mutex::new(());
-        let inner = Inner { resources, monitor_state, flags: *flags, rules, changes, current };
+        let inner = Inner { resources, monitor_state, flags: *flags, effective, changes, current };
         Ok((Memory(Arc::new(inner)), memory_monitor))
     }
 
@@ -208,11 +208,11 @@ impl Memory {
         let Some(memory_bytes) = self.0.resources.machine.memory_bytes() else { return };
         let settings = self.0.current.lock().settings;
         let usable = fitted(&settings, Some(memory_bytes));
-        let Ok(rules) = Rules::of(&usable, Some(memory_bytes)) else { return };
-        if self.0.rules.send_replace(rules) == rules {
+        let Ok(effective) = EffectiveSettings::of(&usable, Some(memory_bytes)) else { return };
+        if self.0.effective.send_replace(effective) == effective {
             return;
         }
-        let Rules { soft_limit_bytes, hard_limit_bytes, .. } = rules;
+        let EffectiveSettings { soft_limit_bytes, hard_limit_bytes, .. } = effective;
         self.0.resources.memory_limit.set_hard_limit(hard_limit_bytes);
         tracing::info!(
             memory_bytes,
@@ -238,12 +238,12 @@ impl Memory {
     pub(crate) fn state(&self) -> Result<State, MemoryError> {
         let CurrentSettings { settings, persisted } = *self.0.current.lock();
         Ok(State {
-            rules: *self.0.rules.borrow(),
+            effective: *self.0.effective.borrow(),
             settings,
             persisted,
             readings: self.0.resources.heap.readings()?,
-            memory_limit: self.0.resources.memory_limit.figures(),
-            purges: self.0.monitor_state.purges.figures(),
+            memory_limit: self.0.resources.memory_limit.stats(),
+            purges: self.0.monitor_state.purges.stats(),
             memory_bytes: self.0.resources.machine.memory_bytes(),
         })
     }
@@ -265,15 +265,17 @@ impl Memory {
         let new = settings_change.arena.map_or(settings_change.settings, |_| Settings::default());
         let settings = current.settings.overlaid(&new);
         let memory_bytes = self.0.resources.machine.memory_bytes();
-        let rules =
-            Rules::of(&fitted(&current.settings, memory_bytes).overlaid(&new), memory_bytes)?;
+        let effective = EffectiveSettings::of(
+            &fitted(&current.settings, memory_bytes).overlaid(&new),
+            memory_bytes,
+        )?;
         let change = Change { arena: settings_change.arena, ..settings_change.settings.change() };
         change.check().map_err(HeapError::from)?;
         let mut persisted = current.persisted;
         if settings_change.persist {
             let kept = persisted.unwrap_or_default().overlaid(&settings_change.settings);
             let next = at_start(&self.0.flags, Some(&kept), memory_bytes);
-            Rules::of(&next, memory_bytes).map_err(MemoryError::NextStart)?;
+            EffectiveSettings::of(&next, memory_bytes).map_err(MemoryError::NextStart)?;
             if let Err(error) = self.write(Some(&kept)) {
                 // The write may have failed after the file was replaced.
                 let error = MemoryError::NotPersisted(error);
@@ -289,8 +291,8 @@ impl Memory {
                 false => error.into(),
             });
         }
-        self.0.resources.memory_limit.set_hard_limit(rules.hard_limit_bytes);
-        self.0.rules.send_replace(rules);
+        self.0.resources.memory_limit.set_hard_limit(effective.hard_limit_bytes);
+        self.0.effective.send_replace(effective);
         *self.0.current.lock() = CurrentSettings { settings, persisted };
         tracing::info!(settings = ?settings_change.settings, arena = settings_change.arena, persist = settings_change.persist, "memory settings changed");
         Ok(())
@@ -368,8 +370,8 @@ fn at_start(flags: &Settings, kept: Option<&Settings>, memory_bytes: Option<u64>
 }
 
 /// The allocator settings at a start: the policy, and explicit settings on top of it.
-fn startup_change(settings: &Settings, rules: &Rules) -> Change {
-    Settings { policy: Some(rules.policy), ..*settings }.change()
+fn startup_change(settings: &Settings, effective: &EffectiveSettings) -> Change {
+    Settings { policy: Some(effective.policy), ..*settings }.change()
 }
 
 impl SettingsChange {
@@ -511,10 +513,10 @@ mod tests {
         let refused = set(&memory, limits(None, Some(100)), true).unwrap_err().to_string();
         assert!(refused.starts_with("these settings, once persisted"), "{refused}");
         assert!(refused.ends_with("at most the hard limit, which is 104857600"), "{refused}");
-        assert_eq!(memory.state().unwrap().rules.hard_limit_bytes, Some(300 * MIB));
+        assert_eq!(memory.state().unwrap().effective.hard_limit_bytes, Some(300 * MIB));
         set(&memory, limits(Some(100), Some(100)), true).unwrap();
         let (memory, _memory_monitor) = site.start(&flags, 1000).unwrap();
-        assert_eq!(memory.state().unwrap().rules.hard_limit_bytes, Some(100 * MIB));
+        assert_eq!(memory.state().unwrap().effective.hard_limit_bytes, Some(100 * MIB));
     }
 
     #[test]
@@ -529,7 +531,7 @@ mod tests {
         let hard_mib = |group_mib: u64| {
             write("sys/fs/cgroup/memory.max", (group_mib * MIB).to_string()).unwrap();
             memory.follow_available();
-            memory.state().unwrap().rules.hard_limit_bytes.unwrap() / MIB
+            memory.state().unwrap().effective.hard_limit_bytes.unwrap() / MIB
         };
         assert_eq!([400, 2000].map(hard_mib), [300, 1500]);
         set(&memory, limits(Some(800), Some(900)), false).unwrap();
@@ -545,9 +547,9 @@ mod tests {
         set(&memory, limits(Some(400), Some(900)), true).unwrap();
         let of = |memory_mib| {
             let (memory, _memory_monitor) = site.start(&flags, memory_mib).unwrap();
-            let State { rules, persisted, .. } = memory.state().unwrap();
+            let State { effective, persisted, .. } = memory.state().unwrap();
             assert_eq!(persisted, Some(limits(Some(400), Some(900))), "it may be more again");
-            (rules.soft_limit_bytes.unwrap() / MIB, rules.hard_limit_bytes.unwrap() / MIB)
+            (effective.soft_limit_bytes.unwrap() / MIB, effective.hard_limit_bytes.unwrap() / MIB)
         };
         assert_eq!(of(1000), (400, 900));
         assert_eq!(of(500), (400, 500));

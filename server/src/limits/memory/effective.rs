@@ -15,7 +15,7 @@ pub(crate) const QUIET_PURGE: Duration = Duration::from_secs(30);
 
 /// The effective settings.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Rules {
+pub(crate) struct EffectiveSettings {
     pub(crate) policy: Policy,
     /// Time without requests after which memory is purged. `None`: never.
     pub(crate) quiet_purge: Option<Duration>,
@@ -61,9 +61,12 @@ pub enum RulesError {
     },
 }
 
-impl Rules {
+impl EffectiveSettings {
     /// Derives the effective settings. `memory_bytes` is the available memory; `None` if it is unknown.
-    pub(crate) fn of(settings: &Settings, memory_bytes: Option<u64>) -> Result<Rules, RulesError> {
+    pub(crate) fn of(
+        settings: &Settings,
+        memory_bytes: Option<u64>,
+    ) -> Result<EffectiveSettings, RulesError> {
         settings.check()?;
         let limits = [
             ("soft", settings.soft_limit_bytes, SOFT_PERCENT),
@@ -93,7 +96,7 @@ impl Rules {
             // A derived soft limit is lowered to fit an explicit hard limit.
             soft = Some(hard / HARD_PERCENT * SOFT_PERCENT);
         }
-        Ok(Rules {
+        Ok(EffectiveSettings {
             policy: settings.policy.unwrap_or_default(),
             quiet_purge: quiet_purge(settings.quiet_purge_ms)?,
             soft_limit_bytes: soft,
@@ -107,7 +110,7 @@ pub(super) fn fitted(settings: &Settings, memory_bytes: Option<u64>) -> Settings
     let bytes_max = memory_bytes.unwrap_or(u64::MAX);
     let hard_limit_bytes = settings.hard_limit_bytes.filter(|bytes| *bytes <= bytes_max);
     let settings = Settings { hard_limit_bytes, ..*settings };
-    match Rules::of(&settings, memory_bytes) {
+    match EffectiveSettings::of(&settings, memory_bytes) {
         Ok(_) => settings,
         Err(_) => Settings { soft_limit_bytes: None, ..settings },
     }
@@ -136,8 +139,8 @@ mod tests {
     #[test]
     fn default_limits_depend_on_the_available_memory() {
         let of = |soft, hard, memory| {
-            let rules = Rules::of(&limits(soft, hard), memory).unwrap();
-            (rules.soft_limit_bytes, rules.hard_limit_bytes)
+            let effective = EffectiveSettings::of(&limits(soft, hard), memory).unwrap();
+            (effective.soft_limit_bytes, effective.hard_limit_bytes)
         };
         let derived = (Some(GIB / 100 * 60), Some(GIB / 100 * 75));
         assert_eq!(of(None, None, Some(GIB)), derived);
@@ -151,7 +154,9 @@ mod tests {
 
     #[test]
     fn bad_values_are_refused_with_what_is_allowed() {
-        let refused = |settings: Settings| Rules::of(&settings, Some(GIB)).unwrap_err().to_string();
+        let refused = |settings: Settings| {
+            EffectiveSettings::of(&settings, Some(GIB)).unwrap_err().to_string()
+        };
         let wanted = "it must be from 67108864 to 1073741824";
         assert!(refused(limits(None, Some(1))).contains(wanted));
         assert!(refused(limits(Some(GIB + 1), None)).contains(wanted));

@@ -60,7 +60,7 @@ impl Evictor {
             self.starved = Some((bytes, now));
         }
         let totals = memory_limit.totals();
-        let resident_bytes = memory_limit.figures().resident_bytes;
+        let resident_bytes = memory_limit.stats().resident_bytes;
         let excess_bytes = excess_bytes(&totals, resident_bytes);
         if memory_limit.hard_limit_bytes().is_none() || excess_bytes == 0 && self.starved.is_none()
         {
@@ -119,7 +119,7 @@ fn all_suspects(memory_limit: &MemoryLimit) -> Vec<Suspect> {
     memory_limit.holders().into_iter().map(suspect).collect()
 }
 
-/// The memory that clients must give up. 0 below the limit.
+/// The memory that clients must release. 0 below the limit.
 fn excess_bytes(totals: &Totals, resident_bytes: u64) -> u64 {
     let reserve_bytes = totals.reserve_bytes();
     let Some(above_bytes) = resident_bytes.checked_sub(totals.limit_bytes) else { return 0 };

@@ -37,7 +37,7 @@ impl MemoryLimit {
         let mut refused = Vec::new();
         let deadline = Instant::now() + FORWARDED_VERDICT_TIME_MAX;
         let account = Account::new(self.clone());
-        for (place, command) in commands.filter(|(_, command)| may_write(command)) {
+        for (index, command) in commands.filter(|(_, command)| may_write(command)) {
             let bytes = command.request.len();
             let mut charge = account.empty(Use::Reserved);
             let admitted = if bytes <= LARGE_BYTES {
@@ -47,7 +47,7 @@ impl MemoryLimit {
             };
             match admitted {
                 Ok(()) => charge.settle(),
-                Err(_) => refused.push(place),
+                Err(_) => refused.push(index),
             }
         }
         refused

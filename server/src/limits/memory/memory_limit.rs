@@ -89,7 +89,7 @@ struct Connections {
 
 /// Statistics of the memory limit.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct MemoryLimitFigures {
+pub(crate) struct MemoryLimitStats {
     /// Memory of the process at the last measurement.
     pub(crate) resident_bytes: u64,
     /// Memory promised on top of that.
@@ -104,7 +104,7 @@ pub(crate) struct MemoryLimitFigures {
     pub(crate) is_refusing: bool,
 }
 
-/// The figures behind a refused request.
+/// The statistics behind a refused request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
     "{} {used_bytes} bytes, this connection holds {held_bytes}, its request needs {wanted_bytes}, and the limit is \
@@ -249,8 +249,8 @@ impl MemoryLimit {
         load(&self.sums().reserved_bytes) + load(&self.sums().fresh_bytes)
     }
 
-    pub(crate) fn figures(&self) -> MemoryLimitFigures {
-        MemoryLimitFigures {
+    pub(crate) fn stats(&self) -> MemoryLimitStats {
+        MemoryLimitStats {
             resident_bytes: self.0.resident_bytes.load(Relaxed),
             promised_bytes: self.promised_bytes(),
             held_bytes: load(&self.sums().held_bytes),
@@ -387,7 +387,7 @@ pub(super) mod tests {
     }
 
     pub(in crate::limits::memory) fn promised_mib(memory_limit: &MemoryLimit) -> u64 {
-        memory_limit.figures().promised_bytes / MIB as u64
+        memory_limit.stats().promised_bytes / MIB as u64
     }
 
     #[test]

@@ -32,10 +32,10 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::allocator::Allocator;
-use super::effective::Rules;
+use super::effective::EffectiveSettings;
 use super::eviction::Evictor;
 use super::machine::Machine;
-use super::memory_limit::{MemoryLimit, MemoryLimitFigures};
+use super::memory_limit::{MemoryLimit, MemoryLimitStats};
 use super::stats::{Purges, Reason};
 
 /// Pause between two measurements while memory is far below the limit.
@@ -154,7 +154,7 @@ impl<P: Process> Steps<P> {
     }
 
     /// Measures, purges and decides once. Returns the pause until the next step, which a requested verdict cuts short.
-    pub(super) fn step(&mut self, rules: &Rules, now: Instant) -> Duration {
+    pub(super) fn step(&mut self, effective: &EffectiveSettings, now: Instant) -> Duration {
         let wanted = self.memory_limit.wanted();
         self.is_short |= self.memory_limit.take_short();
         let process = &mut self.process;
@@ -168,7 +168,7 @@ impl<P: Process> Steps<P> {
         if self.monitor_state.traffic.take() || has_applied {
             (self.last_traffic, self.is_purged) = (now, false);
         }
-        if let Some(reason) = self.reason(rules, resident, now) {
+        if let Some(reason) = self.reason(effective, resident, now) {
             self.purge(reason, resident, now);
         }
         // A waiting request gets its verdict only after the purge made for it.
@@ -181,8 +181,8 @@ impl<P: Process> Steps<P> {
         if self.memory_limit.set_refusing(is_at_limit || self.last_refusal.is_some_and(is_recent)) {
             self.log_state();
         }
-        let hard = rules.hard_limit_bytes.unwrap_or(u64::MAX);
-        let MemoryLimitFigures { resident_bytes, is_refusing, .. } = self.memory_limit.figures();
+        let hard = effective.hard_limit_bytes.unwrap_or(u64::MAX);
+        let MemoryLimitStats { resident_bytes, is_refusing, .. } = self.memory_limit.stats();
         let is_idle = now.saturating_duration_since(self.last_traffic) >= IDLE_TIME;
         if is_idle && !self.is_short && !is_refusing {
             IDLE_PAUSE
@@ -193,21 +193,21 @@ impl<P: Process> Steps<P> {
         }
     }
 
-    fn reason(&self, rules: &Rules, resident: u64, now: Instant) -> Option<Reason> {
+    fn reason(&self, effective: &EffectiveSettings, resident: u64, now: Instant) -> Option<Reason> {
         let has_passed = |pause: Duration| {
             self.last_purge.is_none_or(|last| now.saturating_duration_since(last) >= pause)
         };
         let is_at = |limit: Option<u64>| limit.is_some_and(|limit| resident >= limit);
-        if (self.is_short || is_at(rules.hard_limit_bytes)) && has_passed(HARD_PAUSE) {
+        if (self.is_short || is_at(effective.hard_limit_bytes)) && has_passed(HARD_PAUSE) {
             return Some(Reason::HardLimit);
         }
         let quiet_for = now.saturating_duration_since(self.last_traffic);
         let is_still = quiet_for >= IDLE_TIME;
-        let may_purge = rules.policy.purges_under_load() || is_still;
-        if is_at(rules.soft_limit_bytes) && may_purge && has_passed(self.soft_pause) {
+        let may_purge = effective.policy.purges_under_load() || is_still;
+        if is_at(effective.soft_limit_bytes) && may_purge && has_passed(self.soft_pause) {
             return Some(Reason::SoftLimit);
         }
-        let is_quiet = rules.quiet_purge.is_some_and(|quiet| quiet_for >= quiet);
+        let is_quiet = effective.quiet_purge.is_some_and(|quiet| quiet_for >= quiet);
         (is_quiet && !self.is_purged).then_some(Reason::Quiet)
     }
 
@@ -240,10 +240,10 @@ impl<P: Process> Steps<P> {
     }
 
     fn log_state(&self) {
-        let figures = self.memory_limit.figures();
-        let MemoryLimitFigures { resident_bytes, promised_bytes, refused_count, .. } = figures;
+        let stats = self.memory_limit.stats();
+        let MemoryLimitStats { resident_bytes, promised_bytes, refused_count, .. } = stats;
         let limit_bytes = self.memory_limit.hard_limit_bytes();
-        if figures.is_refusing {
+        if stats.is_refusing {
             warn!(
                 resident_bytes,
                 promised_bytes,
@@ -300,7 +300,7 @@ impl MemoryMonitor {
     /// Starts the thread.
     pub(super) fn start(
         mut steps: Steps<impl Process + Send + 'static>,
-        rules: watch::Receiver<Rules>,
+        effective: watch::Receiver<EffectiveSettings>,
         name: String,
     ) -> std::io::Result<MemoryMonitor> {
         let (stop, mut stopped) = watch::channel(false);
@@ -310,7 +310,7 @@ impl MemoryMonitor {
         let run = move || {
             resting.block_on(async move {
                 loop {
-                    let now = *rules.borrow();
+                    let now = *effective.borrow();
                     wanted.mark_unchanged();
                     let rest = steps.step(&now, Instant::now());
                     let called = timeout(rest, wanted.changed());
@@ -380,28 +380,28 @@ mod tests {
     }
 
     /// A monitor with its process and a simulated clock.
-    struct Kept {
+    struct Rig {
         steps: Steps<Fake>,
-        rules: Rules,
+        effective: EffectiveSettings,
         now: Instant,
     }
 
-    impl Kept {
+    impl Rig {
         /// Limits of 100 and 200 MiB, and a quiet time of a minute.
-        fn new(policy: Policy) -> Kept {
+        fn new(policy: Policy) -> Rig {
             let fake = Fake { held_mib: 50, ..Fake::default() };
             let (memory_limit, now) = (MemoryLimit::default(), Instant::now());
             memory_limit.set_hard_limit(Some(200 * MIB));
-            let rules = Rules {
+            let effective = EffectiveSettings {
                 policy,
                 quiet_purge: Some(Duration::from_secs(60)),
                 soft_limit_bytes: Some(100 * MIB),
                 hard_limit_bytes: Some(200 * MIB),
             };
-            let mut kept =
-                Kept { steps: Steps::new(fake, memory_limit, Arc::default(), now), rules, now };
-            kept.pass(PAUSE, true);
-            kept
+            let mut rig =
+                Rig { steps: Steps::new(fake, memory_limit, Arc::default(), now), effective, now };
+            rig.pass(PAUSE, true);
+            rig
         }
 
         /// Advances the clock, with or without requests meanwhile, and runs a step. Returns the number of purges so
@@ -411,7 +411,7 @@ mod tests {
             if has_traffic {
                 self.steps.monitor_state.traffic.note();
             }
-            self.steps.step(&self.rules, self.now);
+            self.steps.step(&self.effective, self.now);
             self.steps.process.purge_count
         }
     }
@@ -421,30 +421,30 @@ mod tests {
     #[test]
     fn freed_pages_are_returned_in_time_under_every_policy() {
         for policy in Policy::ALL {
-            let mut kept = Kept::new(policy);
+            let mut rig = Rig::new(policy);
             for _ in 0..100 {
-                kept.pass(PAUSE, false);
+                rig.pass(PAUSE, false);
             }
-            assert_eq!(kept.steps.process.decay_count, 20);
+            assert_eq!(rig.steps.process.decay_count, 20);
         }
     }
 
     #[test]
     fn the_monitor_rests_longer_without_activity() {
-        let mut kept = Kept::new(Policy::Balanced);
+        let mut rig = Rig::new(Policy::Balanced);
         let mut rest = |time, has_traffic| {
-            kept.pass(time, has_traffic);
-            kept.steps.step(&kept.rules, kept.now)
+            rig.pass(time, has_traffic);
+            rig.steps.step(&rig.effective, rig.now)
         };
         assert_eq!(rest(PAUSE, false), PAUSE, "some may still be answered");
         assert_eq!(rest(IDLE_TIME, false), IDLE_PAUSE);
         assert_eq!(rest(IDLE_PAUSE, true), PAUSE);
         assert_eq!(rest(IDLE_TIME, false), IDLE_PAUSE);
-        kept.steps.process.held_mib = 100;
-        kept.pass(IDLE_PAUSE, false);
-        assert_eq!(kept.steps.step(&kept.rules, kept.now), IDLE_PAUSE);
-        kept.pass(IDLE_PAUSE, true);
-        let rest = kept.steps.step(&kept.rules, kept.now);
+        rig.steps.process.held_mib = 100;
+        rig.pass(IDLE_PAUSE, false);
+        assert_eq!(rig.steps.step(&rig.effective, rig.now), IDLE_PAUSE);
+        rig.pass(IDLE_PAUSE, true);
+        let rest = rig.steps.step(&rig.effective, rig.now);
         assert_eq!(rest, SHORT_PAUSE, "half of the limit is in use");
     }
 
@@ -466,110 +466,110 @@ mod tests {
 
     #[test]
     fn each_quiet_time_has_one_purge() {
-        let mut kept = Kept::new(Policy::Balanced);
+        let mut rig = Rig::new(Policy::Balanced);
         let second = Duration::from_secs(1);
-        assert_eq!(kept.pass(59 * second, false), 0);
-        assert_eq!(kept.pass(second, false), 1);
-        assert_eq!(kept.pass(600 * second, false), 1);
-        assert_eq!(kept.pass(second, true), 1);
-        assert_eq!(kept.pass(60 * second, false), 2);
-        kept.rules.quiet_purge = None;
-        kept.pass(second, true);
-        assert_eq!(kept.pass(6000 * second, false), 2);
-        assert_eq!(kept.steps.monitor_state.purges.figures().quiet, 2);
+        assert_eq!(rig.pass(59 * second, false), 0);
+        assert_eq!(rig.pass(second, false), 1);
+        assert_eq!(rig.pass(600 * second, false), 1);
+        assert_eq!(rig.pass(second, true), 1);
+        assert_eq!(rig.pass(60 * second, false), 2);
+        rig.effective.quiet_purge = None;
+        rig.pass(second, true);
+        assert_eq!(rig.pass(6000 * second, false), 2);
+        assert_eq!(rig.steps.monitor_state.purges.stats().quiet, 2);
     }
 
     /// Regression: a follower was purged under load because its own clients were quiet.
     #[test]
     fn a_member_that_applies_commands_is_not_quiet() {
-        let mut kept = Kept::new(Policy::Latency);
-        kept.steps.process.kept_mib = 60;
+        let mut rig = Rig::new(Policy::Latency);
+        rig.steps.process.kept_mib = 60;
         for _ in 0..100 {
-            kept.steps.process.applied_index += 1;
-            assert_eq!(kept.pass(Duration::from_secs(1), false), 0);
+            rig.steps.process.applied_index += 1;
+            assert_eq!(rig.pass(Duration::from_secs(1), false), 0);
         }
-        assert_eq!(kept.pass(IDLE_TIME, false), 1, "nothing comes any more");
+        assert_eq!(rig.pass(IDLE_TIME, false), 1, "nothing comes any more");
     }
 
     #[test]
     fn useless_purges_above_the_soft_limit_become_rarer() {
-        let mut kept = Kept::new(Policy::Compact);
-        kept.steps.process.kept_mib = 60;
-        assert_eq!(kept.pass(PAUSE, true), 1);
-        kept.steps.process.held_mib = 110;
+        let mut rig = Rig::new(Policy::Compact);
+        rig.steps.process.kept_mib = 60;
+        assert_eq!(rig.pass(PAUSE, true), 1);
+        rig.steps.process.held_mib = 110;
         let tenth_of_second = Duration::from_millis(100);
-        let purges = (0..600).map(|_| kept.pass(tenth_of_second, true)).last().unwrap();
+        let purges = (0..600).map(|_| rig.pass(tenth_of_second, true)).last().unwrap();
         assert!((4..=7).contains(&purges), "after 1, 2, 4, 8, ... seconds: {purges}");
-        let figures = kept.steps.monitor_state.purges.figures();
-        assert_eq!((figures.soft_limit, figures.given_back_bytes), (purges, 60 * MIB));
+        let stats = rig.steps.monitor_state.purges.stats();
+        assert_eq!((stats.soft_limit, stats.given_back_bytes), (purges, 60 * MIB));
     }
 
     #[test]
     fn latency_purges_without_load_or_at_the_hard_limit() {
-        let mut kept = Kept::new(Policy::Latency);
-        kept.steps.process.kept_mib = 60;
-        assert_eq!(kept.pass(PAUSE, true), 0);
-        assert_eq!(kept.pass(SOFT_PAUSE_MIN, true), 0);
-        assert_eq!(kept.pass(PAUSE, false), 0, "some may still be answered");
-        assert_eq!(kept.pass(IDLE_TIME, false), 1, "nobody asks for anything");
-        kept.steps.process.kept_mib = 160;
-        assert_eq!(kept.pass(HARD_PAUSE, true), 2);
-        assert!(!kept.steps.memory_limit.figures().is_refusing, "what is only kept refuses nobody");
-        kept.steps.process.held_mib = 200;
-        kept.pass(HARD_PAUSE, true);
-        assert!(kept.steps.memory_limit.figures().is_refusing);
-        kept.steps.process.held_mib = 199;
-        kept.pass(SHORT_PAUSE, true);
-        assert!(!kept.steps.memory_limit.figures().is_refusing);
+        let mut rig = Rig::new(Policy::Latency);
+        rig.steps.process.kept_mib = 60;
+        assert_eq!(rig.pass(PAUSE, true), 0);
+        assert_eq!(rig.pass(SOFT_PAUSE_MIN, true), 0);
+        assert_eq!(rig.pass(PAUSE, false), 0, "some may still be answered");
+        assert_eq!(rig.pass(IDLE_TIME, false), 1, "nobody asks for anything");
+        rig.steps.process.kept_mib = 160;
+        assert_eq!(rig.pass(HARD_PAUSE, true), 2);
+        assert!(!rig.steps.memory_limit.stats().is_refusing, "what is only kept refuses nobody");
+        rig.steps.process.held_mib = 200;
+        rig.pass(HARD_PAUSE, true);
+        assert!(rig.steps.memory_limit.stats().is_refusing);
+        rig.steps.process.held_mib = 199;
+        rig.pass(SHORT_PAUSE, true);
+        assert!(!rig.steps.memory_limit.stats().is_refusing);
     }
 
     /// Regression: members refused requests because of promised memory, while their metrics showed that they did not.
     #[test]
     fn refusals_below_the_limit_are_reported_until_they_end() {
-        let mut kept = Kept::new(Policy::Balanced);
-        let memory_limit = kept.steps.memory_limit.clone();
+        let mut rig = Rig::new(Policy::Balanced);
+        let memory_limit = rig.steps.memory_limit.clone();
         let mut charge = Account::new(memory_limit.clone()).empty(Use::Reserved);
         assert!(charge.grow_now(160 << 20).is_err(), "50 of 200 MiB are in use");
-        kept.pass(PAUSE, true);
-        assert!(memory_limit.figures().is_refusing);
+        rig.pass(PAUSE, true);
+        assert!(memory_limit.stats().is_refusing);
         assert!(charge.grow_now(160 << 20).is_err());
-        kept.pass(REFUSING_TIME, true);
-        assert!(memory_limit.figures().is_refusing);
-        kept.pass(REFUSING_TIME, true);
-        assert!(!memory_limit.figures().is_refusing);
+        rig.pass(REFUSING_TIME, true);
+        assert!(memory_limit.stats().is_refusing);
+        rig.pass(REFUSING_TIME, true);
+        assert!(!memory_limit.stats().is_refusing);
     }
 
     #[test]
     fn a_new_limit_takes_effect_at_the_next_measurement() {
-        let mut kept = Kept::new(Policy::Balanced);
-        kept.rules = Rules::default();
-        kept.steps.memory_limit.set_hard_limit(None);
-        kept.steps.process.held_mib = 500;
-        kept.pass(PAUSE, true);
-        assert!(!kept.steps.memory_limit.figures().is_refusing);
-        kept.steps.memory_limit.set_hard_limit(Some(300 * MIB));
-        kept.rules.hard_limit_bytes = Some(300 * MIB);
-        kept.pass(PAUSE, true);
-        assert!(kept.steps.memory_limit.figures().is_refusing);
+        let mut rig = Rig::new(Policy::Balanced);
+        rig.effective = EffectiveSettings::default();
+        rig.steps.memory_limit.set_hard_limit(None);
+        rig.steps.process.held_mib = 500;
+        rig.pass(PAUSE, true);
+        assert!(!rig.steps.memory_limit.stats().is_refusing);
+        rig.steps.memory_limit.set_hard_limit(Some(300 * MIB));
+        rig.effective.hard_limit_bytes = Some(300 * MIB);
+        rig.pass(PAUSE, true);
+        assert!(rig.steps.memory_limit.stats().is_refusing);
     }
 
     /// Regression: shortly after a purge, a request was refused because of pages that were only cached.
     #[test]
     fn no_request_is_refused_before_a_purge_was_made_for_it() {
-        let mut kept = Kept::new(Policy::Latency);
-        let memory_limit = kept.steps.memory_limit.clone();
+        let mut rig = Rig::new(Policy::Latency);
+        let memory_limit = rig.steps.memory_limit.clone();
         let runtime = runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let _entered = runtime.enter();
         let mut context = Context::from_waker(Waker::noop());
         for _ in 0..2 {
-            kept.steps.process.kept_mib = 100;
-            kept.pass(SHORT_PAUSE, true);
+            rig.steps.process.kept_mib = 100;
+            rig.pass(SHORT_PAUSE, true);
             let account = Account::new(memory_limit.clone());
             let mut asking = pin!(account.reserve(100 << 20));
             assert!(asking.as_mut().poll(&mut context).is_pending(), "150 of 200 MiB are in use");
-            while kept.steps.process.kept_mib > 0 {
+            while rig.steps.process.kept_mib > 0 {
                 assert!(asking.as_mut().poll(&mut context).is_pending());
-                kept.pass(SHORT_PAUSE, true);
+                rig.pass(SHORT_PAUSE, true);
             }
             let Poll::Ready(granted) = asking.poll(&mut context) else { panic!("it is judged") };
             assert!(granted.is_ok());
@@ -583,7 +583,8 @@ mod tests {
         memory_limit.set_hard_limit(Some(200 * MIB));
         memory_limit.observe(|| 190 * MIB);
         let steps = Steps::new(fake, memory_limit.clone(), Arc::default(), Instant::now());
-        let hard = Rules { hard_limit_bytes: Some(200 * MIB), ..Rules::default() };
+        let hard =
+            EffectiveSettings { hard_limit_bytes: Some(200 * MIB), ..EffectiveSettings::default() };
         let (_rules, seen) = watch::channel(hard);
         let memory_monitor = MemoryMonitor::start(steps, seen, "test-heap".to_owned()).unwrap();
         let waiting = runtime::Builder::new_current_thread().enable_time().build().unwrap();

@@ -3,7 +3,7 @@
 //! ```text
 //! flags, environment, heap.settings --> control --> the allocator (kvorum-heap)
 //!                                          |
-//!                                          v rules
+//!                                          v effective settings
 //!     monitor: measure, purge, decide ---> limit <--- share <--- account <--- charges --- listen, grpc, http
 //!        |                                                          ^
 //!        +--------------------------> eviction ---------------------+
@@ -39,5 +39,5 @@ pub(crate) use memory_limit::{MemoryLimit, Shortage};
 pub(crate) use memory_monitor::{MemoryMonitor, Traffic};
 pub(crate) use restart::restart_if_wanted;
 pub(crate) use share::Use;
-pub(crate) use stats::PurgeFigures;
+pub(crate) use stats::PurgeStats;
 pub(crate) use throttle::Throttle;

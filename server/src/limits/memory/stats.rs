@@ -24,7 +24,7 @@ pub(crate) struct Purges {
 
 /// The values of [`Purges`] at one moment.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct PurgeFigures {
+pub(crate) struct PurgeStats {
     /// Purges after a time without requests.
     pub(crate) quiet: u64,
     /// Purges above the soft limit.
@@ -52,9 +52,9 @@ impl Purges {
         self.given_back_bytes.fetch_add(given_back_bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn figures(&self) -> PurgeFigures {
+    pub(super) fn stats(&self) -> PurgeStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        PurgeFigures {
+        PurgeStats {
             quiet: read(&self.quiet),
             soft_limit: read(&self.soft_limit),
             hard_limit: read(&self.hard_limit),

@@ -40,9 +40,9 @@ pub(crate) fn convert(
     disk: &Arc<dyn Disk>,
     source: &dyn InitialState,
     data_dir: &Path,
-    founding: Founding,
+    bootstrap: Founding,
 ) -> Result<(), FoundError> {
-    convert_with_log(disk, source, data_dir, None, founding)
+    convert_with_log(disk, source, data_dir, None, bootstrap)
 }
 
 /// Like [`convert`]. With `new_log` the log goes to that directory, whose content is replaced.
@@ -51,7 +51,7 @@ pub(crate) fn convert_with_log(
     source: &dyn InitialState,
     data_dir: &Path,
     new_log: Option<&Path>,
-    founding: Founding,
+    bootstrap: Founding,
 ) -> Result<(), FoundError> {
     let new = data_dir.join(NEW);
     let new_log = new_log.map_or_else(|| new.join("wal"), Path::to_owned);
@@ -61,11 +61,11 @@ pub(crate) fn convert_with_log(
         }
     }
     disk.create_dir_all(&new)?;
-    found(disk.clone(), &new, &new_log, Default::default(), source, founding)
+    found(disk.clone(), &new, &new_log, Default::default(), source, bootstrap)
 }
 
 /// The text of a failed conversion. A full disk is named as such.
-pub(crate) fn shown(error: &FoundError, data_dir: &Path) -> String {
+pub(crate) fn describe(error: &FoundError, data_dir: &Path) -> String {
     let is_full = match error {
         FoundError::Write(error) => is_out_of_space(error.kind()),
         FoundError::Checkpoint(error) => error.is_out_of_space(),

@@ -25,7 +25,7 @@ use kvorum_etcd_data::{EtcdData, ReadOptions, database_in, is_just_restored};
 use kvorum_types::MemberId;
 use tracing::{info, warn};
 
-use super::convert::{convert_with_log, marks, members_flag, open, shown};
+use super::convert::{convert_with_log, describe, marks, members_flag, open};
 use super::members::{Difference, compare};
 use super::source::Source;
 use super::{MEMBER, NEW};
@@ -247,10 +247,10 @@ pub(crate) fn take_over(
     info!(data_dir = %dir.display(), is_restored, "converting the data of an etcd");
     let options = ReadOptions { log_dir: separate_log, ..ReadOptions::default() };
     let (data, _guard) = open(disk.clone(), dir, &options).map_err(ImportError::Failed)?;
-    let founding = founding(config, &data)?;
+    let bootstrap = bootstrap(config, &data)?;
     let (source, new_log) = (Source(data), separate_log.map(new_log));
-    convert_with_log(disk, &source, dir, new_log.as_deref(), founding)
-        .map_err(|error| ImportError::Failed(shown(&error, dir)))?;
+    convert_with_log(disk, &source, dir, new_log.as_deref(), bootstrap)
+        .map_err(|error| ImportError::Failed(describe(&error, dir)))?;
     disk.rename(&member_dir, &kept).map_err(io)?;
     put_in_place(&**disk, dir, separate_log).map_err(io)?;
     report(&source.0, &kept);
@@ -329,7 +329,7 @@ fn check_members(config: &MemberConfig, data: &EtcdData) -> Result<(), ImportErr
 }
 
 /// The members of the new cluster: those of the etcd's, or this one alone if the operator says so.
-fn founding(config: &MemberConfig, data: &EtcdData) -> Result<Founding, ImportError> {
+fn bootstrap(config: &MemberConfig, data: &EtcdData) -> Result<Founding, ImportError> {
     let dir = || config.storage.data_dir.clone();
     let own = data.member().unwrap_or_default();
     if !config.bootstrap.force_new_cluster {

@@ -14,7 +14,7 @@ use kvorum_machine::{
 use kvorum_mvcc::HistoryPacker;
 use kvorum_types::MemberId;
 
-/// The place and the value by which a database of etcd is recognised.
+/// The offset and the value by which a database of etcd is recognised.
 const MAGIC_OFFSET: u64 = 16;
 const MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 

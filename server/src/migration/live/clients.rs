@@ -64,7 +64,7 @@ async fn measure(etcd: &Remote, member: &RemoteMember) -> Result<Usage, String> 
 
 fn usage(pages: &[Page]) -> Option<Usage> {
     let lowest =
-        |figure: fn(&Page) -> Option<f64>| pages.iter().filter_map(figure).reduce(f64::min);
+        |sample: fn(&Page) -> Option<f64>| pages.iter().filter_map(sample).reduce(f64::min);
     let keep_alives = lowest(|page| {
         let ended = page.sum("grpc_server_handled_total", KEEP_ALIVE).unwrap_or(0.0);
         Some(page.sum("grpc_server_started_total", KEEP_ALIVE)? - ended)
@@ -87,15 +87,14 @@ fn foreign_use(members: &[(&str, Usage)]) -> Option<String> {
     let seconds = (SAMPLE_INTERVAL * (SAMPLE_COUNT as u32 - 1)).as_secs();
     let calls = format!("calls in {seconds} s");
     let lines = members.iter().filter_map(|(name, usage)| {
-        let figures = [
+        let stats = [
             ("watchers", if has_watchers { usage.watchers } else { 0 }),
             ("streams that renew leases", usage.keep_alives),
             (calls.as_str(), usage.calls.unwrap_or(0)),
         ];
-        let figures = figures.iter().filter(|(_, count)| *count > 0);
-        let figures: Vec<String> =
-            figures.map(|(what, count)| format!("{what}: {count}")).collect();
-        (!figures.is_empty()).then(|| format!("{name} has {}", figures.join(", ")))
+        let stats = stats.iter().filter(|(_, count)| *count > 0);
+        let stats: Vec<String> = stats.map(|(what, count)| format!("{what}: {count}")).collect();
+        (!stats.is_empty()).then(|| format!("{name} has {}", stats.join(", ")))
     });
     let lines: Vec<String> = lines.collect();
     let own = if has_watchers { " (one watcher is kvorum's)" } else { "" };

@@ -15,7 +15,7 @@ use crate::config::{ServerUrl, SourceSettings, SourceUser};
 
 impl Task<'_> {
     pub(super) async fn carry_out(&mut self, Order { kind, reply }: Order) {
-        // An order whose sender has given up may belong to a pause that is over.
+        // An order whose sender is gone may belong to a pause that is over.
         if reply.is_closed() {
             return;
         }

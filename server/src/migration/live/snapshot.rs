@@ -148,18 +148,18 @@ pub(super) async fn receive(source: &Remote, path: &Path) -> Result<()> {
     let mut file = BufWriter::new(file.map_err(failed)?);
     // A kvorum makes the whole backup first.
     let opened = timeout(WORK_TIME_MAX, source.client.snapshot_in(SnapshotFormat::Etcd)).await;
-    let mut pieces = source.checked(opened.unwrap_or(Err(Error::DeadlineExceeded)))?;
+    let mut chunks = source.checked(opened.unwrap_or(Err(Error::DeadlineExceeded)))?;
     let (begun, mut reported) = (Instant::now(), Instant::now());
     let mut received_bytes = 0_u64;
     loop {
-        let piece =
-            timeout(SILENCE_MAX, pieces.next()).await.unwrap_or(Err(Error::DeadlineExceeded));
-        let Some(piece) = source.checked(piece)? else { break };
-        file.write_all(&piece.bytes).map_err(failed)?;
-        received_bytes += piece.bytes.len() as u64;
+        let chunk =
+            timeout(SILENCE_MAX, chunks.next()).await.unwrap_or(Err(Error::DeadlineExceeded));
+        let Some(chunk) = source.checked(chunk)? else { break };
+        file.write_all(&chunk.bytes).map_err(failed)?;
+        received_bytes += chunk.bytes.len() as u64;
         if reported.elapsed() >= REPORT_INTERVAL {
             reported = Instant::now();
-            report(received_bytes, piece.remaining_bytes, begun.elapsed());
+            report(received_bytes, chunk.remaining_bytes, begun.elapsed());
         }
     }
     file.flush().map_err(failed)?;

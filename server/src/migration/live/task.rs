@@ -167,7 +167,7 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Does the next piece of work in a cluster that follows.
+    /// Does the next step in a cluster that follows.
     async fn follow(&mut self) -> Result<()> {
         let Some(source) = &mut self.source else {
             self.pass_leadership_on().await;

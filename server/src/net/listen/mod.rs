@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | connections | open files, memory, [`Builder::connections_max`](crate::Builder::connections_max) | closed at once |
 //! | memory of a connection | its [`Account`](crate::limits::memory::Account) | slowed, refused, closed |
-//! | TLS handshakes under way | [`TLS_HANDSHAKES_MAX`] | the oldest one is given up |
+//! | TLS handshakes in flight | [`TLS_HANDSHAKES_MAX`] | the oldest one is aborted |
 //! | TLS handshake | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | preface and settings, or the first bytes of HTTP/1.1 | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | idle time of an HTTP/1.1 connection | [`HTTP1_IDLE_TIME_MAX`] | closed |
@@ -32,7 +32,7 @@ pub(crate) use websocket::WebSocketCall;
 const PLAIN_BYTES: u32 = 8 << 10;
 const TLS_BYTES: u32 = 24 << 10;
 
-/// Maximum number of TLS handshakes under way. A client finishes its own within a few round trips.
+/// Maximum number of TLS handshakes in flight. A client finishes its own within a few round trips.
 const TLS_HANDSHAKES_MAX: usize = 1024;
 
 /// Time limit for a TLS handshake, and then for a new connection to send its preface or first request.

@@ -52,7 +52,7 @@ pub(crate) struct ClientPort<S> {
 struct Admitted {
     _permit: OwnedSemaphorePermit,
     account: Account,
-    /// Aborted if the connection must give up its memory.
+    /// Aborted if the connection must release its memory.
     evicted: AbortRegistration,
 }
 
@@ -125,7 +125,7 @@ impl<S: Answer> ClientPort<S> {
             Some(Admitted { _permit, account, evicted })
         });
         if admitted.is_none() {
-            self.memory_limit.alerts().reached(Limit::Connections, || shown(from));
+            self.memory_limit.alerts().reached(Limit::Connections, || describe(from));
         }
         admitted
     }
@@ -160,14 +160,16 @@ impl<S: Answer> ClientPort<S> {
             }
             Some(Ok(Err(error))) => Refusal::of(&error),
             Some(Err(_)) => Refusal::Lost("no handshake in time".to_owned()),
-            None => return self.memory_limit.alerts().reached(Limit::Handshakes, || shown(from)),
+            None => {
+                return self.memory_limit.alerts().reached(Limit::Handshakes, || describe(from));
+            }
         };
         self.log_refusal(from, &refusal);
     }
 
     /// Logs why a client was refused, but not more often than once a minute for the same reason.
     fn log_refusal(&self, from: Option<SocketAddr>, refusal: &Refusal) {
-        let from = shown(from);
+        let from = describe(from);
         if !refusal.is_worth_a_warning() {
             debug!(from, reason = %refusal, "TLS handshake of a client failed");
         } else if let Some(suppressed) = self.warnings.pass(&refusal.to_string()) {
@@ -178,7 +180,7 @@ impl<S: Answer> ClientPort<S> {
     /// Logs that a client speaks TLS on a plain URL.
     fn log_tls_on_plain(&self, from: Option<SocketAddr>) {
         if let Some(suppressed) = self.warnings.pass("plain") {
-            let from = shown(from);
+            let from = describe(from);
             warn!(
                 from,
                 suppressed,
@@ -248,7 +250,7 @@ impl ClientPortLimits {
 }
 
 /// The address of a client, for the log.
-fn shown(from: Option<SocketAddr>) -> String {
+fn describe(from: Option<SocketAddr>) -> String {
     from.map_or("unix".to_owned(), |from| from.to_string())
 }
 

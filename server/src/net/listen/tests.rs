@@ -195,7 +195,7 @@ async fn a_closing_port_finishes_what_it_has_begun_and_takes_nothing_new() {
 }
 
 #[tokio::test]
-async fn connections_beyond_the_limit_are_closed_and_places_are_given_back() {
+async fn connections_beyond_the_limit_are_closed_and_permits_are_given_back() {
     let port = port(1);
     let held = port.ask("/wait").await;
     // The port accepts the first connection before the second.
@@ -209,8 +209,8 @@ async fn connections_beyond_the_limit_are_closed_and_places_are_given_back() {
 #[tokio::test]
 async fn a_connection_that_never_says_what_it_speaks_is_closed() {
     let port = port(10);
-    let silent = port.connect().await;
+    let idle = port.connect().await;
     let mut half = port.connect().await;
     half.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0").await.unwrap();
-    tokio::join!(rest(silent), rest(half));
+    tokio::join!(rest(idle), rest(half));
 }

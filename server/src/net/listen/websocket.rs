@@ -206,18 +206,18 @@ impl Write for Buffers {
 struct Sender<W>(Mutex<Option<W>>);
 
 impl<W: AsyncWrite + Unpin> Sender<W> {
-    /// Sends each line of a response as a message. A line that comes in one piece is one frame: some clients cannot join
+    /// Sends each line of a response as a message. A line that comes in one chunk is one frame: some clients cannot join
     /// fragments.
     async fn send_lines(&self, mut body: impl Body<Data = Bytes> + Unpin) -> io::Result<()> {
         let mut kind = Data::Text;
         loop {
             let frame = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx).map_err(drop)).await;
             let Some(Ok(frame)) = frame else { break };
-            let Ok(mut piece) = frame.into_data() else { continue };
-            let ends_line = piece.ends_with(b"\n");
-            piece.truncate(piece.len() - usize::from(ends_line));
+            let Ok(mut chunk) = frame.into_data() else { continue };
+            let ends_line = chunk.ends_with(b"\n");
+            chunk.truncate(chunk.len() - usize::from(ends_line));
             let is_final = ends_line || body.is_end_stream();
-            self.send_frame(OpCode::Data(kind), is_final, &piece).await?;
+            self.send_frame(OpCode::Data(kind), is_final, &chunk).await?;
             kind = if is_final { Data::Text } else { Data::Continue };
         }
         match kind {

@@ -71,7 +71,7 @@ where
     }
 }
 
-/// The place in the source, with its folder: `grpc/kv.rs:12`.
+/// The location in the source, with its folder: `grpc/kv.rs:12`.
 fn caller(metadata: &Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or_default();
     let mut parts = file.rsplit('/').filter(|part| *part != "src");

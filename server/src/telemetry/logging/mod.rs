@@ -7,7 +7,7 @@
 //! ```
 //!
 //! No output but the standard ones can hold up the thread that logs: a [`LineWriter`](writer::LineWriter) drops lines
-//! that find no room, and counts them. It knows nothing of logs, so other lines that must not stop the member can be
+//! that find the queue full, and counts them. It knows nothing of logs, so other lines that must not stop the member can be
 //! written with it too.
 
 mod journal;

@@ -81,7 +81,7 @@ impl<'a> MakeWriter<'a> for Outputs {
     }
 }
 
-/// Writes one line, which comes in one piece.
+/// Writes one line, which comes in one chunk.
 pub(super) struct Line<'a> {
     outputs: &'a Outputs,
     level: Level,

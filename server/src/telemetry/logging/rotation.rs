@@ -185,9 +185,9 @@ impl OldNames {
             true => Local::now().naive_local(),
             false => Utc::now().naive_utc(),
         };
-        for (place, (time, path)) in files.into_iter().enumerate() {
+        for (index, (time, path)) in files.into_iter().enumerate() {
             let age = (now - time).to_std().unwrap_or_default();
-            let is_over = rotation.backups_max.is_some_and(|most| place >= most)
+            let is_over = rotation.backups_max.is_some_and(|most| index >= most)
                 || rotation.age_max.is_some_and(|most| age > most);
             let is_compressed = path.to_string_lossy().ends_with(COMPRESSED);
             if is_over {

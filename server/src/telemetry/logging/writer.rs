@@ -32,7 +32,7 @@ pub(crate) trait LineSink: Send + 'static {
 /// A queue of lines, and the thread that writes them. Clones share it.
 ///
 /// - [`LineWriter::write`] never waits for the destination.
-/// - At most [`QUEUE_BYTES_MAX`] wait. A line that finds no room, or that cannot be written, is dropped and counted.
+/// - At most [`QUEUE_BYTES_MAX`] wait. A line that finds the queue full, or that cannot be written, is dropped and counted.
 /// - Lines are written in the order in which they came.
 #[derive(Clone)]
 pub(crate) struct LineWriter(Arc<Shared>);
@@ -50,7 +50,7 @@ struct Shared {
 /// A line that waits.
 struct Line {
     text: Box<[u8]>,
-    /// Number of lines before it that found no room.
+    /// Number of lines before it that found the queue full.
     refused: u64,
 }
 
@@ -61,7 +61,7 @@ struct Queue {
     bytes: usize,
     /// True while the thread writes lines that it has taken from the queue.
     is_writing: bool,
-    /// Number of lines that found no room since the start.
+    /// Number of lines that found the queue full since the start.
     refused: u64,
     /// True if the thread ends when all lines are written.
     is_closed: bool,
@@ -274,7 +274,7 @@ mod tests {
         let long = vec![b'x'; QUEUE_BYTES_MAX - 4 * LINE_BYTES];
         writer.write(&long);
         writer.write(b"a\n");
-        // These find no room.
+        // These find the queue full.
         writer.write(&long);
         writer.write(&long);
         writer.write(b"b\n");
@@ -308,7 +308,7 @@ mod tests {
         }
         writer.flush(soon());
         assert_eq!(written.lock().len(), 8 * line.len());
-        // There is room again.
+        // The queue has capacity again.
         writer.write(b"y\n");
         let_write.send(()).unwrap();
         writer.flush(soon());

@@ -165,7 +165,7 @@ impl CallMetrics {
         self.panics.total()
     }
 
-    /// Number of lookups that found no room for another series.
+    /// Number of lookups that hit the limit on series.
     pub(super) fn overflowed(&self) -> u64 {
         [&self.started, &self.received, &self.sent, &self.handled, &self.clients]
             .map(|family| family.overflowed())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_heap::Policy;
 use kvorum_metrics::{Counter, Family, FloatGauge, Gauge, Kind, Registry};
 
-use crate::limits::memory::{Memory, PurgeFigures, State};
+use crate::limits::memory::{Memory, PurgeStats, State};
 
 /// The metrics.
 pub(super) struct Heap {
@@ -111,7 +111,7 @@ impl Heap {
     pub(super) fn update(&self, memory: &Memory) {
         let Ok(state) = memory.state() else { return };
         self.bytes.update(&state);
-        let State { rules, readings, memory_limit, purges, .. } = &state;
+        let State { effective, readings, memory_limit, purges, .. } = &state;
         self.background_threads.set(readings.background_thread_count);
         self.arenas.set(readings.arenas.len());
         self.arena_limit.set(readings.arena_limit);
@@ -120,11 +120,11 @@ impl Heap {
         self.muzzy_decay_seconds.set(seconds(readings.muzzy_decay_ms));
         self.profiling.set(readings.profiling.active);
         for policy in Policy::ALL {
-            self.policy.with(&[policy.name()]).set(policy == rules.policy);
+            self.policy.with(&[policy.name()]).set(policy == effective.policy);
         }
-        self.quiet_purge_seconds.set(rules.quiet_purge.map_or(0.0, |time| time.as_secs_f64()));
-        self.limits.soft_bytes.set(rules.soft_limit_bytes.unwrap_or(0));
-        self.limits.hard_bytes.set(rules.hard_limit_bytes.unwrap_or(0));
+        self.quiet_purge_seconds.set(effective.quiet_purge.map_or(0.0, |time| time.as_secs_f64()));
+        self.limits.soft_bytes.set(effective.soft_limit_bytes.unwrap_or(0));
+        self.limits.hard_bytes.set(effective.hard_limit_bytes.unwrap_or(0));
         self.limits.at_hard_limit.set(memory_limit.is_refusing);
         self.limits.promised_bytes.set(memory_limit.promised_bytes);
         self.limits.client_bytes.set(memory_limit.held_bytes);
@@ -189,7 +189,7 @@ impl Purges {
         }
     }
 
-    fn update(&self, purges: &PurgeFigures) {
+    fn update(&self, purges: &PurgeStats) {
         let reasons = [
             ("quiet", purges.quiet),
             ("soft_limit", purges.soft_limit),

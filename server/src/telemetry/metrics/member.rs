@@ -126,7 +126,7 @@ impl Applied {
         }
     }
 
-    pub(super) fn update(&self, counts: Counts, figures: ApplyFigures) {
+    pub(super) fn update(&self, counts: Counts, stats: ApplyFigures) {
         self.puts.raise_to(counts.puts);
         self.deletes.raise_to(counts.deletes);
         self.txns.raise_to(counts.txns);
@@ -134,8 +134,8 @@ impl Applied {
         self.granted.raise_to(counts.leases_granted);
         self.revoked.raise_to(counts.leases_revoked);
         self.expired.raise_to(counts.leases_expired);
-        self.slow.raise_to(figures.slow_entries);
-        self.is_installing.set(figures.is_installing);
+        self.slow.raise_to(stats.slow_entries);
+        self.is_installing.set(stats.is_installing);
     }
 }
 
@@ -232,22 +232,22 @@ impl Watches {
     }
 
     pub(super) fn update(&self, hub: &Hub) {
-        let figures = hub.figures();
-        self.streams.set(figures.streams);
-        self.watchers.set(figures.watchers);
-        self.slow.set(figures.catching_up + figures.blocked);
-        self.events.raise_to(figures.events_delivered);
+        let stats = hub.figures();
+        self.streams.set(stats.streams);
+        self.watchers.set(stats.watchers);
+        self.slow.set(stats.catching_up + stats.blocked);
+        self.events.raise_to(stats.events_delivered);
         let states = [
-            ("synced", figures.synced),
-            ("catching_up", figures.catching_up),
-            ("blocked", figures.blocked),
+            ("synced", stats.synced),
+            ("catching_up", stats.catching_up),
+            ("blocked", stats.blocked),
         ];
         for (state, count) in states {
             self.states.with(&[state]).set(count);
         }
-        self.watchers_bytes.set(figures.watchers_bytes);
-        self.pending_bytes.set(figures.pending_bytes);
-        self.lag.set(figures.lag_revisions);
+        self.watchers_bytes.set(stats.watchers_bytes);
+        self.pending_bytes.set(stats.pending_bytes);
+        self.lag.set(stats.lag_revisions);
     }
 }
 

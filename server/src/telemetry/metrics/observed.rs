@@ -110,7 +110,7 @@ impl Observed {
         }
     }
 
-    /// Number of lookups that found no room for another series.
+    /// Number of lookups that hit the limit on series.
     pub(super) fn overflowed(&self) -> u64 {
         let snapshots = [&self.sent, &self.received].map(|snapshots| {
             snapshots.in_flight.overflowed()

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::Metrics;
-use super::samples::{Readings, Sources};
+use super::samples::{Samples, Sources};
 
 /// Maximum age of a page. Requests within this time share one page.
 pub(super) const PAGE_AGE_MAX: Duration = Duration::from_millis(100);
@@ -75,7 +75,7 @@ pub(crate) struct Renderer {
     asked: mpsc::Receiver<PageRequest>,
     metrics: Arc<Metrics>,
     registry: Registry,
-    readings: Readings,
+    samples: Samples,
     sources: Sources,
     last: Option<(Instant, Page)>,
 }
@@ -88,9 +88,9 @@ impl Pages {
         sources: Sources,
     ) -> (Pages, Renderer) {
         let (asking, asked) = mpsc::channel(WAITING_MAX);
-        let readings = Readings::new(&mut registry, &sources);
+        let samples = Samples::new(&mut registry, &sources);
         let pages = Pages { asking, metrics: metrics.clone() };
-        (pages, Renderer { asked, metrics, registry, readings, sources, last: None })
+        (pages, Renderer { asked, metrics, registry, samples, sources, last: None })
     }
 
     /// The metrics page, at most [`PAGE_AGE_MAX`] old.
@@ -131,9 +131,9 @@ impl Renderer {
             return page.clone();
         }
         self.metrics.scrapes.rendered.increment();
-        self.readings.update(&self.sources, &self.metrics);
-        let room = self.last.take().map_or(16 << 10, |(_, page)| page.open.len() + 1024);
-        let mut text = String::with_capacity(room);
+        self.samples.update(&self.sources, &self.metrics);
+        let capacity = self.last.take().map_or(16 << 10, |(_, page)| page.open.len() + 1024);
+        let mut text = String::with_capacity(capacity);
         self.registry.render(&mut text);
         let plain = Bytes::from(Registry::plain_text(&text));
         let page = Page { open: Bytes::from(text), plain };

@@ -11,7 +11,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Statistics of this process. A field that cannot be read is `None`, and its metric keeps its value.
 #[derive(Debug, Default)]
-pub(super) struct ProcessReadings {
+pub(super) struct ProcessStats {
     pub(super) cpu_seconds: f64,
     /// Start of the process, in seconds since 1970.
     pub(super) start_seconds: Option<f64>,
@@ -26,13 +26,13 @@ pub(super) struct ProcessReadings {
     pub(super) threads: Option<u64>,
 }
 
-impl ProcessReadings {
-    pub(super) fn take() -> ProcessReadings {
+impl ProcessStats {
+    pub(super) fn take() -> ProcessStats {
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let network = fs::read_to_string("/proc/self/net/netstat").unwrap_or_default();
         let kilobytes = |name| status_field(&status, name).map(|kilobytes| kilobytes << 10);
-        ProcessReadings {
+        ProcessStats {
             cpu_seconds: cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9,
             start_seconds: start_seconds(),
             resident_bytes: kilobytes("VmRSS:"),
@@ -56,8 +56,8 @@ fn status_field(status: &str, name: &str) -> Option<u64> {
 /// A number of the IP layer in `/proc/self/net/netstat`, which has a line of names and then a line of numbers.
 fn network_field(netstat: &str, name: &str) -> Option<u64> {
     let mut lines = netstat.lines().filter_map(|line| line.strip_prefix("IpExt: "));
-    let place = lines.next()?.split(' ').position(|found| found == name)?;
-    lines.next()?.split(' ').nth(place)?.parse().ok()
+    let index = lines.next()?.split(' ').position(|found| found == name)?;
+    lines.next()?.split(' ').nth(index)?.parse().ok()
 }
 
 fn start_seconds() -> Option<f64> {
@@ -81,9 +81,9 @@ fn boot_seconds() -> Option<u64> {
 /// Number of open file descriptors. Newer kernels report it as the size of the directory; on older ones the entries are
 /// counted.
 fn open_fds() -> Option<u64> {
-    let told = fs::metadata("/proc/self/fd").ok()?.len();
-    if told > 0 {
-        return Some(told);
+    let reported = fs::metadata("/proc/self/fd").ok()?.len();
+    if reported > 0 {
+        return Some(reported);
     }
     let listed = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
     // The open directory itself is one of them.
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn this_process_can_be_read() {
-        let found = ProcessReadings::take();
+        let found = ProcessStats::take();
         assert!(found.resident_bytes > Some(0) && found.threads > Some(0), "{found:?}");
         assert!(found.open_fds > Some(2) && found.max_fds >= found.open_fds, "{found:?}");
         // The start time lies between 2020 and 2100.

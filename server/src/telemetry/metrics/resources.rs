@@ -3,7 +3,7 @@
 use kvorum_metrics::{Counter, Family, FloatGauge, Gauge, Kind, Registry};
 use kvorum_pool::{BufferPool, CLASS_BYTES, ClassStats};
 
-use super::process::ProcessReadings;
+use super::process::ProcessStats;
 use crate::telemetry::logging;
 
 /// The pool of buffers.
@@ -143,7 +143,7 @@ impl Process {
     }
 
     pub(super) fn update(&self) {
-        let read = ProcessReadings::take();
+        let read = ProcessStats::take();
         self.cpu_seconds.set(read.cpu_seconds);
         read.start_seconds.iter().for_each(|seconds| self.start_seconds.set(*seconds));
         self.virtual_bytes_max.set(read.virtual_bytes_max.map_or(2f64.powi(64), |max| max as f64));

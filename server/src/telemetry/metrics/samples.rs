@@ -29,7 +29,7 @@ pub(crate) struct Sources {
 }
 
 /// The metrics.
-pub(super) struct Readings {
+pub(super) struct Samples {
     raft: Raft,
     peers: Peers,
     applied: Applied,
@@ -46,9 +46,9 @@ pub(super) struct Readings {
     overflowed: Counter,
 }
 
-impl Readings {
-    pub(super) fn new(registry: &mut Registry, sources: &Sources) -> Readings {
-        Readings {
+impl Samples {
+    pub(super) fn new(registry: &mut Registry, sources: &Sources) -> Samples {
+        Samples {
             raft: Raft::new(registry),
             peers: Peers::new(registry),
             applied: Applied::new(registry),
@@ -97,7 +97,7 @@ impl Readings {
         let traffic = sources.member.snapshot_traffic();
         self.snapshot_bytes.raise_to(traffic.bytes);
         self.snapshot_sent_bytes.raise_to(traffic.sent_bytes);
-        let checks = sources.checks_done.figures();
+        let checks = sources.checks_done.stats();
         self.comparisons.with(&["interval"]).raise_to(checks.checks);
         self.comparisons.with(&["compaction"]).raise_to(checks.compaction_checks);
         let overflowed = [

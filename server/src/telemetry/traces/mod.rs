@@ -5,10 +5,10 @@
 //!
 //! | span | waits for |
 //! |---|---|
-//! | `read barrier` | a majority that confirms the leader, and this member to apply what is committed |
+//! | `read barrier` | a quorum that confirms the leader, and this member to apply what is committed |
 //! | `queue` | the next entry that takes the request |
 //! | `append` | the leader's log to have the entry |
-//! | `commit` | a majority to have synced it |
+//! | `commit` | a quorum to have synced it |
 //! | `apply` | this member to apply and publish it |
 //!
 //! The span of a streaming call ends when its first response is ready to be sent.

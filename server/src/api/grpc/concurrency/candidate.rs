@@ -75,7 +75,7 @@ impl Candidate {
         let get = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let put =
             PutRequest { key: key.clone(), value, lease: session.lease.0, ..PutRequest::default() };
-        // Register first: an earlier call of the same lease that gives up now then leaves the key to this one.
+        // Register first: an earlier call of the same lease that is cancelled now then leaves the key to this one.
         let entry = context.queue_keys.join(key.clone());
         let entered = txn(
             context,

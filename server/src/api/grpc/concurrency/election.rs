@@ -77,7 +77,7 @@ pub(super) async fn proclaim(
     }
 }
 
-/// Gives up the leadership. Succeeds too if it is already over.
+/// Resigns the leadership. Succeeds too if it is already over.
 pub(super) async fn resign(
     context: &Permitted,
     request: ResignRequest,

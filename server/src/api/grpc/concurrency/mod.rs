@@ -10,7 +10,7 @@
 //!   name/5c44   created at 12   waits for name/1f02
 //! ```
 //!
-//! - A place in the queue is a key that exists and was created by the waiting client. After every wait the key is
+//! - A position in the queue is a key that exists and was created by the waiting client. After every wait the key is
 //!   checked again, in the same view as the keys before it: if the lease has expired meanwhile, the client gets an
 //!   error and not the lock.
 //! - The work of a call runs in its own task, which continues after the call for as long as its cleanup takes: a client

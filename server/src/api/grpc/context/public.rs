@@ -11,17 +11,17 @@ use kvorum_types::MemberId;
 #[derive(Clone, Copy)]
 pub(crate) struct PublicState<'a>(&'a MachineReader);
 
-/// Figures of the store, and the pace of its maintenance.
+/// Statistics of the store, and the throttling of its maintenance.
 #[derive(Clone, Copy)]
-pub(crate) struct StoreFigures<'a>(&'a StoreReader);
+pub(crate) struct StoreStats<'a>(&'a StoreReader);
 
 impl<'a> PublicState<'a> {
     pub(super) fn new(reader: &'a MachineReader) -> PublicState<'a> {
         PublicState(reader)
     }
 
-    pub(crate) fn store(self) -> StoreFigures<'a> {
-        StoreFigures(self.0.store())
+    pub(crate) fn store(self) -> StoreStats<'a> {
+        StoreStats(self.0.store())
     }
 
     /// Users, roles and permissions. Their handlers confirm the permit before they answer.
@@ -67,7 +67,7 @@ impl<'a> PublicState<'a> {
     }
 }
 
-impl StoreFigures<'_> {
+impl StoreStats<'_> {
     pub(crate) fn revision(self) -> i64 {
         self.0.revision()
     }

@@ -131,7 +131,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
         self.end.poll(cx).map(|error| Some(Err(error)))
     }
 
-    /// Reads requests while there is room for more. A request that needs no waiting is answered at once.
+    /// Reads requests while there is capacity for more. A request that needs no waiting is answered at once.
     fn take_requests(
         &mut self,
         cx: &mut task::Context<'_>,

@@ -55,10 +55,10 @@ where
     };
     let leader_lost = leader_lost(&context, requires_leader(headers));
     let request_task = tokio::spawn(request_task.run(leader_lost, timeout));
-    let pieces = VecDeque::new();
+    let chunks = VecDeque::new();
     Ok(Box::pin(Call {
         shared,
-        pieces,
+        chunks,
         context,
         request_task: request_task.abort_handle(),
         account,
@@ -70,7 +70,7 @@ where
 struct Call {
     shared: Arc<Shared>,
     /// Encoded data to send.
-    pieces: VecDeque<Bytes>,
+    chunks: VecDeque<Bytes>,
     context: Arc<Context>,
     /// The task of the request side.
     request_task: AbortHandle,
@@ -83,7 +83,7 @@ impl Stream for Call {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
         let call = self.get_mut();
-        catch_unwind(AssertUnwindSafe(|| call.poll_piece(cx)))
+        catch_unwind(AssertUnwindSafe(|| call.poll_chunk(cx)))
             .unwrap_or_else(|_| Poll::Ready(Err(call.context.note_panic())))
             .map(Some)
     }
@@ -91,9 +91,9 @@ impl Stream for Call {
 
 impl Call {
     /// The next data to send, or the error that has ended the call.
-    fn poll_piece(&mut self, cx: &mut task::Context<'_>) -> Poll<Result<Bytes, CallError>> {
-        if let Some(piece) = self.pieces.pop_front() {
-            return Poll::Ready(Ok(piece));
+    fn poll_chunk(&mut self, cx: &mut task::Context<'_>) -> Poll<Result<Bytes, CallError>> {
+        if let Some(chunk) = self.chunks.pop_front() {
+            return Poll::Ready(Ok(chunk));
         }
         // Register the waker first: a change after this line wakes the task.
         self.shared.wakers.responses.register(cx.waker());
@@ -105,10 +105,10 @@ impl Call {
         self.shared.guard.filter(&self.context, &mut replies, &self.shared.stream)?;
         if !replies.is_empty() {
             let header = self.context.header(0).unwrap_or_default();
-            response::encode(replies, header, &self.account, &mut self.pieces)?;
+            response::encode(replies, header, &self.account, &mut self.chunks)?;
         }
-        if let Some(piece) = self.pieces.pop_front() {
-            return Poll::Ready(Ok(piece));
+        if let Some(chunk) = self.chunks.pop_front() {
+            return Poll::Ready(Ok(chunk));
         }
         match self.shared.stream.ended() {
             Some(Ended::Stopped) => Poll::Ready(Err(EtcdError::Stopped.into())),

@@ -1,7 +1,7 @@
 //! The request side of a Watch call, which also handles the end of the call: everything that must continue while the
 //! client does not read.
 //!
-//! A response is polled only while the client has room for it. So requests are read by a separate task: a
+//! A response is polled only while the client has capacity for it. So requests are read by a separate task: a
 //! client that cancels watchers, or loses its leader or its deadline, frees the resources of its call even if it never
 //! reads again.
 
@@ -74,7 +74,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin> RequestTask<B> {
     }
 }
 
-/// Passes requests to the hub, as long as it has room for them. Returns only on an error: a client that has closed its
+/// Passes requests to the hub, as long as it has capacity for them. Returns only on an error: a client that has closed its
 /// side still receives events.
 async fn read_requests<B>(
     mut requests: Requests<B>,
@@ -90,7 +90,7 @@ where
     }
     loop {
         for _ in 0..REQUESTS_PER_TURN_MAX {
-            wait_for_room(shared).await;
+            wait_for_capacity(shared).await;
             let request = match poll_fn(|cx| requests.poll_next(cx)).await {
                 Ok(Some(request)) => request,
                 Ok(None) => pending().await,
@@ -113,14 +113,14 @@ async fn wake_for_rules(shared: &Shared, context: &Context) -> Infallible {
     pending().await
 }
 
-/// Waits until the hub has room for a request.
-async fn wait_for_room(shared: &Shared) {
+/// Waits until the hub has capacity for a request.
+async fn wait_for_capacity(shared: &Shared) {
     let looked = poll_fn(|cx| {
         if shared.stream.has_room() {
             return Poll::Ready(());
         }
         shared.wakers.requests.register(cx.waker());
-        // There may have been room before the waker was registered.
+        // There may have been capacity before the waker was registered.
         if shared.stream.has_room() { Poll::Ready(()) } else { Poll::Pending }
     });
     pin!(looked).await;

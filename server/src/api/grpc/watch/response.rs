@@ -1,6 +1,6 @@
 //! Encodes the hub's replies as framed messages.
 //!
-//! All messages of a chunk are in one buffer, one after the other:
+//! All messages of one call of [`encode`] are in one buffer, one after the other:
 //!
 //! ```text
 //! | prefix | header, watch_id, created .. fragment | events, as the hub encoded them | prefix | ..
@@ -26,12 +26,12 @@ const SHARED_BYTES_MIN: usize = 16 * 1024;
 /// Usual size of a message without its events; a cancel reason may need more.
 const HEAD_BYTES: usize = PREFIX_BYTES + 64;
 
-/// Appends the messages of `replies` to `pieces`, charged to `account`. Each message gets `header` with its own revision.
+/// Appends the messages of `replies` to `chunks`, charged to `account`. Each message gets `header` with its own revision.
 pub(super) fn encode(
     replies: Vec<Reply>,
     header: ResponseHeader,
     account: &Account,
-    pieces: &mut VecDeque<Bytes>,
+    chunks: &mut VecDeque<Bytes>,
 ) -> Result<(), CallError> {
     let copied = |reply: &Reply| {
         let parts = reply.events.parts().map(Bytes::len);
@@ -51,9 +51,9 @@ pub(super) fn encode(
             events: Vec::new(),
             state_complete: reply.state_complete,
         };
-        put(&head, reply.events.parts(), events_bytes, &mut buffer, (account, pieces))?;
+        put(&head, reply.events.parts(), events_bytes, &mut buffer, (account, chunks))?;
     }
-    cut(&mut buffer, account, pieces);
+    cut(&mut buffer, account, chunks);
     Ok(())
 }
 
@@ -63,7 +63,7 @@ fn put<'a>(
     events: impl Iterator<Item = &'a Bytes>,
     events_bytes: usize,
     buffer: &mut BytesMut,
-    (account, pieces): (&Account, &mut VecDeque<Bytes>),
+    (account, chunks): (&Account, &mut VecDeque<Bytes>),
 ) -> Result<(), CallError> {
     buffer.put_slice(&prefix(head.encoded_len().saturating_add(events_bytes))?);
     head.encode_raw(buffer);
@@ -71,17 +71,17 @@ fn put<'a>(
         if part.len() < SHARED_BYTES_MIN {
             buffer.put_slice(part);
         } else {
-            cut(buffer, account, pieces);
-            pieces.push_back(account.hold_as(Use::Events, part.clone()));
+            cut(buffer, account, chunks);
+            chunks.push_back(account.hold_as(Use::Events, part.clone()));
         }
     }
     Ok(())
 }
 
-/// Ends the current piece.
-fn cut(buffer: &mut BytesMut, account: &Account, pieces: &mut VecDeque<Bytes>) {
+/// Ends the current chunk.
+fn cut(buffer: &mut BytesMut, account: &Account, chunks: &mut VecDeque<Bytes>) {
     if !buffer.is_empty() {
-        pieces.push_back(account.hold(buffer.split().freeze()));
+        chunks.push_back(account.hold(buffer.split().freeze()));
     }
 }
 
@@ -131,8 +131,8 @@ mod tests {
             ..Reply::default()
         };
         let complete = Reply { state_complete: true, revision: i64::MAX, ..Reply::default() };
-        let mut pieces = VecDeque::new();
-        encode(vec![created, refused, complete], HEADER, &Account::default(), &mut pieces).unwrap();
+        let mut chunks = VecDeque::new();
+        encode(vec![created, refused, complete], HEADER, &Account::default(), &mut chunks).unwrap();
         let header = |revision| Some(ResponseHeader { revision, ..HEADER });
         let wanted = [
             pb::WatchResponse {
@@ -157,7 +157,7 @@ mod tests {
             },
         ];
         let wanted: Vec<u8> = wanted.iter().flat_map(framed).collect();
-        assert_eq!(pieces, [Bytes::from(wanted)]);
+        assert_eq!(chunks, [Bytes::from(wanted)]);
     }
 
     #[test]
@@ -174,10 +174,10 @@ mod tests {
                 ..Default::default()
             };
             let events_bytes = parts.iter().map(Bytes::len).sum();
-            let (mut buffer, mut pieces) = (BytesMut::new(), VecDeque::new());
-            put(&head, parts.iter(), events_bytes, &mut buffer, (&Account::default(), &mut pieces))
+            let (mut buffer, mut chunks) = (BytesMut::new(), VecDeque::new());
+            put(&head, parts.iter(), events_bytes, &mut buffer, (&Account::default(), &mut chunks))
                 .unwrap();
-            cut(&mut buffer, &Account::default(), &mut pieces);
+            cut(&mut buffer, &Account::default(), &mut chunks);
             let wanted = pb::WatchResponse {
                 header: Some(HEADER),
                 watch_id: 2,
@@ -185,20 +185,20 @@ mod tests {
                 events,
                 ..Default::default()
             };
-            let sent: Vec<u8> = pieces.iter().flatten().copied().collect();
+            let sent: Vec<u8> = chunks.iter().flatten().copied().collect();
             assert_eq!(sent, framed(&wanted), "{values:?}");
             for part in parts.iter().filter(|part| part.len() >= SHARED_BYTES_MIN) {
-                assert!(pieces.iter().any(|piece| piece.as_ptr() == part.as_ptr()), "{values:?}");
+                assert!(chunks.iter().any(|chunk| chunk.as_ptr() == part.as_ptr()), "{values:?}");
             }
         }
     }
 
     #[test]
     fn a_message_longer_than_any_client_takes_ends_the_call() {
-        let (mut buffer, mut pieces) = (BytesMut::new(), VecDeque::new());
+        let (mut buffer, mut chunks) = (BytesMut::new(), VecDeque::new());
         let head = WatchResponse::default();
         let bytes = i32::MAX as usize + 1;
-        let refused = put(&head, [].iter(), bytes, &mut buffer, (&Account::default(), &mut pieces))
+        let refused = put(&head, [].iter(), bytes, &mut buffer, (&Account::default(), &mut chunks))
             .unwrap_err();
         assert_eq!(
             refused.to_string(),

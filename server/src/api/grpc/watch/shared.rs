@@ -22,7 +22,7 @@ pub(super) struct Shared {
 pub(super) struct Wakers {
     /// The response side.
     pub(super) responses: AtomicWaker,
-    /// The request side. Registered only while the hub has no room for requests.
+    /// The request side. Registered only while the hub takes no more requests.
     pub(super) requests: AtomicWaker,
 }
 

@@ -19,7 +19,7 @@ const NAME: &str = "kv-watch";
 /// - Dropping this ends all watch streams and the worker.
 pub(crate) struct Watches {
     hub: Hub,
-    bell: Bell,
+    notifier: Bell,
     is_stopped: Arc<AtomicBool>,
 }
 
@@ -39,11 +39,14 @@ impl Watches {
             ..Options::default()
         };
         let hub = Hub::new(member.reader().store().clone(), options);
-        let (bell, is_stopped) = (Bell::default(), Arc::new(AtomicBool::new(false)));
-        let ring = bell.clone();
-        hub.set_wake(Arc::new(move || ring.ring()));
-        let watches =
-            Watches { hub: hub.clone(), bell: bell.clone(), is_stopped: is_stopped.clone() };
+        let (notifier, is_stopped) = (Bell::default(), Arc::new(AtomicBool::new(false)));
+        let waker = notifier.clone();
+        hub.set_wake(Arc::new(move || waker.ring()));
+        let watches = Watches {
+            hub: hub.clone(),
+            notifier: notifier.clone(),
+            is_stopped: is_stopped.clone(),
+        };
         let (failing, panicking) = (member.clone(), member.clone());
         let begun = Instant::now();
         let step = move || {
@@ -53,7 +56,7 @@ impl Watches {
             wants(hub.step(begun.elapsed()), |error| failing.fail(error))
         };
         let panicked = move |worker| panicking.fail(FatalError::Panicked { worker });
-        (watches, Worker::new(NAME, bell, step, panicked))
+        (watches, Worker::new(NAME, notifier, step, panicked))
     }
 
     pub(crate) fn hub(&self) -> Hub {
@@ -64,7 +67,7 @@ impl Watches {
     pub(crate) fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
         self.hub.stop();
-        self.bell.ring();
+        self.notifier.ring();
     }
 }
 

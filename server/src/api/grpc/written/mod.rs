@@ -1,11 +1,11 @@
 //! The response to a write that has been applied, and can no longer be refused.
 //!
 //! The member that answers reads the values of the response from a view. If they fit into the connection's share, they
-//! are read and encoded at once, like those of a read. Otherwise the response is sent in pieces:
+//! are read and encoded at once, like those of a read. Otherwise the response is sent in chunks:
 //!
 //! 1. [`values`] reads all values once and drops them, because a message begins with its length.
 //! 2. [`layout`] encodes everything else, with gaps for the values.
-//! 3. The values are read again, one piece whenever the client has read the last.
+//! 3. The values are read again, one chunk whenever the client has read the last.
 
 mod layout;
 mod values;
@@ -59,7 +59,7 @@ async fn answer_with_values<M: Message + Written + 'static>(
     match whole.await {
         Err(CallError::NoMemory(_)) => {
             let response = response(context, select(without_values))?;
-            in_pieces((context, account), &response, reads).await.map(Answered::Many)
+            in_chunks((context, account), &response, reads).await.map(Answered::Many)
         }
         whole => whole.map(Answered::One),
     }
@@ -71,8 +71,8 @@ fn response<M: Written>(context: &Context, selected: Option<M>) -> Result<M, Cal
     Ok(response)
 }
 
-/// Sends `response` with the values of `reads`, holding one piece at a time.
-async fn in_pieces(
+/// Sends `response` with the values of `reads`, holding one chunk at a time.
+async fn in_chunks(
     (context, account): (&Arc<Context>, &Account),
     response: &(impl Written + Sync),
     reads: Arc<DeferredReads>,
@@ -83,12 +83,12 @@ async fn in_pieces(
     let layout = response.layout(&operations);
     let mut lengths = Vec::with_capacity(operations.len());
     for (read, field) in layout.value_fields().enumerate() {
-        let add = async |bytes, piece: bytes::Bytes| Ok(bytes + piece.len());
-        lengths.push(values.pieces(read, field).try_fold(0, add).await?);
+        let add = async |bytes, chunk: bytes::Bytes| Ok(bytes + chunk.len());
+        lengths.push(values.chunks(read, field).try_fold(0, add).await?);
     }
-    let pieces = stream::iter(layout.encode(&lengths)?).flat_map(move |part| match part {
+    let chunks = stream::iter(layout.encode(&lengths)?).flat_map(move |part| match part {
         Part::Encoded(bytes) => stream::iter([Ok(bytes)]).boxed(),
-        Part::Values { read, field } => values.pieces(read, field).boxed(),
+        Part::Values { read, field } => values.chunks(read, field).boxed(),
     });
-    Ok(Box::pin(pieces.map_err(CallError::after_write)))
+    Ok(Box::pin(chunks.map_err(CallError::after_write)))
 }

@@ -1,4 +1,4 @@
-//! Reads the values of a response in pieces: first the keys of an operation in their order, then some values at a time.
+//! Reads the values of a response in chunks: first the keys of an operation in their order, then some values at a time.
 
 use std::sync::Arc;
 use std::vec::IntoIter;
@@ -17,7 +17,7 @@ use super::layout::ValueField;
 use crate::api::errors::CallError;
 use crate::limits::memory::{Account, Charge};
 
-/// A piece ends with the value that makes it this long.
+/// A chunk ends with the value that makes it this long.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// The values of one response.
@@ -44,19 +44,19 @@ impl Values {
     }
 
     /// The encoded result of the read with this index, as entries of `field`.
-    pub(super) fn pieces(
+    pub(super) fn chunks(
         &self,
         read: usize,
         field: ValueField,
     ) -> impl Stream<Item = Result<Bytes, CallError>> + Send + use<> {
         stream::try_unfold((self.clone(), None), move |(values, remaining)| async move {
             values.account.wait_for_reader().await;
-            let (piece, remaining) = match remaining {
+            let (chunk, remaining) = match remaining {
                 None => values.list(read, field).await?,
                 Some(Remaining { keys, .. }) if keys.len() == 0 => return Ok(None),
-                Some(remaining) => values.next_piece(read, field, remaining).await?,
+                Some(remaining) => values.next_chunk(read, field, remaining).await?,
             };
-            Ok(Some((values.account.hold(piece.into()), (values, Some(remaining)))))
+            Ok(Some((values.account.hold(chunk.into()), (values, Some(remaining)))))
         })
     }
 
@@ -78,7 +78,7 @@ impl Values {
         Ok((fields, Remaining { keys, _charge }))
     }
 
-    async fn next_piece(
+    async fn next_chunk(
         &self,
         read: usize,
         field: ValueField,
@@ -87,8 +87,8 @@ impl Values {
         let reads = self.reads.clone();
         reads::run(&self.context, true, move |context| {
             let DeferredRead { point, request, .. } = &reads.reads()[read];
-            let (view, mut piece) = (reads.view().at_point(*point), Vec::new());
-            while piece.len() < PIECE_BYTES
+            let (view, mut chunk) = (reads.view().at_point(*point), Vec::new());
+            while chunk.len() < PIECE_BYTES
                 && let Some(mut kv) = remaining.keys.next()
             {
                 if !request.keys_only {
@@ -96,9 +96,9 @@ impl Values {
                     let record = record.map_err(|error| context.read_error(error))?;
                     kv = KeyValue::from_trusted(record.ok_or(CallError::Internal)?.into_bytes());
                 }
-                message::encode(field.number(), &kv, &mut piece);
+                message::encode(field.number(), &kv, &mut chunk);
             }
-            Ok((piece, remaining))
+            Ok((chunk, remaining))
         })
         .await
     }

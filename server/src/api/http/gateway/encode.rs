@@ -1,4 +1,4 @@
-//! Translates an encoded protobuf message into JSON, piece by piece: a response of many megabytes never exists as a
+//! Translates an encoded protobuf message into JSON, chunk by chunk: a response of many megabytes never exists as a
 //! whole in JSON.
 //!
 //! The rules are those of Go's `protojson` as etcd's gateway has them set: names as in the `.proto` files, 64-bit
@@ -208,16 +208,16 @@ mod tests {
     use super::super::routes::message;
     use super::*;
 
-    /// The JSON of a message, which must be the same in pieces of any size.
+    /// The JSON of a message, which must be the same in chunks of any size.
     fn json(name: &str, message_sent: &impl Message) -> String {
         let write = |bytes_max| {
             let encoded = message_sent.encode_to_vec().into();
             let mut writer = JsonWriter::new(encoded, message(name), Escapes::None);
             let (mut whole, mut is_done) = (String::new(), false);
             while !is_done {
-                let mut piece = String::new();
-                is_done = writer.write(&mut piece, bytes_max).unwrap();
-                whole.push_str(&piece);
+                let mut chunk = String::new();
+                is_done = writer.write(&mut chunk, bytes_max).unwrap();
+                whole.push_str(&chunk);
             }
             whole
         };

@@ -16,7 +16,7 @@ use crate::api::errors::REASON;
 use crate::api::grpc::ReplyBody;
 use crate::limits::memory::Use;
 
-/// Approximate size of a piece of a long response.
+/// Approximate size of a chunk of a long response.
 const PIECE_BYTES: usize = 64 * 1024;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -52,15 +52,15 @@ pub(super) async fn one(
     let mut writer = JsonWriter::new(encoded, message.clone(), Escapes::None);
     let mut json = String::new();
     let is_done = writer.write(&mut json, PIECE_BYTES).map_err(malformed)?;
-    let body = if is_done { ReplyBody::plain(json) } else { in_pieces(json, writer) };
+    let body = if is_done { ReplyBody::plain(json) } else { in_chunks(json, writer) };
     let mut response = respond(body);
     response.headers_mut().insert(GRPC_CONTENT_TYPE, GRPC);
     Ok(response)
 }
 
 /// A response that is written while it is sent, so that it takes no more memory than its message.
-fn in_pieces(first: String, writer: JsonWriter) -> ReplyBody {
-    let pieces = stream::unfold((Some(first), writer), |(first, mut writer)| async move {
+fn in_chunks(first: String, writer: JsonWriter) -> ReplyBody {
+    let chunks = stream::unfold((Some(first), writer), |(first, mut writer)| async move {
         if let Some(first) = first {
             return Some((Bytes::from(first), (None, writer)));
         }
@@ -69,7 +69,7 @@ fn in_pieces(first: String, writer: JsonWriter) -> ReplyBody {
         writer.write(&mut json, PIECE_BYTES).ok()?;
         (!json.is_empty()).then(|| (Bytes::from(json), (None, writer)))
     });
-    ReplyBody::streamed(Box::pin(pieces))
+    ReplyBody::streamed(Box::pin(chunks))
 }
 
 /// The response of a call that streams messages. Returns when the first one is there, because the HTTP status depends
@@ -114,7 +114,7 @@ impl Results {
         self.writing = Some(("{\"result\":", writer));
     }
 
-    /// Writes the rest of the line as one piece, since clients take each HTTP chunk for a JSON object. If the connection
+    /// Writes the rest of the line as one chunk, since clients take each HTTP chunk for a JSON object. If the connection
     /// has no memory for all of it, the line is sent in several.
     fn write(&mut self) -> Result<Option<Bytes>, Malformed> {
         let Some((before, writer)) = &mut self.writing else { return Ok(None) };
@@ -161,8 +161,8 @@ impl Stream for Results {
                 }
             }
         }
-        let piece = results.write().unwrap_or_else(|error| results.end(&malformed(error)));
-        Poll::Ready(piece)
+        let chunk = results.write().unwrap_or_else(|error| results.end(&malformed(error)));
+        Poll::Ready(chunk)
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Responses {
     body: ReplyBody,
     /// Received data that has not been returned: as it came, if it began with a message.
     received: Bytes,
-    /// A message that comes in several pieces. While it is not empty, `received` is.
+    /// A message that comes in several chunks. While it is not empty, `received` is.
     joined: BytesMut,
     /// The memory of `joined`.
     charge: Charge,
@@ -94,7 +94,7 @@ impl Responses {
         let Some(failure) = &self.failure else { return Poll::Pending };
         let error = ready!(failure.poll(cx));
         if !error.is_first {
-            // The responses to the requests before it may be under way.
+            // The responses to the requests before it may be in flight.
             let last = self.last.get_or_insert_with(|| Box::pin(sleep(LAST_RESPONSES_TIME)));
             ready!(last.as_mut().poll(cx));
         }

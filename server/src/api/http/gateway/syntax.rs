@@ -1,4 +1,4 @@
-//! Finds the end of a JSON value in data that arrives in pieces, and reports data that is no JSON.
+//! Finds the end of a JSON value in data that arrives in chunks, and reports data that is no JSON.
 //!
 //! The texts of the errors are those of Go's `encoding/json`, which reads the requests of etcd's gateway.
 
@@ -68,7 +68,7 @@ enum Step {
 }
 
 impl Scanner {
-    /// Scans the next piece of data. Returns the position after the value, if it ends in this piece.
+    /// Scans the next chunk of data. Returns the position after the value, if it ends in this chunk.
     pub(super) fn scan(&mut self, data: &[u8]) -> Result<Option<usize>, JsonError> {
         let mut at = 0;
         while let Some((&byte, rest)) = data.get(at..).and_then(<[u8]>::split_first) {
@@ -235,7 +235,7 @@ fn in_word(word: &'static str, read: usize, byte: u8) -> Result<State, JsonError
     }
 }
 
-fn invalid(byte: u8, place: &str) -> JsonError {
+fn invalid(byte: u8, context: &str) -> JsonError {
     let shown = match byte {
         b'\'' => "\\'".to_owned(),
         b'"' => "\"".to_owned(),
@@ -253,7 +253,7 @@ fn invalid(byte: u8, place: &str) -> JsonError {
         0x80..=0xa0 | 0xad => format!("\\u{byte:04x}"),
         _ => char::from(byte).to_string(),
     };
-    JsonError::new(format!("invalid character '{shown}' {place}"))
+    JsonError::new(format!("invalid character '{shown}' {context}"))
 }
 
 #[cfg(test)]
@@ -262,21 +262,21 @@ mod tests {
 
     /// The length of the first value in `text`, which must be the same however the text is cut.
     fn scanned(text: &str) -> Result<Option<usize>, String> {
-        let whole = scan_in_pieces(text.as_bytes(), text.len());
+        let whole = scan_in_chunks(text.as_bytes(), text.len());
         for cut in 0..text.len() {
-            assert_eq!(scan_in_pieces(text.as_bytes(), cut), whole, "{text} cut at {cut}");
+            assert_eq!(scan_in_chunks(text.as_bytes(), cut), whole, "{text} cut at {cut}");
         }
         whole
     }
 
-    fn scan_in_pieces(text: &[u8], cut: usize) -> Result<Option<usize>, String> {
+    fn scan_in_chunks(text: &[u8], cut: usize) -> Result<Option<usize>, String> {
         let mut scanner = Scanner::default();
         let mut begin = 0;
-        for piece in [&text[..cut], &text[cut..]] {
-            if let Some(end) = scanner.scan(piece).map_err(|error| error.to_string())? {
+        for chunk in [&text[..cut], &text[cut..]] {
+            if let Some(end) = scanner.scan(chunk).map_err(|error| error.to_string())? {
                 return Ok(Some(begin + end));
             }
-            begin += piece.len();
+            begin += chunk.len();
         }
         let is_value = scanner.end().map_err(|error| error.to_string())?;
         Ok(is_value.then_some(begin))
@@ -333,7 +333,7 @@ mod tests {
     #[test]
     fn values_are_nested_as_deeply_as_in_go() {
         let nested = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
-        let scan = |text: &str| scan_in_pieces(text.as_bytes(), 0);
+        let scan = |text: &str| scan_in_chunks(text.as_bytes(), 0);
         assert_eq!(scan(&nested(DEPTH_MAX)), Ok(Some(2 * DEPTH_MAX)));
         let refused = Err("invalid character '[' exceeded max depth".to_owned());
         assert_eq!(scan(&nested(DEPTH_MAX + 1)), refused);

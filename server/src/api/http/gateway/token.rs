@@ -173,16 +173,16 @@ impl<'a> Tokens<'a> {
     }
 
     fn syntax_error(&self, token: &Token<'_>, what: &str) -> JsonError {
-        JsonError::new(format!("proto: syntax error {}: {what}", self.place(token)))
+        JsonError::new(format!("proto: syntax error {}: {what}", self.position(token)))
     }
 
     /// The error for a value or a name that is well-formed and cannot be used.
     pub(super) fn error(&self, token: &Token<'_>, what: &str) -> JsonError {
-        JsonError::new(format!("proto: {}: {what}", self.place(token)))
+        JsonError::new(format!("proto: {}: {what}", self.position(token)))
     }
 
     /// Line and column of a token, both from 1.
-    fn place(&self, token: &Token<'_>) -> String {
+    fn position(&self, token: &Token<'_>) -> String {
         let before = String::from_utf8_lossy(self.text.get(..token.at).unwrap_or_default());
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;

@@ -37,10 +37,10 @@ const RECEIVE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for the rest of a body that was refused.
 const IGNORE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Memory for a value: once for the text, once for the message in pieces, and once for the message.
+/// Memory for a value: once for the text, once for the message in chunks, and once for the message.
 const COPIES: usize = 3;
 
-/// Memory for each object of a value, whose place and length the translation notes.
+/// Memory for each object of a value, whose offset and length the translation notes.
 const OBJECT_BYTES: usize = 32;
 
 /// The JSON values of a request body.

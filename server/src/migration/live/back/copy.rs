@@ -78,13 +78,13 @@ fn close(part: &Path, file: &Path) -> Result<(i64, bool)> {
 
 /// Adds the digest that etcd's tools check.
 fn seal(file: &dyn DiskFile, bytes: u64) -> io::Result<()> {
-    let (mut digest, mut piece, mut covered) = (Context::new(&SHA256), vec![0; PIECE_BYTES], 0);
+    let (mut digest, mut chunk, mut covered) = (Context::new(&SHA256), vec![0; PIECE_BYTES], 0);
     while covered < bytes {
-        let read = file.read_at(covered, &mut piece)?;
+        let read = file.read_at(covered, &mut chunk)?;
         if read == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        digest.update(&piece[..read]);
+        digest.update(&chunk[..read]);
         covered += read as u64;
     }
     file.write_all_at(bytes, &[digest.finish().as_ref()])?;

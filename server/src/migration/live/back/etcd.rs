@@ -56,7 +56,7 @@ impl Etcd {
         Ok(())
     }
 
-    /// Replays revisions with many requests under way.
+    /// Replays revisions with many requests in flight.
     async fn replay_pipelined(&mut self, revisions: &[Revision]) -> Result<()> {
         let last = revisions.last().map_or(self.revision, |last| last.main);
         let (remote, mut pipeline) = (self.remote.clone(), RevisionPipeline::new(revisions));

@@ -283,7 +283,7 @@ impl Follower<'_> {
 /// Receives something when the operator presses Enter at a terminal.
 fn wait_for_enter() -> mpsc::Receiver<()> {
     let (sender, pressed) = mpsc::channel(1);
-    // A thread of its own: a read of the terminal cannot be given up.
+    // A thread of its own: a read of the terminal cannot be aborted.
     std::thread::spawn(move || {
         let mut line = String::new();
         if stdin().is_terminal() && stdin().read_line(&mut line).is_ok_and(|bytes| bytes > 0) {

@@ -77,7 +77,7 @@ impl<'a> Members<'a> {
                         other => other.to_string(),
                     }));
                 }
-                told => told?,
+                result => result?,
             }
             members.push(member);
         }

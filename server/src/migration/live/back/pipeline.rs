@@ -1,18 +1,18 @@
-//! Sends revisions to an etcd with many requests under way.
+//! Sends revisions to an etcd with many requests in flight.
 //!
-//! An etcd gives the next revision to the write that reaches its log first. Of requests that are under way together that
+//! An etcd gives the next revision to the write that reaches its log first. Of requests that are in flight together that
 //! may be any, also if one connection sends them in order. So a request holds every revision that may be next when the
 //! etcd applies it, and makes the first one that the etcd lacks:
 //!
 //! ```text
-//!  The etcd has revision 4, two requests are under way, and this one is sent:
+//!  The etcd has revision 4, two requests are in flight, and this one is sent:
 //!
 //!  if the key of 5 has the version from before 5       make the changes of 5
 //!  else if the key of 6 has the version from before 6  make the changes of 6
 //!  else if the key of 7 has the version from before 7  make the changes of 7
 //! ```
 //!
-//! A deleted key has no version. So a revision waits until nothing is under way ([`RevisionPipeline::can_pipeline`]) if it
+//! A deleted key has no version. So a revision waits until nothing is in flight ([`RevisionPipeline::can_pipeline`]) if it
 //! deletes a key that an open revision has changed, or changes one that an open revision has deleted.
 
 use std::collections::{HashMap, VecDeque};
@@ -44,19 +44,19 @@ const _: () = assert!(3 * LIST_MAX + LIST_MAX < OPERATIONS_MAX);
 
 /// The requests for a list of revisions.
 ///
-/// - Revisions that a request under way holds are in `open`, without gaps. `applied` is one of them, or the one before.
+/// - Revisions that a request in flight holds are in `open`, without gaps. `applied` is one of them, or the one before.
 /// - `changed` has exactly the keys of the revisions in `open`, and `open_bytes` is their size.
 pub(super) struct RevisionPipeline<'a> {
     /// Revisions that no request has held.
     waiting: &'a [Revision],
-    /// Revisions that the etcd lacks, or that a request under way holds.
+    /// Revisions that the etcd lacks, or that a request in flight holds.
     open: VecDeque<Open<'a>>,
     open_bytes: usize,
     /// The last change of each key by an open revision.
     changed: HashMap<&'a Bytes, LastChange>,
     /// The newest revision that the etcd has reported.
     applied: i64,
-    /// Number of requests under way.
+    /// Number of requests in flight.
     requests: usize,
     /// Revisions that the etcd has, but not by a request that said so: its answer was lost, or somebody else has written.
     unconfirmed: Vec<&'a Revision>,
@@ -67,7 +67,7 @@ struct Open<'a> {
     revision: &'a Revision,
     /// The transaction that makes its changes if the etcd lacks them.
     transaction: pb::TxnRequest,
-    /// Number of requests under way that begin with this revision.
+    /// Number of requests in flight that begin with this revision.
     requests: usize,
     is_confirmed: bool,
 }
@@ -114,7 +114,7 @@ impl<'a> RevisionPipeline<'a> {
         self.open_revisions();
         let applied = self.applied;
         let start = self.open.iter().position(|open| open.revision.main > applied)?;
-        // Each request under way may make one revision, and this one the next.
+        // Each request in flight may make one revision, and this one the next.
         let end = start + self.requests;
         let last = self.open.get(end)?.revision.main;
         let request = self.open.range(start..=end).rev().fold(None, |next, open| {
@@ -132,19 +132,19 @@ impl<'a> RevisionPipeline<'a> {
         Span { first, last }: Span,
         answer: &pb::TxnResponse,
     ) -> Result<(), BackError> {
-        let (revision, place) = (answer.header.map_or(0, |header| header.revision), made(answer));
+        let (revision, index) = (answer.header.map_or(0, |header| header.revision), made(answer));
         let newest = self.open.back().map_or(last, |newest| newest.revision.main);
         let open = self.open.iter_mut().find(|open| open.revision.main == first);
         open.expect("a revision is open while a request begins with it").requests -= 1;
         self.requests -= 1;
-        let wanted = place.map_or(newest, |place| first + place);
-        if revision > wanted || (place.is_some() && revision != wanted) {
+        let wanted = index.map_or(newest, |index| first + index);
+        if revision > wanted || (index.is_some() && revision != wanted) {
             return Err(BackError::ChangedByOthers { found: revision, expected: wanted });
         }
-        if place.is_none() && revision < last {
+        if index.is_none() && revision < last {
             return Err(BackError::OtherDataBefore(revision + 1));
         }
-        if place.is_some()
+        if index.is_some()
             && let Some(open) = self.open.iter_mut().find(|open| open.revision.main == revision)
         {
             open.is_confirmed = true;
@@ -176,17 +176,17 @@ impl<'a> RevisionPipeline<'a> {
     /// True if the etcd can tell this revision from those that are open, whichever of them it has.
     fn can_pipeline(&self, revision: &Revision) -> bool {
         let Some(last) = self.open.back() else { return true };
-        let is_told = |event: &Event| {
+        let is_reported = |event: &Event| {
             let changed = event.kv.as_ref().and_then(|kv| self.changed.get(&kv.key));
             changed.is_none_or(|changed| !changed.is_deleted && event.r#type() == EventType::Put)
         };
         self.open_bytes + revision.bytes() <= BYTES_MAX
             && !repeats_keys(last.revision)
             && !repeats_keys(revision)
-            && revision.events.iter().all(is_told)
+            && revision.events.iter().all(is_reported)
     }
 
-    /// Removes the revisions at the front that the etcd has and that no request under way holds.
+    /// Removes the revisions at the front that the etcd has and that no request in flight holds.
     fn close(&mut self) {
         while let Some(first) = self.open.front()
             && first.requests == 0
@@ -239,15 +239,15 @@ fn nested(transaction: pb::TxnRequest) -> pb::RequestOp {
     pb::RequestOp { request: Some(Request::RequestTxn(transaction)) }
 }
 
-/// The place of the revision that a request has made, among those in it. None if the etcd had all of them.
+/// The index of the revision that a request has made, among those in it. None if the etcd had all of them.
 fn made(mut answer: &pb::TxnResponse) -> Option<i64> {
-    let mut place = 0;
+    let mut index = 0;
     while !answer.succeeded {
         let next = answer.responses.first().and_then(|next| next.response.as_ref());
         let Some(Response::ResponseTxn(next)) = next else { return None };
-        (answer, place) = (next, place + 1);
+        (answer, index) = (next, index + 1);
     }
-    Some(place)
+    Some(index)
 }
 
 #[cfg(test)]
@@ -440,7 +440,7 @@ mod tests {
         assert!(send(&mut etcd, &mut pipeline).unwrap_err().to_string().contains("other data"));
     }
 
-    /// The nested transactions of a revision with many changes had no room behind its conditions, so that no etcd took it.
+    /// The nested transactions of a revision with many changes had no space behind its conditions, so that no etcd took it.
     #[test]
     fn every_etcd_takes_revisions_with_many_changes() {
         let deleted = |count: i64, is_repeated: bool| {
