@@ -3,11 +3,26 @@
 CARGO ?= cargo
 # Rounds of the kill test and of the power test; a few are part of the suite.
 N ?= 1000
+# Gives a test a network of its own. `make console ISOLATE=` is for systems without user namespaces.
+ISOLATE ?= .ci/isolate
 
-.PHONY: help check fmt-check clippy test doc deny fmt compat auth-matrix bench-peer kill-test power-test watch-faults watch-zero members outside planted snapshot-kills hash-lists migrations take-overs kubernetes readers churn watch-scale watch-long lease-scale full-disk defragment fuzz metrics-cost memory small curve ready-times soak scrapes allocations encode-cost client-cost console upgrade semver distance clean-peers
+.PHONY: help
 
-help: ## Lists the targets.
-	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
+help:
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+		/^[a-z-]+:.*## / { printf "  %-16s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Before a commit
+
+.PHONY: quick check fmt-check clippy test doc fmt lint deny semver
+
+quick: PACKAGE = $(if $(filter kvorum-% base2histogram,$(C)),$(C),kvorum-$(C))
+quick: ## Formats one crate, and runs clippy and its tests (C=mvcc).
+	$(if $(C),,$(error name a crate, as in: make quick C=mvcc))
+	$(CARGO) fmt -p $(PACKAGE)
+	$(CARGO) clippy -p $(PACKAGE) --all-targets --locked -- -D warnings
+	$(if $(filter kvorum-tests kvorum-testkit,$(PACKAGE)),$(CARGO) build --workspace --bins)
+	$(CARGO) test -p $(PACKAGE)
 
 check: fmt-check clippy test doc ## The gate: formatting, lints, tests, documentation.
 
@@ -26,8 +41,18 @@ doc:
 fmt: ## Formats the tree.
 	$(CARGO) fmt --all
 
+lint: ## Runs the linters and type checkers for shell, Python, JavaScript and Go (needs Go).
+	.ci/lint
+
 deny: ## Advisories, licences and sources of all dependencies (needs cargo-deny).
 	$(CARGO) deny check
+
+semver: ## Checks that programs written for the last release still compile (needs cargo-semver-checks).
+	$(CARGO) semver-checks --baseline-rev b1dc3ea --release-type minor
+
+##@ Comparisons with etcd
+
+.PHONY: compat hash-lists auth-matrix etcd-versions migrations take-overs kubernetes kubeadm clean-peers
 
 compat: ## Runs etcdctl, kvorumctl and foreign clients against kvorum and a real etcd (ETCD=3.5.1 for an older one).
 	tests/compat/run
@@ -43,7 +68,6 @@ auth-matrix: ## Sends N random requests as random users to kvorum and a real etc
 	tests/compat/fetch-etcd
 	tests/compat/auth-matrix $(N)
 
-.PHONY: etcd-versions
 etcd-versions: ## Imports clusters with a history from etcd 3.4, 3.5 and 3.7, and restores kvorum's backups with each.
 	$(CARGO) build --workspace --bins
 	for version in 3.4 3.5.1 3.7.4; do \
@@ -67,14 +91,31 @@ kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real c
 	tests/kubernetes/run
 	tests/kubernetes/moves
 
-.PHONY: kubeadm
-
 kubeadm: ## Types the steps for kubeadm in docs/kubernetes.md, with the real kubeadm, as root (needs micromamba).
 	$(CARGO) build --workspace --bins
 	tests/kubernetes/kubeadm
 
-bench-peer: ## Measures kvorum beside a real etcd and prints the table of ratios.
-	tests/bench/peer
+clean-peers: ## Removes the programs that tests and benchmarks have fetched.
+	rm -rf .peers
+
+##@ What operators do
+
+.PHONY: operations upgrade console
+
+operations: ## Types the commands of docs/operations.md, with a real etcd for the migrations.
+	$(CARGO) build --workspace --bins --examples
+	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operations/run
+
+upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
+	tests/upgrade/run
+
+console: ## Clicks through the console in a real browser (fetches Debian's Chromium if there is none).
+	$(CARGO) build --workspace --bins --examples
+	browser=$$(tests/console/fetch-browser) && PATH="$$PATH:$$browser" $(ISOLATE) tests/console/run
+
+##@ Long tests with faults
+
+.PHONY: kill-test power-test members snapshot-kills outside planted watch-faults watch-zero readers fuzz
 
 kill-test: ## Kills and restarts members N times under load (N=1000).
 	$(CARGO) build --release --workspace --bins
@@ -112,52 +153,30 @@ watch-zero: ## Creates N watches from now on while 8 clients put (N=10000).
 readers: ## A million steps of readers, a writer and a compaction at once, against the model.
 	KVORUM_MVCC_STEPS=1000000 $(CARGO) test --release -p kvorum-mvcc --test suite -- concurrency
 
-churn: ## Overwrites and compacts for five minutes; disk and memory must level off.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/churn
-
-watch-scale: ## What very many watchers cost, and one that does not read; each figure against its bound.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/watchers
-
-watch-long: N = 600
-watch-long: ## 237 watching clients and 20 writers on three members for N seconds (N=600).
-	$(CARGO) build --release --workspace --bins
-	tests/bench/watchers --long $(N)
-
-lease-scale: ## What very many leases cost: their expiry, a killed leader, memory; each figure against its bound.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/leases
-
-full-disk: ## Fills real filesystems, as root: what clients are told, and what is there afterwards.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/full-disk
-
-defragment: ## Defragments a member with 4 GiB of garbage under load, and judges what clients notice.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/defragment
-
-memory: ## What memory policies cost and give back: puts, 10 MB lists, a burst of 1 GB.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/memory
-
-small: ## What idle members take beside etcd, and a member of the small profile in 128 MB of memory, as root.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/small
-
-curve: GIGABYTES = 1,5,10
-curve: ## How restart, backup and catch-up grow with the data (GIGABYTES=1,5,10).
-	$(CARGO) build --release --workspace --bins
-	tests/bench/curve --gigabytes $(GIGABYTES)
-
-soak: MINUTES = 10
-soak: ## Everything at once on three members, with restarts; memory, files and p99 must level off (MINUTES=10).
-	$(CARGO) build --release --workspace --bins
-	tests/bench/soak --minutes $(MINUTES)
-
 fuzz: N = 60
 fuzz: ## Runs every fuzz target under libFuzzer for N seconds each (N=60; needs cargo-fuzz and a nightly toolchain).
 	tests/fuzz/run $(N)
+
+##@ Measurements
+
+.PHONY: bench metrics-cost ready-times encode-cost
+
+# $(call bench,NAME,ARGUMENTS) builds what a benchmark needs, and runs it. `peer` builds for itself.
+define bench
+$(if $(filter peer,$(1)),,$(CARGO) build --release --workspace --bins$(if $(filter clients,$(1)), --example client_load))
+$(strip tests/bench/$(1) $(2))
+endef
+
+BENCHMARKS = $(sort $(notdir $(filter-out %.py %/__pycache__,$(wildcard tests/bench/*))))
+
+bench: ## Runs a benchmark of tests/bench (B=soak ARGS='--minutes 60'); without B, lists them.
+ifeq ($(B),)
+	@echo "make bench B=NAME [ARGS='...']"
+	@for name in $(BENCHMARKS); do printf '  %-13s' $$name; sed -n '2{s/"""//g;p;}' tests/bench/$$name; done
+else
+	$(if $(filter $(B),$(BENCHMARKS)),,$(error there is no benchmark $(B): `make bench` lists them))
+	$(call bench,$(B),$(ARGS))
+endif
 
 metrics-cost: ## What a counter, a histogram and a lookup cost; 64 threads and 10 million exact increments.
 	$(CARGO) run --release -p kvorum-metrics --example metrics_figures
@@ -165,35 +184,10 @@ metrics-cost: ## What a counter, a histogram and a lookup cost; 64 threads and 1
 ready-times: ## How long a cluster in one process takes until it serves clients, against its goals.
 	$(CARGO) run --release -p kvorum-server --example ready_times
 
-scrapes: ## 50 scrapes of /metrics a second beside full put load: what either costs the other.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/scrapes
-
-allocations: ## What one put allocates in a leader of three members.
-	$(CARGO) build --release --workspace --bins
-	tests/bench/allocations
-
 encode-cost: ## What the encoding of entries allocates, with pooled buffers and without.
 	$(CARGO) run --release -p kvorum-consensus --example encode
 
-client-cost: ## The CPU time of a put and a get in the Rust client, beside the crate etcd-client.
-	$(CARGO) build --release --workspace --bins --example client_load
-	tests/bench/clients
-
-console: ## Clicks through the console in a real browser (needs chromium and chromedriver).
-	$(CARGO) build --workspace --bins --examples
-	tests/console/run
-
-upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
-	tests/upgrade/run
-
-semver: ## Checks that programs written for the last release still compile (needs cargo-semver-checks).
-	$(CARGO) semver-checks --baseline-rev b1dc3ea --release-type minor
-
-distance: SECONDS = 60
-distance: ## Three members with 5 to 150 ms between them: no election, and what a put takes (SECONDS=60 each, idle and loaded).
-	$(CARGO) build --release --workspace --bins
-	tests/bench/distance --seconds $(SECONDS)
+##@ Packages
 
 .PHONY: deb image release packaging-test
 
@@ -209,5 +203,38 @@ release: ## Builds tarballs, Debian packages and images for amd64 and arm64, an 
 packaging-test: ## Tests the scripts that build packages, with programs that stand in for kvorum's.
 	packaging/test
 
-clean-peers: ## Removes what compat and bench-peer fetched.
-	rm -rf .peers
+# Other names for `make bench B=...`, which `make help` does not list.
+
+.PHONY: allocations churn defragment full-disk memory scrapes small
+.PHONY: bench-peer client-cost lease-scale watch-scale watch-long curve soak distance
+
+allocations churn defragment full-disk memory scrapes small:
+	$(call bench,$@)
+
+bench-peer:
+	$(call bench,peer)
+
+client-cost:
+	$(call bench,clients)
+
+lease-scale:
+	$(call bench,leases)
+
+watch-scale:
+	$(call bench,watchers)
+
+watch-long: N = 600
+watch-long:
+	$(call bench,watchers,--long $(N))
+
+curve: GIGABYTES = 1,5,10
+curve:
+	$(call bench,curve,--gigabytes $(GIGABYTES))
+
+soak: MINUTES = 10
+soak:
+	$(call bench,soak,--minutes $(MINUTES))
+
+distance: SECONDS = 60
+distance:
+	$(call bench,distance,--seconds $(SECONDS))
