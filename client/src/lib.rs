@@ -105,10 +105,8 @@ mod error;
 mod greeting;
 mod heap;
 pub mod informer;
-mod keep_alives;
 mod kv;
 pub mod lease;
-mod leases;
 mod mailbox;
 mod maintenance;
 #[doc(hidden)]
@@ -130,7 +128,6 @@ pub mod txn;
 pub mod typed;
 mod users;
 pub mod watch;
-mod watches;
 pub mod work_queue;
 
 pub use builder::ClientBuilder;

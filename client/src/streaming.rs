@@ -20,7 +20,7 @@ use crate::retry::{PAUSE, PAUSE_JITTER, asks_for_new_token};
 /// Limit of requests queued for a connection.
 const REQUESTS_WAITING_MAX: usize = 64;
 /// Lower limit of the time a member has to answer, however short the client's request timeout is.
-const ANSWER_WITHIN_MIN: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Upper limit of the pause between two rounds of attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Limit of new tokens requested in a row.
@@ -29,7 +29,7 @@ const TOKENS_MAX: u32 = 3;
 /// Opens a stream, again and again, until it is served.
 pub(crate) struct Reconnector {
     client: Client,
-    answer_within: Duration,
+    response_timeout: Duration,
     failures: Failures,
 }
 
@@ -45,8 +45,8 @@ pub(crate) enum StreamError {
 
 impl Reconnector {
     pub(crate) fn new(client: Client) -> Reconnector {
-        let answer_within = client.config().request_timeout.max(ANSWER_WITHIN_MIN);
-        Reconnector { client, answer_within, failures: Failures::default() }
+        let response_timeout = client.config().request_timeout.max(RESPONSE_TIMEOUT_MIN);
+        Reconnector { client, response_timeout, failures: Failures::default() }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -54,13 +54,13 @@ impl Reconnector {
     }
 
     /// Time that a member has to answer a request, and the client to get a token, before another endpoint is tried.
-    pub(crate) fn answer_within(&self) -> Duration {
-        self.answer_within
+    pub(crate) fn response_timeout(&self) -> Duration {
+        self.response_timeout
     }
 
     /// Signs in if necessary, and connects to the next reachable endpoint.
     pub(crate) fn connect(&self) -> impl Future<Output = Result<Connection, Error>> + 'static {
-        let (client, limit) = (self.client.clone(), self.answer_within);
+        let (client, limit) = (self.client.clone(), self.response_timeout);
         async move {
             let signed_in = timeout(limit, client.session.start(&client)).await;
             signed_in.unwrap_or(Err(Error::DeadlineExceeded))?;
@@ -97,7 +97,7 @@ impl Reconnector {
 
     /// Replaces the token that a server refused.
     pub(crate) fn renew_token(&self) -> impl Future<Output = Result<(), Error>> + 'static {
-        let (client, limit) = (self.client.clone(), self.answer_within);
+        let (client, limit) = (self.client.clone(), self.response_timeout);
         async move {
             let deadline = Instant::now() + limit;
             let refused = client.session.token();
@@ -106,8 +106,8 @@ impl Reconnector {
         }
     }
 
-    /// Counts a failure, and returns the pause before the next attempt.
-    pub(crate) fn pause(&mut self) -> Duration {
+    /// Counts a failure, and returns the backoff before the next attempt.
+    pub(crate) fn backoff(&mut self) -> Duration {
         self.failures.failed(self.client.connections.endpoint_count(), rand::random())
     }
 }
@@ -179,28 +179,28 @@ type Opening<T> = Pin<Box<dyn Future<Output = Result<Response<Streaming<T>>, Sta
 
 /// The responses of a stream. A server may begin its answer only with the first response, so requests must be sent
 /// before the call returns.
-pub(crate) enum Answers<T> {
+pub(crate) enum Responses<T> {
     Opening(Opening<T>),
     Open(Box<Streaming<T>>),
 }
 
-impl<T> Answers<T> {
+impl<T> Responses<T> {
     /// Wraps a call that is being made.
     pub(crate) fn of(
         call: impl Future<Output = Result<Response<Streaming<T>>, Status>> + Send + 'static,
-    ) -> Answers<T> {
-        Answers::Opening(Box::pin(call))
+    ) -> Responses<T> {
+        Responses::Opening(Box::pin(call))
     }
 
     /// Returns the next response. Nothing is lost if the future is dropped.
     pub(crate) async fn next(&mut self) -> Result<Option<T>, Status> {
         loop {
             match self {
-                Answers::Opening(call) => {
+                Responses::Opening(call) => {
                     let answers = call.await?.into_inner();
-                    *self = Answers::Open(Box::new(answers));
+                    *self = Responses::Open(Box::new(answers));
                 }
-                Answers::Open(answers) => return answers.message().await,
+                Responses::Open(answers) => return answers.message().await,
             }
         }
     }

@@ -12,17 +12,17 @@ mod proxy;
 mod session;
 mod settings;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use http::Extensions;
 
 use self::session::Session;
 use crate::config::Config;
 use crate::connections::Connections;
-use crate::lease;
 use crate::namespace::Namespace;
 use crate::ordering::LatestRevision;
 use crate::tls::TlsConfig;
-use crate::watch;
 
 /// A client of one cluster.
 ///
@@ -58,8 +58,9 @@ pub struct Client {
     pub(crate) namespace: Namespace,
     /// Latest revision seen; `None` without the ordering guard.
     pub(crate) seen: Option<LatestRevision>,
-    pub(crate) watches: Arc<watch::Registry>,
-    pub(crate) leases: Arc<lease::Registry>,
+    /// The registries of watch and keep-alive streams, by their type. Those modules are built on this one, so it cannot
+    /// name them.
+    registries: Arc<Mutex<Extensions>>,
 }
 
 /// The settings of a client that passes on requests.

@@ -155,8 +155,7 @@ impl Client {
         let mut client = self.clone();
         client.session = Arc::new(Session::new(None));
         *client.session.lock() = token;
-        client.watches = Arc::default();
-        client.leases = Arc::default();
+        client.registries = Arc::default();
         client
     }
 

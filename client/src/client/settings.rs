@@ -1,6 +1,6 @@
 //! Constructors of a client, and clones with other settings.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -41,9 +41,14 @@ impl Client {
             options: ProxyOptions::default(),
             namespace: Namespace::default(),
             seen: None,
-            watches: Arc::default(),
-            leases: Arc::default(),
+            registries: Arc::default(),
         })
+    }
+
+    /// The stream registry of type `R` that this client shares with its clones. The first call creates it.
+    pub(crate) fn registry<R: Default + Send + Sync + 'static>(&self) -> Arc<R> {
+        let mut registries = self.registries.lock().unwrap_or_else(PoisonError::into_inner);
+        registries.get_or_insert_default::<Arc<R>>().clone()
     }
 
     /// Returns a clone of this client with another deadline for each call.

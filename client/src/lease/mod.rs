@@ -3,9 +3,9 @@
 //! ```no_run
 //! # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
 //! let lease = client.lease_grant(10, 0).await?.id;
-//! let mut kept = client.keep_alive(lease);
+//! let mut keep_alive = client.keep_alive(lease);
 //! // ... put keys with this lease ...
-//! while let Some(answer) = kept.next().await {
+//! while let Some(answer) = keep_alive.next().await {
 //!     println!("{} seconds from now on", answer?.ttl);
 //! }
 //! # Ok(())
@@ -42,26 +42,25 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `calls` | single calls: grant, revoke, time to live, list, one keep-alive |
 //! | `schedule` | state machine without I/O or clock: which keep-alive to send when, and which leases have ended |
 //! | `listener` | answers queued between background task and reader |
 //! | `mailbox` | messages from readers to the task |
 //! | `handle` | [`KeepAlive`] |
 //! | `clock` | clock for lease deadlines |
-//!
-//! The background task runs the schedule: it connects, sends, receives and pauses.
+//! | `task` | background task, which runs the schedule: connects, sends, receives and backs off |
 
+mod calls;
 mod clock;
 mod handle;
 mod listener;
 mod mailbox;
 mod schedule;
+mod task;
 
-pub(crate) use clock::{Moment, now};
+pub(crate) use clock::now;
 pub use handle::KeepAlive;
-pub(crate) use handle::Registry;
 pub(crate) use listener::Listener;
-pub(crate) use mailbox::{KeepAliveMessages, Known, Mailbox};
-pub(crate) use schedule::Schedule;
 
 #[cfg(doc)]
 use crate::Error;

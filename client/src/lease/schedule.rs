@@ -29,7 +29,7 @@ use crate::error::Error;
 /// The next keep-alive is due when this fraction (a third) of the TTL has passed since the last answered one was sent.
 const PART_OF_TTL: u32 = 3;
 /// Lower limit of the time a member has to answer, however short the TTL is.
-const ANSWER_WITHIN_MIN: Duration = Duration::from_millis(100);
+const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 /// The leases that are kept alive.
 ///
@@ -48,7 +48,7 @@ pub(crate) struct Schedule {
     /// Number of answers still to come on this stream for keep-alives of leases that were released meanwhile.
     unclaimed: HashMap<i64, u32>,
     /// Upper limit of the time a member has to answer.
-    answer_within: Duration,
+    response_timeout: Duration,
     /// Consecutive refusals after which a lease ends: one for each endpoint.
     refusals_max: u32,
     /// Keep-alives are sent one at a time, to find out which lease the servers refuse.
@@ -73,14 +73,14 @@ enum State {
 }
 
 impl Schedule {
-    pub(crate) fn new(answer_within: Duration, endpoint_count: usize) -> Schedule {
+    pub(crate) fn new(response_timeout: Duration, endpoint_count: usize) -> Schedule {
         Schedule {
             leases: BTreeMap::new(),
             due: BTreeSet::new(),
             flying: BTreeSet::new(),
             ends: BTreeSet::new(),
             unclaimed: HashMap::new(),
-            answer_within,
+            response_timeout,
             refusals_max: u32::try_from(endpoint_count).unwrap_or(u32::MAX),
             one_by_one: false,
         }
@@ -133,8 +133,8 @@ impl Schedule {
         let (_, id) = self.due.pop_first()?;
         let entry = self.leases.get_mut(&id)?;
         let all = entry.ttl.unwrap_or_else(|| entry.deadline.saturating_sub(now));
-        let patience = (all / PART_OF_TTL).max(ANSWER_WITHIN_MIN).min(self.answer_within);
-        let answer_by = now.saturating_add(patience);
+        let timeout = (all / PART_OF_TTL).max(RESPONSE_TIMEOUT_MIN).min(self.response_timeout);
+        let answer_by = now.saturating_add(timeout);
         entry.state = State::Flying { sent: now, answer_by };
         self.flying.insert((answer_by, id));
         Some(id)
@@ -228,7 +228,7 @@ impl Schedule {
     ///
     /// A server answers in order, so if one lease blocks the others, it is the one whose keep-alive was sent first.
     /// That one is sent last on the next stream: otherwise it would block the others again, until all are lost.
-    pub(crate) fn gives_up(&mut self, now: Moment) -> bool {
+    pub(crate) fn has_timed_out(&mut self, now: Moment) -> bool {
         if self.flying.first().is_none_or(|(answer_by, _)| *answer_by > now) {
             return false;
         }

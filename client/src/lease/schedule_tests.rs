@@ -67,7 +67,7 @@ fn a_lease_with_unknown_ttl_is_renewed_at_once() {
     let mut schedule = schedule();
     let listener = add(&mut schedule, 7, Known::NothingUntil(at(3100)), at(100));
     assert_eq!(schedule.next_request(at(100)), Some(7));
-    assert!(!schedule.gives_up(at(1099)) && schedule.gives_up(at(1100)));
+    assert!(!schedule.has_timed_out(at(1099)) && schedule.has_timed_out(at(1100)));
     schedule.lost();
     schedule.expire(at(3099));
     assert!(!schedule.is_empty());
@@ -80,7 +80,7 @@ fn an_unanswered_keep_alive_is_resent_at_once() {
     let mut schedule = schedule();
     let listener = granted(&mut schedule, 7);
     assert_eq!(schedule.next_request(at(3000)), Some(7));
-    assert!(schedule.gives_up(at(6000)));
+    assert!(schedule.has_timed_out(at(6000)));
     schedule.lost();
     assert_eq!(schedule.next_request(at(6100)), Some(7));
     assert!(schedule.answered(&answer(7, 9), at(6200)));
@@ -95,7 +95,7 @@ fn a_blocked_keep_alive_is_sent_last_next_time() {
         assert_eq!(schedule.next_request(at(3000 + id)), i64::try_from(id).ok());
     }
     // The member is stuck on the first keep-alive, and the others wait behind it.
-    assert!(schedule.gives_up(at(6001)));
+    assert!(schedule.has_timed_out(at(6001)));
     schedule.lost();
     for id in [2, 3, 1] {
         assert_eq!(schedule.next_request(at(6010)), Some(id));

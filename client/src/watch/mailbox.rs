@@ -23,7 +23,7 @@ pub(crate) struct WatchMessages {
     pub(crate) added: Vec<(WatchNumber, Cursor, Arc<Queue>)>,
     /// Watches whose reader has freed space in the queue or is gone.
     pub(crate) moved: BTreeSet<WatchNumber>,
-    pub(crate) progress_wanted: bool,
+    pub(crate) progress_requested: bool,
 }
 
 impl WatchMessages {
@@ -63,7 +63,7 @@ impl Mailbox {
     }
 
     /// Tells the task to request the progress of its watches.
-    pub(crate) fn want_progress(&self) {
-        self.send(|messages| messages.progress_wanted = true);
+    pub(crate) fn request_progress(&self) {
+        self.send(|messages| messages.progress_requested = true);
     }
 }

@@ -73,8 +73,7 @@
 //! | `mailbox` | messages from readers to the background task of a stream |
 //! | `registry` | streams of a client |
 //! | `handle` | [`Watch`] |
-//!
-//! The background task runs the state machine: it connects, sends, receives and pauses.
+//! | `task` | background task of a stream, which runs the state machine: connects, sends, receives and backs off |
 
 mod cursor;
 mod handle;
@@ -83,14 +82,11 @@ mod multiplexer;
 mod options;
 mod queue;
 mod registry;
+mod task;
 
-pub(crate) use handle::View;
 pub use handle::Watch;
-pub(crate) use mailbox::{Mailbox, WatchMessages};
-pub(crate) use multiplexer::{Multiplexer, Verdict};
 pub use options::WatchOptions;
 pub use queue::{UpdateKind, WatchUpdate};
-pub(crate) use registry::Registry;
 
 #[cfg(doc)]
 use crate::Error;

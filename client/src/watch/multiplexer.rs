@@ -56,7 +56,7 @@ pub(crate) struct Multiplexer {
     outgoing: VecDeque<Outgoing>,
     /// A reader waits for a progress response, so the request is repeated on the next stream. If false, a progress
     /// response answers a request of the client's own, which tests whether the server supports watches with state.
-    progress_wanted: bool,
+    progress_requested: bool,
     is_open: bool,
 }
 
@@ -103,7 +103,7 @@ impl Multiplexer {
             ids: HashMap::new(),
             creating: VecDeque::new(),
             outgoing: VecDeque::new(),
-            progress_wanted: false,
+            progress_requested: false,
             is_open: false,
         }
     }
@@ -113,7 +113,7 @@ impl Multiplexer {
     }
 
     /// True if a create request was sent and is not answered.
-    pub(crate) fn awaits_answer(&self) -> bool {
+    pub(crate) fn awaits_response(&self) -> bool {
         !self.creating.is_empty()
     }
 
@@ -142,10 +142,10 @@ impl Multiplexer {
 
     /// Requests the progress of all watches of the stream.
     pub(crate) fn request_progress(&mut self) {
-        if !self.progress_wanted && self.is_open {
+        if !self.progress_requested && self.is_open {
             self.outgoing.push_back(Outgoing::Progress);
         }
-        self.progress_wanted = true;
+        self.progress_requested = true;
     }
 
     /// Starts with a new stream, on which nothing has been sent.
@@ -154,7 +154,7 @@ impl Multiplexer {
         self.is_open = true;
         let wanted = self.watches.iter().filter(|(_, entry)| entry.state == State::Wanted);
         self.outgoing.extend(wanted.map(|(number, _)| Outgoing::Create(*number)));
-        if self.progress_wanted {
+        if self.progress_requested {
             self.outgoing.push_back(Outgoing::Progress);
         }
     }
@@ -306,7 +306,7 @@ impl Multiplexer {
     /// Handles the answer to a progress request, which covers every watch that the server serves on this stream.
     fn progressed(&mut self, response: WatchResponse) {
         let header = response.header.unwrap_or_default();
-        let wanted = std::mem::take(&mut self.progress_wanted);
+        let wanted = std::mem::take(&mut self.progress_requested);
         let mut ignored = Vec::new();
         for (number, entry) in &self.watches {
             let State::Attached(id) = entry.state else { continue };

@@ -59,7 +59,7 @@ impl Registry {
     /// Requests the progress of the watches on streams with this metadata.
     pub(crate) fn request_progress(&self, require_leader: bool) {
         for stream in self.lock().iter().filter(|one| one.require_leader == require_leader) {
-            stream.mailbox.want_progress();
+            stream.mailbox.request_progress();
         }
     }
 

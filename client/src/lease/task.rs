@@ -1,5 +1,4 @@
-//! Leases that a client keeps alive, and the background task that does so: connects, sends, receives, and reconnects after
-//! a pause.
+//! The background task that keeps leases alive, and the calls that start it. It reconnects with a backoff.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -11,15 +10,18 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tonic::Status;
 
+use super::clock::{Moment, now};
+use super::handle::{KeepAlive, Registry};
+use super::mailbox::{KeepAliveMessages, Known, Mailbox};
+use super::schedule::Schedule;
 use crate::client::Client;
 use crate::connections::Connection;
 use crate::error::Error;
-use crate::lease::{KeepAlive, KeepAliveMessages, Known, Mailbox, Moment, Schedule, now};
-use crate::streaming::{Answers, Reconnector, StreamError, is_permanent};
+use crate::streaming::{Reconnector, Responses, StreamError, is_permanent};
 
-/// Time for the first answer, in addition to the timeout for connecting. The TTL of the lease is unknown until that
-/// answer arrives.
-const FIRST_ANSWER: Duration = Duration::from_secs(1);
+/// Time for the first response, in addition to the timeout for connecting. The TTL of the lease is unknown until that
+/// response arrives.
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of checks for lost leases while nothing can be sent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest sleep between two looks at the clock. The clock runs while the machine is suspended, but timers do not.
@@ -35,8 +37,8 @@ impl Client {
     ///
     /// Must be called within a tokio runtime.
     pub fn keep_alive(&self, id: i64) -> KeepAlive {
-        let patience = self.config().dial_timeout + FIRST_ANSWER;
-        self.register(id, Known::NothingUntil(now() + patience))
+        let timeout = self.config().dial_timeout + FIRST_RESPONSE_TIMEOUT;
+        self.register(id, Known::NothingUntil(now() + timeout))
     }
 
     /// Keeps a lease alive whose TTL was `ttl` when a request about it was sent at `since`.
@@ -45,11 +47,11 @@ impl Client {
     }
 
     fn register(&self, id: i64, known: Known) -> KeepAlive {
-        let (kept, new_task) = self.leases.add(id, known);
+        let (handle, new_task) = self.registry::<Registry>().add(id, known);
         if let Some(mailbox) = new_task {
             spawn(self.requiring_leader(), mailbox);
         }
-        kept
+        handle
     }
 }
 
@@ -57,7 +59,7 @@ impl Client {
 fn spawn(client: Client, mailbox: Arc<Mailbox>) {
     let endpoint_count = client.connections.endpoint_count();
     let reconnector = Reconnector::new(client);
-    let schedule = Schedule::new(reconnector.answer_within(), endpoint_count);
+    let schedule = Schedule::new(reconnector.response_timeout(), endpoint_count);
     tokio::spawn(Task { reconnector, mailbox, schedule }.run());
 }
 
@@ -90,8 +92,8 @@ impl Task {
                 self.unless_idle(std::future::pending::<()>(), true).await;
                 continue;
             }
-            let over = self.one_stream().await;
-            match &over {
+            let end = self.run_stream().await;
+            match &end {
                 StreamEnd::Rejected(error) => self.schedule.end_all(error),
                 StreamEnd::Failed(StreamError::Failed(error)) if is_permanent(error) => {
                     self.schedule.refused(error);
@@ -99,12 +101,12 @@ impl Task {
                 _ => {}
             }
             self.schedule.lost();
-            match over {
+            match end {
                 StreamEnd::Idle
                 | StreamEnd::Rejected(_)
                 | StreamEnd::Failed(StreamError::NeverSent) => {}
                 StreamEnd::Failed(StreamError::NewToken) => self.renew_token().await,
-                StreamEnd::Failed(StreamError::Failed(_)) => self.pause().await,
+                StreamEnd::Failed(StreamError::Failed(_)) => self.back_off().await,
             }
         }
     }
@@ -123,7 +125,7 @@ impl Task {
     }
 
     /// Time until the next action, at most [`SLEEP_MAX`].
-    fn quiet(&self) -> Duration {
+    fn next_wakeup_in(&self) -> Duration {
         let wakes_at = self.schedule.wakes_at().unwrap_or(Duration::MAX);
         wakes_at.saturating_sub(now()).min(SLEEP_MAX)
     }
@@ -135,11 +137,15 @@ impl Task {
         loop {
             let mailbox = self.mailbox.clone();
             // A keep-alive that is due cannot be sent now, so only lost leases matter.
-            let quiet = if or_due { self.quiet() } else { self.quiet().max(CHECK_INTERVAL) };
+            let delay = if or_due {
+                self.next_wakeup_in()
+            } else {
+                self.next_wakeup_in().max(CHECK_INTERVAL)
+            };
             tokio::select! {
                 done = &mut work => return Some(done),
                 () = mailbox.notified() => {}
-                () = sleep(quiet) => {}
+                () = sleep(delay) => {}
             }
             self.read_messages();
             if self.schedule.is_empty() || or_due && self.schedule.may_send(now()) {
@@ -149,15 +155,15 @@ impl Task {
     }
 
     /// Opens a stream, and keeps the leases alive on it until it ends.
-    async fn one_stream(&mut self) -> StreamEnd {
+    async fn run_stream(&mut self) -> StreamEnd {
         let connection = match self.unless_idle(self.reconnector.connect(), false).await {
             None => return StreamEnd::Idle,
             Some(Err(error)) if is_permanent(&error) => return StreamEnd::Rejected(error),
             Some(Err(error)) => return StreamEnd::Failed(StreamError::Failed(error)),
             Some(Ok(connection)) => connection,
         };
-        let (requests, mut answers) = self.open(&connection);
-        match self.serve(requests, &mut answers).await {
+        let (requests, mut responses) = self.open(&connection);
+        match self.serve(requests, &mut responses).await {
             Err(status) => StreamEnd::Failed(self.reconnector.broken(&connection, status).await),
             Ok(()) => StreamEnd::Idle,
         }
@@ -166,41 +172,41 @@ impl Task {
     fn open(
         &self,
         connection: &Connection,
-    ) -> (mpsc::Sender<LeaseKeepAliveRequest>, Answers<LeaseKeepAliveResponse>) {
+    ) -> (mpsc::Sender<LeaseKeepAliveRequest>, Responses<LeaseKeepAliveResponse>) {
         // Queued keep-alives count as sent, so the queue must be short.
         let (sender, request) = self.reconnector.requests();
         let mut service = LeaseClient::new(connection.channel.clone());
-        (sender, Answers::of(async move { service.lease_keep_alive(request).await }))
+        (sender, Responses::of(async move { service.lease_keep_alive(request).await }))
     }
 
-    /// Sends keep-alives and receives answers until no lease is left or the stream fails.
+    /// Sends keep-alives and receives responses until no lease is left or the stream fails.
     async fn serve(
         &mut self,
         requests: mpsc::Sender<LeaseKeepAliveRequest>,
-        answers: &mut Answers<LeaseKeepAliveResponse>,
+        responses: &mut Responses<LeaseKeepAliveResponse>,
     ) -> Result<(), Status> {
         loop {
             tokio::select! {
-                answer = answers.next() => {
-                    let answer = answer?.ok_or_else(|| Status::unavailable("the stream ended"))?;
-                    if self.schedule.answered(&answer, now()) {
+                message = responses.next() => {
+                    let response = message?.ok_or_else(|| Status::unavailable("the stream ended"))?;
+                    if self.schedule.answered(&response, now()) {
                         self.reconnector.succeeded();
                     }
                 }
                 permit = requests.reserve(), if self.schedule.may_send(now()) => {
-                    // A closed channel means that the call has ended; `answers` then returns its status.
+                    // A closed channel means that the call has ended; `responses` then returns its status.
                     if let (Ok(permit), Some(id)) = (permit, self.schedule.next_request(now())) {
                         permit.send(LeaseKeepAliveRequest { id });
                     }
                 }
                 () = self.mailbox.notified() => {}
-                () = sleep(self.quiet()) => {}
+                () = sleep(self.next_wakeup_in()) => {}
             }
             self.read_messages();
             if self.schedule.is_empty() {
                 return Ok(());
             }
-            if self.schedule.gives_up(now()) {
+            if self.schedule.has_timed_out(now()) {
                 return Err(Status::unavailable("the member does not answer"));
             }
         }
@@ -210,14 +216,14 @@ impl Task {
         match self.unless_idle(self.reconnector.renew_token(), false).await {
             None | Some(Ok(())) => {}
             Some(Err(error)) if is_permanent(&error) => self.schedule.end_all(&error),
-            Some(Err(_)) => self.pause().await,
+            Some(Err(_)) => self.back_off().await,
         }
     }
 
-    /// Pauses before the next attempt, if every endpoint has been tried.
-    async fn pause(&mut self) {
-        let pause = self.reconnector.pause();
-        self.unless_idle(sleep(pause), false).await;
+    /// Waits before the next attempt, if every endpoint has been tried.
+    async fn back_off(&mut self) {
+        let backoff = self.reconnector.backoff();
+        self.unless_idle(sleep(backoff), false).await;
     }
 }
 

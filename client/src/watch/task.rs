@@ -1,4 +1,4 @@
-//! Watches of a client, and the background task of each stream: connects, sends, receives, and reconnects after a pause.
+//! The background task of each watch stream, and the calls that start it. It reconnects with a backoff.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -10,11 +10,15 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 
+use super::handle::{View, Watch};
+use super::mailbox::{Mailbox, WatchMessages};
+use super::multiplexer::{Multiplexer, Verdict};
+use super::options::WatchOptions;
+use super::registry::Registry;
 use crate::client::Client;
 use crate::connections::Connection;
 use crate::error::Error;
-use crate::streaming::{Answers, Reconnector, StreamError, is_permanent};
-use crate::watch::{Mailbox, Multiplexer, Verdict, View, Watch, WatchMessages, WatchOptions};
+use crate::streaming::{Reconnector, Responses, StreamError, is_permanent};
 
 impl Client {
     /// Watches a key, or the range that `options` define from it. See the module [`watch`](crate::watch) for
@@ -27,7 +31,8 @@ impl Client {
     /// Must be called within a tokio runtime.
     pub fn watch(&self, key: impl Into<Bytes>, options: WatchOptions) -> Watch {
         let view = View { namespace: self.namespace.clone(), seen: self.seen.clone() };
-        let (watch, new_stream) = self.watches.add(key.into(), &options, view, self.require_leader);
+        let registry = self.registry::<Registry>();
+        let (watch, new_stream) = registry.add(key.into(), &options, view, self.require_leader);
         if let Some(mailbox) = new_stream {
             let (reconnector, watches) = (Reconnector::new(self.clone()), Multiplexer::new());
             tokio::spawn(Task { reconnector, mailbox, watches }.run());
@@ -38,7 +43,7 @@ impl Client {
     /// Requests the progress of this client's watches. Once all watches of a stream have caught up, each of them gets
     /// an update without events, unless its queue is full. Does nothing for a client without watches.
     pub fn request_watch_progress(&self) {
-        self.watches.request_progress(self.require_leader);
+        self.registry::<Registry>().request_progress(self.require_leader);
     }
 }
 
@@ -66,15 +71,15 @@ impl Task {
                 }
                 continue;
             }
-            let over = self.one_stream().await;
+            let end = self.run_stream().await;
             self.watches.lost();
-            match over {
+            match end {
                 StreamEnd::Idle | StreamEnd::Failed(StreamError::NeverSent) => {}
                 StreamEnd::Failed(StreamError::NewToken) => self.renew_token().await,
                 StreamEnd::Failed(StreamError::Failed(error)) if is_permanent(&error) => {
                     self.watches.end_all(&error);
                 }
-                StreamEnd::Failed(StreamError::Failed(_)) => self.pause().await,
+                StreamEnd::Failed(StreamError::Failed(_)) => self.back_off().await,
             }
         }
     }
@@ -88,7 +93,7 @@ impl Task {
         for number in messages.moved {
             self.watches.reader_moved(number);
         }
-        if messages.progress_wanted {
+        if messages.progress_requested {
             self.watches.request_progress();
         }
     }
@@ -109,75 +114,75 @@ impl Task {
     }
 
     /// Opens a stream, and serves the watches on it until it ends.
-    async fn one_stream(&mut self) -> StreamEnd {
+    async fn run_stream(&mut self) -> StreamEnd {
         let connection = match self.unless_idle(self.reconnector.connect()).await {
             None => return StreamEnd::Idle,
             Some(Err(error)) => return StreamEnd::Failed(StreamError::Failed(error)),
             Some(Ok(connection)) => connection,
         };
-        let (requests, mut answers) = self.open(&connection);
+        let (requests, mut responses) = self.open(&connection);
         self.watches.opened();
-        match self.serve(requests, &mut answers).await {
+        match self.serve(requests, &mut responses).await {
             Err(status) => StreamEnd::Failed(self.reconnector.broken(&connection, status).await),
-            Ok(over) => over,
+            Ok(end) => end,
         }
     }
 
     fn open(
         &self,
         connection: &Connection,
-    ) -> (mpsc::Sender<WatchRequest>, Answers<WatchResponse>) {
+    ) -> (mpsc::Sender<WatchRequest>, Responses<WatchResponse>) {
         let (sender, request) = self.reconnector.requests();
         let bytes_max = self.reconnector.client().config().response_bytes_max;
         let mut service =
             WatchClient::new(connection.channel.clone()).max_decoding_message_size(bytes_max);
-        (sender, Answers::of(async move { service.watch(request).await }))
+        (sender, Responses::of(async move { service.watch(request).await }))
     }
 
     /// Sends requests and receives responses until no watch is left or the stream fails.
     async fn serve(
         &mut self,
         requests: mpsc::Sender<WatchRequest>,
-        answers: &mut Answers<WatchResponse>,
+        responses: &mut Responses<WatchResponse>,
     ) -> Result<StreamEnd, Status> {
-        let mut answer_due: Option<Instant> = None;
+        let mut response_deadline: Option<Instant> = None;
         loop {
-            let overdue = answer_due.unwrap_or_else(Instant::now);
+            let timeout_at = response_deadline.unwrap_or_else(Instant::now);
             tokio::select! {
-                answer = answers.next() => {
-                    let response = answer?.ok_or_else(|| Status::unavailable("the stream ended"))?;
-                    answer_due = None;
-                    if let Some(over) = self.received(response) {
-                        return Ok(over);
+                message = responses.next() => {
+                    let response = message?.ok_or_else(|| Status::unavailable("the stream ended"))?;
+                    response_deadline = None;
+                    if let Some(end) = self.received(response) {
+                        return Ok(end);
                     }
                 }
                 permit = requests.reserve(), if self.watches.has_outgoing() => {
-                    // A closed channel means that the call has ended; `answers` then returns its status.
+                    // A closed channel means that the call has ended; `responses` then returns its status.
                     if let (Ok(permit), Some(request)) = (permit, self.watches.next_request()) {
                         permit.send(request);
                     }
                 }
                 () = self.mailbox.notified() => self.read_messages(),
-                () = sleep_until(overdue), if answer_due.is_some() => {
+                () = sleep_until(timeout_at), if response_deadline.is_some() => {
                     return Err(Status::unavailable("the member does not answer"));
                 }
             }
             if self.watches.is_empty() {
                 return Ok(StreamEnd::Idle);
             }
-            answer_due = match answer_due {
-                _ if !self.watches.awaits_answer() => None,
-                None => Some(Instant::now() + self.reconnector.answer_within()),
-                due => due,
+            response_deadline = match response_deadline {
+                _ if !self.watches.awaits_response() => None,
+                None => Some(Instant::now() + self.reconnector.response_timeout()),
+                deadline => deadline,
             };
         }
     }
 
     fn received(&mut self, response: WatchResponse) -> Option<StreamEnd> {
-        let is_served = response.created && !response.canceled;
+        let is_created = response.created && !response.canceled;
         match self.watches.received(response, self.reconnector.client().session.can_sign_in()) {
             Verdict::Fine => {
-                if is_served {
+                if is_created {
                     self.reconnector.succeeded();
                 }
                 None
@@ -194,14 +199,14 @@ impl Task {
         match self.unless_idle(self.reconnector.renew_token()).await {
             None | Some(Ok(())) => {}
             Some(Err(error)) if is_permanent(&error) => self.watches.end_all(&error),
-            Some(Err(_)) => self.pause().await,
+            Some(Err(_)) => self.back_off().await,
         }
     }
 
-    /// Pauses before the next attempt, if every endpoint has been tried.
-    async fn pause(&mut self) {
-        let pause = self.reconnector.pause();
-        self.unless_idle(sleep(pause)).await;
+    /// Waits before the next attempt, if every endpoint has been tried.
+    async fn back_off(&mut self) {
+        let backoff = self.reconnector.backoff();
+        self.unless_idle(sleep(backoff)).await;
     }
 }
 

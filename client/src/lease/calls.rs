@@ -62,14 +62,14 @@ impl Client {
         keys: bool,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
         let request = LeaseTimeToLiveRequest { id, keys };
-        let answer: LeaseTimeToLiveResponse = self
+        let response: LeaseTimeToLiveResponse = self
             .call(Class::Repeatable, request, |channel, request| {
                 let mut client = self.lease(channel);
                 async move { client.lease_time_to_live(request).await }
             })
             .await?;
-        let keys = answer.keys.iter().filter_map(|key| self.namespace.stripped(key)).collect();
-        Ok(LeaseTimeToLiveResponse { keys, ..answer })
+        let keys = response.keys.iter().filter_map(|key| self.namespace.stripped(key)).collect();
+        Ok(LeaseTimeToLiveResponse { keys, ..response })
     }
 
     /// Lists all leases that the answering member knows.
@@ -84,22 +84,22 @@ impl Client {
     /// Renews a lease once. Fails with [`EtcdError::LeaseNotFound`] if it does not exist.
     pub async fn keep_alive_once(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         let request = LeaseKeepAliveRequest { id };
-        let answer = self
+        let response = self
             .call(Class::Repeatable, request, |channel, request| {
                 let mut client = self.lease(channel);
                 async move {
                     // Keep the request stream open until the answer arrives: a server may treat its end as the end of
                     // the call.
                     let request = request.map(|one| once(async move { one }).chain(pending()));
-                    let mut answers = client.lease_keep_alive(request).await?.into_inner();
-                    match answers.message().await? {
-                        Some(answer) => Ok(Response::new(answer)),
+                    let mut responses = client.lease_keep_alive(request).await?.into_inner();
+                    match responses.message().await? {
+                        Some(message) => Ok(Response::new(message)),
                         None => Err(Status::unavailable("the stream ended")),
                     }
                 }
             })
             .await?;
-        if answer.ttl <= 0 { Err(Error::Etcd(EtcdError::LeaseNotFound)) } else { Ok(answer) }
+        if response.ttl <= 0 { Err(Error::Etcd(EtcdError::LeaseNotFound)) } else { Ok(response) }
     }
 
     fn lease(&self, channel: Channel) -> LeaseClient<Channel> {
