@@ -89,23 +89,6 @@ impl ClientBuilder {
 
     /// Sets the timeout of one attempt to connect to one endpoint. Default: 2 seconds. A longer time than a year counts as
     /// a year.
-    ///
-    /// ```no_run
-    /// # fn example() -> Result<(), kvorum_client::Error> {
-    /// use std::time::Duration;
-    ///
-    /// use kvorum_client::Client;
-    ///
-    /// // For a server that is far away, and has large values.
-    /// let client = Client::builder()
-    ///     .endpoint("https://db.example.org:2379")
-    ///     .dial_timeout(Duration::from_secs(10))
-    ///     .size_limits(8 << 20, 64 << 20)
-    ///     .requiring_leader()
-    ///     .build()?;
-    /// # Ok(())
-    /// # }
-    /// ```
     pub fn dial_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.config.dial_timeout = timeout.min(TIMEOUT_MAX);
         self

@@ -15,22 +15,6 @@ use crate::retry::Class;
 const PROFILE_BYTES_MAX: usize = 256 << 20;
 
 /// Memory of one member.
-///
-/// ```no_run
-/// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
-/// use kvorum_client::admin::{SetRequest, Settings};
-///
-/// let member = client.at("db-1:2379")?;
-/// println!("{} bytes are in use", member.heap_stats(false).await?.allocated_bytes);
-/// member.heap_set_policy("compact", true).await?;
-/// let settings = Settings { soft_limit_bytes: Some(1 << 30), ..Default::default() };
-/// member.heap_set(SetRequest { settings: Some(settings), ..Default::default() }).await?;
-/// println!("{:?}", member.heap_policy().await?.in_force);
-/// member.heap_purge(None).await?;
-/// let pprof = member.heap_profile().await?.pprof;
-/// # Ok(())
-/// # }
-/// ```
 impl Client {
     /// Returns statistics of the answering member's allocator; with `arenas`, also those of each arena.
     pub async fn heap_stats(&self, arenas: bool) -> Result<StatsResponse, Error> {

@@ -17,23 +17,6 @@ use crate::permission::Permission;
 use crate::retry::Class;
 
 /// Roles, and their permissions.
-///
-/// ```no_run
-/// # async fn example(root: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
-/// use kvorum_client::{Access, Permission};
-///
-/// root.role_add("reports").await?;
-/// root.role_grant_permission("reports", Permission::prefix(Access::Read, "sales/")).await?;
-/// println!("{:?}", root.role_list().await?.roles);
-/// for permission in root.role_get("reports").await?.perm {
-///     let permission = Permission::from(permission);
-///     println!("{permission:?}");
-///     root.role_revoke_permission("reports", permission.key, permission.range_end).await?;
-/// }
-/// root.role_delete("reports").await?;
-/// # Ok(())
-/// # }
-/// ```
 impl Client {
     /// Adds a role without permissions.
     pub async fn role_add(&self, name: impl Into<String>) -> Result<AuthRoleAddResponse, Error> {

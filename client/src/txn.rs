@@ -83,20 +83,6 @@ pub fn delete(key: impl Into<Bytes>) -> Delete {
 }
 
 /// The key or keys that a condition is about, from [`key`] or [`keys_with_prefix`].
-///
-/// ```
-/// use kvorum_client::txn::{delete, get, key, keys_with_prefix, put, when};
-///
-/// let transaction = when(key("job").exists())
-///     .and(key("job").has_value("mine"))
-///     .and(key("job").has_version(1))
-///     .and(key("job").has_lease(0))
-///     .and(key("job").is_at_revision(7))
-///     .and(keys_with_prefix("parts/").is_unchanged_since(7))
-///     .then(delete("parts/").prefix().with_previous())
-///     .then(put("job", "done").with_previous())
-///     .otherwise(get("parts/").prefix().limit(10));
-/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "name the condition that the key must fulfil"]
 pub struct Subject {

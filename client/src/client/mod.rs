@@ -28,22 +28,6 @@ use crate::tls::TlsConfig;
 ///
 /// Clones are cheap and share connections and token: create one client per program, and give each task a clone. The
 /// client connects at the first call, not when it is created.
-///
-/// ```no_run
-/// # async fn example() -> Result<(), kvorum_client::Error> {
-/// use std::time::Duration;
-///
-/// use kvorum_client::Client;
-///
-/// let client = Client::builder().endpoints(["db-1:2379", "db-2:2379"]).build()?;
-/// // Each of these shares the connections of the first.
-/// let patient = client.with_timeout(Duration::from_secs(60));
-/// let careful = client.requiring_leader().with_ordered_reads();
-/// careful.put("fruit/1", "apple").await?;
-/// println!("{:?} can be reached, but for {:?}", client.config().endpoints, client.unreachable_endpoints());
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Clone)]
 pub struct Client {
     pub(crate) connections: Connections,

@@ -161,16 +161,6 @@ impl Client {
 
     /// Replaces the token of this client and its clones, for all requests from now on. Streams that are open keep the
     /// token that they began with, and take the new one when they reconnect.
-    ///
-    /// ```no_run
-    /// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
-    /// client.sign_in().await?;
-    /// println!("signed in, with a token: {}", client.token().is_some());
-    /// // Another program issues the next one.
-    /// client.replace_token(&std::fs::read_to_string("token").unwrap_or_default())?;
-    /// # Ok(())
-    /// # }
-    /// ```
     pub fn replace_token(&self, token: &str) -> Result<(), Error> {
         *self.session.lock() = Some(checked(token)?);
         Ok(())

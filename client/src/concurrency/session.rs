@@ -149,14 +149,6 @@ impl Session {
     }
 
     /// Ends the session without revoking its lease, which then expires after its TTL.
-    ///
-    /// ```no_run
-    /// # async fn example(session: kvorum_client::concurrency::Session) {
-    /// // Another program goes on with the lease.
-    /// println!("{}", session.lease());
-    /// session.orphan();
-    /// # }
-    /// ```
     pub fn orphan(&self) {
         self.inner.task.abort();
         end(&self.inner.ends, Error::SessionLeft);

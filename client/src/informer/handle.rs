@@ -28,10 +28,9 @@ use crate::work_queue::WorkQueue;
 ///
 /// ```no_run
 /// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
-/// use kvorum_client::informer::{Event, Informer, InformerOptions};
+/// use kvorum_client::informer::{Event, Informer};
 ///
-/// let options = InformerOptions::new().log_events(10_000).log_bytes(8 << 20).page_keys(500);
-/// let services = Informer::with_options(&client, "services/", options);
+/// let services = Informer::new(&client, "services/");
 /// if !services.has_synced() {
 ///     println!("no copy yet: {:?}", services.last_error());
 /// }

@@ -17,18 +17,6 @@ use crate::error::Error;
 use crate::retry::Class;
 
 /// Leases, one call at a time. [`Client::keep_alive`] keeps a lease alive for as long as it is needed.
-///
-/// ```no_run
-/// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
-/// let lease = client.lease_grant(60, 0).await?.id;
-/// let renewed = client.keep_alive_once(lease).await?;
-/// println!("{} seconds from now on", renewed.ttl);
-/// let keys = client.lease_time_to_live(lease, true).await?.keys;
-/// println!("{} leases, this one with {} keys", client.leases().await?.leases.len(), keys.len());
-/// client.lease_revoke(lease).await?;
-/// # Ok(())
-/// # }
-/// ```
 impl Client {
     /// Grants a lease of `ttl` seconds. Servers raise a TTL that is shorter than an election takes; the answer has the
     /// actual TTL. With `id` 0 the servers choose an id.

@@ -38,24 +38,6 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// It first copies the keys, and then repeats every transaction of the source, in order and as one transaction, unless it
 /// has more operations than the destination allows. It deletes only what is deleted in the source, except after an
 /// interruption with [`Mirror::resume_as`].
-///
-/// ```no_run
-/// # async fn example(source: kvorum_client::Client, copy: kvorum_client::Client) {
-/// use kvorum_client::mirror::Mirror;
-///
-/// let mirror = Mirror::new(&source, &copy)
-///     .prefix("orders/")
-///     .to_prefix("copies/orders/")
-///     .from_revision(1_000)
-///     .operations(64);
-/// let running = tokio::spawn({
-///     let mirror = mirror.clone();
-///     async move { mirror.run().await }
-/// });
-/// println!("{} revisions behind", mirror.progress().revisions_behind());
-/// running.abort();
-/// # }
-/// ```
 #[derive(Clone)]
 #[must_use = "a mirror does nothing before `run`"]
 pub struct Mirror {

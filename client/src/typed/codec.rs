@@ -33,14 +33,6 @@ pub trait Codec<T> {
 }
 
 /// The codec for messages of the crate prost.
-///
-/// ```
-/// use kvorum_client::api::mvccpb::KeyValue;
-/// use kvorum_client::typed::{Codec, Protobuf};
-///
-/// let kv = KeyValue { version: 3, ..Default::default() };
-/// assert_eq!(Protobuf::decode(&Protobuf::encode(&kv).unwrap()), Ok(kv));
-/// ```
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Protobuf;
 

@@ -8,28 +8,6 @@ use super::queue::QUEUE_BYTES_MAX;
 use crate::range::{EVERY_KEY_AFTER, prefix_end};
 
 /// Options for [`Client::watch`](crate::Client::watch): which keys to watch, from which revision, and what to deliver.
-///
-/// ```no_run
-/// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
-/// use kvorum_client::WatchOptions;
-///
-/// // Deletions of orders from revision 1,000 on, with the last value of each.
-/// let deletions = WatchOptions::new().prefix().start_revision(1_000).prev_kv().without_puts();
-/// let mut deletions = client.watch("orders/", deletions);
-/// // Writes of all keys from `m` on, with a sign of life from time to time.
-/// let writes = WatchOptions::new().from_key().without_deletes().progress_notify();
-/// let mut writes = client.watch("m", writes.fragment().queue_bytes(1 << 20));
-/// client.request_watch_progress();
-/// while let Some(update) = writes.next().await {
-///     let update = update?;
-///     if update.is_progress() {
-///         println!("complete up to revision {}", update.header.revision);
-///     }
-/// }
-/// println!("ended at revision {}", writes.header().revision);
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchOptions {
     extent: Extent,

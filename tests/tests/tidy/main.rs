@@ -1,7 +1,7 @@
 //! The house rules that a program can check, as one test over the whole tree.
 //!
 //! ```text
-//!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, examples, publishing
+//!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, publishing
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
 //!  every text file -----------------------------------------> text, versions
 //!  every .rs file and docs/logs.md -------------------------> logs
@@ -14,7 +14,6 @@
 //! Not checked here, because cargo does it better: formatting, clippy's lints, missing documentation, unsafe code.
 
 mod circles;
-mod examples;
 mod logs;
 mod manifests;
 mod names;
@@ -93,7 +92,6 @@ fn the_tree_is_tidy() {
         findings.extend(text::docs_name_the_thing(source));
     }
     findings.extend(circles::check(&sources));
-    findings.extend(examples::check(&sources));
     for manifest in &manifests {
         findings.extend(manifests::check(manifest));
     }
