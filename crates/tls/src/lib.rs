@@ -27,13 +27,19 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! The Cargo feature `server`, on by default, adds what only a server needs: issuing certificates (`Authority`,
+//! `self_signed`), and checking a peer's certificate against its address (`check_address`, `HostNames`).
 
+#[cfg(feature = "server")]
+mod address;
 mod certificate;
 mod chain;
 mod context;
 mod der;
 mod error;
 mod files;
+#[cfg(feature = "server")]
 mod issue;
 mod names;
 mod opening;
@@ -45,11 +51,13 @@ mod settings;
 mod verifier;
 mod x509;
 
+#[cfg(feature = "server")]
+pub use address::{HostNames, check_address};
 pub use certificate::{Certificate, common_name, public_key};
 pub use context::{Refreshed, Tls};
 pub use error::TlsError;
+#[cfg(feature = "server")]
 pub use issue::{Authority, Issued, Purpose, self_signed};
-pub use names::{HostNames, check_address};
 pub use protocol::{Protocol, ProtocolError, Version, is_fips};
 pub use refusal::{Refusal, is_tls};
 pub use settings::{Allowed, KeyPair, Settings};
@@ -59,5 +67,5 @@ pub use rustls::pki_types::CertificateDer;
 /// An accepted or opened TLS connection.
 pub use tokio_rustls::TlsStream;
 
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod tests;

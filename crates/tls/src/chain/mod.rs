@@ -33,7 +33,7 @@ const ISSUERS_TRIED_MAX: usize = 100;
 /// Maximum number of comparisons of a name with a name constraint.
 const COMPARISONS_MAX: usize = 250_000;
 
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod builder;
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod tests;
