@@ -4,5 +4,5 @@ pub use generated::*;
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 mod generated {
-    tonic::include_proto!("kvorum.admin.v1");
+    include!("generated/kvorum.admin.v1.rs");
 }

@@ -10,5 +10,5 @@ pub use generated::{
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 mod generated {
-    tonic::include_proto!("kvorum.entry.v1");
+    include!("generated/kvorum.entry.v1.rs");
 }

@@ -6,6 +6,9 @@
 //! The API exists in two forms. [`api`] has plain structs, for clients and for code that is not performance-critical.
 //! [`wire`] has the responses of KV and Watch with key-values and events that stay encoded, so that a server can copy
 //! stored bytes into a response. Requests are the same types in both, and both forms encode to the same bytes.
+//!
+//! The generated code is committed in `src/generated/`. `tests/suite/generated.rs` checks that it is current, and
+//! rewrites it.
 
 pub mod admin;
 pub mod api;
@@ -17,7 +20,7 @@ pub mod wire;
 pub use api::txn;
 
 /// The descriptors of etcd's packages as an encoded `google.protobuf.FileDescriptorSet`, for server reflection.
-pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/reflection.bin"));
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/reflection.bin");
 
 /// The descriptors of the admin API, in the same form.
-pub const ADMIN_FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/admin.bin"));
+pub const ADMIN_FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/admin.bin");

@@ -4,5 +4,5 @@ pub use generated::*;
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 mod generated {
-    tonic::include_proto!("kvorum.peer.v1");
+    include!("generated/kvorum.peer.v1.rs");
 }

@@ -11,6 +11,8 @@
 //! that it reports a bad sample and accepts a good one, so that a broken rule is noticed. Exceptions from a rule (the
 //! allowed dependencies, the third-party crates, the files that parse bytes) are in a table in its module.
 //!
+//! A Rust file with `@generated` in its first line is checked only as a text file.
+//!
 //! Not checked here, because cargo does it better: formatting, clippy's lints, missing documentation, unsafe code.
 
 mod circles;
@@ -71,7 +73,7 @@ fn the_tree_is_tidy() {
         findings.extend(versions::check(path, &content));
         if path == logs::PAGE {
             log_page = content;
-        } else if path.ends_with(".rs") {
+        } else if path.ends_with(".rs") && !source::is_generated(&content) {
             match Source::parse(path, content) {
                 Ok(source) => sources.push(source),
                 Err(finding) => _ = findings.insert(finding),

@@ -19,7 +19,8 @@ struct Package {
 /// Third-party crates of the stepped crates: data types and errors, no runtime.
 const CORE: &[&str] = &["bytes", "crc32c", "parking_lot", "thiserror"];
 const PROTOBUF: &[&str] = &["prost", "prost-types", "tonic", "tonic-prost"];
-const PROTOBUF_BUILD: &[&str] = &["protox", "tonic-prost-build"];
+/// The code generator, which only a test of `crates/proto` runs.
+const PROTOBUF_GENERATOR: &[&str] = &["protox", "tonic-prost-build"];
 /// Crates of the async runtime.
 const RUNTIME: &[&str] = &["futures-util", "tokio", "tokio-stream", "tracing"];
 /// The allocator and its settings.
@@ -292,11 +293,10 @@ pub fn check(manifest: &Manifest) -> Vec<Finding> {
         findings.push(manifest.finding("[package]", what));
         return findings;
     };
-    for (name, _) in manifest.dependencies("dependencies") {
-        findings.extend(may_use(manifest, package, name, &[]));
-    }
-    for (name, _) in manifest.dependencies("build-dependencies") {
-        findings.extend(may_use(manifest, package, name, PROTOBUF_BUILD));
+    for key in ["dependencies", "build-dependencies"] {
+        for (name, _) in manifest.dependencies(key) {
+            findings.extend(may_use(manifest, package, name, &[]));
+        }
     }
     for (name, _) in manifest.dependencies("dev-dependencies") {
         findings.extend(may_test_with(manifest, package, name));
@@ -377,7 +377,7 @@ fn may_test_with(manifest: &Manifest, package: &Package, name: &str) -> Option<F
     }
     let is_for_tests =
         ["kvorum-random", "kvorum-testkit"].contains(&name) || TESTING.contains(&name);
-    if is_for_tests { None } else { may_use(manifest, package, name, &[]) }
+    if is_for_tests { None } else { may_use(manifest, package, name, PROTOBUF_GENERATOR) }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ pub mod txn;
 /// Users, roles and permissions.
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 pub mod authpb {
-    tonic::include_proto!("authpb");
+    include!("../generated/authpb.rs");
 }
 
 /// The services KV, Watch, Lease, Cluster, Maintenance and Auth, and their messages.
@@ -14,23 +14,23 @@ pub mod authpb {
 pub mod etcdserverpb {
     pub use crate::api::txn::{TxnRequest, TxnResponse};
 
-    tonic::include_proto!("etcdserverpb");
+    include!("../generated/etcdserverpb.rs");
 }
 
 /// Key-values and events.
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 pub mod mvccpb {
-    tonic::include_proto!("mvccpb");
+    include!("../generated/mvccpb.rs");
 }
 
 /// The Election service.
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 pub mod v3electionpb {
-    tonic::include_proto!("v3electionpb");
+    include!("../generated/v3electionpb.rs");
 }
 
 /// The Lock service.
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 pub mod v3lockpb {
-    tonic::include_proto!("v3lockpb");
+    include!("../generated/v3lockpb.rs");
 }

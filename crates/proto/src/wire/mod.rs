@@ -28,5 +28,5 @@ pub use crate::api::etcdserverpb::{
 
 #[allow(missing_docs, clippy::all, clippy::pedantic, rustdoc::all, unused_qualifications)]
 mod generated {
-    include!(concat!(env!("OUT_DIR"), "/wire/etcdserverpb.rs"));
+    include!("../generated/wire/etcdserverpb.rs");
 }

@@ -1,14 +1,28 @@
-//! Generates Rust code from `proto/`, without needing protoc on the machine.
+//! Generates Rust code from `proto/`, without protoc, and compares it with `src/generated/`. That folder is committed,
+//! so that dependents build no protobuf compiler. After a change of `proto/` or of the generator's version, rewrite it:
+//!
+//! ```text
+//! UPDATE_GENERATED=1 cargo test -p kvorum-proto generated
+//! ```
 //!
 //! The code is generated twice. The first time, all messages become plain structs, with clients and servers, in the
 //! modules `api`, `entry` and `peer`. The second time, only responses with key-values or events are generated, with the
 //! raw types of `wire` in place of those two. All other types in them come from the first generation, so that each
 //! request has a single Rust type.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use protox::prost::Message;
+use prost::Message;
 use tonic_prost_build::{Config, FileDescriptorSet};
+use walkdir::{DirEntry, WalkDir};
+
+/// The environment variable that makes the test rewrite stale files instead of failing.
+const UPDATE: &str = "UPDATE_GENERATED";
+
+/// The directory of the committed code and descriptors.
+const GENERATED_DIR: &str = "src/generated";
 
 /// The directory of the `.proto` files: a symbolic link, so that the published package contains them.
 const PROTO_DIR: &str = "proto";
@@ -45,15 +59,48 @@ const ADMIN: &str = "kvorum.admin.v1";
 /// The header of every response. The raw responses use the plain type.
 const HEADER: &str = "ResponseHeader";
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo:rerun-if-changed={PROTO_DIR}");
-    println!("cargo:rerun-if-changed=build.rs");
-    let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
-    let descriptors = protox::compile(PROTO_FILES, [PROTO_DIR])?;
-    write_descriptors(&descriptors, "reflection.bin", is_etcds, &out_dir)?;
-    write_descriptors(&descriptors, "admin.bin", |package| package == ADMIN, &out_dir)?;
+#[test]
+fn the_generated_code_is_current() {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let committed_dir = package.join(GENERATED_DIR);
+    let fresh_dir = tempfile::tempdir().unwrap();
+    generate(&package.join(PROTO_DIR), fresh_dir.path()).unwrap();
+    let (fresh, committed) = (read_files(fresh_dir.path()), read_files(&committed_dir));
+
+    let names: BTreeSet<&PathBuf> = fresh.keys().chain(committed.keys()).collect();
+    let stale: Vec<&PathBuf> =
+        names.into_iter().filter(|name| fresh.get(*name) != committed.get(*name)).collect();
+    if std::env::var_os(UPDATE).is_none() {
+        assert!(
+            stale.is_empty(),
+            "{stale:?} in {GENERATED_DIR} do not match {PROTO_DIR}/: run `{UPDATE}=1 cargo test -p kvorum-proto generated`"
+        );
+        return;
+    }
+    for name in stale {
+        let path = committed_dir.join(name);
+        match fresh.get(name) {
+            Some(content) => fs::write(path, content).unwrap(),
+            None => fs::remove_file(path).unwrap(),
+        }
+    }
+}
+
+/// The content of every file below `dir`, by its path within `dir`.
+fn read_files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let entries = WalkDir::new(dir).into_iter().map(Result::unwrap);
+    let files = entries.filter(|entry| entry.file_type().is_file()).map(DirEntry::into_path);
+    files
+        .map(|path| (path.strip_prefix(dir).unwrap().to_owned(), fs::read(path).unwrap()))
+        .collect()
+}
+
+fn generate(proto_dir: &Path, out_dir: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    let descriptors = protox::compile(PROTO_FILES, [proto_dir])?;
+    write_descriptors(&descriptors, "reflection.bin", is_etcds, out_dir)?;
+    write_descriptors(&descriptors, "admin.bin", |package| package == ADMIN, out_dir)?;
     generate_raw(&descriptors, &out_dir.join("wire"))?;
-    generate_plain(descriptors, &out_dir)?;
+    generate_plain(descriptors, out_dir)?;
     Ok(())
 }
 
@@ -65,15 +112,15 @@ fn is_etcds(package: &str) -> bool {
 fn write_descriptors(
     descriptors: &FileDescriptorSet,
     file_name: &str,
-    is_wanted: fn(&str) -> bool,
+    is_included: fn(&str) -> bool,
     out_dir: &Path,
 ) -> std::io::Result<()> {
-    let mut wanted = descriptors.clone();
-    wanted.file.retain(|file| is_wanted(file.package()));
-    for file in &mut wanted.file {
+    let mut included = descriptors.clone();
+    included.file.retain(|file| is_included(file.package()));
+    for file in &mut included.file {
         file.source_code_info = None;
     }
-    std::fs::write(out_dir.join(file_name), wanted.encode_to_vec())
+    fs::write(out_dir.join(file_name), included.encode_to_vec())
 }
 
 /// Generates plain structs, clients and servers for everything. kvorum's own server does not use the generated ones;
@@ -93,7 +140,7 @@ fn generate_plain(descriptors: FileDescriptorSet, out_dir: &Path) -> std::io::Re
 
 /// Generates `RAW_MESSAGES` again, with raw key-values and events.
 fn generate_raw(descriptors: &FileDescriptorSet, out_dir: &Path) -> std::io::Result<()> {
-    std::fs::create_dir_all(out_dir)?;
+    fs::create_dir_all(out_dir)?;
     let mut files = descriptors.clone();
     files.file.retain(|file| matches!(file.package(), "etcdserverpb" | "mvccpb"));
     for file in &mut files.file {
