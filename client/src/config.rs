@@ -8,7 +8,7 @@ use http::Uri;
 use http::uri::InvalidUri;
 
 use crate::error::Error;
-use crate::tls::{Address, TlsConfig, TlsConnector};
+use crate::tls::{Address, TlsClient, TlsConfig, TlsConnector};
 
 /// Default deadline of a call; etcdctl has the same.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,20 +88,20 @@ impl Config {
         let (mut targets, mut loaded) = (Vec::new(), None);
         for endpoint in &self.endpoints {
             let invalid = |reason| Error::InvalidEndpoint { endpoint: endpoint.clone(), reason };
-            let (uri, place) =
+            let (uri, transport) =
                 endpoint_uri(endpoint, is_secure).map_err(|reason| invalid(reason.to_owned()))?;
             let uri: Uri = uri.parse().map_err(|error: InvalidUri| invalid(error.to_string()))?;
-            let (file, address) = match place {
-                Place::Plain => (None, None),
-                Place::File(path) => (Some(path), None),
-                Place::Secure => {
+            let (file, address) = match transport {
+                Transport::Plain => (None, None),
+                Transport::File(path) => (Some(path), None),
+                Transport::Secure => {
                     let address = Address::of(&uri);
                     (None, Some(address.ok_or_else(|| invalid("it names no host".to_owned()))?))
                 }
-                Place::SecureFile(path) => (None, Some(Address::Unix(path))),
+                Transport::SecureFile(path) => (None, Some(Address::Unix(path))),
             };
             if address.is_some() && loaded.is_none() {
-                loaded = Some(tls.cloned().unwrap_or_default().load()?);
+                loaded = Some(TlsClient::load(&tls.cloned().unwrap_or_default(), endpoint)?);
             }
             let connector = loaded.clone().zip(address);
             targets.push(Target {
@@ -132,7 +132,7 @@ pub(crate) struct Target {
 
 /// The way to reach an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
+enum Transport {
     /// Without TLS, at its URI.
     Plain,
     /// Without TLS, at this Unix socket.
@@ -144,40 +144,41 @@ enum Place {
 }
 
 /// Converts an endpoint as users write it into a URI. With `is_secure`, one without a scheme uses TLS.
-fn endpoint_uri(endpoint: &str, is_secure: bool) -> Result<(String, Place), &'static str> {
+fn endpoint_uri(endpoint: &str, is_secure: bool) -> Result<(String, Transport), &'static str> {
     let endpoint = endpoint.trim();
     // Requests over a Unix socket need the name of a host too.
-    let file = |scheme, place| Ok((format!("{scheme}://localhost"), place));
+    let file = |scheme, transport| Ok((format!("{scheme}://localhost"), transport));
     match endpoint.split_once("://") {
         _ if endpoint.is_empty() => Err("it is empty"),
         Some(("http" | "https" | "unix" | "unixs", "")) => Err("it names no host"),
-        Some(("http", _)) => Ok((endpoint.to_string(), Place::Plain)),
-        Some(("https", _)) => Ok((endpoint.to_string(), Place::Secure)),
-        Some(("unix", path)) => file("http", Place::File(path.into())),
-        Some(("unixs", path)) => file("https", Place::SecureFile(path.into())),
+        Some(("http", _)) => Ok((endpoint.to_string(), Transport::Plain)),
+        Some(("https", _)) => Ok((endpoint.to_string(), Transport::Secure)),
+        Some(("unix", path)) => file("http", Transport::File(path.into())),
+        Some(("unixs", path)) => file("https", Transport::SecureFile(path.into())),
         Some(_) => Err("only http://, https://, unix:// and unixs:// are known"),
         None => match endpoint.split_once(':') {
-            Some(("unix", path)) => file("http", Place::File(path.into())),
-            Some(("unixs", path)) => file("https", Place::SecureFile(path.into())),
-            _ if is_secure => Ok((format!("https://{endpoint}"), Place::Secure)),
-            _ => Ok((format!("http://{endpoint}"), Place::Plain)),
+            Some(("unix", path)) => file("http", Transport::File(path.into())),
+            Some(("unixs", path)) => file("https", Transport::SecureFile(path.into())),
+            _ if is_secure => Ok((format!("https://{endpoint}"), Transport::Secure)),
+            _ => Ok((format!("http://{endpoint}"), Transport::Plain)),
         },
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Config, Credentials, Place, endpoint_uri};
+    use super::{Config, Credentials, Transport, endpoint_uri};
     use crate::error::Error;
+    #[cfg(feature = "tls")]
     use crate::tls::TlsConfig;
 
     #[test]
     fn endpoints_may_be_given_in_several_forms() {
-        let plain = |text: &str| (text.to_owned(), Place::Plain);
-        let secure = |text: &str| (text.to_owned(), Place::Secure);
-        let file = ("http://localhost".to_owned(), Place::File("/run/kv.sock".into()));
+        let plain = |text: &str| (text.to_owned(), Transport::Plain);
+        let secure = |text: &str| (text.to_owned(), Transport::Secure);
+        let file = ("http://localhost".to_owned(), Transport::File("/run/kv.sock".into()));
         let secure_file =
-            ("https://localhost".to_owned(), Place::SecureFile("/run/kv.sock".into()));
+            ("https://localhost".to_owned(), Transport::SecureFile("/run/kv.sock".into()));
         for (endpoint, wanted) in [
             ("127.0.0.1:2379", plain("http://127.0.0.1:2379")),
             (" localhost:2379 ", plain("http://localhost:2379")),
@@ -209,6 +210,7 @@ mod tests {
         assert!(matches!(refused(&[]), Error::NoEndpoints));
     }
 
+    #[cfg(feature = "tls")]
     #[test]
     fn a_certificate_file_that_is_missing_is_named() {
         let tls = TlsConfig { ca_file: Some("/no/such/ca.pem".into()), ..TlsConfig::default() };

@@ -20,10 +20,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use kvorum_tls::Refusal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::timeout;
+
+use crate::tls;
 
 /// The error for a server that has closed a connection before it has sent anything.
 const CLOSED: &str = "the server has closed the connection without an answer";
@@ -75,9 +76,9 @@ impl<S: AsyncRead + Unpin> GreetedSocket<S> {
             Ok(()) if self.has_tls => Ok(()),
             Ok(()) => check(received),
             Err(_) if !self.has_tls => Err(self.closed()),
-            Err(error) => Err(match Refusal::of(error) {
-                Refusal::Lost(_) => self.closed(),
-                refusal => format!("the server refused the connection: {refusal}"),
+            Err(error) => Err(match tls::refusal(error) {
+                None => self.closed(),
+                Some(refusal) => format!("the server refused the connection: {refusal}"),
             }),
         };
         self.first_tx.send_replace(Some(first));

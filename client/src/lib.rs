@@ -31,6 +31,18 @@
 //! | copy keys to another cluster | [`mirror`] |
 //! | pass on the requests of other clients | [`Client::call_encoded`], [`Client::on_behalf_of`] |
 //!
+//! # Cargo features
+//!
+//! | feature | default | adds |
+//! |---|---|---|
+//! | `tls` | on | `https` and `unixs` endpoints, which are refused without it; needs a C compiler |
+//! | `cli` | on | the program `kvorumctl` |
+//! | `transport` | on | tonic's own channel and server for the services in [`api`] and [`admin`]; [`Client`] does not use them |
+//! | `json` | off | the codec `typed::Json` |
+//! | `fips` | off | `tls` with AWS-LC's module for FIPS 140-3 |
+//!
+//! A program that only uses [`Client`] sets `default-features = false`, and adds `tls` if it needs it.
+//!
 //! # For users of the crate `etcd-client`
 //!
 //! | there | here |

@@ -9,6 +9,9 @@
 //!
 //! The generated code is committed in `src/generated/`. `tests/suite/generated.rs` checks that it is current, and
 //! rewrites it.
+//!
+//! The Cargo feature `transport`, on by default, adds `connect` to the generated clients, and enables tonic's channel,
+//! server and router. Without it, a client is made with `new` from any gRPC service.
 
 pub mod admin;
 pub mod api;

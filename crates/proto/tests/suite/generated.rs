@@ -101,6 +101,7 @@ fn generate(proto_dir: &Path, out_dir: &Path) -> Result<(), Box<dyn std::error::
     write_descriptors(&descriptors, "admin.bin", |package| package == ADMIN, out_dir)?;
     generate_raw(&descriptors, &out_dir.join("wire"))?;
     generate_plain(descriptors, out_dir)?;
+    gate_connect(out_dir)?;
     Ok(())
 }
 
@@ -136,6 +137,24 @@ fn generate_plain(descriptors: FileDescriptorSet, out_dir: &Path) -> std::io::Re
         .out_dir(out_dir)
         .emit_rerun_if_changed(false)
         .compile_fds_with_config(descriptors, config)
+}
+
+/// Puts `connect` of every client behind the feature `transport`. The generator can only emit it or leave it out.
+fn gate_connect(out_dir: &Path) -> std::io::Result<()> {
+    for (name, content) in read_files(out_dir) {
+        if name.extension().is_none_or(|extension| extension != "rs") {
+            continue;
+        }
+        let mut gated = String::new();
+        for line in String::from_utf8(content).unwrap().split_inclusive('\n') {
+            if line.ends_with("Client<tonic::transport::Channel> {\n") {
+                gated.push_str("    #[cfg(feature = \"transport\")]\n");
+            }
+            gated.push_str(line);
+        }
+        fs::write(out_dir.join(name), gated)?;
+    }
+    Ok(())
 }
 
 /// Generates `RAW_MESSAGES` again, with raw key-values and events.

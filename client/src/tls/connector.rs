@@ -1,80 +1,33 @@
-//! TLS connections to servers.
+//! Loads the certificates of a client, and opens TLS connections with them.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use http::Uri;
 use kvorum_tls::{KeyPair, Refusal, Settings, Tls, TlsStream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
+use super::settings::{Address, TlsConfig};
 use crate::error::Error;
 
-/// Port of an `https` endpoint without one.
-const DEFAULT_PORT: u16 = 443;
+/// The certificates in use, shared by all connections of a client.
+#[derive(Clone)]
+pub(crate) struct TlsClient(Arc<Tls>);
 
-/// Certificates of a client, and how it checks servers. All files are PEM, and may change while the client runs: every
-/// new connection uses what they hold then.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsConfig {
-    /// The authorities that sign servers' certificates. `None`: those of the system.
-    pub ca_file: Option<PathBuf>,
-    /// The client's own certificate and its key, for servers that ask for one.
-    pub certificate: Option<(PathBuf, PathBuf)>,
-    /// The name that a server's certificate must have. `None`: the host of the endpoint.
-    pub server_name: Option<String>,
-    /// Accepts every certificate. Whoever is between client and server can then read and change everything.
-    pub skip_verification: bool,
-    /// Uses TLS for endpoints without a scheme too, such as `host:2379`. Default: true.
-    pub without_scheme: bool,
-}
-
-impl Default for TlsConfig {
-    fn default() -> TlsConfig {
-        TlsConfig {
-            ca_file: None,
-            certificate: None,
-            server_name: None,
-            skip_verification: false,
-            without_scheme: true,
-        }
-    }
-}
-
-impl TlsConfig {
-    /// Reads the files.
-    pub(crate) fn load(&self) -> Result<TlsClient, Error> {
+impl TlsClient {
+    /// Reads the files of `config`. The second argument is the first endpoint that needs them.
+    pub(crate) fn load(config: &TlsConfig, _endpoint: &str) -> Result<TlsClient, Error> {
         let settings = Settings {
-            certificate: self.certificate.as_ref().map(|(file, key)| KeyPair::new(file, key)),
-            trusted_ca: self.ca_file.clone(),
-            server_name: self.server_name.clone(),
-            skip_verification: self.skip_verification,
+            certificate: config.certificate.as_ref().map(|(file, key)| KeyPair::new(file, key)),
+            trusted_ca: config.ca_file.clone(),
+            server_name: config.server_name.clone(),
+            skip_verification: config.skip_verification,
             application_protocols: vec!["h2".to_owned()],
             ..Settings::default()
         };
         let tls = Tls::load(settings);
         let tls = tls.map_err(|error| Error::InvalidCertificate { reason: error.to_string() })?;
         Ok(TlsClient(Arc::new(tls)))
-    }
-}
-
-/// The certificates in use, shared by all connections of a client.
-#[derive(Clone)]
-pub(crate) struct TlsClient(Arc<Tls>);
-
-/// The address of a server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Address {
-    Tcp(String, u16),
-    Unix(PathBuf),
-}
-
-impl Address {
-    /// The address within a URI; `None` if it has no host.
-    pub(crate) fn of(uri: &Uri) -> Option<Address> {
-        let host = uri.host()?.trim_matches(['[', ']']);
-        Some(Address::Tcp(host.to_owned(), uri.port_u16().unwrap_or(DEFAULT_PORT)))
     }
 }
 
@@ -119,5 +72,13 @@ impl TlsConnector {
             let reason = format!("TLS handshake with {host} failed: {}", Refusal::of(&error));
             io::Error::new(error.kind(), reason)
         })
+    }
+}
+
+/// The reason why a server refused a TLS connection, from the error of the first read. `None`: it gave none.
+pub(crate) fn refusal(error: &io::Error) -> Option<String> {
+    match Refusal::of(error) {
+        Refusal::Lost(_) => None,
+        refusal => Some(refusal.to_string()),
     }
 }
