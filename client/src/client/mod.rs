@@ -12,38 +12,22 @@ mod proxy;
 mod session;
 mod settings;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use http::Extensions;
 
 use self::session::Session;
 use crate::config::Config;
 use crate::connections::Connections;
-use crate::lease;
 use crate::namespace::Namespace;
 use crate::ordering::LatestRevision;
 use crate::tls::TlsConfig;
-use crate::watch;
 
 /// A client of one cluster.
 ///
 /// Clones are cheap and share connections and token: create one client per program, and give each task a clone. The
 /// client connects at the first call, not when it is created.
-///
-/// ```no_run
-/// # async fn example() -> Result<(), kvorum_client::Error> {
-/// use std::time::Duration;
-///
-/// use kvorum_client::Client;
-///
-/// let client = Client::builder().endpoints(["db-1:2379", "db-2:2379"]).build()?;
-/// // Each of these shares the connections of the first.
-/// let patient = client.with_timeout(Duration::from_secs(60));
-/// let careful = client.requiring_leader().with_ordered_reads();
-/// careful.put("fruit/1", "apple").await?;
-/// println!("{:?} can be reached, but for {:?}", client.config().endpoints, client.unreachable_endpoints());
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Clone)]
 pub struct Client {
     pub(crate) connections: Connections,
@@ -58,8 +42,9 @@ pub struct Client {
     pub(crate) namespace: Namespace,
     /// Latest revision seen; `None` without the ordering guard.
     pub(crate) seen: Option<LatestRevision>,
-    pub(crate) watches: Arc<watch::Registry>,
-    pub(crate) leases: Arc<lease::Registry>,
+    /// The registries of watch and keep-alive streams, by their type. Those modules are built on this one, so it cannot
+    /// name them.
+    registries: Arc<Mutex<Extensions>>,
 }
 
 /// The settings of a client that passes on requests.

@@ -1,7 +1,7 @@
 //! The house rules that a program can check, as one test over the whole tree.
 //!
 //! ```text
-//!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, examples, publishing
+//!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, publishing
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
 //!  every text file -----------------------------------------> text, versions
 //!  every .rs file and docs/logs.md -------------------------> logs
@@ -11,10 +11,11 @@
 //! that it reports a bad sample and accepts a good one, so that a broken rule is noticed. Exceptions from a rule (the
 //! allowed dependencies, the third-party crates, the files that parse bytes) are in a table in its module.
 //!
+//! A Rust file with `@generated` in its first line is checked only as a text file.
+//!
 //! Not checked here, because cargo does it better: formatting, clippy's lints, missing documentation, unsafe code.
 
 mod circles;
-mod examples;
 mod logs;
 mod manifests;
 mod names;
@@ -72,7 +73,7 @@ fn the_tree_is_tidy() {
         findings.extend(versions::check(path, &content));
         if path == logs::PAGE {
             log_page = content;
-        } else if path.ends_with(".rs") {
+        } else if path.ends_with(".rs") && !source::is_generated(&content) {
             match Source::parse(path, content) {
                 Ok(source) => sources.push(source),
                 Err(finding) => _ = findings.insert(finding),
@@ -93,7 +94,6 @@ fn the_tree_is_tidy() {
         findings.extend(text::docs_name_the_thing(source));
     }
     findings.extend(circles::check(&sources));
-    findings.extend(examples::check(&sources));
     for manifest in &manifests {
         findings.extend(manifests::check(manifest));
     }

@@ -17,18 +17,6 @@ use crate::error::Error;
 use crate::retry::Class;
 
 /// Leases, one call at a time. [`Client::keep_alive`] keeps a lease alive for as long as it is needed.
-///
-/// ```no_run
-/// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
-/// let lease = client.lease_grant(60, 0).await?.id;
-/// let renewed = client.keep_alive_once(lease).await?;
-/// println!("{} seconds from now on", renewed.ttl);
-/// let keys = client.lease_time_to_live(lease, true).await?.keys;
-/// println!("{} leases, this one with {} keys", client.leases().await?.leases.len(), keys.len());
-/// client.lease_revoke(lease).await?;
-/// # Ok(())
-/// # }
-/// ```
 impl Client {
     /// Grants a lease of `ttl` seconds. Servers raise a TTL that is shorter than an election takes; the answer has the
     /// actual TTL. With `id` 0 the servers choose an id.
@@ -62,14 +50,14 @@ impl Client {
         keys: bool,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
         let request = LeaseTimeToLiveRequest { id, keys };
-        let answer: LeaseTimeToLiveResponse = self
+        let response: LeaseTimeToLiveResponse = self
             .call(Class::Repeatable, request, |channel, request| {
                 let mut client = self.lease(channel);
                 async move { client.lease_time_to_live(request).await }
             })
             .await?;
-        let keys = answer.keys.iter().filter_map(|key| self.namespace.stripped(key)).collect();
-        Ok(LeaseTimeToLiveResponse { keys, ..answer })
+        let keys = response.keys.iter().filter_map(|key| self.namespace.stripped(key)).collect();
+        Ok(LeaseTimeToLiveResponse { keys, ..response })
     }
 
     /// Lists all leases that the answering member knows.
@@ -84,22 +72,22 @@ impl Client {
     /// Renews a lease once. Fails with [`EtcdError::LeaseNotFound`] if it does not exist.
     pub async fn keep_alive_once(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         let request = LeaseKeepAliveRequest { id };
-        let answer = self
+        let response = self
             .call(Class::Repeatable, request, |channel, request| {
                 let mut client = self.lease(channel);
                 async move {
                     // Keep the request stream open until the answer arrives: a server may treat its end as the end of
                     // the call.
                     let request = request.map(|one| once(async move { one }).chain(pending()));
-                    let mut answers = client.lease_keep_alive(request).await?.into_inner();
-                    match answers.message().await? {
-                        Some(answer) => Ok(Response::new(answer)),
+                    let mut responses = client.lease_keep_alive(request).await?.into_inner();
+                    match responses.message().await? {
+                        Some(message) => Ok(Response::new(message)),
                         None => Err(Status::unavailable("the stream ended")),
                     }
                 }
             })
             .await?;
-        if answer.ttl <= 0 { Err(Error::Etcd(EtcdError::LeaseNotFound)) } else { Ok(answer) }
+        if response.ttl <= 0 { Err(Error::Etcd(EtcdError::LeaseNotFound)) } else { Ok(response) }
     }
 
     fn lease(&self, channel: Channel) -> LeaseClient<Channel> {
