@@ -29,18 +29,37 @@
 //! | `tasks` | work in the background: auto-compaction, corruption checks |
 //! | `limits` | memory limits, quota and free disk space |
 //! | [`config`] | settings, from flags, variables and files |
+//!
+//! # Features
+//!
+//! All but `fips` are on by default: `cli`, `console`, `gateway`, `jemalloc`, `pprof`, `srv` and `traces`. A member with a
+//! setting whose feature is off does not start, and the error names both.
+
+#![cfg_attr(
+    not(all(
+        feature = "cli",
+        feature = "console",
+        feature = "pprof",
+        feature = "srv",
+        feature = "traces"
+    )),
+    allow(dead_code, unused_imports, reason = "a feature that is off leaves its helpers unused")
+)]
 
 mod api;
+#[cfg(feature = "cli")]
 mod cli;
 pub mod config;
 mod embed;
 mod limits;
 mod member;
+#[cfg(feature = "cli")]
 mod migration;
 mod net;
 mod tasks;
 mod telemetry;
 
+#[cfg(feature = "cli")]
 pub use cli::{command, etcdutl};
 pub use config::version;
 pub use embed::builder::Builder;

@@ -8,6 +8,7 @@ pub(crate) struct Named {
 }
 
 /// The functions at `address`, the innermost first: more than one if functions were inlined, none if it is not known.
+#[cfg(feature = "symbols")]
 pub(crate) fn functions_at(address: u64) -> Vec<Named> {
     let mut found = Vec::new();
     let Ok(address) = usize::try_from(address) else { return found };
@@ -23,8 +24,14 @@ pub(crate) fn functions_at(address: u64) -> Vec<Named> {
     found
 }
 
+#[cfg(not(feature = "symbols"))]
+pub(crate) fn functions_at(_address: u64) -> Vec<Named> {
+    Vec::new()
+}
+
 /// Frees the tables that [`functions_at`] has read.
 pub(crate) fn forget_tables() {
+    #[cfg(feature = "symbols")]
     backtrace::clear_symbol_cache();
 }
 

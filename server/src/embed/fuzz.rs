@@ -63,6 +63,7 @@ pub fn path(text: &[u8]) -> Option<(Option<usize>, Vec<String>)> {
 
 /// A transaction from a JSON body, as it is encoded, and again after it has been written as JSON and read once more.
 /// `None` if the body is refused.
+#[cfg(feature = "gateway")]
 pub fn transaction(json: &[u8]) -> Option<(Bytes, Bytes)> {
     crate::api::http::fuzz::round_trip(json)
 }

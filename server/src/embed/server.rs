@@ -33,129 +33,19 @@ pub struct Server {
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// use std::time::Duration;
-///
 /// use kvorum_server::Server;
-/// use kvorum_server::config::{ClusterState, InitialCluster, ServerUrl};
+/// use kvorum_server::config::{InitialCluster, ServerUrl};
 ///
 /// let peer = |host: &str| (format!("db-{host}"), vec![ServerUrl::http(host, 2380)]);
 /// let server = Server::builder()
 ///     .name("db-10.0.0.1")
 ///     .data_dir("/var/lib/app")
-///     .wal_dir("/var/lib/app-log")
 ///     .listen_client_urls(vec![ServerUrl::http("10.0.0.1", 2379)])
-///     .advertise_client_urls(vec![ServerUrl::http("db.example.org", 2379)])
-///     .listen_metrics_urls(vec![ServerUrl::http("127.0.0.1", 2381)])
 ///     .listen_peer_urls(vec![ServerUrl::http("10.0.0.1", 2380)])
-///     .advertise_peer_urls(vec![ServerUrl::http("10.0.0.1", 2380)])
-///     .peer_local_address([10, 0, 0, 1].into())
 ///     .initial_cluster(InitialCluster::new(["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(peer)))
-///     .initial_cluster_state(ClusterState::New)
-///     .initial_cluster_token("app")
-///     .heartbeat_interval(Duration::from_millis(100))
-///     .election_timeout(Duration::from_secs(1))
-///     .pre_vote(true)
 ///     .start()
 ///     .await?;
 /// server.ready().await?;
-/// println!("members connect to {:?}", server.peer_urls());
-/// println!("metrics are at {:?}, plain HTTP at {:?}", server.metrics_urls(), server.http_urls());
-/// # Ok(())
-/// # }
-/// ```
-///
-/// # Limits and maintenance
-///
-/// ```
-/// use std::time::Duration;
-///
-/// use kvorum_server::Server;
-/// use kvorum_server::config::{
-///     AutoCompaction, CorruptionChecks, Limits, MembershipRules, Profile, SlowRequests,
-/// };
-///
-/// let [second, hour] = [1, 60 * 60].map(Duration::from_secs);
-/// let mut slow = SlowRequests::default();
-/// slow.call = second;
-/// let builder = Server::builder()
-///     .data_dir("/var/lib/app")
-///     .profile(Profile::Small)
-///     .limits(Limits { max_txn_ops: 1024, ..Default::default() })
-///     .connections_max(1000)
-///     .client_threads(2)
-///     .quota_backend_bytes(Some(8 << 30))
-///     .auto_disarm()
-///     .memory_settings(kvorum_heap::Settings { soft_limit_bytes: Some(1 << 30), ..Default::default() })
-///     .auto_compaction(AutoCompaction::Periodic(hour))
-///     .compaction_steps(1000, Duration::from_millis(10))
-///     .checkpoint_bytes(256 << 20)
-///     .snapshot_catchup_entries(10_000)
-///     .peer_append_compression_bytes(4096)
-///     .backup_rate_min(1 << 20, 30 * second)
-///     .corruption_checks(CorruptionChecks { interval: Some(hour), ..Default::default() })
-///     .lease_checkpoint_interval(60 * second)
-///     .watch_progress_notify_interval(60 * second)
-///     .membership_rules(MembershipRules { auto_promote: true, ..Default::default() })
-///     .slow_requests(slow);
-/// ```
-///
-/// # Certificates, users and connections
-///
-/// ```
-/// use std::time::Duration;
-///
-/// use kvorum_server::Server;
-/// use kvorum_server::config::{
-///     AuditOptions, AuthOptions, KeepAlive, KeyPair, SrvDiscovery, TlsSettings, TraceOptions,
-/// };
-///
-/// let tls = |name: &str| TlsSettings {
-///     certificate: Some(KeyPair::new(format!("{name}.pem"), format!("{name}-key.pem"))),
-///     trusted_ca: Some("ca.pem".into()),
-///     ..Default::default()
-/// };
-/// let mut pings = KeepAlive::default();
-/// pings.client_interval_min = Duration::from_secs(10);
-/// let builder = Server::builder()
-///     .data_dir("/var/lib/app")
-///     .client_tls(tls("server"))
-///     .peer_tls(tls("peer"))
-///     .auth_options(AuthOptions::default())
-///     .audit_log(AuditOptions::new("/var/log/app/audit.log"))
-///     .traces(TraceOptions::default())
-///     .keep_alive(pings)
-///     .reuse_port()
-///     .busy_poll()
-///     .discovery(SrvDiscovery::new("db.example.org"));
-/// ```
-///
-/// # Within another program
-///
-/// ```no_run
-/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// use std::net::TcpListener;
-/// use std::time::Instant;
-///
-/// use kvorum_server::Server;
-///
-/// let begun = Instant::now();
-/// let server = Server::builder()
-///     .in_memory()
-///     .backend(kvorum_machine::BackendKind::Memory)
-///     .client_listeners(vec![TcpListener::bind("127.0.0.1:0")?])
-///     .peer_listeners(vec![TcpListener::bind("127.0.0.1:0")?])
-///     .clock(move || begun.elapsed())
-///     .logs_to(tracing_subscriber::fmt().with_writer(std::io::stderr).finish())
-///     .thread_name_prefix("app-db-")
-///     .wal_options(kvorum_wal::Options { segment_bytes: 8 << 20, ..Default::default() })
-///     .store_options(kvorum_mvcc::Options { block_cache_bytes: 1 << 20, ..Default::default() })
-///     .start()
-///     .await?;
-/// println!("{} watchers", server.watch_figures().watchers);
-/// println!("{:?}", server.corruption_figures());
-/// // Several members end at the same time if all of them are told first.
-/// server.begin_stop();
-/// server.wait().await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -175,15 +65,7 @@ pub struct Server {
 ///         println!("the cluster has removed this member");
 ///     }
 /// }
-///
-/// // The one member that is left of a cluster goes on alone.
-/// let last = Builder::from_options(options()?).force_new_cluster();
-/// // Nothing protects this data from a loss of power.
-/// let quick = Builder::from_config(options()?.config).unsafe_no_fsync();
 /// # Ok(())
-/// # }
-/// # fn options() -> Result<kvorum_server::config::MemberOptions, Box<dyn std::error::Error>> {
-/// #     Err("this example has no command line".into())
 /// # }
 /// ```
 impl Builder {

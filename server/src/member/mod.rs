@@ -21,5 +21,6 @@ pub(crate) mod lifecycle;
 mod open_ports;
 pub(crate) mod pause;
 pub(crate) mod spec;
+#[cfg(feature = "srv")]
 mod srv_discovery;
 mod workers;

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
 use kvorum_proto::FILE_DESCRIPTOR_SET;
-use tonic::service::Routes;
 use tonic_reflection::server::Builder;
 use tower::ServiceExt;
+use tower::util::BoxCloneSyncService;
 
 use super::reply::{self, ReplyBody};
 
@@ -20,9 +20,15 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 const BUILT_IN: &str = "the descriptors are part of the program";
 
+type Service =
+    BoxCloneSyncService<Request<tonic::body::Body>, Response<tonic::body::Body>, Infallible>;
+
 /// The reflection service for etcd's services and gRPC's own, in both versions of the protocol.
 #[derive(Clone)]
-pub(super) struct Reflection(Routes);
+pub(super) struct Reflection {
+    v1: Service,
+    v1alpha: Service,
+}
 
 impl Reflection {
     pub(super) fn new() -> Reflection {
@@ -37,8 +43,7 @@ impl Reflection {
             .build_v1alpha()
             .expect(BUILT_IN)
             .max_decoding_message_size(REQUEST_BYTES_MAX);
-        let routes = Routes::new(reflection).add_service(reflection_alpha);
-        Reflection(routes.prepare())
+        Reflection { v1: Service::new(reflection), v1alpha: Service::new(reflection_alpha) }
     }
 
     /// True if the path belongs to the reflection service.
@@ -51,8 +56,10 @@ impl Reflection {
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let request = request.map(tonic::body::Body::new);
-        let answered: Result<_, Infallible> = self.0.clone().oneshot(request).await;
+        // Each version answers the paths that it does not know with `Unimplemented`.
+        let is_alpha = request.uri().path().starts_with("/grpc.reflection.v1alpha.");
+        let service = if is_alpha { &self.v1alpha } else { &self.v1 };
+        let answered = service.clone().oneshot(request.map(tonic::body::Body::new)).await;
         match answered {
             Ok(response) => reply::from_tonic(response),
             Err(never) => match never {},

@@ -2,6 +2,7 @@
 
 use http::Uri;
 
+#[cfg(feature = "gateway")]
 pub(crate) use super::gateway::round_trip;
 
 use super::checks;

@@ -3,7 +3,8 @@
 use http::{Method, Request, Response, StatusCode};
 
 use super::query::Query;
-use super::{checks, health, normalize, respond};
+use super::router::normalize;
+use super::{checks, health, respond};
 use crate::api::grpc::ReplyBody;
 use crate::telemetry::start_progress::Reached;
 

@@ -20,7 +20,7 @@ use crate::config::flags::settings::{Settings, join};
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct GatewayOptions {
-    /// Serves etcd's API as JSON, below `/v3/`.
+    /// Serves etcd's API as JSON, below `/v3/`. On by default, if the feature `gateway` is.
     pub is_enabled: bool,
     /// The web pages that may use it.
     pub origins: Origins,
@@ -64,7 +64,7 @@ pub enum Origins {
 impl Default for GatewayOptions {
     fn default() -> GatewayOptions {
         GatewayOptions {
-            is_enabled: true,
+            is_enabled: cfg!(feature = "gateway"),
             origins: Origins::Own,
             hosts: BTreeSet::new(),
             listen_http_urls: Vec::new(),
@@ -100,7 +100,7 @@ pub(crate) fn gateway(settings: &Settings) -> Result<GatewayOptions, ConfigError
         return Err(ConfigError::Unbindable(url.to_string()));
     }
     Ok(GatewayOptions {
-        is_enabled: settings.switch_or("enable-grpc-gateway", true)?,
+        is_enabled: settings.switch_or("enable-grpc-gateway", cfg!(feature = "gateway"))?,
         origins: settings.read("cors", origins)?.unwrap_or_default(),
         hosts,
         listen_http_urls,

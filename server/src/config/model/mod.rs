@@ -8,6 +8,7 @@ pub(super) mod auth;
 pub(super) mod bootstrap;
 pub(super) mod clients;
 pub(super) mod feature_gates;
+mod features;
 pub(super) mod gateway;
 pub mod identity;
 pub(super) mod initial_cluster;

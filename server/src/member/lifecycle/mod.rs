@@ -35,6 +35,7 @@ use crate::api::grpc::Watches;
 use crate::limits::memory::MemoryMonitor;
 use crate::tasks::corruption::ChecksDone;
 use crate::telemetry::metrics::{MetricsThread, Pages};
+#[cfg(feature = "traces")]
 use crate::telemetry::traces::Exporter;
 
 /// Stop request for a member. Its value only ever increases.
@@ -81,6 +82,7 @@ struct Running {
     http_urls: Vec<String>,
     checks_done: Arc<ChecksDone>,
     _memory_monitor: Option<MemoryMonitor>,
+    #[cfg(feature = "traces")]
     exporter: Option<Exporter>,
     metrics: MetricsThread,
     pending_writes: Gauge,

@@ -24,24 +24,27 @@ use crate::limits::space;
 use crate::member::build::assemble;
 use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
+use crate::member::etcd_data;
 use crate::member::open_ports::OpenPorts;
 use crate::member::pause::Pause;
 use crate::member::spec::MemberSpec;
 use crate::member::workers::WorkerThreads;
-use crate::member::{etcd_data, srv_discovery};
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::{Sockets, advertised, listen};
 use crate::tasks::{attributes, auto_compaction, corruption};
 use crate::telemetry::metrics::{
     Metrics, MetricsThread, ObservedDisk, Pages, Sources, follow_leaders,
 };
+#[cfg(feature = "traces")]
 use crate::telemetry::traces::Exporter;
 
 /// Interval at which the limits of the process's control group are read. They can change while it runs.
 const GROUP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Running {
+    #[cfg_attr(not(feature = "srv"), expect(unused_mut))]
     pub(super) async fn open(mut spec: MemberSpec) -> Result<(Running, Started), StartError> {
+        spec.config.check_features()?;
         let (metrics, registry) = Metrics::new();
         let (dirs, progress) = (Dirs::of(&spec.config), spec.progress.clone());
         let disk = spec.open_disk();
@@ -65,7 +68,8 @@ impl Running {
             progress.measure_etcd(&*disk, &dirs.data);
             etcd_data::take_over(&spec.config, &disk, &dirs.wal).map_err(etcd_data_error(&dirs))?;
             progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
-            srv_discovery::discover(&mut spec, &*disk, &dirs).await?;
+            #[cfg(feature = "srv")]
+            crate::member::srv_discovery::discover(&mut spec, &*disk, &dirs).await?;
             assemble(spec, disk, &dirs, (&sockets, &tls), (metrics, memory_limit)).await
         };
         let opened = opening.await;
@@ -111,6 +115,7 @@ impl Running {
             http_urls: sockets.http_urls,
             checks_done: components.checks_done.clone(),
             _memory_monitor: memory_monitor,
+            #[cfg(feature = "traces")]
             exporter: None,
             metrics,
             pending_writes: components.metrics.events.proposals_pending.clone(),
@@ -187,6 +192,7 @@ impl Running {
 
     /// Starts the tasks that must not run beside consensus: the export of traces, and checks of the control group.
     fn spawn_on_metrics_thread(&mut self, components: &Components) {
+        #[cfg(feature = "traces")]
         if let Some(tracer) = &components.tracer {
             let (exporter, exporting) = Exporter::new(tracer.clone());
             self.metrics.spawn(exporting);

@@ -49,6 +49,7 @@ impl Running {
         let _ = timeout(ANSWER_TIME_MAX, self.ports.drained()).await;
         self.ports.close_connections().await;
         self.tasks.shutdown().await;
+        #[cfg(feature = "traces")]
         if let Some(exporter) = self.exporter.take() {
             tokio::select! {
                 biased;

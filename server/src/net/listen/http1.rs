@@ -14,8 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tracing::debug;
 
 use super::HTTP1_IDLE_TIME_MAX;
-use super::request::{Answer, Incoming};
-use super::websocket::{self, WebSocketCall};
+use super::request::{Answer, Incoming, WebSocketCall};
 use crate::limits::memory::{Charge, Use};
 
 /// Maximum size of the library's read buffer, and so of a request's head. This is the library's default.
@@ -60,18 +59,18 @@ pub(super) async fn serve<S: Answer>(
             (&mut connection).await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = &ended {
         debug!(%error, "client connection ended");
-        return;
     }
-    let Some(call) = upgrade.lock().take() else { return };
-    let received = {
-        let parts = connection.into_parts();
-        parts.read_buf.to_vec()
-    };
-    // The head of the request stays charged, since the call keeps it.
-    let charge = buffer.lock().charge.account().empty(Use::Buffer);
-    Box::pin(websocket::serve((reader, writer), &received, (service, charge), *call)).await;
+    #[cfg(feature = "gateway")]
+    if ended.is_ok() {
+        let Some(call) = upgrade.lock().take() else { return };
+        let received = connection.into_parts().read_buf.to_vec();
+        // The head of the request stays charged, since the call keeps it.
+        let charge = buffer.lock().charge.account().empty(Use::Buffer);
+        Box::pin(super::websocket::serve((reader, writer), &received, (service, charge), *call))
+            .await;
+    }
 }
 
 /// The estimated size of the library's read buffer, which grows with the longest head or body and does not shrink.

@@ -22,11 +22,12 @@ mod http2;
 mod opening;
 mod request;
 mod serve;
+#[cfg(feature = "gateway")]
 mod websocket;
 
+pub(crate) use request::WebSocketCall;
 pub(crate) use request::{Answer, Incoming};
 pub(crate) use serve::{ClientPort, ClientPortLimits};
-pub(crate) use websocket::WebSocketCall;
 
 /// Estimated memory of an idle connection, without and with TLS.
 const PLAIN_BYTES: u32 = 8 << 10;

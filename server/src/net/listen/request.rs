@@ -71,3 +71,13 @@ impl Body for Incoming {
         }
     }
 }
+
+/// The request that a WebSocket stands for.
+#[derive(Clone)]
+pub(crate) struct WebSocketCall {
+    pub(crate) request: Request<()>,
+    /// False if the body ends after the first message.
+    pub(crate) takes_many: bool,
+    /// Maximum size of a message of the client.
+    pub(crate) message_bytes_max: usize,
+}

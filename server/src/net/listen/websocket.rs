@@ -16,7 +16,6 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use http::Request;
 use http_body::Body;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc};
@@ -26,7 +25,7 @@ use tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
 use tungstenite::protocol::{Role, WebSocketConfig, WebSocketContext};
 use tungstenite::{Error, Message};
 
-use super::request::{Answer, Incoming};
+use super::request::{Answer, Incoming, WebSocketCall};
 use crate::limits::memory::Charge;
 
 /// Time limit for a message to arrive, as for a gRPC message.
@@ -46,16 +45,6 @@ const COPIES: usize = 3;
 
 /// Length of the header of a client's ping or pong.
 const CONTROL_HEADER_BYTES: usize = 6;
-
-/// The request that a WebSocket stands for.
-#[derive(Clone)]
-pub(crate) struct WebSocketCall {
-    pub(crate) request: Request<()>,
-    /// False if the body ends after the first message.
-    pub(crate) takes_many: bool,
-    /// Maximum size of a message of the client.
-    pub(crate) message_bytes_max: usize,
-}
 
 /// Serves the call until its response or the connection ends. `received` came after the handshake.
 pub(super) async fn serve<S: Answer>(

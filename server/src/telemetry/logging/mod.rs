@@ -10,13 +10,18 @@
 //! that find the queue full, and counts them. It knows nothing of logs, so other lines that must not stop the member can be
 //! written with it too.
 
+#[cfg(feature = "cli")]
 mod journal;
+#[cfg(feature = "cli")]
 mod lines;
+#[cfg(feature = "cli")]
 mod outputs;
 mod rotation;
+#[cfg(feature = "cli")]
 mod subscriber;
 mod writer;
 
 pub(crate) use rotation::LineFile;
+#[cfg(feature = "cli")]
 pub(crate) use subscriber::{dropped_lines, finish, start};
 pub(crate) use writer::{LineSink, LineWriter};

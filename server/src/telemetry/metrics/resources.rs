@@ -149,6 +149,7 @@ impl Process {
         self.virtual_bytes_max.set(read.virtual_bytes_max.map_or(2f64.powi(64), |max| max as f64));
         self.received_bytes.raise_to(read.received_bytes.unwrap_or_default());
         self.sent_bytes.raise_to(read.sent_bytes.unwrap_or_default());
+        #[cfg(feature = "cli")]
         self.log_lines_dropped.raise_to(logging::dropped_lines());
         let pairs = [
             (&self.resident_bytes, read.resident_bytes),

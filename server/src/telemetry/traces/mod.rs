@@ -16,6 +16,7 @@
 //! Spans are sent over OTLP once a second ([`export`]). A collector that does not keep up costs spans, never a request.
 //! A request that is not traced costs one comparison.
 
+#[cfg(feature = "traces")]
 mod export;
 mod messages;
 mod parent;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use crate::config::TraceOptions;
+#[cfg(feature = "traces")]
 pub(crate) use export::Exporter;
 use messages::Span;
 use parent::Parent;

@@ -13,8 +13,6 @@ use super::respond;
 use crate::api::grpc::{Context, ReplyBody};
 use crate::config::ConsoleAccess;
 
-/// The path of the page, and the folder of its other files.
-pub(super) const PREFIX: &str = "/console";
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 const WORDS: &str = include_str!("words.js");

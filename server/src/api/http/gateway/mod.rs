@@ -48,10 +48,7 @@ use responses::Responses;
 use routes::Route;
 use values::{Values, invalid, value_bytes_max};
 
-/// Beginning of all paths.
-pub(super) const PREFIX: &str = "/v3/";
-
-/// Answers a request below [`PREFIX`]. `path` is its path without extra slashes.
+/// Answers a request below `/v3/`. `path` is its path without extra slashes.
 pub(super) async fn answer<B>(
     service: &GrpcService,
     path: &str,

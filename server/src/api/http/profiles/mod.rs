@@ -26,8 +26,6 @@ use super::query::Query;
 use super::respond;
 use crate::api::grpc::{Context, ReplyBody};
 
-/// The path of the list, and the folder of the profiles.
-pub(super) const PREFIX: &str = "/debug/pprof";
 /// Content type of profiles, as Go programs send it.
 const FILE: &str = "application/octet-stream";
 

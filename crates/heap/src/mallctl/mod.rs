@@ -1,15 +1,18 @@
 //! Typed access to the allocator's values by name, through `mallctl`.
-#![expect(
-    unsafe_code,
-    reason = "the allocator is called through C, with types that it checks by their size only"
-)]
 
-use std::ffi::{CStr, CString, c_char, c_void};
+#[cfg(not(feature = "jemalloc"))]
+mod absent;
+#[cfg(feature = "jemalloc")]
+mod linked;
+
+use std::ffi::{CString, c_char};
 use std::path::Path;
 use std::ptr;
 
-use tikv_jemalloc_ctl::raw;
-use tikv_jemalloc_sys as sys;
+#[cfg(not(feature = "jemalloc"))]
+use self::absent::{read_plain, with_argument, write_plain};
+#[cfg(feature = "jemalloc")]
+use self::linked::{read_plain, with_argument, write_plain};
 
 /// The arena index that means all arenas.
 pub(crate) const ALL_ARENAS: usize = 4096;
@@ -75,24 +78,6 @@ impl Plain for u64 {}
 impl Plain for usize {}
 impl Plain for isize {}
 
-fn named(name: &str) -> CString {
-    CString::new(name).expect("names have no zero bytes")
-}
-
-fn failed(name: &str) -> impl Fn(tikv_jemalloc_ctl::Error) -> MallctlError {
-    move |error| MallctlError { name: name.to_owned(), reason: error.to_string() }
-}
-
-fn read_plain<T: Plain>(name: &str) -> Result<T, MallctlError> {
-    // SAFETY: every bit pattern is a number, and the allocator refuses a value of another size.
-    unsafe { raw::read::<T>(named(name).as_bytes_with_nul()) }.map_err(failed(name))
-}
-
-fn write_plain<T: Plain>(name: &str, value: T) -> Result<(), MallctlError> {
-    // SAFETY: only numbers are passed, the allocator refuses a value of another size, and its switches get 0 or 1.
-    unsafe { raw::write::<T>(named(name).as_bytes_with_nul(), value) }.map_err(failed(name))
-}
-
 pub(crate) fn read_switch(name: &str) -> Result<bool, MallctlError> {
     Ok(read_plain::<u8>(name)? != 0)
 }
@@ -147,17 +132,4 @@ pub(crate) fn dump_profile(path: &Path) -> Result<(), MallctlError> {
     })?;
     let mut text: *const c_char = path.as_ptr();
     with_argument("prof.dump", (&raw mut text).cast(), size_of::<*const c_char>())
-}
-
-fn with_argument(name: &str, argument: *mut c_void, bytes: usize) -> Result<(), MallctlError> {
-    let c_name: &CStr = &named(name);
-    // SAFETY: the name ends with a zero byte. The argument is null or points to `bytes` bytes that live until the call
-    // returns, and the allocator keeps none of them.
-    let code =
-        unsafe { sys::mallctl(c_name.as_ptr(), ptr::null_mut(), ptr::null_mut(), argument, bytes) };
-    if code == 0 {
-        return Ok(());
-    }
-    let reason = std::io::Error::from_raw_os_error(code).to_string();
-    Err(MallctlError { name: name.to_owned(), reason })
 }

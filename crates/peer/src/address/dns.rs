@@ -1,70 +1,28 @@
-//! The check that a member's certificate belongs to the address that it calls from.
-//!
-//! A host name belongs to an address if it resolves to it, or is one of its reverse names. Two resolvers are asked at
-//! once, and the first match decides:
-//!
-//! | resolver | strength |
-//! |---|---|
-//! | DNS and `/etc/hosts`, as in etcd | returns all reverse names; looks names up in parallel, without a thread for each |
-//! | the system's | also knows the names of mDNS and other name services, at which this member reaches its peers |
+//! Lookups of a certificate's names in DNS and `/etc/hosts`.
 
 use std::future::ready;
 use std::net::IpAddr;
-use std::time::Duration;
 
-use futures_util::future::{Either, select};
 use futures_util::{FutureExt, StreamExt, stream};
 use hickory_resolver::config::LookupIpStrategy;
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::RData;
 use hickory_resolver::{ResolverBuilder, TokioResolver};
-use kvorum_tls::{CertificateDer, HostNames, Refusal, check_address};
+use kvorum_tls::{CertificateDer, HostNames};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
-
-use crate::handshake::HANDSHAKE_TIME_MAX;
-
-/// Time limit for all lookups of one check. It ends before the handshake's, so that the reason is logged.
-const LOOKUP_TIME_MAX: Duration = Duration::from_millis(1500);
-const _: () = assert!(LOOKUP_TIME_MAX.as_millis() < HANDSHAKE_TIME_MAX.as_millis());
 
 /// Maximum number of lookups of one check that are in flight. Each takes a socket.
 const LOOKUPS_MAX: usize = 64;
 
-/// Checks that a certificate belongs to the address `from`.
-pub(crate) async fn check(certificate: &CertificateDer<'_>, from: IpAddr) -> Result<(), Refusal> {
-    let from = from.to_canonical();
-    let by_dns = async {
-        let names = HostNames::of(certificate);
-        if names.is_empty() {
-            return false;
-        }
-        // Making a resolver reads the system's files.
-        let Ok(Some(resolver)) = spawn_blocking(move || resolver(from)).await else { return false };
-        belongs(&resolver, &names, from).await
-    };
-    decide(check_address(certificate, from), by_dns, from).await
-}
-
-/// Waits for the first match. `by_system` is polled first: it needs no lookup if the certificate has the address itself.
-async fn decide(
-    by_system: impl Future<Output = Result<(), String>>,
-    by_dns: impl Future<Output = bool>,
-    from: IpAddr,
-) -> Result<(), Refusal> {
-    let either = async {
-        match select(Box::pin(by_system), Box::pin(by_dns)).await {
-            Either::Left((Ok(()), _)) | Either::Right((true, _)) => Ok(()),
-            Either::Left((Err(reason), by_dns)) => by_dns.await.then_some(()).ok_or(reason),
-            Either::Right((false, by_system)) => by_system.await,
-        }
-    };
-    match timeout(LOOKUP_TIME_MAX, either).await {
-        Ok(decided) => decided.map_err(Refusal::WrongName),
-        Err(_) => Err(Refusal::Other(format!(
-            "no name in its certificate was resolved to {from} within {LOOKUP_TIME_MAX:?}: check the names and DNS"
-        ))),
+/// True if a name in the certificate belongs to the address `from`.
+pub(super) async fn has_name_of(certificate: &CertificateDer<'_>, from: IpAddr) -> bool {
+    let names = HostNames::of(certificate);
+    if names.is_empty() {
+        return false;
     }
+    // Making a resolver reads the system's files.
+    let Ok(Some(resolver)) = spawn_blocking(move || resolver(from)).await else { return false };
+    belongs(&resolver, &names, from).await
 }
 
 /// Makes a resolver for one check, so that it has no stale answers: the name of a new member appears late. `None`: the
@@ -108,7 +66,6 @@ async fn belongs(resolver: &TokioResolver, names: &HostNames, from: IpAddr) -> b
 
 #[cfg(test)]
 mod tests {
-    use std::future::pending;
     use std::net::Ipv4Addr;
 
     use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
@@ -183,17 +140,5 @@ mod tests {
         let hanging: Vec<String> = (0..54).map(|number| format!("hangs{number}.test")).collect();
         let hosts: Vec<&str> = hanging.iter().map(String::as_str).chain(["member.test"]).collect();
         assert!(belongs_to_caller(&hosts).await);
-    }
-
-    #[tokio::test]
-    async fn either_resolver_admits_and_a_timeout_has_a_reason() {
-        let (from, denied) = (FROM.into(), || ready(Err("another name".to_owned())));
-        assert_eq!(decide(pending(), ready(true), from).await, Ok(()));
-        assert_eq!(decide(denied(), ready(true), from).await, Ok(()));
-        assert_eq!(decide(ready(Ok(())), pending(), from).await, Ok(()));
-        let wrong = Refusal::WrongName("another name".to_owned());
-        assert_eq!(decide(denied(), ready(false), from).await, Err(wrong));
-        let late = decide(denied(), pending(), from).await.unwrap_err();
-        assert!(late.is_worth_a_warning() && late.to_string().contains("DNS"), "{late}");
     }
 }
