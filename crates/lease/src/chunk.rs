@@ -88,6 +88,9 @@ impl Encoder {
         let mut bytes = Vec::with_capacity(HEAD_BYTES + these.len() * LEASE_BYTES);
         bytes.extend([FORMAT_VERSION, if self.is_done { LAST } else { MORE }]);
         for (id, lease) in these {
+            // The decoder would refuse the whole checkpoint, at a start that needs it.
+            let is_valid = lease.ttl >= 1 && (0..=lease.ttl).contains(&lease.remaining);
+            assert!(is_valid, "lease {id} is invalid: {lease:?}");
             bytes.extend(id.0.to_le_bytes());
             bytes.extend(lease.ttl.to_le_bytes());
             bytes.extend(lease.granted.to_le_bytes());

@@ -11,6 +11,7 @@ use crate::view::{Key, Lease, LeaseView};
 /// The leases as of the last applied log entry. Only the state machine changes the table.
 ///
 /// - A key is attached to at most one lease, and only to one that exists.
+/// - `of_key` and the keys of the view hold the same pairs of key and lease.
 /// - The same calls in the same order give equal tables.
 #[derive(Default)]
 pub struct Table {
@@ -71,9 +72,11 @@ impl Table {
         let mut revoked = Vec::with_capacity(keys.len());
         for key in keys {
             revoked.push(Bytes::copy_from_slice(&key));
-            self.of_key.remove(&key);
+            let of = self.of_key.remove(&key);
+            debug_assert_eq!(of, Some(id), "the two indexes disagree on the lease of {key:?}");
             self.view.keys.remove(&(id, key));
         }
+        self.check_key_count();
         Some(revoked)
     }
 
@@ -102,6 +105,7 @@ impl Table {
         };
         self.of_key.insert(key.clone(), id);
         self.view.keys.insert((id, key));
+        self.check_key_count();
     }
 
     /// Attaches many keys at once to a table without attached keys, when a store is opened. If a lease does not exist,
@@ -127,7 +131,9 @@ impl Table {
     /// Detaches a key from its lease, if it has one.
     pub fn detach(&mut self, key: &[u8]) {
         if let Some((key, id)) = self.of_key.remove_entry(key) {
+            debug_assert!(self.contains(id), "{key:?} was attached to the missing lease {id}");
             self.view.keys.remove(&(id, key));
+            self.check_key_count();
         }
     }
 
@@ -139,6 +145,10 @@ impl Table {
     /// True when any key is attached to a lease.
     pub fn has_keys(&self) -> bool {
         !self.of_key.is_empty()
+    }
+
+    fn check_key_count(&self) {
+        debug_assert_eq!(self.of_key.len(), self.view.keys.len(), "keys by name and by lease");
     }
 }
 

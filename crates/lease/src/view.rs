@@ -9,6 +9,8 @@ use kvorum_types::LeaseId;
 pub(crate) type Key = Arc<[u8]>;
 
 /// A granted lease.
+///
+/// - `ttl >= 1` and `0 <= remaining <= ttl`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Lease {
     /// The TTL in seconds, at least 1. The lease expires if it is not renewed within this time.

@@ -7,6 +7,7 @@ use kvorum_types::LeaseId;
 
 use super::promotion::Promotion;
 use super::{LeaseCounts, Nanos, Renewal};
+use crate::TTL_MAX;
 use crate::event::Event;
 use crate::view::{Lease, LeaseView};
 
@@ -15,10 +16,13 @@ const NEVER: Nanos = Nanos::MAX;
 
 const SECOND: Nanos = 1_000_000_000;
 
+const _: () = assert!(TTL_MAX.unsigned_abs() < NEVER / SECOND, "every TTL fits into a deadline");
+
 /// All deadlines and scheduled checkpoints.
 ///
 /// - `queue` contains the deadline of every known lease that is not `Ending`.
 /// - `checkpoints` contains the `checkpoint_at` of every lease that has one. A lease that is `Ending` has none.
+/// - A lease's `checkpoint_at` is before its deadline, and its deadline before [`NEVER`].
 /// - `latest` never decreases.
 #[derive(Debug)]
 pub(super) struct LeaderDeadlines {
@@ -135,6 +139,10 @@ impl LeaderDeadlines {
         if known.phase == Phase::Ending || known.deadline <= now {
             return Renewal::Ending;
         }
+        debug_assert!(
+            known.phase != Phase::ClearWanted || !self.to_clear.is_empty(),
+            "lease {id} waits for a clearing that is not queued: {known:?}"
+        );
         match known.phase {
             Phase::Running => {
                 known.deadline = after(now, seconds(lease.ttl));
@@ -160,6 +168,10 @@ impl LeaderDeadlines {
             && deadline <= now
             && let Some(mut known) = self.known.get(&id).copied()
         {
+            debug_assert!(
+                known.deadline == deadline && known.phase != Phase::Ending,
+                "lease {id} is queued for {deadline}: {known:?}"
+            );
             (known.phase, known.checkpoint_at) = (Phase::Ending, NEVER);
             self.place(id, known);
             due.push((id, known.granted));
@@ -306,6 +318,12 @@ impl LeaderDeadlines {
 
     /// Stores the state of a lease and updates all queues.
     fn place(&mut self, id: LeaseId, known: TrackedLease) {
+        let TrackedLease { deadline, checkpoint_at, phase, .. } = known;
+        debug_assert!(deadline < NEVER, "lease {id} never expires: {known:?}");
+        debug_assert!(
+            checkpoint_at == NEVER || (checkpoint_at < deadline && phase != Phase::Ending),
+            "lease {id} has a checkpoint after its end: {known:?}"
+        );
         self.unqueue(id);
         if known.phase == Phase::Ending {
             self.ending_count += 1;
@@ -316,11 +334,20 @@ impl LeaderDeadlines {
             self.checkpoints.insert((known.checkpoint_at, id));
         }
         self.known.insert(id, known);
+        self.check_counts();
     }
 
     fn forget(&mut self, id: LeaseId) {
         self.unqueue(id);
         self.known.remove(&id);
+        self.check_counts();
+    }
+
+    fn check_counts(&self) {
+        let (queued, ending) = (self.queue.len(), self.ending_count);
+        debug_assert_eq!(queued + ending, self.known.len(), "{queued} queued, {ending} ending");
+        let checkpoints = self.checkpoints.len();
+        debug_assert!(checkpoints <= queued, "{checkpoints} checkpoints for {queued} leases");
     }
 
     fn unqueue(&mut self, id: LeaseId) {
@@ -328,10 +355,12 @@ impl LeaderDeadlines {
         if known.phase == Phase::Ending {
             self.ending_count -= 1;
         } else {
-            self.queue.remove(&(known.deadline, id));
+            let was_queued = self.queue.remove(&(known.deadline, id));
+            debug_assert!(was_queued, "lease {id} had no deadline queued: {known:?}");
         }
         if known.checkpoint_at != NEVER {
-            self.checkpoints.remove(&(known.checkpoint_at, id));
+            let was_queued = self.checkpoints.remove(&(known.checkpoint_at, id));
+            debug_assert!(was_queued, "lease {id} had no checkpoint queued: {known:?}");
         }
     }
 }

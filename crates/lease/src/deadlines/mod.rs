@@ -75,7 +75,7 @@ impl Deadlines {
             Some(LeaderDeadlines::new(self.checkpoint_interval, view, now, extend));
     }
 
-    /// Scans up to `max` more leases. Returns true if there are more.
+    /// Scans up to `max` more leases, which must be at least 1. Returns true if there are more.
     pub fn promote_step(&mut self, max: usize) -> bool {
         self.leader_deadlines.as_mut().is_some_and(|leader_deadlines| leader_deadlines.scan(max))
     }

@@ -12,6 +12,7 @@ use crate::view::{Lease, LeaseView};
 ///
 /// - Every lease before `next` is known or revoked. A later one may be known already, if it was renewed or granted
 ///   since.
+/// - `revoked` holds no lease before `next`.
 #[derive(Debug)]
 pub(super) struct Promotion {
     /// The leases to scan. Emptied when the scan is complete.
@@ -38,6 +39,12 @@ impl Promotion {
     /// Returns the next leases, up to `max`, except those revoked in the meantime.
     pub(super) fn scan(&mut self, max: usize) -> Vec<(LeaseId, Lease)> {
         let Some(first) = self.next else { return Vec::new() };
+        debug_assert!(max > 0, "an empty step would end the scan at lease {first}");
+        debug_assert!(
+            self.revoked.keys().next().is_none_or(|id| *id >= first),
+            "the scan is at {first}, and has passed one of {:?}",
+            self.revoked
+        );
         let mut scanned: Vec<_> = self.view.iter_from(first).take(max).collect();
         self.next = match scanned.last() {
             Some((last, _)) if scanned.len() == max => last.0.checked_add(1).map(LeaseId),
