@@ -84,6 +84,11 @@ impl<'a> Encoder<'a> {
         } else {
             self.copy(indexes, variant, bytes_end)
         };
+        debug_assert_eq!(bytes.len(), bytes_end, "a chunk ends with its last revision");
+        debug_assert!(
+            revision_ends.is_sorted_by(|one, next| one.revision < next.revision),
+            "the revisions of a chunk do not ascend: {revision_ends:?}"
+        );
         Ok(Some(Chunk { bytes, revision_ends: revision_ends.into() }))
     }
 
@@ -186,6 +191,7 @@ fn encode(out: &mut Vec<u8>, change: &Change, before: Option<&Record>) {
     let more = kv_more_len(change);
     let event_bytes = event_len(change, before);
     out.reserve(nested_len(event_bytes));
+    let end = out.len() + nested_len(event_bytes);
     put_head(out, EVENTS_TAG, event_bytes);
     if change.is_tombstone {
         encode_key(TYPE_TAG, WireType::Varint, out);
@@ -201,6 +207,7 @@ fn encode(out: &mut Vec<u8>, change: &Change, before: Option<&Record>) {
         put_head(out, PREV_KV_TAG, before.bytes().len());
         out.extend_from_slice(before.bytes());
     }
+    debug_assert_eq!(out.len(), end, "the length of an event at revision {mod_revision}");
 }
 
 /// The size of an event without its field key and length.

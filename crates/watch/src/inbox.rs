@@ -5,6 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::request::Request;
 
 /// Pending requests in the order of arrival.
+///
+/// - `bytes` is the sum of the requests' weights.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     requests: VecDeque<Request>,
@@ -56,6 +58,7 @@ impl Inbox {
         let count = self.requests.len().min(count_max);
         let taken: Vec<Request> = self.requests.drain(..count).collect();
         self.bytes -= taken.iter().map(Request::weight).sum::<usize>();
+        self.check_bytes();
         if self.requests.is_empty() {
             self.clear();
         }
@@ -96,6 +99,7 @@ impl Inbox {
             _ => true,
         });
         self.bytes -= taken.len() * Request::Cancel(0).weight();
+        self.check_bytes();
         self.has_new_cancel = has_more;
         (taken, has_more)
     }
@@ -103,6 +107,11 @@ impl Inbox {
     /// Drops everything.
     pub fn clear(&mut self) {
         *self = Inbox::default();
+    }
+
+    fn check_bytes(&self) {
+        let (count, bytes) = (self.requests.len(), self.bytes);
+        debug_assert_eq!(count == 0, bytes == 0, "{count} requests weigh {bytes} bytes");
     }
 }
 

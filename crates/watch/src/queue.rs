@@ -62,6 +62,7 @@ pub(crate) struct QueuedEvents {
 
 const _: () =
     assert!(size_of::<Entry>() == size_of::<QueuedEvents>(), "an entry is as small as can be");
+const _: () = assert!(size_of::<Entry>() <= ENTRY_BYTES, "the limit counts all of an entry");
 
 impl Entry {
     fn weight(&self) -> usize {
@@ -112,6 +113,7 @@ impl Queue {
     /// Adds events and returns their number.
     pub fn push_events(&mut self, mut queued: QueuedEvents) -> usize {
         let count = queued.events_count();
+        debug_assert!(count > 0, "no events for watcher {} from {}", queued.watch_id, queued.from);
         queued.is_shared = match self.entries.back() {
             Some(Entry::Events(last)) => Arc::ptr_eq(&last.chunk, &queued.chunk),
             _ => false,
@@ -141,6 +143,11 @@ impl Queue {
             bytes += REPLY_BYTES + reply.events.encoded_len();
             replies.push(reply);
         }
+        let (count, left) = (self.entries.len(), self.bytes);
+        debug_assert!(
+            left >= count * ENTRY_BYTES && (count > 0 || left == 0),
+            "{count} entries weigh {left} bytes"
+        );
         if self.entries.is_empty() && self.entries.capacity() > 64 {
             // Release the memory after a burst, because idle streams should be small.
             self.entries = VecDeque::new();
@@ -238,6 +245,14 @@ impl QueuedEvents {
             .partition_point(|revision_end| revision_end.bytes_end - start <= room)
             .max(1);
         let Some(last) = revision_ends.get(fitting - 1) else { return 0 };
+        // The pages of a watcher's initial keys all have the same revision.
+        debug_assert!(
+            reply.revision <= last.revision,
+            "watcher {} gets revision {} after {}",
+            self.watch_id,
+            last.revision,
+            reply.revision
+        );
         let bytes: Bytes = self.chunk.bytes.slice(start..last.bytes_end);
         reply.events.append(bytes, last.count_end - count_start);
         reply.revision = last.revision;

@@ -76,6 +76,7 @@ impl Events {
 
     /// Adds a part that holds `count` events.
     pub(crate) fn append(&mut self, part: Bytes, count: usize) {
+        debug_assert_eq!(part.is_empty(), count == 0, "{count} events in {} bytes", part.len());
         self.count += count;
         self.bytes += part.len();
         if self.first.is_empty() {
@@ -102,6 +103,11 @@ impl Events {
             }
             append_last(&mut pieces, part.slice(start..start + bytes), count);
         }
+        debug_assert_eq!(
+            pieces.iter().map(Events::len).sum::<usize>(),
+            self.count,
+            "events in fragments of {bytes_max} bytes"
+        );
         pieces
     }
 

@@ -12,6 +12,8 @@ use kvorum_types::Revision;
 use crate::request::Filters;
 
 /// The changes of consecutive revisions, each of them complete.
+///
+/// - The changes ascend by revision, and none is after `last`.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub changes: Vec<Change>,
@@ -20,18 +22,29 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    fn new(changes: Vec<Change>, from: i64, last: i64) -> Run {
+        let revisions = || changes.iter().map(|change| change.revision);
+        debug_assert!(
+            revisions().is_sorted_by(|one, next| one < next)
+                && revisions().all(|revision| (from..=last).contains(&revision.main)),
+            "the run from {from} to {last} holds {:?}",
+            revisions().collect::<Vec<_>>()
+        );
+        Run { changes, last }
+    }
+
     /// Reads about `bytes_max` bytes of changes from revision `from` on, but at least one revision.
     pub fn read(view: &View, from: i64, bytes_max: usize) -> Result<Run, ReadError> {
         let mut read = view.changes(Revision::new(from, 0), bytes_max)?;
         let mut changes = std::mem::take(&mut read.changes);
         loop {
-            let Some(next) = read.next else { return Ok(Run { changes, last: view.revision() }) };
+            let Some(next) = read.next else { return Ok(Run::new(changes, from, view.revision())) };
             let is_cut = changes.last().is_some_and(|last| last.revision.main == next.main);
             let has_whole = changes.first().is_some_and(|first| first.revision.main < next.main);
             if !is_cut || has_whole {
                 // An incomplete revision is left for the next run.
                 changes.truncate(changes.partition_point(|c| c.revision.main < next.main));
-                return Ok(Run { changes, last: next.main - 1 });
+                return Ok(Run::new(changes, from, next.main - 1));
             }
             read = view.changes(next, bytes_max)?;
             changes.append(&mut read.changes);
@@ -43,6 +56,11 @@ impl Run {
         if let Some(first) = self.changes.get(place as usize) {
             self.last = first.revision.main - 1;
             self.changes.truncate(place as usize);
+            debug_assert!(
+                self.changes.last().is_some_and(|kept| kept.revision.main <= self.last),
+                "a cut at change {place} splits revision {} or leaves nothing",
+                self.last + 1
+            );
         }
     }
 }
@@ -55,6 +73,7 @@ pub(crate) struct ChangeIndexes(Vec<Range<u32>>);
 impl ChangeIndexes {
     /// Adds an index greater than all others.
     pub fn push(&mut self, place: u32) {
+        debug_assert!(self.0.last().is_none_or(|span| span.end <= place), "{place} after {self:?}");
         match self.0.last_mut() {
             Some(span) if span.end == place => span.end += 1,
             _ => self.0.push(place..place + 1),

@@ -17,7 +17,8 @@ impl<T> Slab<T> {
     /// Adds an item and returns its number.
     pub fn insert(&mut self, thing: T) -> u32 {
         if let Some(number) = self.free.pop() {
-            self.places[number as usize] = Some(thing);
+            let before = self.places[number as usize].replace(thing);
+            debug_assert!(before.is_none(), "number {number} was free and in use");
             return number;
         }
         let number = u32::try_from(self.places.len()).expect("limits are far below 2^32");

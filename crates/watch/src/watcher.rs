@@ -12,6 +12,7 @@ use crate::run::Variant;
 
 /// Approximate memory used by a watcher in addition to its keys.
 const WATCHER_BYTES: usize = 256;
+const _: () = assert!(size_of::<Watcher>() <= WATCHER_BYTES, "the limits count all of a watcher");
 
 /// Approximate memory of the id of a watcher that has ended.
 const KEPT_ID_BYTES: usize = 24;
@@ -19,8 +20,9 @@ const KEPT_ID_BYTES: usize = 24;
 /// One watcher.
 ///
 /// - Everything it wants below `next_revision` has been queued.
-/// - When synced, everything up to the hub's revision has been queued, whatever `next_revision` is. Otherwise
-///   `next_revision` is at most the hub's revision.
+/// - When synced, everything up to the hub's revision has been queued, whatever `next_revision` is.
+/// - When catching up, `next_revision` is at most the hub's revision.
+/// - `next_revision` never decreases.
 #[derive(Debug)]
 pub(crate) struct Watcher {
     pub stream: u32,
@@ -71,6 +73,9 @@ pub(crate) struct Listing {
 }
 
 /// The hub's state of a stream.
+///
+/// - `unsynced_count`, `blocked`, `early`, `progress` and `watchers_bytes` cover only watchers in `watchers`.
+/// - No id is both in `watchers` and in `ended`.
 #[derive(Debug)]
 pub(crate) struct StreamState {
     pub end: Arc<StreamShared>,
@@ -147,11 +152,22 @@ impl StreamState {
 
     /// Keeps the id of a watcher that a compaction ended. Of more than `count_max` the lowest becomes free.
     pub fn keep_id(&mut self, watch_id: i64, count_max: usize) {
+        debug_assert!(!self.has_id(watch_id), "watcher {watch_id} ends with its id in use");
         self.ended.insert(watch_id);
         if self.ended.len() > count_max {
             self.ended.pop_first();
         }
         self.update_meter();
+    }
+
+    /// True if there are no watchers, and nothing is counted or scheduled for any.
+    pub fn is_drained(&self) -> bool {
+        self.watchers.is_empty()
+            && self.blocked.is_empty()
+            && self.early.is_empty()
+            && self.progress.is_empty()
+            && self.progress_due.is_none()
+            && (self.unsynced_count, self.watchers_bytes) == (0, 0)
     }
 
     /// The memory of the watchers, and of the ids that are kept.

@@ -17,6 +17,7 @@ impl HubState {
     pub(super) fn catch_up(&mut self) -> Result<bool, BackendError> {
         let view = self.shared.reader.view();
         let Some(start) = self.catch_up_start(view.revision()) else { return Ok(false) };
+        debug_assert!(start.0 <= self.revision, "{start:?} catches up with {}", self.revision);
         if start.0 < view.compact_revision() {
             self.cancel_all_before(view.compact_revision());
             return Ok(true);

@@ -50,6 +50,9 @@ pub enum Step {
 ///
 /// - `revision` is the newest one whose changes synced watchers have received. It never decreases, not even when a
 ///   snapshot is installed.
+/// - Each watcher is in the list of its state, and in no other.
+/// - `watchers_bytes` is the sum of the watchers' weights, and at most [`Options::watchers_bytes_max`].
+/// - A resting hub has no watchers.
 pub(crate) struct HubState {
     shared: Arc<Shared>,
     follower: Follower,
@@ -125,6 +128,7 @@ impl HubState {
     /// See [`Hub::step`](crate::Hub::step).
     pub fn step(&mut self, now: Duration) -> Result<Step, BackendError> {
         self.now = self.now.max(now);
+        let revision_before = self.revision;
         let mut is_busy = self.take_requests();
         is_busy |= self.close_streams();
         is_busy |= self.send_newest()?;
@@ -134,6 +138,7 @@ impl HubState {
         is_busy |= self.send_initial_keys()?;
         self.answer_progress_requests();
         is_busy |= self.notify_due_watchers();
+        self.check_invariants(revision_before);
         self.wake_streams();
         self.publish_figures();
         if is_busy {
@@ -145,6 +150,26 @@ impl HubState {
         }
         let due = self.progress_due.first().map(|(due, _)| due.saturating_sub(self.now));
         Ok(Step::Wait(due))
+    }
+
+    /// Checks the invariants of this type at the end of a step.
+    fn check_invariants(&self, revision_before: i64) {
+        let (revision, count, bytes) = (self.revision, self.watchers.len(), self.watchers_bytes);
+        debug_assert!(revision >= revision_before, "revision {revision} after {revision_before}");
+        let by_state =
+            [self.synced_count, self.catching_up.len(), self.listing.len(), self.blocked_count];
+        debug_assert_eq!(by_state.iter().sum::<usize>(), count, "watchers by state: {by_state:?}");
+        debug_assert!(
+            (count == 0) == (bytes == 0) && bytes <= self.options().watchers_bytes_max,
+            "{count} watchers weigh {bytes} bytes"
+        );
+        debug_assert!(self.prev_kv_count <= count, "{} of {count} watchers", self.prev_kv_count);
+        debug_assert!(
+            (self.listing.len()..=count).contains(&self.listings.len()),
+            "{} listings for watchers by state {by_state:?}",
+            self.listings.len()
+        );
+        debug_assert!(!self.is_resting || count == 0, "the hub rests with {count} watchers");
     }
 
     fn options(&self) -> &Options {
@@ -182,12 +207,23 @@ impl HubState {
         match state {
             State::Synced { place } => {
                 self.synced_count -= 1;
+                debug_assert_eq!(
+                    self.ranges.entry(range).synced.get(place as usize),
+                    Some(&number),
+                    "synced watcher {place} of range {range}"
+                );
                 if let Some(moved) = self.ranges.remove_synced(range, place) {
                     self.watcher_mut(moved).state = State::Synced { place };
                 }
             }
-            State::CatchingUp => _ = self.catching_up.remove(&(next_revision, number)),
-            State::Listing => _ = self.listing.remove(&number),
+            State::CatchingUp => {
+                let was_listed = self.catching_up.remove(&(next_revision, number));
+                debug_assert!(was_listed, "watcher {number} was not listed at {next_revision}");
+            }
+            State::Listing => {
+                let was_listed = self.listing.remove(&number);
+                debug_assert!(was_listed, "watcher {number} was not listed for its initial keys");
+            }
             State::Blocked => {
                 self.blocked_count -= 1;
                 self.stream_mut(stream).blocked.remove(&number);
@@ -225,7 +261,8 @@ impl HubState {
 
     /// Blocks a watcher, which must have left its old state, until its stream has room.
     fn block(&mut self, number: u32, next_revision: i64) {
-        self.watcher_mut(number).next_revision = next_revision;
+        let before = std::mem::replace(&mut self.watcher_mut(number).next_revision, next_revision);
+        debug_assert!(before <= next_revision, "watcher {number}: {next_revision} after {before}");
         self.enter(number, State::Blocked);
     }
 
@@ -243,7 +280,8 @@ impl HubState {
         let stream = self.stream_mut(slot);
         stream.watchers_bytes -= bytes;
         stream.update_meter();
-        stream.watchers.remove(&watch_id);
+        let removed = stream.watchers.remove(&watch_id);
+        debug_assert_eq!(removed, Some(number), "the watcher with id {watch_id}");
         stream.early.remove(&(progress_revision, watch_id));
         if wants_progress {
             self.unsubscribe_from_progress(slot, watch_id);

@@ -15,6 +15,7 @@ use crate::watcher::{ProgressRequest, State, Watcher};
 
 /// Maximum random-like addition to the interval, in thousandths.
 const JITTER_MAX: u64 = 100;
+const _: () = assert!(!(JITTER_MAX + 1).is_multiple_of(37), "see `interval_of`");
 
 /// The result of checking a stream's progress request.
 enum Checked {
@@ -97,8 +98,18 @@ impl HubState {
         if revision < not_before {
             return Checked::Early(not_before);
         }
+        debug_assert!(
+            self.is_stream_synced(slot),
+            "progress to {revision} on unsynced stream {slot}"
+        );
         self.reply(slot, Reply { watch_id: NO_WATCHER, revision, ..Reply::default() });
         Checked::Settled
+    }
+
+    /// True if every watcher of a stream is synced. Looks at each one, so it is for assertions only.
+    fn is_stream_synced(&self, slot: u32) -> bool {
+        let mut numbers = self.streams.get(slot).into_iter().flat_map(|it| it.watchers.values());
+        numbers.all(|number| matches!(self.watcher(*number).state, State::Synced { .. }))
     }
 
     /// Adds a watcher that wants periodic progress notifications.
@@ -157,6 +168,7 @@ impl HubState {
         let next = self.now + self.interval_of(slot);
         self.progress_due.insert((next, slot));
         let stream = self.stream_mut(slot);
+        debug_assert_eq!(stream.progress_due, Some(due), "the next round of stream {slot}");
         stream.progress_due = Some(next);
         // A round that is still under way, because its client reads slowly, is not started again.
         if stream.round.is_none() {

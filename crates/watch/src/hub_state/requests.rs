@@ -219,6 +219,7 @@ impl HubState {
         self.prev_kv_count += usize::from(create.prev_kv);
         let revision = self.revision;
         let stream = self.stream_mut(slot);
+        debug_assert!(!stream.has_id(watch_id), "watch id {watch_id} is in use on stream {slot}");
         stream.watchers.insert(watch_id, number);
         stream.watchers_bytes += bytes;
         stream.update_meter();
@@ -281,6 +282,7 @@ impl HubState {
                     self.closing.pop_front();
                     self.drop_progress_request(slot);
                     if let Some(stream) = self.streams.remove(slot) {
+                        debug_assert!(stream.is_drained(), "a stream without watchers: {stream:?}");
                         stream.end.slot.store(NO_SLOT, Ordering::Relaxed);
                     }
                 }

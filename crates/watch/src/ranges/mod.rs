@@ -25,6 +25,8 @@ pub(crate) struct Ranges {
 }
 
 /// One range.
+///
+/// - `synced.len() <= watcher_count`, and a range without watchers has no entry.
 #[derive(Debug)]
 pub(crate) struct Entry {
     range: KeyRange,
@@ -72,12 +74,16 @@ impl Ranges {
     pub fn release(&mut self, number: u32) {
         let entry = self.entry_mut(number);
         entry.watcher_count -= 1;
+        debug_assert!(entry.synced.len() <= entry.watcher_count as usize, "released: {entry:?}");
         if entry.watcher_count > 0 {
             return;
         }
         let Some(Entry { range, .. }) = self.entries.remove(number) else { return };
         match &range.end {
-            RangeEnd::Point => _ = self.points.remove(&range.start),
+            RangeEnd::Point => {
+                let removed = self.points.remove(&range.start);
+                debug_assert_eq!(removed, Some(number), "the entry of {range:?}");
+            }
             end => self.tree.remove(&range.start, tree_end(end).map(Bytes::as_ref)),
         }
     }

@@ -169,7 +169,18 @@ impl RangeTree {
     fn set_last_of_all(&mut self, path: &[u32]) {
         for &at in path.iter().rev() {
             self.set_last(at);
+            debug_assert!(self.is_in_order(at), "out of order with a child: {:?}", self.node(at));
         }
+    }
+
+    /// True if a node's range lies between those of its children, and its priority is not below theirs.
+    fn is_in_order(&self, at: u32) -> bool {
+        let Node { left, right, priority, .. } = *self.node(at);
+        let fits = |child, order| {
+            child == NIL
+                || (self.order(child, at) == order && self.node(child).priority <= priority)
+        };
+        fits(left, Ordering::Less) && fits(right, Ordering::Greater)
     }
 
     fn set_last(&mut self, at: u32) {
