@@ -10,6 +10,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::error::ConnectionError;
+use crate::frame::{HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use crate::pings::{Due, Silence};
 use crate::service::{Service, Settings};
 use crate::session::{Session, Stage};
@@ -90,6 +91,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: Service> Connection<T, S> {
         }
         self.check_silence(cx)?;
         self.session.poll_streams();
+        self.session.check_invariants();
         // The streams may have used up the task's budget, and their responses must leave all the same.
         let writing = poll_fn(|cx| self.session.output.poll_write(&mut self.socket, cx));
         let is_written = pin!(unconstrained(writing)).poll(cx)?.is_ready();
@@ -130,6 +132,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: Service> Connection<T, S> {
             if was_handshake && self.session.stage != Stage::Handshake {
                 self.plan_check()?;
             }
+            debug_assert!(
+                received.len() < HEADER_BYTES + PAYLOAD_BYTES_MAX,
+                "{} unhandled bytes hold a whole frame",
+                received.len()
+            );
             self.incomplete = received.to_vec();
         }
         Ok(end)

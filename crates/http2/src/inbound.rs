@@ -13,6 +13,7 @@ use crate::request_body::{Aborted, Inbox, RequestBody};
 
 /// The client is given room in steps of at least this size.
 const UPDATE_BYTES_MIN: usize = 64 * 1024;
+const _: () = assert!(UPDATE_BYTES_MIN <= STREAM_WINDOW_BYTES as usize, "a stream would stall");
 
 /// A complete body of at most this length counts as read when its request starts.
 const WHOLE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
@@ -47,6 +48,13 @@ impl ReceiveWindow {
     /// Counts bytes as free, and tells the client once they are worth a frame.
     pub(crate) fn free(&mut self, bytes: usize, stream: u32, output: &mut Output) {
         self.freed_bytes += bytes;
+        debug_assert!(
+            self.open_bytes + self.freed_bytes <= self.size_bytes,
+            "stream {stream} has {} open and {} freed bytes of {}",
+            self.open_bytes,
+            self.freed_bytes,
+            self.size_bytes
+        );
         if self.freed_bytes >= UPDATE_BYTES_MIN
             && let Ok(bytes) = u32::try_from(self.freed_bytes)
         {
@@ -156,6 +164,7 @@ impl Inbound {
     pub(crate) fn take_freed(&mut self) -> usize {
         let read = self.inbox.as_ref().map_or(0, |inbox| inbox.lock().take_freed());
         let freed = read + std::mem::take(&mut self.freed_bytes);
+        debug_assert!(freed <= self.held_bytes, "{freed} bytes freed of {}", self.held_bytes);
         self.held_bytes -= freed;
         freed
     }

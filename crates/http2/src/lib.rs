@@ -86,5 +86,13 @@ pub const OUTPUT_BYTES_MAX: usize = 256 * 1024;
 /// Nothing is read while this many bytes are queued for the socket. Bodies alone never queue as many.
 pub const BACKLOG_BYTES_MAX: usize = 4 * OUTPUT_BYTES_MAX;
 
+// A body adds one frame of at most `OUTPUT_BYTES_MAX` to an output that is just below that limit.
+const _: () = assert!(2 * OUTPUT_BYTES_MAX + frame::HEADER_BYTES < BACKLOG_BYTES_MAX);
+// A turn that cannot read a whole frame makes no progress.
+const _: () = assert!(frame::HEADER_BYTES + frame::PAYLOAD_BYTES_MAX <= TURN_BYTES_MAX);
+// A client may fill the protocol's initial window before it has the server's settings.
+const _: () = assert!(frame::INITIAL_WINDOW_BYTES <= STREAM_WINDOW_BYTES);
+const _: () = assert!(CONNECTION_WINDOW_BYTES <= frame::U31_MAX);
+
 /// Time limit for sending the last frames of a connection, and for the client to close its side then.
 const FAREWELL_TIME_MAX: Duration = Duration::from_secs(1);

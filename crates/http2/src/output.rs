@@ -23,6 +23,8 @@ const SLICES_MAX: usize = 64;
 const IDLE_BYTES_MAX: usize = 16 * 1024;
 
 /// A queue of bytes: `pieces`, then `tail`.
+///
+/// - `pieces_bytes` is the sum of the lengths of `pieces`.
 #[derive(Default)]
 pub(crate) struct Output {
     pieces: VecDeque<Bytes>,
@@ -50,6 +52,7 @@ impl Output {
     }
 
     pub(crate) fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+        debug_assert!(payload.len() <= PAYLOAD_BYTES_MAX, "{} bytes of kind {kind}", payload.len());
         self.tail.extend_from_slice(&frame::header(kind, flags, stream, payload.len()));
         self.tail.extend_from_slice(payload);
     }
@@ -78,10 +81,12 @@ impl Output {
     }
 
     pub(crate) fn reset(&mut self, stream: u32, code: ErrorCode) {
+        debug_assert!(stream % 2 == 1, "{code:?} for stream {stream}, which is not a client's");
         self.frame(kind::RST_STREAM, 0, stream, &(code as u32).to_be_bytes());
     }
 
     pub(crate) fn window_update(&mut self, stream: u32, bytes: u32) {
+        debug_assert!((1..=frame::U31_MAX).contains(&bytes), "{bytes} more for stream {stream}");
         self.frame(kind::WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes());
     }
 
@@ -140,6 +145,7 @@ impl Output {
             }
             self.pieces.pop_front();
         }
+        debug_assert_eq!(self.pieces_bytes, 0, "bytes are counted without pieces");
         self.tail.advance(written);
     }
 }

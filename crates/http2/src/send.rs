@@ -220,6 +220,11 @@ impl Sender<'_> {
             sent_bytes += length;
             *stream_window -= length as i64;
             *self.window -= length as i64;
+            debug_assert!(
+                length > 0 && *stream_window >= 0 && *self.window >= 0,
+                "{length} bytes leave stream {id} a window of {stream_window}, of {} in all",
+                self.window
+            );
             if is_last {
                 return Polled::Ended;
             }

@@ -57,6 +57,10 @@ pub(crate) struct OpenBlock {
 }
 
 /// The state of a connection.
+///
+/// - `unstarted_count <= streams.count() <= streams_max`
+/// - `0 <= send_window <= U31_MAX`. Only the window of a stream can be negative.
+/// - Only open streams hold memory or bytes of `receive_window`.
 pub(crate) struct Session<S: Service> {
     pub(crate) service: S,
     pub(crate) stage: Stage,
@@ -126,6 +130,17 @@ impl<S: Service> Session<S> {
         self.unstarted_count == 0 && !self.output.has_backlog()
     }
 
+    /// Checks the invariants of this type, which hold whatever the client has sent.
+    pub(crate) fn check_invariants(&self) {
+        let (unstarted, open, max) = (self.unstarted_count, self.streams.count(), self.streams_max);
+        debug_assert!(unstarted <= open && open <= max, "{unstarted} unstarted, {open} of {max}");
+        let window = self.send_window;
+        debug_assert!((0..=U31_MAX.into()).contains(&window), "a send window of {window}");
+        let held = (self.streams.bytes(), self.receive_window.held_bytes());
+        debug_assert!(open > 0 || held == (0, 0), "memory and window without streams: {held:?}");
+        debug_assert!(self.resets.len() <= RESETS_MAX, "{} resets are kept", self.resets.len());
+    }
+
     /// Closes a stream, if it is open. That drops its handler or its response.
     pub(crate) fn close(&mut self, id: u32) {
         if let Some(stream) = self.streams.remove(id) {
@@ -160,6 +175,8 @@ impl<S: Service> Session<S> {
 
     /// Tells the client which streams are served, and serves no others.
     pub(crate) fn drain(&mut self) {
+        // A second GOAWAY frame could name a higher stream than the first (RFC 9113, section 6.8).
+        debug_assert!(!matches!(self.stage, Stage::Draining { .. }), "drained in {:?}", self.stage);
         self.output.go_away(self.last_stream, ErrorCode::NoError, "");
         self.stage = Stage::Draining { last_stream: self.last_stream };
     }

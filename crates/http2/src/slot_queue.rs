@@ -22,7 +22,8 @@ impl SlotQueue {
 
     pub(crate) fn pop(&mut self) -> Option<usize> {
         let slot = self.order.pop_front()?;
-        self.is_queued[slot] = false;
+        let was_queued = std::mem::take(&mut self.is_queued[slot]);
+        debug_assert!(was_queued, "slot {slot} was in the queue twice");
         Some(slot)
     }
 

@@ -91,7 +91,8 @@ impl<S: Service> Streams<S> {
         let previous = self.slots_by_id.insert(stream.id, slot);
         debug_assert!(previous.is_none(), "stream {} was opened twice", stream.id);
         self.bytes += stream.bytes;
-        self.slots[slot].stream = Some(stream);
+        let replaced = self.slots[slot].stream.replace(stream);
+        debug_assert_eq!(replaced.map(|stream| stream.id), None, "the stream in free slot {slot}");
         self.slots[slot].waker.get().wake_by_ref();
     }
 
@@ -126,5 +127,7 @@ impl<S: Service> Streams<S> {
             self.slots.shrink_to_fit();
             self.free = (0..IDLE_SLOTS_MAX).rev().collect();
         }
+        let (open, free) = (self.slots_by_id.len(), self.free.len());
+        debug_assert_eq!(open + free, self.slots.len(), "{open} open and {free} free slots");
     }
 }

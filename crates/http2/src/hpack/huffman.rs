@@ -33,6 +33,9 @@ struct Codes {
 const CODES: [Codes; BITS_MAX + 1] = codes();
 const BYTES: [u8; 256] = bytes();
 
+// The code is complete: only the last one of the longest length is left, for the end of a string.
+const _: () = assert!(CODES[BITS_MAX].first + CODES[BITS_MAX].count == (1 << BITS_MAX) - 1);
+
 const fn codes() -> [Codes; BITS_MAX + 1] {
     let mut codes = [Codes { first: 0, count: 0, offset: 0 }; BITS_MAX + 1];
     let (mut next, mut offset, mut bits) = (0, 0, 1);

@@ -96,6 +96,7 @@ impl Entry {
 
 /// The table of one connection.
 ///
+/// - `bytes` is the sum of the entries' sizes.
 /// - `bytes <= bytes_max <= TABLE_BYTES`
 pub(super) struct Table {
     /// The dynamic entries, newest first.
@@ -136,5 +137,11 @@ impl Table {
         {
             self.bytes -= oldest.bytes;
         }
+        let Table { bytes, bytes_max, .. } = *self;
+        debug_assert!(
+            bytes <= bytes_max && bytes_max <= TABLE_BYTES,
+            "{bytes} of {bytes_max} bytes"
+        );
+        debug_assert_eq!(self.entries.iter().map(|entry| entry.bytes).sum::<usize>(), bytes);
     }
 }
