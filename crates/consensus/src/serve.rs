@@ -128,6 +128,7 @@ async fn feed<E: Environment>(
     shared: &Arc<Shared<E>>,
     append: peer::AppendRequest,
 ) -> Result<Option<Appended<E::Runtime>>, CodecError> {
+    debug_assert!(shared.is_admitted(), "{} takes entries unadmitted", shared.settings.id);
     let mut request = codec::append_from_wire::<E::Runtime>(append)?;
     if !room::for_entries(shared, &mut request.entries).await {
         return Ok(None);
@@ -296,6 +297,7 @@ async fn answer_vote<E: Environment>(
     shared: &Shared<E>,
     request: peer::VoteRequest,
 ) -> Option<Body> {
+    debug_assert!(shared.is_admitted(), "{} votes unadmitted", shared.settings.id);
     let pre_vote = request.pre_vote;
     let request = codec::vote_request_from_wire::<E::Runtime>(request).ok()?;
     let response = if pre_vote {

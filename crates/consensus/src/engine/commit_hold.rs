@@ -40,6 +40,11 @@ impl<R: Runtime> CommitHold<R> {
     ) -> Option<Append<R>> {
         let held = self.held.take();
         let before = std::mem::replace(&mut self.last_commit, append.leader_commit);
+        debug_assert!(
+            held.is_none() || append.leader_commit >= before,
+            "commit index {:?} replaces {before:?}",
+            append.leader_commit
+        );
         let is_news = before.is_some() && append.leader_commit > before;
         if !append.entries.is_empty() || !is_news || !has_proposals() {
             return Some(append);

@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::RecvError;
 
 use super::voters::Voters;
-use crate::environment::Runtime;
+use crate::environment::{MESSAGE_BYTES_MAX, Runtime};
 use crate::errors::FatalError;
 use crate::messages::{
     Entry, LogId, Payload, TypeConfig, Vote, codec, log_id, position, vote_from_log, vote_to_log,
@@ -33,6 +33,7 @@ use crate::stop::Stop;
 
 /// Maximum bytes of entries in one read for a peer. A single longer entry is read whole.
 const PEER_READ_BYTES_MAX: usize = 1024 * 1024;
+const _: () = assert!(PEER_READ_BYTES_MAX < MESSAGE_BYTES_MAX, "a read is sent as one message");
 /// Maximum bytes of entries in one read for the applier.
 const APPLY_READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -42,6 +43,10 @@ pub(crate) type AppliedIndex = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 pub(crate) type PurgeLimit = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// Implements openraft's log storage.
+///
+/// - The term of the vote never decreases, and a term has one vote. Only the term's elected leader replaces it.
+/// - `committed <= last`, and a truncation keeps every committed entry.
+/// - `purged <= applied`
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: Log,
@@ -134,6 +139,17 @@ impl LogStore {
 enum Reading {
     Done(Vec<LogEntry>),
     Waiting(oneshot::Receiver<io::Result<Vec<LogEntry>>>),
+}
+
+/// Checks that the vote `new` may replace the saved one (Raft thesis 3.4).
+fn check_vote(saved: Option<kvorum_wal::Vote>, new: kvorum_wal::Vote) {
+    // The vote of term 0 is a placeholder from the bootstrap.
+    let Some(saved) = saved.filter(|saved| saved.term > 0) else { return };
+    assert!(saved.term <= new.term, "the term goes back from {saved:?} to {new:?}");
+    debug_assert!(
+        saved.term < new.term || saved.candidate == new.candidate || new.committed,
+        "a second vote in one term: {new:?} after {saved:?}"
+    );
 }
 
 fn reader_gone() -> io::Error {
@@ -260,6 +276,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        check_vote(self.log.vote(), vote_to_log(vote));
         self.voters.voted(vote);
         wait_for(&self.stop, |done| self.log.save_vote(vote_to_log(vote), done)).await?;
         self.voters.saved(vote);
@@ -268,6 +285,12 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
+            // An append that failed is not in the log. It has stopped the member, but not yet openraft.
+            debug_assert!(
+                self.log.last() >= Some(position(&committed)) || self.stop.is_stopped(),
+                "{committed} is committed, the log ends at {:?}",
+                self.log.last()
+            );
             self.log.set_committed(position(&committed));
         }
         Ok(())
@@ -313,6 +336,11 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let last = last.map(|last| last.index);
+        debug_assert!(
+            self.log.committed().map(|committed| committed.index) <= last,
+            "a truncation after {last:?} drops the committed entry {:?}",
+            self.log.committed()
+        );
         self.voters.log_replaced();
         wait_for(&self.stop, |done| self.log.truncate_after(last, done)).await
     }
@@ -330,6 +358,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             return Ok(());
         }
         let Some(limit) = (self.purge_limit)() else { return Ok(()) };
+        debug_assert!(Some(limit) <= (self.applied)(), "the purge limit {limit} is not applied");
         let index = upto.index.min(limit);
         if let Some(term) = self.log.term_at(index) {
             self.log.purge(Position::new(term, index));
@@ -351,6 +380,7 @@ impl EntryStream {
     fn take(&mut self, entries: Vec<LogEntry>) -> io::Result<()> {
         check_start(&entries, self.range.start)?;
         self.range.start += entries.len() as u64;
+        debug_assert!(self.range.start <= self.range.end, "read too far: {:?}", self.range);
         self.ready.extend(entries);
         Ok(())
     }

@@ -217,6 +217,9 @@ struct Pending {
 }
 
 /// One stream of appends to one follower.
+///
+/// - At most [`APPENDS_MAX`] appends are pending.
+/// - The entries of an append follow its previous entry without a gap.
 struct Session<'a, R: Runtime, T: Transport, S> {
     network: &'a mut Network<T>,
     /// The engine's appends. None once the stream has ended.
@@ -327,6 +330,16 @@ where
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         self.pending.push_back(Pending { id, prev, last });
+        debug_assert!(
+            self.pending.len() <= APPENDS_MAX,
+            "{} appends in flight",
+            self.pending.len()
+        );
+        debug_assert_eq!(
+            next_index(prev.as_ref()) + request.entries.len() as u64,
+            next_index(last.as_ref()),
+            "the entries from {prev:?} to {last:?} have a gap"
+        );
         *self.network.appends.get_mut() = Some(pipe);
         Ok(())
     }

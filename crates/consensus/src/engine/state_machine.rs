@@ -27,6 +27,7 @@ type EngineSnapshot = Snapshot<CommittedLeaderId<u64>, u64, Node, SnapshotData>;
 /// The engine's access to the applier and the checkpoints.
 ///
 /// - A snapshot is always a durable checkpoint. The log may be purged up to its index, never up to the applied index.
+/// - `applied` only advances, by entries and by snapshots.
 pub(crate) struct StateMachine {
     applier: ApplierHandle,
     checkpoints: Checkpoints,
@@ -72,6 +73,7 @@ impl StateMachine {
             }
         }
         self.applier.apply(entries).await?;
+        debug_assert!(self.applied < Some(last), "applied {last} after {:?}", self.applied);
         self.applied = Some(last);
         for respond in responders {
             respond();
@@ -171,6 +173,7 @@ impl<R: Runtime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         }
         self.voters.log_replaced();
         self.applier.install(checkpoint).await?;
+        debug_assert!(self.applied < meta.last_log_id, "installed {meta} after {:?}", self.applied);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         Ok(())

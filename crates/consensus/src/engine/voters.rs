@@ -124,6 +124,10 @@ impl Voters {
             only_me: self.is_only(membership),
         });
         let is_member_alone = stands.only_me && stands.position == position;
+        debug_assert!(
+            !is_member_alone || self.is_only(membership),
+            "the log and the engine disagree on the membership at {position}: {membership}"
+        );
         let is_applied = applied.term == term && applied.index >= position.index;
         let is_elected = newest.vote == Some((term, true));
         self.set_alone(is_member_alone && is_applied && is_elected);

@@ -69,6 +69,8 @@ impl RepeatLimit {
         let cause = if is_listed { cause } else { "" };
         let Some(logged) = by_cause.get_mut(cause) else {
             by_cause.insert(cause.to_owned(), Logged { at: now, suppressed: 0 });
+            // One more for the causes that are counted together.
+            debug_assert!(by_cause.len() <= CAUSES_MAX + 1, "{} causes", by_cause.len());
             return Some(0);
         };
         if now < logged.at + REPEAT_INTERVAL {

@@ -67,6 +67,8 @@ impl StepTimer {
 }
 
 /// All workers of a member, and the steps that were found late.
+///
+/// - No two workers have the same name.
 pub(crate) struct Watchdog {
     clock: Arc<Clock>,
     watched: Mutex<Vec<Watched>>,
@@ -96,7 +98,9 @@ impl Watchdog {
     pub(crate) fn watch(&self, worker: &'static str, on_hang: OnHang) -> Arc<StepTimer> {
         let timer = Arc::new(StepTimer { clock: self.clock.clone(), began: AtomicU64::new(0) });
         let watched = Watched { worker, timer: timer.clone(), on_hang, late: None };
-        self.watched.lock().push(watched);
+        let mut all = self.watched.lock();
+        assert!(all.iter().all(|other| other.worker != worker), "two workers are called {worker}");
+        all.push(watched);
         timer
     }
 

@@ -58,6 +58,7 @@ impl Worker {
 
     /// Records on `timer` when each step begins and ends.
     pub(crate) fn timed(self, timer: Arc<StepTimer>) -> Worker {
+        assert!(self.name.len() <= 15, "{} is too long for the name of a thread", self.name);
         Worker { timer: Some(timer), ..self }
     }
 

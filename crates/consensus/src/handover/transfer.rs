@@ -130,6 +130,7 @@ pub(crate) async fn start_transfer<E: Environment>(
     shared: &HealthContext<E>,
     to: MemberId,
 ) -> Result<(), TransferError> {
+    assert!(!shared.is_me(to), "member {to} transfers the leadership to itself");
     tracing::info!(%to, "transferring the leadership");
     let handed = shared.engine.trigger().transfer_leader(to.0).await;
     handed.map_err(|_| TransferError::Stopped)

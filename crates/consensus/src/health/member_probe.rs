@@ -29,6 +29,7 @@ pub(crate) async fn send<E: Environment>(
     asked: MemberId,
     request: peer::ProbeRequest,
 ) -> Option<peer::ProbeReply> {
+    debug_assert!(!shared.is_me(asked), "member {asked} probes itself");
     let peer = shared.peers.get(asked);
     let question = Body::ProbeRequest(peer::ProbeRequest { level: LEVEL, ..request });
     let asking = peer.control.call::<E::Runtime>(question);

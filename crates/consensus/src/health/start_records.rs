@@ -116,7 +116,15 @@ impl StartRecords {
     /// Writes the file. Blocks.
     fn save(&self) -> io::Result<()> {
         let records = self.known.lock().clone();
-        write_atomically(&*self.disk, &self.path, &[&encode(self.directory_id, &records)])?;
+        let bytes = encode(self.directory_id, &records);
+        // The next start would take a longer file for a damaged one.
+        assert!(
+            bytes.len() <= FILE_BYTES_MAX,
+            "{} records in {} bytes",
+            records.len(),
+            bytes.len()
+        );
+        write_atomically(&*self.disk, &self.path, &[&bytes])?;
         self.saved.send_replace(records);
         Ok(())
     }

@@ -92,6 +92,7 @@ impl LeaseDeadlines {
 
     /// Fills the job slot if it is free and a lease must be expired or checkpointed. True if it did.
     fn decide(&self, state: &mut State, term: u64) -> bool {
+        debug_assert_eq!(state.active_term, Some(term), "a decision by deadlines of another term");
         if !matches!(state.slot, Slot::Free) {
             return false;
         }
@@ -118,6 +119,7 @@ impl LeaseDeadlines {
         let view = self.reader.leases();
         let count = |id| view.keys(id).take(KEYS_PER_COMMAND).count();
         let kept = fitting(due.iter().map(|(id, _)| count(*id)), KEYS_PER_COMMAND);
+        debug_assert!(kept > 0 || due.is_empty(), "none of {} due leases expires", due.len());
         let rest = due.split_off(kept);
         state.deadlines.revoke_failed(&rest);
         due

@@ -29,7 +29,8 @@ impl LeaseDeadlines {
     /// Ends a job. The command was applied, has failed, or has an unknown outcome.
     fn finish(&self, job: &Job, outcome: Result<(), ProposeError>) {
         let mut state = self.state.lock();
-        state.slot = Slot::Free;
+        let slot = std::mem::replace(&mut state.slot, Slot::Free);
+        assert!(matches!(slot, Slot::UnderWay), "a job of term {} ends without its slot", job.term);
         if state.active_term == Some(job.term)
             && let Err(error) = outcome
         {

@@ -36,6 +36,7 @@ pub(crate) enum Renewed {
 /// The deadlines of all leases while this member leads.
 ///
 /// - The deadlines belong to the leader of term `active_term`, which has applied all entries of earlier leaders.
+/// - A job holds the slot from its decision until it has ended.
 pub(crate) struct LeaseDeadlines {
     pub(super) clock: Arc<Clock>,
     pub(super) reader: MachineReader,
@@ -144,6 +145,11 @@ impl LeaseDeadlines {
             let (view, now) = (self.reader.leases(), self.clock.now());
             for id in ids {
                 let renewal = state.deadlines.renew(*id, now, &view);
+                debug_assert_ne!(
+                    renewal,
+                    Renewal::Demoted,
+                    "no deadlines in the active term {term}"
+                );
                 to_clear |= renewal == Renewal::Checkpointed;
                 renewed.push(match renewal {
                     Renewal::Renewed { ttl } => Renewed::Ttl(ttl),

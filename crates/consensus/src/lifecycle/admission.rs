@@ -26,6 +26,7 @@ use crate::messages::{Membership, codec, membership};
 
 /// The first level whose members record starts.
 const RECORDING_LEVEL: u32 = 2;
+const _: () = assert!(RECORDING_LEVEL <= kvorum_machine::level::LEVEL);
 
 /// The peers that have answered a round, with their answers.
 pub(super) type Replies = Vec<(MemberId, peer::ProbeReply)>;

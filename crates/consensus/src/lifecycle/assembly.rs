@@ -271,6 +271,7 @@ pub(super) fn build_workers<E: Environment>(
         listener: Box::new(Clients {
             proposals: assembly.proposals.clone(),
             reads: assembly.reads.clone(),
+            log: parts.log.clone(),
         }),
         schedule: parts.schedule.clone(),
         policy: CheckpointPolicy {

@@ -95,6 +95,7 @@ async fn make_only_member(
     ];
     let position = entries.last().map(|entry| entry.position);
     write(startup, |done| log.append(entries, done)).await?;
+    assert_eq!(log.last(), position, "the log ends with the membership of the new cluster");
     Ok(position)
 }
 

@@ -209,10 +209,18 @@ async fn append<E: Environment>(
         }
         Step::Finish | Step::UpdateUrls(..) | Step::TransferLeadership => {}
     }
+    check_step(membership, &voters, step);
     let membership = Membership::new(vec![voters], nodes).map_err(|error| error.to_string())?;
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
     let appended = shared.engine.append_membership(membership, Payload::blank(), [unchanged]).await;
     appended.map(drop).map_err(|error| error.to_string())
+}
+
+/// Checks that every quorum of `voters` overlaps every quorum of the configuration before the step (Raft thesis 4.1).
+fn check_step(before: &Membership, voters: &BTreeSet<u64>, step: &Step) {
+    assert!(before.get_joint_config().len() <= 1, "{step:?} from the joint configuration {before}");
+    let changed_count = voters.symmetric_difference(&before.voter_ids().collect()).count();
+    assert!(changed_count <= 1 && !voters.is_empty(), "{step:?} turns {before} into {voters:?}");
 }
 
 /// Promotes learners that have kept up with the leader for an election timeout.

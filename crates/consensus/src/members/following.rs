@@ -18,6 +18,7 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The first level whose leaders give due votes.
 const DUE_VOTES_LEVEL: u32 = 2;
+const _: () = assert!(DUE_VOTES_LEVEL <= kvorum_machine::level::LEVEL);
 
 /// Waits until the configuration has followed a change that this member has applied, at `position` or before.
 pub(super) async fn wait<E: Environment>(

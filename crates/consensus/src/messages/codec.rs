@@ -176,7 +176,13 @@ pub(crate) fn encode_append<R: Runtime>(
         }
         put_varint_field(ENTRY_RAW_BYTES, sent.raw_bytes, &mut parts.head);
     }
-    parts.finish()
+    let parts = parts.finish();
+    debug_assert_eq!(
+        parts.iter().map(Bytes::len).sum::<usize>(),
+        varint_field_len(MESSAGE_ID, id) + message_field_len(MESSAGE_APPEND_REQUEST, len),
+        "the length of append {id}"
+    );
+    parts
 }
 
 pub(crate) fn append_from_wire<R: Runtime>(

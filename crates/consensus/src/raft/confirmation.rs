@@ -196,6 +196,7 @@ struct Answer {
 ///
 /// - Each peer has one outstanding request at most. A peer that was suspended has a single request to answer when it
 ///   resumes, however many rounds there were in the meantime.
+/// - A round never begins with a lower commit index than an earlier one, so reads do not go back in time.
 pub(crate) struct Rounds<E: Environment> {
     shared: Arc<RaftMember<E>>,
     answers: mpsc::Receiver<Answer>,
@@ -203,12 +204,21 @@ pub(crate) struct Rounds<E: Environment> {
     /// Peers with an outstanding request, from this round or an earlier one.
     unanswered: BTreeSet<MemberId>,
     round: u64,
+    /// The newest committed entry with which a round has begun.
+    committed: Option<Position>,
 }
 
 impl<E: Environment> Rounds<E> {
     pub(crate) fn new(shared: Arc<RaftMember<E>>) -> Rounds<E> {
         let (answers_tx, answers) = mpsc::channel(ANSWERS_MAX);
-        Rounds { shared, answers, answers_tx, unanswered: BTreeSet::new(), round: 0 }
+        Rounds {
+            shared,
+            answers,
+            answers_tx,
+            unanswered: BTreeSet::new(),
+            round: 0,
+            committed: None,
+        }
     }
 
     /// Runs a round and returns the newest entry that was committed when it began. None if this member does not lead,
@@ -217,6 +227,13 @@ impl<E: Environment> Rounds<E> {
         let start =
             self.shared.engine.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
         self.round += 1;
+        if let Some(committed) = start.committed {
+            let before = self.committed.replace(committed);
+            debug_assert!(
+                before.is_none_or(|before| before.index <= committed.index),
+                "a read at {committed} after one at {before:?}"
+            );
+        }
         let me = self.shared.settings.id;
         let own_term = self.shared.log.vote().map_or(0, |vote| vote.term);
         // True for members that have not voted for a later leader, false for those that have.
@@ -262,7 +279,8 @@ impl<E: Environment> Rounds<E> {
         confirmed_by_id: &mut BTreeMap<MemberId, bool>,
         to_ask: &mut BTreeSet<MemberId>,
     ) {
-        self.unanswered.remove(&answer.by);
+        let was_asked = self.unanswered.remove(&answer.by);
+        debug_assert!(was_asked, "two requests to {} were outstanding in term {term}", answer.by);
         match answer.voted_term {
             Some(voted_term) if answer.round == self.round => {
                 confirmed_by_id.insert(answer.by, voted_term <= term);

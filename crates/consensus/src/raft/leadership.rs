@@ -18,6 +18,8 @@ use crate::errors::{LeaseError, ProposeError};
 use crate::status::Leadership;
 
 /// The known state of the leadership.
+///
+/// - The published term never decreases.
 pub(crate) struct LeadershipTracker {
     clock: Arc<Clock>,
     /// Time of the leader's last message, in microseconds of the clock plus one; 0 if there was none.
@@ -82,6 +84,11 @@ impl LeadershipTracker {
     }
 
     pub(crate) fn publish(&self, leadership: Leadership) {
+        debug_assert!(
+            self.current().term <= leadership.term,
+            "{leadership:?} after {:?}",
+            self.current()
+        );
         self.published.send_if_modified(|published| {
             let changed = *published != leadership;
             *published = leadership;

@@ -26,7 +26,8 @@ pub(crate) struct Progress {
 
 /// The samples, each with its time.
 ///
-/// - All are of one term, in which this member leads. Times and indices ascend.
+/// - All are of one term, in which this member leads. Times ascend, and so do indices while it still leads.
+/// - There are at most two more than [`SAMPLES_MIN`].
 #[derive(Default)]
 struct Samples {
     term: u64,
@@ -49,6 +50,8 @@ impl Progress {
         while samples.last_indexes.get(1).is_some_and(|(at, _)| *at + kept <= now) {
             samples.last_indexes.pop_front();
         }
+        let count = samples.last_indexes.len();
+        debug_assert!(count <= SAMPLES_MIN as usize + 2, "{count} samples cover {kept:?}");
     }
 
     /// The last log index at the time `ago` before now, or when this member began to lead if that was later. None if

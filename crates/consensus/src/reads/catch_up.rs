@@ -78,6 +78,11 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ReadContext<E>>) {
         while shared.reads.applied_up_to(committed.index).await.is_err() {
             E::sleep(RETRY_DELAY).await;
         }
+        debug_assert!(
+            shared.reader.applied().is_some_and(|applied| applied.index >= committed.index),
+            "caught up with {committed} at {:?}",
+            shared.reader.applied()
+        );
         // The leader's id is published shortly after the leader answers. Many clients ask for it first, so wait for it
         // too.
         let _ = shared.leadership.watch().wait_for(|known| known.leader.is_some()).await;

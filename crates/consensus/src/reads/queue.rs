@@ -40,7 +40,8 @@ enum Waiter {
 
 /// The reads that wait on this member.
 ///
-/// - `applied` is one more than the newest index applied and published; 0 while nothing is.
+/// - `applied` is one more than the newest index applied and published; 0 while nothing is. It only grows.
+/// - `count` is the number of reads that wait, are confirmed, or take part in a round. It is at most [`READS_MAX`].
 pub(crate) struct Reads {
     clock: Arc<Clock>,
     queue: Mutex<Queue>,
@@ -69,6 +70,17 @@ impl Queue {
         }
         self.count += 1;
         Ok(())
+    }
+
+    /// Checks `count` against the reads in this queue and `taken_count` others that the caller holds.
+    fn check_count(&self, taken_count: usize) {
+        let queued = || self.waiting.len() + self.confirmed.values().map(Vec::len).sum::<usize>();
+        debug_assert!(
+            (queued() + taken_count..=READS_MAX).contains(&self.count),
+            "{} reads are counted, {} queued and {taken_count} taken",
+            self.count,
+            queued()
+        );
     }
 }
 
@@ -133,6 +145,7 @@ impl Reads {
                 .extend(waiting.extract_if(.., |read| matches!(read.waiter, Waiter::Follower(_))));
             queue.count -= refused.len();
         }
+        queue.check_count(waiting.len());
         queue.called = !waiting.is_empty();
         drop(queue);
         drop(refused);
@@ -183,13 +196,15 @@ impl Reads {
             .partition::<Vec<_>, _>(|read| matches!(read.waiter, Waiter::Client(_)));
         queue.count -= count - here.len();
         queue.waiting.splice(..0, here);
+        queue.check_count(0);
         drop(queue);
         drop(followers);
     }
 
     /// Serves the reads that waited for an index up to `index`, which has been applied and published.
     pub(crate) fn applied(&self, index: u64) {
-        self.applied.fetch_max(index + 1, Ordering::AcqRel);
+        let next = self.applied.fetch_max(index + 1, Ordering::AcqRel);
+        debug_assert!(next <= index, "entry {index} is applied, but {next} was next");
         let mut queue = self.queue.lock();
         if queue.confirmed.is_empty() {
             return;
@@ -214,6 +229,7 @@ impl Reads {
         }
         queue.confirmed.retain(|_, reads| !reads.is_empty());
         queue.count -= unconfirmed.len() + unapplied.len();
+        queue.check_count(0);
         drop(queue);
         serve(unconfirmed, Err(ReadBarrierError::Timeout));
         serve(unapplied, Err(ReadBarrierError::TimeoutApplying));

@@ -97,7 +97,11 @@ impl ApplierHandle {
         let (done, finished) = oneshot::channel();
         {
             let mut jobs = self.jobs.lock();
-            assert!(jobs.len() < JOBS_MAX, "openraft submits one job at a time");
+            assert!(
+                jobs.len() < JOBS_MAX,
+                "{} jobs wait: openraft submits one at a time",
+                jobs.len()
+            );
             jobs.push_back(job(done));
         }
         self.bell.ring();
@@ -151,6 +155,8 @@ impl CheckpointPolicy {
 }
 
 /// The worker. See the module documentation.
+///
+/// - The listener learns of an entry or a snapshot only after its state is published.
 pub(crate) struct Applier {
     pub(crate) machine: Machine,
     pub(crate) reader: MachineReader,
@@ -232,6 +238,7 @@ impl Applier {
         }
         self.machine.publish();
         let Some(last) = self.machine.applied() else { return Ok(()) };
+        debug_assert_eq!(self.reader.applied(), Some(last), "an entry is answered unpublished");
         self.listener.applied(Applied {
             outcomes,
             newer_term: newer_term(before, last),
@@ -279,6 +286,7 @@ impl Applier {
     }
 
     fn note_installed(&mut self, end: Position) {
+        debug_assert_eq!(self.reader.applied(), Some(end), "a snapshot is reported unpublished");
         self.schedule.installed();
         self.policy.begin(self.reader.store().sizes().in_use_bytes);
         self.listener.installed(end);

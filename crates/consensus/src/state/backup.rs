@@ -487,6 +487,12 @@ impl SpaceReservation {
 
     fn record_written(&mut self, written_bytes: u64) {
         let missing_bytes = self.bytes.saturating_sub(written_bytes);
+        debug_assert!(
+            missing_bytes <= self.missing_bytes,
+            "a backup shrank to {written_bytes} bytes, with {} of {} missing before",
+            self.missing_bytes,
+            self.bytes
+        );
         if self.is_reserved {
             *self.reserved.lock() -= self.missing_bytes - missing_bytes;
         }

@@ -80,6 +80,8 @@ impl Transfers {
 }
 
 /// Takes requests for checkpoints from the applier, and reports finished ones to openraft.
+///
+/// - One checkpoint is requested or running at a time.
 pub(crate) struct Schedule {
     checkpoints: Checkpoints,
     state: Mutex<State>,
@@ -172,7 +174,9 @@ impl Schedule {
 
     /// Marks the running checkpoint as ended. Later calls of `hurry` apply to the next one.
     fn end(&self) {
-        *self.state.lock() = State { next: Next::Idle, is_hurried: false };
+        let idle = State { next: Next::Idle, is_hurried: false };
+        let ended = std::mem::replace(&mut *self.state.lock(), idle);
+        assert!(matches!(ended.next, Next::UnderWay), "a checkpoint ends that was not running");
     }
 
     pub(crate) fn latest(&self) -> Option<CheckpointInfo> {

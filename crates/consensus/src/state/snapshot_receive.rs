@@ -20,6 +20,7 @@ use crate::messages::{codec, compression};
 
 /// The interval at which a busy receiver sends acknowledgements.
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
+const _: () = assert!(2 * ACK_INTERVAL.as_millis() < super::snapshot_send::SILENCE_MAX.as_millis());
 
 /// The disk space that a snapshot needs until the store that it replaces is gone, in halves of the snapshot's length:
 /// its own file, and a new store that is a quarter longer, with some to spare.
@@ -31,6 +32,9 @@ pub(crate) struct Incoming {
     partial: Option<PartialSnapshot>,
 }
 
+/// The chunks of a snapshot that were checked and written.
+///
+/// - Until the last chunk has come, `receiver` holds whole chunks, and at most `bytes`.
 struct PartialSnapshot {
     position: Position,
     bytes: u64,
@@ -50,7 +54,13 @@ pub(crate) async fn receive_checkpoint<R: Runtime>(
     let position = Position::new(header.term, header.index);
     let mut partial = incoming.resume(position, header.bytes, left_bytes, transfers).await?;
     loop {
-        let next_number = partial.receiver.received_bytes() / CHUNK_BYTES as u64;
+        let received_bytes = partial.receiver.received_bytes();
+        debug_assert!(
+            received_bytes.is_multiple_of(CHUNK_BYTES as u64) && received_bytes <= partial.bytes,
+            "a snapshot of {} bytes resumes at {received_bytes}",
+            partial.bytes
+        );
+        let next_number = received_bytes / CHUNK_BYTES as u64;
         let ack = peer::SnapshotAck { next_number, ..peer::SnapshotAck::default() };
         let received = async {
             tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await?;

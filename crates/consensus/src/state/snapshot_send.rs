@@ -30,11 +30,12 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use super::applier::ApplierHandle;
 use super::checkpoints::{SnapshotData, Transfers};
 use super::min_rate::{MinRate, RateMeter};
-use crate::environment::{Environment, PipeRx, PipeTx, Runtime, Rx, Tx};
+use crate::environment::{Environment, MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime, Rx, Tx};
 use crate::messages::{Node, Vote, codec, compression};
 
 /// The size of every chunk but the last.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
+const _: () = assert!(CHUNK_BYTES < MESSAGE_BYTES_MAX, "a chunk is sent as one message");
 /// The most chunks that are sent before the receiver acknowledges them.
 const CHUNKS_AHEAD_MAX: u64 = 8;
 /// The longest silence of the other side before the transfer is given up.

@@ -84,6 +84,13 @@ fn put_batch<'a>(
         put_number(COMMAND_KIND, kind_number(kind), into);
         put_number(COMMAND_FORMAT, u64::from(COMMAND_FORMAT_VERSION), into);
         let (user, auth_revision) = sender.fields();
+        debug_assert!(
+            framed_len(BATCH_COMMANDS, command_len(command))
+                <= request.len() + user.len() + COMMAND_OVERHEAD_BYTES,
+            "{kind:?} of {} bytes takes {}",
+            request.len(),
+            command_len(command)
+        );
         if !user.is_empty() {
             put_len(COMMAND_USER, user.len(), into);
             into.put_slice(user.as_bytes());

@@ -37,7 +37,7 @@ use self::encode::{encode_sent, merge};
 use self::queue::{
     Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Queue, Request, Taken, Waiter,
 };
-use crate::environment::{Clock, Runtime, random};
+use crate::environment::{Clock, MESSAGE_BYTES_MAX, Runtime, random};
 use crate::errors::ProposeError;
 use crate::settings::Limits;
 use crate::writes::milestones::MilestoneRecorder;
@@ -51,6 +51,7 @@ pub use self::sender::Sender;
 const SLOTS: usize = 2;
 /// The largest entry in bytes. A single longer request is sent in an entry of its own.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
+const _: () = assert!(ENTRY_BYTES_MAX < MESSAGE_BYTES_MAX, "an entry is sent as one message");
 /// The most requests in one batch.
 const ENTRY_REQUESTS_MAX: usize = 1024;
 /// The delay before a batch that a leader refused is sent again, unless the leadership changes first.
@@ -254,6 +255,13 @@ impl Proposals {
             let taken = self.queue.lock().take(self.clock.now(), term, as_leader)?;
             let cut = self.make_entry(taken, term, as_leader);
             if !cut.entry.is_empty() {
+                // The leader's reply to a forwarded entry is recorded for one batch.
+                let Parts { own, forwarded } = &cut.parts;
+                debug_assert!(
+                    as_leader || (own.len() == 1 && forwarded.is_empty()),
+                    "a follower sends batches {own:?} and {} forwarded ones",
+                    forwarded.len()
+                );
                 return Some(cut);
             }
             // Everything taken was meant for the leader of another term.

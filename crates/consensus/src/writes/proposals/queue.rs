@@ -97,6 +97,7 @@ pub(super) enum BatchState {
 /// - `requests` and `bytes` count the unanswered requests, both waiting and sent.
 /// - At most [`SLOTS`] of this member's entries are in flight at a time, not counting those whose outcome became
 ///   unknown.
+/// - `to_send` counts the batches to be sent again. None of them was appended.
 pub(super) struct Queue {
     limits: Limits,
     requests: usize,
@@ -264,6 +265,9 @@ impl Queue {
             self.called = false;
             return None;
         }
+        if cfg!(debug_assertions) {
+            self.check_counts();
+        }
         let mut room = ENTRY_BYTES_MAX;
         let again = self.take_again(&mut room, term, as_leader);
         let fresh = if again.is_empty() { self.take_fresh(&mut room) } else { None };
@@ -277,6 +281,22 @@ impl Queue {
         }
         self.slots_taken += 1;
         Some(taken)
+    }
+
+    /// Recounts the queue. Valid only while the proposer holds no requests that it has taken.
+    fn check_counts(&self) {
+        let batches = || self.batches.values();
+        let unsent = self.waiting.iter().chain(self.leaders.iter().map(|own| &own.request));
+        let sent = batches().flat_map(|batch| batch.waiters.iter().flatten());
+        let waiters = unsent.map(|request| &request.waiter).chain(sent);
+        let counted = waiters.fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.bytes));
+        debug_assert_eq!((self.requests, self.bytes), counted, "unanswered requests and bytes");
+        let to_send = batches().filter(|batch| batch.state == BatchState::ToSend).count();
+        debug_assert_eq!(self.to_send, to_send, "batches to send again");
+        let forwarded: usize = self.followers.iter().map(|it| it.entry.len()).sum();
+        debug_assert_eq!(self.followers_bytes, forwarded, "bytes of forwarded entries");
+        let held = batches().filter(|batch| batch.holds_slot).count();
+        debug_assert!(held <= self.slots_taken, "{held} batches hold {} slots", self.slots_taken);
     }
 
     fn take_again(&mut self, room: &mut usize, term: u64, as_leader: bool) -> Vec<(u64, Bytes)> {
@@ -380,7 +400,8 @@ impl Queue {
 
     /// Adds a batch that is about to be sent for the first time.
     pub(super) fn insert(&mut self, sequence: u64, batch: Batch) {
-        self.batches.insert(sequence, batch);
+        let replaced = self.batches.insert(sequence, batch);
+        debug_assert!(replaced.is_none(), "two batches have the sequence {sequence}");
     }
 
     /// Marks a batch to be sent again, because it is known not to be in the log. A request of this leader's own fails
@@ -390,6 +411,7 @@ impl Queue {
         if batch.state == BatchState::ToSend {
             return;
         }
+        debug_assert_eq!(batch.position, None, "batch {sequence} would be appended twice");
         if batch.is_leaders {
             return self.fail(sequence, &ProposeError::NotLeader, answers);
         }
