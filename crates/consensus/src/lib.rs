@@ -1,34 +1,149 @@
-//! One member of the Raft group: openraft driven over the write-ahead log, the state machine and a transport, with
-//! proposals, linearizable reads, snapshots and leadership.
+//! One member of a Raft cluster: it replicates writes through a log, and applies them to the state machine in order.
+//! This crate must never know the server's clients or their protocol: it takes requests as bytes and returns outcomes.
 //!
-//! This crate must never know what a client of the server is: it takes requests as bytes and gives back outcomes.
+//! # Model
 //!
-//! # Parts
+//! Raft keeps the same log on several members. One of them, the **leader**, appends entries. The **followers** copy
+//! them. A **term** is a numbered period with one leader at most. The **position** of an entry is its term and its
+//! index.
 //!
-//! Each folder has one way in, its `mod.rs`, and uses only what stands below it here:
+//! A **quorum** is a majority of the voters: two of three, three of five. A **learner** gets the log too, but has no
+//! vote. Once a quorum has synced an entry of the leader's term, that entry and all before it are **committed**. Every
+//! member **applies** the committed entries in order, so all reach the same state.
+//!
+//! ```text
+//!   | only in a checkpoint | applied | committed, not applied yet | not committed: may be truncated |
+//!                          ^         ^                            ^                                 ^
+//!                       purged    applied                     committed                           last
+//! ```
+//!
+//! The [openraft] library decides elections, replication and commitment; the code calls it the *engine*. This crate
+//! gives it a log ([`kvorum_wal`]), a state machine ([`kvorum_machine`]) and a network ([`Transport`]). It adds
+//! batching, forwarding, reads, lease expiry, and checks for lost disks. The server uses all of it through [`Member`].
+//!
+//! openraft and all tasks run on the runtime that [`Member::start`] is called on. After the start they never touch a
+//! file. Each blocking job is a [`Worker`], a step function that the server runs on a thread of its own. Runtime,
+//! transport, disk and clock are given from outside, so a simulation can run a whole cluster in one thread.
+//!
+//! # A write
+//!
+//! 1. [`Member::propose_for`] queues the request. A full queue refuses it at once ([`Limits`]).
+//! 2. The proposer task encodes the waiting requests as one **batch**. No timer delays it. A follower forwards the
+//!    batch to the leader, and names the leader's term.
+//! 3. The leader merges the waiting batches into one entry, reserves log space for it, and hands it to openraft.
+//! 4. The leader syncs the entry and sends it to the followers at the same time. Each syncs it before it acknowledges.
+//! 5. A quorum has the entry: it is committed. The followers learn that from a later append or heartbeat.
+//! 6. Every member applies the entry and publishes the new state. The member that took the request then answers it.
+//!
+//! A batch is sent again only if it is certain that it was not appended. So a write is applied at most once. After
+//! [`ProposeError::LeaderChanged`] it never will be applied. After a timeout the outcome is unknown.
+//!
+//! # A read
+//!
+//! A member's state may be stale. Even a leader may have been replaced without knowing it. So a linearizable read first
+//! waits in [`Member::read_barrier`]. This is Raft's ReadIndex (Raft thesis 6.4):
+//!
+//! 1. The leader notes its commit index. It must have committed an entry of its own term.
+//! 2. A quorum confirms that it has not voted in a later term. One such round serves all reads that waited at its
+//!    start.
+//! 3. The member waits until it has applied that index. Then the caller reads [`Member::reader`].
+//!
+//! A follower asks the leader for the index. Its request carries its vote, so with three voters the leader asks nobody
+//! else. The only member of a cluster skips the round. Reads write nothing to the log, and trust no clock.
+//!
+//! # An election
+//!
+//! 1. A follower hears no leader for an election timeout, and then for a further random time.
+//! 2. It asks the voters whether they would elect it (pre-vote, on by default). So an isolated member raises no term.
+//! 3. It starts the next term, votes for itself, and asks for votes. A voter grants one vote in a term, and only to a
+//!    candidate whose log is at least as up to date as its own. It syncs the vote before it answers.
+//! 4. With the votes of a quorum it leads, and appends a blank entry. Committing that commits all entries before it.
+//! 5. A follower whose log conflicts with the leader's truncates the conflicting end.
+//!
+//! A leader that no quorum has confirmed for an election timeout reports that there is no leader ([`Leadership`]). A
+//! leader transfers the leadership on request, and when its disk stalls or is full.
+//!
+//! Raft assumes that a member never forgets a vote or an entry. So a starting member asks its peers before it votes,
+//! and stops if they know that its disk was wiped or restored from an older copy. To **bootstrap** a cluster, the
+//! initial members write the same first entry, which lists them, and then elect a leader.
+//!
+//! # A snapshot
+//!
+//! Each member writes its state to a **checkpoint** file whenever the log has grown enough. It then **purges** old
+//! entries. It keeps the log back to the second newest checkpoint, in case the newest is damaged, and some more for
+//! slow followers. A follower that needs a purged entry gets a checkpoint as a **snapshot**:
+//!
+//! 1. The leader sends the file in chunks. A broken transfer resumes where it stopped.
+//! 2. The follower verifies the file, and waits until openraft has nothing left to sync or apply.
+//! 3. It replaces its state, and replication resumes after the snapshot's position.
+//!
+//! A starting member that cannot rebuild its state from its checkpoints and its log fetches a snapshot from any peer.
+//!
+//! # A membership change
+//!
+//! There are two lists. The *members* are replicated state, which clients see. The *Raft configuration* decides the
+//! quorum.
+//!
+//! 1. [`Member::change_members`] takes the change to the leader. Under the strict rules, the leader refuses a change
+//!    that puts the quorum at risk.
+//! 2. The change is committed and applied like a write. That changes the members.
+//! 3. The leader changes the configuration to match, by one voter at most in each entry (Raft thesis 4.1). A new member
+//!    enters the configuration as a learner. If its vote makes the quorum larger, it gets the vote only when it has
+//!    caught up.
+//! 4. The caller is answered once the change counts for the quorum. It need not wait for such a late vote.
+//!
+//! A new leader compares the two lists again, so it finishes what the last one began. A removed member runs until its
+//! vote is no longer needed. For disaster recovery after a lost quorum, [`Settings::force_new_cluster`] makes one
+//! member the only one.
+//!
+//! # Invariants
+//!
+//! - `purged <= applied <= committed <= last`. Entries that are committed are never truncated.
+//! - The term and the applied index of a running member never decrease.
+//! - A vote is synced before it counts. An entry is synced before it is acknowledged.
+//! - A state is published before any write or read that waits for it is answered.
+//! - A snapshot is always a durable checkpoint.
+//! - Any quorum before a change of the configuration shares a voter with any quorum after it.
+//! - Only the leader measures lease deadlines. Its decision to expire a lease counts only in an entry of its own term.
+//! - A failed sync, or a panic in openraft or a worker, stops the member ([`FatalError`]). It acknowledges nothing
+//!   after that.
+//!
+//! Assertions check this member's own bookkeeping; most of them only in builds with debug assertions. A message or a
+//! file that cannot be decoded is an error, not a failed assertion.
+//!
+//! # Not done here
+//!
+//! - No sharding: there is one Raft group, and every member holds all data.
+//! - No leader leases for reads, and no retry of a write whose outcome is unknown.
+//! - No defence against a member that lies. Messages are checked for their form only.
+//! - No sockets, TLS or threads: the transport and the server have those. The state machine gives commands their
+//!   meaning.
+//!
+//! # Reading order
+//!
+//! Begin with `member`, the interface. Follow a write through `writes`, `engine` and `state`, and a read through
+//! `reads` and `raft`. Then read `snapshots`, `members` and `leases`, and `lifecycle` last. Each module uses only those
+//! below it here:
 //!
 //! ```text
 //! member                  the interface for the server
-//! lifecycle               start, recovery, and the tasks that connect all parts
-//! offers     serve        connections for members that cannot connect to this one; requests from other members
-//! shared                  what all parts work with, in one place
-//! leases     members      keep-alives and expiry; changes of the members
-//! writes     reads        clients' writes, until openraft has them; linearizable reads, and catching up after a start
-//! handover                transfers of the leadership
-//! health                  probes between members: who answers, whose disk is full or an older copy
-//! snapshots               installing snapshots, and how much of the log is kept
-//! raft                    this member in its group: the leader, who confirms it, and how far the others are
-//! engine                  openraft's storage and network, and what it reports
-//! state      peers        the workers of the state machine; the connections to other members
-//! messages                the types of entries, votes and members, and their encoding
-//! environment             runtime, connections, clock and workers
+//! lifecycle               start, bootstrap, recovery, and the tasks that connect all modules
+//! offers     serve        connections for peers that cannot connect to this member; requests from peers
+//! shared                  the contexts of all modules
+//! leases     members      keep-alives and expiry; membership changes
+//! writes     reads        batching and forwarding; read barriers, and catching up after a start
+//! handover                leadership transfers
+//! health                  probes between members: who responds, whose disk is full or an older copy
+//! snapshots               installing snapshots, and purging the log
+//! raft                    the current leader, its confirmation by a quorum, and the followers' progress
+//! engine                  openraft's storage and network, and its metrics
+//! state      peers        the applier, checkpoints and backups; connections to peers
+//! messages                entries, votes and configurations, and their encoding
+//! environment             runtime, transport, clock and workers
 //! ```
 //!
-//! A part with tasks has a context, which holds what they work with. It dereferences to the context of a part below, so a
-//! task reaches what is under it and nothing above.
-//!
-//! openraft and all asynchronous code run on one runtime, the one that [`Member::start`] is called on, and never touch
-//! a file there. Blocking work is done by [`Worker`]s; the embedding program runs each of them on a thread of its own.
+//! A module with tasks has a context that holds their shared state. It dereferences to the context of a module below,
+//! so a task cannot reach what is above it.
 
 mod errors;
 mod member;
