@@ -82,7 +82,9 @@ pub fn tell(
 
 /// The command that repeats a run.
 pub fn command(plan: &Plan) -> String {
-    let program = "cargo run --release -p kvorum-simulation --bin kvorum-sim";
+    // A debug assertion that has failed would not fail again in a release build.
+    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+    let program = format!("cargo run{profile} -p kvorum-simulation --bin kvorum-sim");
     let is_whole = plan.cut == Plan::draw(plan.seed).cut;
     let cut = if is_whole { String::new() } else { format!(" {}", plan.cut) };
     let seed = plan.seed;
