@@ -154,7 +154,7 @@ pub enum Error {
     #[error("election: no leader")]
     NobodyElected,
     /// The transaction conflicted with other writers in every attempt.
-    #[error("transaction gave up after {attempts} attempts: its keys kept changing")]
+    #[error("transaction aborted after {attempts} attempts: its keys kept changing")]
     TooManyConflicts {
         /// Number of attempts.
         attempts: u32,

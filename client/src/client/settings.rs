@@ -19,7 +19,7 @@ impl Client {
     /// Creates a client for the configured endpoints, without connecting to them. Fails if there are no endpoints or if
     /// one is malformed.
     ///
-    /// `https` endpoints must have a certificate that an authority of the system has signed; see [`Client::with_tls`].
+    /// `https` endpoints must have a certificate that a CA of the system has signed; see [`Client::with_tls`].
     pub fn new(config: Config) -> Result<Client, Error> {
         Client::connecting(config, None)
     }

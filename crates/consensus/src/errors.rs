@@ -30,7 +30,7 @@ pub enum StartError {
     #[error("invalid settings: {0}")]
     Settings(&'static str),
     /// The consensus engine refused the log's content.
-    #[error("the consensus engine cannot start: {0}")]
+    #[error("Raft cannot start: {0}")]
     Engine(String),
     /// This member was removed from the cluster.
     #[error("{REMOVED}")]
@@ -41,7 +41,7 @@ pub enum StartError {
 fn log_advice(error: &kvorum_wal::OpenError) -> &'static str {
     match error {
         kvorum_wal::OpenError::Corrupt { .. } | kvorum_wal::OpenError::BadIdentity { .. } => {
-            ". Acknowledged writes may be missing on this disk, so this member must not go on: check the disk, and \
+            ". Acknowledged writes may be missing on this disk, so this member must not continue: check the disk, and \
              replace the member (`kvorumctl member remove`, an empty data directory, `kvorumctl member add`). If it is \
              the only one, restore a backup; `kvorum snapshot salvage DATA_DIR FILE` makes one of what is left"
         }
@@ -178,7 +178,7 @@ pub enum FatalError {
     #[error("a checkpoint failed: {0}")]
     Checkpoint(Arc<machine::CheckpointError>),
     /// The consensus engine stopped.
-    #[error("the consensus engine stopped: {0}")]
+    #[error("Raft stopped: {0}")]
     Engine(String),
     /// One of the member's workers panicked.
     #[error("the worker `{worker}` panicked")]
@@ -205,7 +205,7 @@ pub enum FatalError {
     /// Another member knows of newer data of this member than its disk holds: the disk was restored from an older copy.
     #[error(
         "the data directory is an older copy: member {peer} has seen more of this member than its disk holds ({what}). \
-         It cannot go on, since others count on what it has forgotten. Run `kvorumctl member remove {id}`, delete the \
+         It cannot continue, since others count on what it has forgotten. Run `kvorumctl member remove {id}`, delete the \
          data directory, run `kvorumctl member add NAME --peer-urls=URLS`, and start the member with \
          --initial-cluster-state=existing. If no majority is left to do that, start the member with the newest data \
          with --force-new-cluster first"

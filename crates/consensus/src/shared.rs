@@ -49,11 +49,11 @@ impl<E: Environment> Shared<E> {
         match E::timeout(ENGINE_END_TIME_MAX, self.engine.shutdown()).await {
             Ok(Ok(())) => self.note_engines_end(),
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the consensus engine failed while it stopped: the shutdown goes on");
+                tracing::warn!(%error, "Raft failed while it stopped: the shutdown continues");
             }
             // The engine waits for a vote to become durable. No other part of the member depends on it any more.
             Err(_) => tracing::warn!(
-                "the consensus engine still waits for the disk: the shutdown goes on without it; check the disk"
+                "Raft still waits for the disk: the shutdown continues without it; check the disk"
             ),
         }
         self.peers.close().await;

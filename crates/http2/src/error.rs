@@ -54,6 +54,6 @@ pub enum ConnectionError {
     #[error(transparent)]
     Violation(#[from] Violation),
     /// The client did not send its settings, or did not answer a ping, in time.
-    #[error("the client is silent")]
+    #[error("the client is unresponsive")]
     Silent,
 }

@@ -59,7 +59,7 @@ pub enum FatalError {
     },
     /// The cluster now uses commands that this version does not know.
     #[error(
-        "the cluster uses level {level} from entry {position} on: this member needs kvorum {first_version} or newer"
+        "the cluster uses cluster version {level} from entry {position} on: this member needs kvorum {first_version} or newer"
     )]
     UnknownLevel {
         /// The position of the entry.

@@ -106,7 +106,7 @@ pub enum RejectedState {
     #[error("the store cannot be used: {0}")]
     State(#[from] StateError),
     /// The small state in the store belongs to another log index than the store.
-    #[error("the store is at index {store}, but its small state is at another one")]
+    #[error("the store is at index {store}, but its metadata is at another one")]
     OtherIndex {
         /// The index the store has applied.
         store: u64,

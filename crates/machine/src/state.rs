@@ -58,16 +58,16 @@ pub(crate) struct State {
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     /// The bytes cannot be decoded.
-    #[error("the small state cannot be decoded: {0}")]
+    #[error("the metadata cannot be decoded: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// The state was written by a newer version.
-    #[error("the small state has format version {found}, known is {FORMAT_VERSION}")]
+    #[error("the metadata has format version {found}, known is {FORMAT_VERSION}")]
     UnknownFormatVersion {
         /// The version found.
         found: u32,
     },
     /// The state belongs to a cluster that uses commands which this version does not know.
-    #[error("the state is at level {level}: it needs kvorum {first_version} or newer")]
+    #[error("the state is at cluster version {level}: it needs kvorum {first_version} or newer")]
     UnknownLevel {
         /// The level.
         level: u32,

@@ -38,7 +38,7 @@ pub enum BackendError {
     },
     /// The disk is full. All data flushed before is intact, and the backend can be written again after a
     /// [reopen](crate::Backend::reopen).
-    #[error("store backend has no room to {doing}: {source}")]
+    #[error("store backend has no free space to {doing}: {source}")]
     NoRoom {
         /// The operation that failed.
         doing: &'static str,

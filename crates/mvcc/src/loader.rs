@@ -89,7 +89,7 @@ impl Loader {
     pub fn add(&mut self, block: &Block) -> Result<(), BackendError> {
         let info = *block.info();
         if info.span_start < self.span_end() || info.span_end > self.next_change {
-            return Err(BackendError::corrupt(format!("block out of place: {info:?}")));
+            return Err(BackendError::corrupt(format!("block out of order: {info:?}")));
         }
         if !self.serials.insert(info.serial) {
             return Err(BackendError::corrupt(format!("two blocks of serial {}", info.serial)));

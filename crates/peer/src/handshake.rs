@@ -97,7 +97,7 @@ pub(crate) enum HandshakeError {
     #[error("refused by member {by}: {}", reason(*refusal))]
     RefusedBy { by: MemberId, refusal: peer::Refusal },
     /// The address belongs to another member.
-    #[error("reached member {found} of cluster {found_cluster}, wanted {wanted}")]
+    #[error("reached member {found} of cluster {found_cluster}, expected {wanted}")]
     WrongCallee { wanted: MemberId, found: MemberId, found_cluster: ClusterId },
 }
 
@@ -128,11 +128,11 @@ pub(crate) fn reason(refusal: peer::Refusal) -> &'static str {
         peer::Refusal::Unspecified => "no reason given",
         peer::Refusal::ProtocolVersion => "it speaks another version of the peer protocol",
         peer::Refusal::WrongCluster => "it belongs to another cluster",
-        peer::Refusal::WrongMember => "it wanted another member",
+        peer::Refusal::WrongMember => "it expected another member",
         peer::Refusal::Removed => "it has been removed from the cluster",
         peer::Refusal::OldIncarnation => "a newer start of it has been seen",
         peer::Refusal::TooManyConnections => "too many connections",
-        peer::Refusal::UnknownLane => "it asked for an unknown lane",
+        peer::Refusal::UnknownLane => "it asked for an unknown channel",
     }
 }
 

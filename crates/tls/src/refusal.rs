@@ -72,7 +72,7 @@ impl Refusal {
             CertificateError::NotValidForNameContext { expected, presented } => {
                 let names =
                     if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") };
-                Refusal::WrongName(format!("wanted {}, it is for {names}", expected.to_str()))
+                Refusal::WrongName(format!("expected {}, it is for {names}", expected.to_str()))
             }
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
                 Refusal::WrongUsage
@@ -95,7 +95,7 @@ impl fmt::Display for Refusal {
             Refusal::PlainServer => f.write_str("it does not speak TLS, use http in its URL"),
             Refusal::NoCertificate => f.write_str("it has shown no certificate"),
             Refusal::UnknownAuthority => {
-                f.write_str("its certificate is not signed by a trusted authority")
+                f.write_str("its certificate is not signed by a trusted CA")
             }
             Refusal::Expired => f.write_str("its certificate has expired"),
             Refusal::NotValidYet => f.write_str("its certificate is not valid yet"),

@@ -20,7 +20,7 @@ impl KeyPair {
     }
 }
 
-/// The names that the other side's certificate must have, besides being signed by a trusted authority.
+/// The names that the other side's certificate must have, besides being signed by a trusted CA.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub enum Allowed {
     /// Any name.

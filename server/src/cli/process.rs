@@ -51,7 +51,7 @@ pub(crate) fn raise_descriptor_limit() {
             %error,
             current = limit.current,
             wanted,
-            "cannot raise the limit on open files, going on with the current one; raise it with ulimit -n or \
+            "cannot raise the limit on open files, keeping the current one; raise it with ulimit -n or \
              LimitNOFILE"
         );
     }

@@ -296,8 +296,8 @@ fn log_change(is_full: bool, check: Option<&DiskCheck>) {
             available_bytes,
             needed_bytes = check.map(|check| check.needed_bytes),
             resumes_at_bytes,
-            "disk is full: this member keeps its vote and serves reads, leadership moves away, and writes go on while \
-             a majority of the voters has space; free or add space on this disk, the member then recovers by itself"
+            "disk is full: this member keeps its vote and serves reads, leadership moves away, and writes continue while a \
+             quorum has space; free or add space on this disk, the member then recovers by itself"
         );
     } else {
         info!(

@@ -142,7 +142,7 @@ fn refresh(tls: &Arc<Tls>) {
             );
         }
         Refreshed::Failed(error) => {
-            warn!(%error, "certificate files have changed and cannot be used, going on with those from before");
+            warn!(%error, "certificate files have changed and cannot be used, keeping the previous ones");
         }
     }
 }

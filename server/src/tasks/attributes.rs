@@ -83,7 +83,7 @@ fn warn_unpublished(
             %member,
             %error,
             suppressed,
-            "cannot publish this member's name and client URLs, retrying; check that a majority of the members is up"
+            "cannot publish this member's name and client URLs, retrying; check that the cluster has quorum"
         );
     }
 }

@@ -107,7 +107,7 @@ async fn warn_if_unreachable(client: Client) {
 fn advice(error: &str) -> &'static str {
     let known = [
         ("(tls: certificate required)", "; set --cert and --key"),
-        ("certificate is not signed by a trusted authority", "; set --cacert to its authority"),
+        ("certificate is not signed by a trusted CA", "; set --cacert to its CA"),
         ("without an answer", "; a peer URL does not answer clients"),
     ];
     known.into_iter().find(|(part, _)| error.contains(part)).map_or("", |(_, advice)| advice)

@@ -174,7 +174,7 @@ fn append_replies<Rx: PipeRx>(from: MemberId, rx: Rx, warnings: Arc<RepeatLimit>
                 tracing::warn!(
                     peer = %from,
                     suppressed,
-                    "cannot decode a peer's reply to an append: closing the connection, the engine retries"
+                    "cannot decode a peer's reply to an append: closing the connection, Raft retries"
                 );
             }
             return None;
@@ -494,7 +494,7 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
                         %error,
                         peer = %self.to,
                         suppressed,
-                        "cannot send a snapshot to this follower: the engine retries; check that it runs and has disk \
+                        "cannot send a snapshot to this follower: Raft retries; check that it runs and has disk \
                          space"
                     );
                 }

@@ -148,7 +148,7 @@ pub(crate) fn check_majority<E: Environment>(shared: &HealthContext<E>) {
              work; free or add disk space on these members, and writes resume by themselves"
         );
     } else {
-        tracing::info!("a majority of the voters has free disk space again: accepting all writes");
+        tracing::info!("a quorum has free disk space again: accepting all writes");
     }
 }
 

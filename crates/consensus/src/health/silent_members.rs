@@ -89,8 +89,8 @@ fn log<E: Environment>(shared: &HealthContext<E>, change: &Change) {
             urls,
             ?silence,
             suppressed,
-            "a member does not answer: check that it runs and can be reached at its URLs; the cluster goes on while a \
-             majority of the voters answers"
+            "a member does not answer: check that it runs and can be reached at its URLs; the cluster continues while a quorum \
+             answers"
         );
     }
 }

@@ -32,7 +32,7 @@ impl LeadershipLog {
         if let Some(leader) = leadership.leader {
             if let Some(since) = self.outage_since.take() {
                 let lasted = now.saturating_sub(since);
-                tracing::info!(%leader, ?lasted, "a majority of the voters answers again: accepting writes");
+                tracing::info!(%leader, ?lasted, "a quorum answers again: accepting writes");
             }
             return;
         }
@@ -48,8 +48,8 @@ impl LeadershipLog {
         tracing::warn!(
             silent = silent.join(", "),
             voters = voters.len(),
-            "lost contact with the majority of the voters: writes and linearizable reads fail, serializable reads go \
-             on. Start the silent members or repair the network to them; if they are lost for good, start one member \
+            "lost quorum: writes and linearizable reads fail, serializable reads continue. \
+             Start the unresponsive members or repair the network to them; if they are lost for good, start one member \
              with --force-new-cluster"
         );
     }

@@ -67,7 +67,7 @@ pub enum BackupError {
     TooManyRequests,
     /// The disk has too little free space for a file of the backup.
     #[error(
-        "no room for a backup: it takes up to {needed} bytes and leaves {left} free, the disk has {available}"
+        "not enough free disk space for a backup: it takes up to {needed} bytes and leaves {left} free, the disk has {available}"
     )]
     NoRoom {
         /// Bytes still to be written.
@@ -78,11 +78,11 @@ pub enum BackupError {
         available: u64,
     },
     /// The disk got full, and the backup was dropped to free space.
-    #[error("the backup was given up: the disk has no room left")]
+    #[error("backup aborted: not enough free disk space")]
     Aborted,
     /// The client read the backup too slowly.
     #[error(
-        "the backup was given up: less than {} bytes a second were read for {} s",
+        "backup aborted: less than {} bytes a second were read for {} s",
         rate.bytes_per_second,
         rate.window.as_secs_f32()
     )]
@@ -556,7 +556,7 @@ mod tests {
         let reservation = || SpaceReservation::new(800, 100, reserved.clone());
         let mut first = reservation();
         let refused = first.check(1_099).unwrap_err().to_string();
-        let text = "no room for a backup: it takes up to 1000 bytes and leaves 100 free, the disk has 1099";
+        let text = "not enough free disk space for a backup: it takes up to 1000 bytes and leaves 100 free, the disk has 1099";
         assert_eq!(refused, text);
         first.check(1_100).unwrap();
         let mut second = reservation();

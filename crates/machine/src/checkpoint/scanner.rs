@@ -90,7 +90,7 @@ impl<'a> Scanner<'a> {
         let state = State::decode(&header.state)
             .map_err(|source| CheckpointError::State { path: path.to_owned(), source })?;
         if state.applied != Some(header.position) {
-            return Err(scanner.corrupt("the small state belongs to another log position"));
+            return Err(scanner.corrupt("the metadata belongs to another log position"));
         }
         Ok((scanner, header, state))
     }
@@ -103,7 +103,7 @@ impl<'a> Scanner<'a> {
             return Err(self.corrupt("this is not a checkpoint"));
         }
         if fixed.state_bytes > STATE_BYTES_MAX {
-            return Err(self.corrupt("the small state is too long"));
+            return Err(self.corrupt("the metadata is too long"));
         }
         let state = self.read(fixed.state_bytes)?;
         let crc = self.crc;

@@ -23,7 +23,7 @@ pub(crate) struct Fault {
 /// A rule that a certificate breaks. The text continues a sentence that begins with the certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {
-    #[error("is not signed by a trusted authority")]
+    #[error("is not signed by a trusted CA")]
     UnknownIssuer,
     #[error("is malformed: {0}")]
     Malformed(Malformed),

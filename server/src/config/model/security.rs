@@ -268,7 +268,7 @@ fn port_warnings(urls: &[ServerUrl], port: &PortSecurity, flags: &PortFlags) -> 
     }
     if tls.client_auth && tls.trusted_ca.is_none() {
         warnings.push(format!(
-            "--{} without --{}: every certificate is accepted that an authority of the system has signed",
+            "--{} without --{}: every certificate is accepted that a CA of the system has signed",
             flags.client_auth, flags.trusted_ca
         ));
     }

@@ -199,7 +199,7 @@ fn a_url_that_stays_open_is_a_warning() {
             "http://localhost:2379 is served without TLS although --cert-file is set",
             "http://localhost:2379 is open to everybody although --client-cert-auth is set",
             "--auto-tls has no effect: --cert-file is set",
-            "--client-cert-auth without --trusted-ca-file: every certificate is accepted that an authority of the \
+            "--client-cert-auth without --trusted-ca-file: every certificate is accepted that a CA of the \
              system has signed",
         ]
     );

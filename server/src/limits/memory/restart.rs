@@ -52,13 +52,13 @@ pub(crate) fn restart_if_wanted(
     let Some(conf) = conf else { return Restarted { warnings } };
     if variable(GUARD).is_some() {
         warnings.push(format!(
-            "{CONF_VARIABLE} still lacks {conf} after a restart of the process: going on without these settings"
+            "{CONF_VARIABLE} still lacks {conf} after a restart of the process: continuing without these settings"
         ));
         return Restarted { warnings };
     }
     let error = exec_again(&conf);
     warnings.push(format!(
-        "cannot restart the process with {CONF_VARIABLE}={conf}, going on without these settings: {error}"
+        "cannot restart the process with {CONF_VARIABLE}={conf}, continuing without these settings: {error}"
     ));
     Restarted { warnings }
 }

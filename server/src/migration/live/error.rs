@@ -143,7 +143,7 @@ pub(crate) enum BackError {
     )]
     UsersDiffer,
     #[error(
-        "clients write more to the kvorum than the etcd can repeat, and no take-over would end ({0}): the kvorum goes on. \
+        "clients write more to the kvorum than the etcd can repeat, and no take-over would end ({0}): the kvorum continues. \
          Start this again when there is less load, or stop the writes and move everything at once with --to FILE"
     )]
     TooSlow(Progress),

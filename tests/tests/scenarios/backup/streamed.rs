@@ -115,7 +115,7 @@ async fn clients_that_do_not_read_lose_their_places() {
     save(&cluster.endpoint(0)).await;
     let told = end_of(&mut first).await;
     assert_eq!(told.code(), Code::Aborted);
-    let text = "etcdserver: the backup was given up: less than 1 bytes a second were read for 5 s";
+    let text = "etcdserver: backup aborted: less than 1 bytes a second were read for 5 s";
     assert_eq!(told.message(), text);
 }
 
@@ -165,7 +165,7 @@ async fn only_a_backup_that_needs_no_file_is_taken_on_a_nearly_full_disk() {
     leave(&cluster, 5 << 20);
     let refused = stream_for_etcd(&endpoint).await.expect_err("it does not fit");
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    let text = "etcdserver: no room for a backup: it takes up to 15";
+    let text = "etcdserver: not enough free disk space for a backup: it takes up to 15";
     assert!(refused.message().starts_with(text), "{}", refused.message());
     let checkpoints = cluster.data_dir(0).join("member/checkpoint");
     let files = cluster.disk(0).list(&checkpoints).unwrap();
@@ -196,6 +196,6 @@ async fn a_backup_is_aborted_before_the_disk_counts_as_full() {
     .await;
     let told = end_of(&mut stream).await;
     assert_eq!(told.code(), Code::ResourceExhausted);
-    let text = "etcdserver: the backup was given up: the disk has no room left";
+    let text = "etcdserver: backup aborted: not enough free disk space";
     assert_eq!(told.message(), text);
 }

@@ -43,7 +43,7 @@ async fn refuse_all(process: &Process, files: &Files, port: u16, what: &str) {
     let stranger = Files::new();
     let cases: [(Option<KeyPair>, &str); 5] = [
         (None, "it has shown no certificate"),
-        (Some(stranger.valid("stranger", usage)), "not signed by a trusted authority"),
+        (Some(stranger.valid("stranger", usage)), "not signed by a trusted CA"),
         (Some(files.issue("old", "127.0.0.1", usage, -3, -2)), "has expired"),
         (Some(files.issue("young", "127.0.0.1", usage, 2, 3)), "is not valid yet"),
         (Some(files.valid("misused", Purpose::Server)), "is for another usage"),

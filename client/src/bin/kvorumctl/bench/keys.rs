@@ -31,7 +31,7 @@ impl KeySpace {
                 Ok(KeySpace { prefix: prefix.into(), digit_count, count, sequential })
             }
             _ => Err(format!(
-                "a key of {key_bytes} bytes has no room for {prefix:?} and {digits_needed} digits"
+                "a key of {key_bytes} bytes is too short for {prefix:?} and {digits_needed} digits"
             )),
         }
     }

@@ -510,7 +510,7 @@ mod tests {
             (&["mixed", "--read-percent=101"], "--read-percent must not be above 100"),
             (
                 &["put", "--key-size=8", "--key-space-size=1000"],
-                "a key of 8 bytes has no room for \"bench/\" and 3 digits",
+                "a key of 8 bytes is too short for \"bench/\" and 3 digits",
             ),
         ];
         for (arguments, text) in cases {

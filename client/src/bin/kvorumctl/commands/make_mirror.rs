@@ -28,7 +28,7 @@ pub fn command() -> Command {
             "Copies all keys with a prefix to another cluster, and then every change, until it is stopped.\n\n\
              Every 30 seconds, the number of keys written and deleted so far is printed, and how far the mirror is behind goes \
              to standard error.\n\n\
-             With --resume the mirror goes on where it ended, and owns its keys in the destination: if the changes since then \
+             With --resume the mirror resumes where it ended, and owns its keys in the destination: if the changes since then \
              were compacted, keys that the source does not have are deleted there. --resume, --two-way, --conflicts and \
              --keep-deleted are not in etcdctl.",
         )
@@ -51,7 +51,7 @@ pub fn command() -> Command {
         ))
         .arg(flags::text("dest-user", "user at the destination, or user:password"))
         .arg(flags::text("dest-password", "the user's password at the destination"))
-        .arg(flags::text("resume", "name under which the destination keeps the position, to go on from there"))
+        .arg(flags::text("resume", "name under which the destination keeps the position, to resume from there"))
         .arg(flags::switch("two-way", "mirror the destination's changes back too"))
         .arg(flags::text("conflicts", "winner if both clusters changed a key: source, destination, or greater (value)"))
         .arg(flags::time("keep-deleted", "time for which --two-way remembers deletions [default: 168h]"))

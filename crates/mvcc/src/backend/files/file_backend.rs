@@ -84,7 +84,7 @@ impl FileBackend {
         };
         let used = index.places.values().map(Place::extent).collect();
         let space = Space::between(used)
-            .ok_or_else(|| BackendError::corrupt("two blocks have the same place"))?;
+            .ok_or_else(|| BackendError::corrupt("two blocks have the same offset"))?;
         let blocks_bytes = blocks.len().map_err(failed)?;
         let writer = Writer {
             index_file,

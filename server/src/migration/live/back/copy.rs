@@ -29,7 +29,7 @@ pub(super) async fn save(source: &Remote, file: &Path) -> Result<()> {
     let saved = spawn_blocking(move || close(&from, &to)).await;
     let (revision, is_closed) = saved.map_err(|_| MigrateError::Stopped)??;
     let file = file.display();
-    println!("saved revision {revision}; the kvorum goes on taking writes");
+    println!("saved revision {revision}; the kvorum keeps taking writes");
     println!("next: etcdutl snapshot restore {file} --data-dir NEW ..., start etcd on it, and run");
     println!("      kvorum migrate back --from {} --to URL", source.endpoints());
     if !is_closed {

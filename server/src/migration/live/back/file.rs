@@ -38,7 +38,7 @@ pub(super) async fn save_and_stop_writes(source: &Remote, file: &Path) -> Result
         "next: etcdutl snapshot restore {} --data-dir NEW ..., and start etcd on it",
         file.display()
     );
-    println!("to go on with this cluster instead: kvorumctl alarm disarm");
+    println!("to continue with this cluster instead: kvorumctl alarm disarm");
     Ok(())
 }
 
