@@ -16,6 +16,11 @@ use crate::source::Source;
 /// The most modules through which a name is followed to its definition.
 const PASSED_ON_MAX: usize = 8;
 
+/// The folder of the server's code, and all its modules. Each may use only those after it.
+const SERVER: &str = "server/src";
+const SERVER_LAYERS: [&str; 10] =
+    ["cli", "migration", "embed", "member", "api", "net", "telemetry", "tasks", "limits", "config"];
+
 /// A path in a crate, without `crate`.
 type Path = Vec<String>;
 
@@ -44,12 +49,35 @@ struct Edge {
 pub fn check(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (root, modules) in crates(sources) {
-        for (parent, edges) in edges(&modules) {
+        let edges = edges(&modules);
+        if root == SERVER {
+            findings.extend(check_layers(&modules, edges.get(&Path::new())));
+        }
+        for (parent, edges) in edges {
             let circles = edges.keys().filter_map(|module| circle(&edges, module));
             if let Some(shortest) = circles.min_by_key(Vec::len) {
                 let folder = [&[root.to_owned()][..], &parent[..]].concat().join("/");
                 findings.push(finding(&folder, &shortest));
             }
+        }
+    }
+    findings
+}
+
+/// Finds modules of the server that are in no layer, and imports of a higher layer.
+fn check_layers(modules: &Modules<'_>, edges: Option<&Edges>) -> Vec<Finding> {
+    let depth = |name: &str| SERVER_LAYERS.iter().position(|layer| *layer == name);
+    let mut findings = Vec::new();
+    for (module, source) in modules {
+        if module.first().is_some_and(|name| depth(name).is_none()) {
+            let what = format!("move this into one of {}", SERVER_LAYERS.join(", "));
+            findings.push(Finding::new(&source.path, 0, what));
+        }
+    }
+    for (from, edges) in edges.into_iter().flatten() {
+        for edge in edges.iter().filter(|edge| depth(&edge.to) < depth(from)) {
+            let what = format!("`{from}` must not use `{}`, which is not below it", edge.to);
+            findings.push(Finding::new(&edge.file, edge.line, what));
         }
     }
     findings
@@ -280,6 +308,20 @@ mod tests {
             ),
         ];
         assert_eq!(found(&files), [""; 0]);
+    }
+
+    #[test]
+    fn the_server_imports_downwards_and_has_no_loose_modules() {
+        let lib = ("server/src/lib.rs", "mod api;\nmod net;\n");
+        let api = ("server/src/api/mod.rs", "pub struct A;\n");
+        let net = ("server/src/net/mod.rs", "pub struct N;\n");
+        assert_eq!(found(&[lib, (api.0, "use crate::net::N;\n"), net]), [""; 0]);
+        let upwards = found(&[lib, api, (net.0, "use crate::api::A;\n")]);
+        assert_eq!(
+            upwards,
+            ["server/src/net/mod.rs:1: `net` must not use `api`, which is not below it"]
+        );
+        assert_eq!(found(&[lib, api, net, ("server/src/loose.rs", "")]).len(), 1);
     }
 
     #[test]
