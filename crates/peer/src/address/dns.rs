@@ -67,6 +67,7 @@ async fn belongs(resolver: &TokioResolver, names: &HostNames, from: IpAddr) -> b
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
+    use std::time::Duration;
 
     use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
     use hickory_resolver::proto::op::{Message, ResponseCode};
