@@ -64,7 +64,7 @@ pub use kvorum_tls::{Allowed, KeyPair, Protocol, Settings as TlsSettings, Versio
 pub(crate) use model::MemberConfig;
 pub use model::audit::{AuditOptions, RequestKind};
 pub use model::auth::{AuthOptionError, AuthOptions, JwtOptions, TokenOptions};
-pub(crate) use model::bootstrap::{BootstrapConfig, DEFAULT_TOKEN};
+pub(crate) use model::bootstrap::DEFAULT_TOKEN;
 pub use model::bootstrap::{ClusterState, SrvDiscovery};
 pub use model::clients::{Limits, WATCH_PROGRESS_INTERVAL, WATCH_PROGRESS_INTERVAL_MIN};
 pub(crate) use model::gateway::normalize_origin;

@@ -28,7 +28,7 @@ use crate::telemetry::slow_requests::SlowRequests;
 use crate::telemetry::traces::Tracer;
 
 /// A member whose threads have not started yet.
-pub(crate) struct Assembled {
+pub(crate) struct Built {
     pub(crate) components: Components,
     pub(crate) watches: Watches,
     pub(crate) workers: Workers,
@@ -36,15 +36,15 @@ pub(crate) struct Assembled {
 }
 
 /// Builds all components of a member.
-pub(crate) async fn assemble(
+pub(crate) async fn build(
     mut spec: MemberSpec,
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
     (sockets, tls): (&Sockets, &MemberTls),
     (metrics, memory_limit): (Arc<Metrics>, MemoryLimit),
-) -> Result<Assembled, StartError> {
-    spec.config.bootstrap.force_new_cluster =
-        spec.config.bootstrap.force_new_cluster && can_force(&*disk, dirs);
+) -> Result<Built, StartError> {
+    let is_forced = &mut spec.config.bootstrap.force_new_cluster;
+    *is_forced = *is_forced && can_force(&*disk, dirs);
     let config = Arc::new(spec.config.clone());
     let pool = BufferPool::new(spec.sizes.pool_bytes);
     let network = (sockets, tls, &*metrics);
@@ -102,7 +102,7 @@ pub(crate) async fn assemble(
         busy_poll,
         relay,
     };
-    Ok(Assembled { components, watches, workers, memory_monitor })
+    Ok(Built { components, watches, workers, memory_monitor })
 }
 
 /// Finds the member's identity, and creates the transport that has it.

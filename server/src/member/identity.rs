@@ -3,7 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use kvorum_consensus::{Discovery, Identity, IdentityError, InitialMember, identify};
+use kvorum_consensus::{Discovery, Identity, IdentityError, identify};
 use kvorum_disk::Disk;
 use kvorum_peer::{PeerTls, discover_from};
 use kvorum_pool::BufferPool;
@@ -12,7 +12,7 @@ use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
 use super::dirs::Dirs;
 use super::error::StartError;
 use super::join::{self, JoinError};
-use crate::config::{ClusterState, InitialCluster, MemberConfig};
+use crate::config::{InitialCluster, MemberConfig};
 use crate::net::sockets::Sockets;
 
 /// Determines the identity: from the log if it is in use, from the configuration if the member creates a cluster, and from
@@ -26,7 +26,9 @@ pub(crate) async fn find(
 ) -> Result<Identity, StartError> {
     let config = &with_bound_peers(config, &sockets.peer_urls);
     let listed = ListedMembers { config, pool, tls, local_address };
-    let found = identify(disk, (&dirs.member, &dirs.wal), configured(config), &listed).await;
+    let found =
+        identify(disk, (&dirs.member, &dirs.wal), config.bootstrap.identity(&config.name), &listed)
+            .await;
     found.map_err(|error| match error {
         IdentityError::Log(error) => kvorum_consensus::StartError::Log(error).into(),
         IdentityError::List(error) => error,
@@ -68,29 +70,6 @@ impl Discovery for ListedMembers<'_> {
         members: &'a [DiscoveredMember],
     ) -> Result<&'a DiscoveredMember, StartError> {
         Ok(join::find_self(self.config, members)?)
-    }
-}
-
-/// The identity that the flags give to a member of a new cluster.
-fn configured(config: &MemberConfig) -> Identity {
-    let token = &config.bootstrap.initial_cluster_token;
-    let ids = config.bootstrap.initial_cluster.member_ids(token);
-    let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
-    let initial_members = config
-        .bootstrap
-        .initial_cluster
-        .members()
-        .map(|(name, urls)| InitialMember {
-            id: id_of(name),
-            name: name.to_owned(),
-            peer_urls: urls.iter().map(|url| url.as_str().to_owned()).collect(),
-        })
-        .collect();
-    Identity {
-        cluster: config.bootstrap.initial_cluster.cluster_id(token),
-        member: id_of(&config.name),
-        initial_members,
-        initialise: config.bootstrap.initial_cluster_state == ClusterState::New,
     }
 }
 

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kvorum_consensus::{Founding, InitialMember};
+use kvorum_consensus::Founding;
 
-use crate::config::{BootstrapConfig, MemberConfig, RestoreArguments, identity};
+use crate::config::{MemberConfig, RestoreArguments, identity};
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
 const REVISION_MAX: i64 = i64::MAX / 2;
@@ -52,18 +52,11 @@ pub(crate) fn names(bootstrap: &Founding) -> String {
 /// Ids and members of the new cluster. `marks` identify the restored state, so that members restored from different
 /// backups, or with different settings, get different cluster ids.
 pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Founding {
-    let BootstrapConfig { initial_cluster, initial_cluster_token: token, .. } = &config.bootstrap;
-    let ids = initial_cluster.member_ids(token);
-    let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
-    let members = initial_cluster.members().map(|(name, urls)| InitialMember {
-        id: id_of(name),
-        name: name.to_owned(),
-        peer_urls: urls.iter().map(|url| url.as_str().to_owned()).collect(),
-    });
+    let configured = config.bootstrap.identity(&config.name);
     Founding {
-        cluster: identity::restored_cluster_id(initial_cluster.cluster_id(token), marks),
-        member: id_of(&config.name),
-        members: members.collect(),
+        cluster: identity::restored_cluster_id(configured.cluster, marks),
+        member: configured.member,
+        members: configured.initial_members,
         bump_revision: 0,
         mark_compacted: false,
     }

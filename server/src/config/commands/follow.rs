@@ -15,6 +15,7 @@ use kvorum_tls::{KeyPair, Settings as TlsSettings};
 
 use super::migrate::{self, ConvertArguments, USAGE};
 use crate::config::error::{BadValue, ConfigError, SecurityError};
+use crate::config::flags::arguments::name_and_value;
 use crate::config::model::MemberConfig;
 use crate::config::request_error::RequestError;
 
@@ -131,18 +132,15 @@ impl MigrateFlags {
         let (mut own, mut rest) = (MigrateFlags::default(), Vec::new());
         let mut arguments = arguments.iter().cloned();
         while let Some(argument) = arguments.next() {
-            let name = argument.trim_start_matches('-').to_owned();
-            let (name, value) = match name.split_once('=') {
-                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
-                None => (name, None),
-            };
+            let (name, value) = name_and_value(&argument);
             let index = OWN_FLAGS.iter().position(|flag| *flag == name);
             let Some(slot) = index.and_then(|index| own.0.get_mut(index)) else {
                 rest.push(argument);
                 continue;
             };
-            let value =
-                value.or_else(|| arguments.next()).ok_or(ConfigError::MissingValue(name))?;
+            let value = value
+                .or_else(|| arguments.next())
+                .ok_or_else(|| ConfigError::MissingValue(name.to_owned()))?;
             *slot = Some(value);
         }
         Ok((own, rest))

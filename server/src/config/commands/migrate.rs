@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::config::error::ConfigError;
-use crate::config::flags::arguments::{Asked, read_flags};
+use crate::config::flags::arguments::{Asked, name_and_value, read_flags};
 use crate::config::flags::settings::Settings;
 use crate::config::model::MemberConfig;
 use crate::config::request_error::RequestError;
@@ -54,13 +54,9 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<ConvertArguments, RequestE
     let (mut skip_hash_check, mut names_members) = (false, false);
     let mut arguments = arguments.into_iter().skip(1);
     while let Some(argument) = arguments.next() {
-        let name = argument.trim_start_matches('-').to_owned();
-        let (name, value) = match name.split_once('=') {
-            Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
-            None => (name, None),
-        };
+        let (name, value) = name_and_value(&argument);
         names_members |= name == "initial-cluster";
-        let slot = match name.as_str() {
+        let slot = match name {
             "skip-hash-check" if matches!(value.as_deref(), None | Some("true" | "false")) => {
                 skip_hash_check = value.as_deref() != Some("false");
                 continue;
@@ -72,7 +68,9 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<ConvertArguments, RequestE
                 continue;
             }
         };
-        let value = value.or_else(|| arguments.next()).ok_or(ConfigError::MissingValue(name))?;
+        let value = value
+            .or_else(|| arguments.next())
+            .ok_or_else(|| ConfigError::MissingValue(name.to_owned()))?;
         *slot = Some(PathBuf::from(value));
     }
     let mut settings = Settings::default();

@@ -320,3 +320,39 @@ impl MemberOptions {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Action, parse_action};
+
+    /// Values of the same type differ, so that two fields cannot be swapped unnoticed.
+    const FLAGS: &str = "--name a --data-dir /d --wal-dir /w --listen-client-urls http://127.0.0.1:1 \
+        --advertise-client-urls http://127.0.0.1:2 --listen-metrics-urls http://127.0.0.1:3 \
+        --listen-peer-urls http://127.0.0.1:4 --initial-advertise-peer-urls http://192.0.2.1:5 \
+        --feature-gates SetMemberLocalAddr=true --initial-cluster-token t --discovery-srv example.org \
+        --heartbeat-interval 7 --election-timeout 80 --compaction-sleep-interval 9ms --profile small \
+        --watch-progress-notify-interval 10s --lease-checkpoint-interval 11s --log-outputs stdout \
+        --warning-apply-duration 12s --grpc-keepalive-min-time 13s --enable-distributed-tracing";
+
+    #[test]
+    fn settings_survive_the_way_through_the_public_structs() {
+        for switch in [
+            "--auto-disarm",
+            "--busy-poll",
+            "--force-new-cluster",
+            "--import-etcd-data",
+            "--logger=zap",
+            "--memory-mlock",
+            "--pre-vote=false",
+            "--socket-reuse-port",
+            "--unsafe-no-fsync",
+        ] {
+            let flags = FLAGS.split_whitespace().chain([switch]).map(Into::into);
+            let Action::Serve(model, _) = parse_action(flags, []).unwrap() else {
+                panic!("{switch}")
+            };
+            assert_eq!(MemberOptions::of((*model).clone()).into_model(), *model, "{switch}");
+        }
+    }
+}

@@ -78,10 +78,14 @@ fn split_flag(
     if name.is_empty() || name.starts_with(['-', '=']) {
         return Err(ConfigError::BadSyntax(argument));
     }
-    Ok(match name.split_once('=') {
-        Some((name, value)) => (Some(name.to_owned()), Some(value.to_owned())),
-        None => (Some(name.to_owned()), None),
-    })
+    let (name, value) = name_and_value(name);
+    Ok((Some(name.to_owned()), value))
+}
+
+/// Splits `name=value`, with any number of dashes before it.
+pub(crate) fn name_and_value(flag: &str) -> (&str, Option<String>) {
+    let flag = flag.trim_start_matches('-');
+    flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value.to_owned())))
 }
 
 fn take_value(

@@ -1,5 +1,6 @@
 //! Settings for the first start of a member: how it creates a cluster, or joins one.
 
+use kvorum_consensus::{Identity, InitialMember};
 use kvorum_peer::url::ServerUrl;
 
 use super::initial_cluster::{InitialCluster, pairs};
@@ -35,6 +36,24 @@ impl Default for BootstrapConfig {
 }
 
 impl BootstrapConfig {
+    /// The identity of the member `name` in a new cluster. Its id is 0 if it is no initial member.
+    pub(crate) fn identity(&self, name: &str) -> Identity {
+        let token = &self.initial_cluster_token;
+        let ids = self.initial_cluster.member_ids(token);
+        let id_of = |name: &str| ids.get(name).copied().unwrap_or_default();
+        let members = self.initial_cluster.members().map(|(name, urls)| InitialMember {
+            id: id_of(name),
+            name: name.to_owned(),
+            peer_urls: urls.iter().map(|url| url.as_str().to_owned()).collect(),
+        });
+        Identity {
+            cluster: self.initial_cluster.cluster_id(token),
+            member: id_of(name),
+            initial_members: members.collect(),
+            initialise: self.initial_cluster_state == ClusterState::New,
+        }
+    }
+
     /// Checks that the initial members include this one at the URLs it advertises, and no URL twice.
     ///
     /// A member that joins a running cluster was added with its URLs before, so they are not compared.

@@ -21,7 +21,7 @@ use crate::api::relay::Phase;
 use crate::config::CorruptionChecks;
 use crate::limits::memory::{Memory, MemoryLimit, MemoryMonitor};
 use crate::limits::space;
-use crate::member::build::assemble;
+use crate::member::build::{Built, build};
 use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
 use crate::member::etcd_data;
@@ -70,22 +70,16 @@ impl Running {
             progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
             #[cfg(feature = "srv")]
             crate::member::srv_discovery::discover(&mut spec, &*disk, &dirs).await?;
-            assemble(spec, disk, &dirs, (&sockets, &tls), (metrics, memory_limit)).await
+            build(spec, disk, &dirs, (&sockets, &tls), (metrics, memory_limit)).await
         };
         let opened = opening.await;
         progress.finish();
         match opened {
-            Ok(assembled) => {
-                let threads = WorkerThreads::start(assembled.workers, &prefix, &logs, locks);
-                let components =
-                    (assembled.components, assembled.watches, assembled.memory_monitor);
-                Running::start_serving(
-                    components,
-                    threads,
-                    (sockets, ports),
-                    (metrics_thread, registry),
-                )
-                .await
+            Ok(Built { components, watches, workers, memory_monitor }) => {
+                let threads = WorkerThreads::start(workers, &prefix, &logs, locks);
+                let (built, metrics) =
+                    ((components, watches, memory_monitor), (metrics_thread, registry));
+                Running::start_serving(built, threads, (sockets, ports), metrics).await
             }
             Err(error) => {
                 ports.close_connections().await;
