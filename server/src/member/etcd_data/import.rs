@@ -61,6 +61,12 @@ pub(crate) enum ImportError {
          empty cluster, name another --data-dir"
     )]
     DefaultDir(PathBuf),
+    /// No data directory was chosen, and the one with etcd's default name has been converted.
+    #[error(
+        "{0} has the data that was imported from etcd: to serve it, start with --data-dir {0}; to begin an empty \
+         cluster, name another --data-dir"
+    )]
+    ConvertedDefaultDir(PathBuf),
     /// The directory for the log has that of an etcd.
     #[error(
         "{0} has the log of an etcd: name another --wal-dir, or convert its data with `kvorum migrate --from DIR \
@@ -139,8 +145,14 @@ pub(crate) fn refuse(
     }
     let default = |suffix: &str| PathBuf::from(format!("{}.{suffix}", config.name));
     let is_new = !disk.exists(&dir.join(MEMBER)).map_err(io)?;
-    if is_new && *dir == default("kvorum") && has_database(&default("etcd"))? {
-        return Err(ImportError::DefaultDir(default("etcd")));
+    if is_new && *dir == default("kvorum") {
+        let etcds = default("etcd");
+        if has_database(&etcds)? {
+            return Err(ImportError::DefaultDir(etcds));
+        }
+        if disk.exists(&etcds.join(KEPT)).unwrap_or(false) {
+            return Err(ImportError::ConvertedDefaultDir(etcds));
+        }
     }
     // A log directory of its own that does not exist yet cannot be listed.
     let names = disk.list(wal_dir).unwrap_or_default();

@@ -177,6 +177,19 @@ fn an_empty_cluster_does_not_begin_beside_the_data_of_an_etcd() {
     }
 }
 
+/// Regression: after a conversion in etcd's default directory, a start without `--data-dir` served an empty store.
+#[test]
+fn an_empty_cluster_does_not_begin_beside_converted_data() {
+    let disk = disk();
+    import(&disk, &config()).unwrap();
+    disk.rename(Path::new("/data"), Path::new("default.etcd")).unwrap();
+    for mut config in [without_flag(), config()] {
+        config.storage.data_dir = "default.kvorum".into();
+        let refused = import_with_log(&disk, &config, "default.kvorum/member/wal").unwrap_err();
+        assert!(refused.to_string().contains("start with --data-dir default.etcd;"), "{refused}");
+    }
+}
+
 #[test]
 fn a_restored_directory_needs_no_flag_wherever_its_log_is_and_its_conversion_is_interrupted() {
     for (log, kept_log) in [("/data/member/wal", "/data/member.etcd/wal"), ("/log", "/log.etcd")] {
