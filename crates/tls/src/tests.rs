@@ -157,7 +157,7 @@ async fn a_client_checks_the_server() {
     assert_eq!(reason(files.settings(None)).await, (Ok(()), true));
     assert_eq!(reason(Files::new().settings(None)).await, (Err(Refusal::UnknownAuthority), false));
     let elsewhere = Settings { server_name: Some("elsewhere".to_owned()), ..files.settings(None) };
-    let names = "wanted elsewhere, it is for localhost, 127.0.0.1".to_owned();
+    let names = "expected elsewhere, it is for localhost, 127.0.0.1".to_owned();
     assert_eq!(reason(elsewhere).await, (Err(Refusal::WrongName(names)), false));
     let trusting = Settings { skip_verification: true, ..Settings::default() };
     assert_eq!(reason(trusting).await, (Ok(()), true));

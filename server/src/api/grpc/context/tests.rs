@@ -26,7 +26,7 @@ fn sources(dir: &Path, found: &mut Vec<PathBuf>) {
 
 #[test]
 fn no_service_is_handed_the_member_itself() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api");
     let mut files = Vec::new();
     for folder in ["grpc", "http"] {
         sources(&root.join(folder), &mut files);
