@@ -21,7 +21,11 @@
 
 // This is the lowest layer of the crate: it uses no other folder.
 //
-//   flags/, file/ --values as text--> model/ --MemberConfig--> commands/ --Action--> compat/ --> public types
+//   flags/      the table of flags, and their values as text from the command line and the environment
+//   file/       the same values from a configuration file
+//   model/      `MemberConfig`, with a file for each topic that reads those values
+//   commands/   the subcommands, as an `Action`
+//   compat/     public views of the last two
 mod commands;
 mod compat;
 mod error;

@@ -1,4 +1,6 @@
-//! Work that a member does in the background, each as a future that runs until the member stops.
+//! Work that a member does in the background, each as a future that runs until the member stops: [`auto_compaction`],
+//! [`corruption`] checks with their [`compaction_hashes`], and publishing its [`attributes`]. `member/lifecycle/start.rs`
+//! spawns them.
 //!
 //! It may use `config`.
 

@@ -1,6 +1,7 @@
 //! `kvorum snapshot status|restore|salvage`: inspects, restores and salvages backups, without a running member.
 //!
 //! Backups in etcd's format are recognised and taken too. A backup may consist of a full one and increments.
+//! `snapshot drill` runs a member, and is in [`drill`](super::drill).
 
 mod files;
 mod progress;

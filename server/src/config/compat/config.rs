@@ -174,21 +174,8 @@ impl From<Config> for MemberOptions {
 
 impl MemberOptions {
     pub(super) fn of(member: MemberConfig) -> MemberOptions {
-        let MemberConfig {
-            name,
-            storage,
-            network,
-            bootstrap,
-            raft,
-            clients,
-            gateway,
-            security,
-            auth,
-            audit,
-            maintenance,
-            resources,
-            telemetry,
-        } = member;
+        let MemberConfig { name, storage, network, bootstrap, raft, clients, .. } = member;
+        let MemberConfig { maintenance, resources, telemetry, .. } = member;
         let config = Config {
             name,
             log: telemetry.log.options,
@@ -240,13 +227,13 @@ impl MemberOptions {
         MemberOptions {
             config,
             profile,
-            security,
+            security: member.security,
             import_etcd_data,
-            gateway,
+            gateway: member.gateway,
             process,
             operations,
-            auth,
-            audit,
+            auth: member.auth,
+            audit: member.audit,
         }
     }
 
