@@ -1,4 +1,4 @@
-# `make check` is the gate: it formats nothing and changes nothing, it only says yes or no.
+# `make check` formats nothing and changes nothing, it only says yes or no.
 
 CARGO ?= cargo
 # Rounds of the kill test and of the power test; a few are part of the suite.
@@ -24,7 +24,7 @@ quick: ## Formats one crate, and runs clippy and its tests (C=mvcc).
 	$(if $(filter kvorum-tests kvorum-testkit,$(PACKAGE)),$(CARGO) build --workspace --bins)
 	$(CARGO) test -p $(PACKAGE)
 
-check: fmt-check clippy test doc ## The gate: formatting, lints, tests, documentation.
+check: fmt-check clippy test doc ## Formatting, lints, tests, documentation.
 
 fmt-check:
 	$(CARGO) fmt --all --check
