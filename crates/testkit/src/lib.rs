@@ -54,6 +54,8 @@ mod register;
 mod seed;
 mod wait;
 mod watching;
+#[cfg(all(test, not(feature = "gateway")))]
+mod without_features;
 
 pub use cluster::{Cluster, ClusterBuilder};
 pub use wait::eventually;

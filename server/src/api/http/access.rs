@@ -8,7 +8,7 @@ use http::header::{HOST, HeaderName, HeaderValue, ORIGIN};
 use http::{HeaderMap, Request, Response, StatusCode};
 use tonic::Status;
 
-use super::{gateway, respond};
+use super::respond;
 use crate::api::grpc::ReplyBody;
 use crate::config::{GatewayOptions, Origins, normalize_origin};
 
@@ -36,6 +36,7 @@ pub(super) fn check_host<B>(
 }
 
 /// Refuses a request to the gateway from a web page that may not use it.
+#[cfg(feature = "gateway")]
 pub(super) fn check_page<B>(
     options: &GatewayOptions,
     request: &Request<B>,
@@ -47,7 +48,7 @@ pub(super) fn check_page<B>(
     let origin = String::from_utf8_lossy(origin);
     let text =
         format!("web pages from {origin:?} may not use this member: --cors does not list them");
-    Err(Box::new(gateway::refuse(&Status::permission_denied(text))))
+    Err(Box::new(super::gateway::refuse(&Status::permission_denied(text))))
 }
 
 fn is_admitted(origins: &Origins, headers: &HeaderMap, authority: &str) -> bool {
