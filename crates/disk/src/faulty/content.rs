@@ -107,6 +107,19 @@ impl Content {
         }
     }
 
+    /// Overwrites bytes in the visible and in the durable content, without growing either. Returns the number of visible
+    /// bytes that were overwritten.
+    pub fn overwrite(&mut self, offset: u64, bytes: &[u8]) -> u64 {
+        let [visible_bytes, _] = [&mut self.live, &mut self.durable].map(|image| {
+            let count = image.len.saturating_sub(offset).min(bytes.len() as u64);
+            if count > 0 {
+                image.write(offset, &bytes[..count as usize]);
+            }
+            count
+        });
+        visible_bytes
+    }
+
     /// Replaces the visible content by what survives a power loss.
     pub fn lose(&mut self, loss: &mut Loss) {
         let unsynced = std::mem::take(&mut self.unsynced);

@@ -8,7 +8,7 @@ use kvorum_random::Random;
 use parking_lot::Mutex;
 
 use super::content::{Content, Loss};
-use super::faults::Faults;
+use super::faults::{Destination, Faults};
 use super::handle::{FaultyFile, FaultyLock};
 use super::state::{Shared, State};
 use super::trace::{Op, OpCounts, OpKind, Trace};
@@ -49,7 +49,34 @@ impl FaultyDisk {
         self.shared.state.lock().faults.halt_after(changes);
     }
 
-    /// Cancels all planned failures.
+    /// Loses the `nth` write from now, counted from 1 among the successful, non-empty writes to files that were opened
+    /// under a name (the last component of the path) that begins with `prefix`. The write and its sync succeed, but the
+    /// old bytes stay. Where the write makes the file longer, the file has zeroes.
+    pub fn lose_nth_write(&self, prefix: &str, nth: u64) {
+        self.shared.state.lock().faults.divert_nth_write(prefix, nth, Destination::Nowhere);
+    }
+
+    /// Loses a write as [`FaultyDisk::lose_nth_write`] does, and puts its bytes at a wrong offset of the same file or of
+    /// another whose name has `prefix`. The seed chooses both. The write is only lost if no other sector exists.
+    pub fn misdirect_nth_write(&self, prefix: &str, nth: u64, seed: u64) {
+        let destination = Destination::Chosen { prefix: prefix.to_owned(), seed };
+        self.shared.state.lock().faults.divert_nth_write(prefix, nth, destination);
+    }
+
+    /// Loses a write as [`FaultyDisk::lose_nth_write`] does, and puts its bytes at `offset` of the file that has the name
+    /// `path` by then. They are durable there at once. Bytes beyond the end of that file, or without such a file, are lost.
+    pub fn misdirect_nth_write_to(&self, prefix: &str, nth: u64, path: &Path, offset: u64) {
+        let destination = Destination::At { path: path.to_owned(), offset };
+        self.shared.state.lock().faults.divert_nth_write(prefix, nth, destination);
+    }
+
+    /// Returns the ranges that lost and misdirected writes have damaged since this was last called: for each such write
+    /// the range that it missed, then the range that it overwrote, if any.
+    pub fn take_damage(&self) -> Vec<Op> {
+        std::mem::take(&mut self.shared.state.lock().damage)
+    }
+
+    /// Cancels all planned failures, and all planned lost and misdirected writes.
     pub fn clear_faults(&self) {
         self.shared.state.lock().faults = Faults::default();
     }

@@ -1,15 +1,39 @@
 //! Planned failures of operations.
 
 use std::io;
+use std::path::{Path, PathBuf};
 
+use super::names::has_name_prefix;
 use super::trace::OpKind;
 
 /// The failures planned by a test that have not happened yet.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
     planned: Vec<Planned>,
+    stray_writes: Vec<StrayWrite>,
     /// The number of modifying operations that still succeed before all operations fail.
     changes_left: Option<u64>,
+}
+
+/// The destination of the bytes of a lost or misdirected write.
+#[derive(Clone, Debug)]
+pub enum Destination {
+    /// The write is lost.
+    Nowhere,
+    /// The bytes go to this offset of this file.
+    At { path: PathBuf, offset: u64 },
+    /// The seed chooses a file whose name has the prefix, and an offset in it.
+    Chosen { prefix: String, seed: u64 },
+}
+
+/// A planned lost or misdirected write.
+#[derive(Clone, Debug)]
+struct StrayWrite {
+    /// Only writes to files whose name begins with this are counted.
+    prefix: String,
+    /// The number of these writes that are still correct.
+    skip: u64,
+    destination: Destination,
 }
 
 #[derive(Clone, Debug)]
@@ -26,6 +50,34 @@ impl Faults {
     pub fn fail_nth(&mut self, kind: Option<OpKind>, nth: u64, error: io::ErrorKind) {
         assert!(nth > 0, "operations are counted from 1");
         self.planned.push(Planned { kind, skip: nth - 1, error });
+    }
+
+    /// Sends the `nth` write from now to files whose name has `prefix`, counted from 1, to `destination`.
+    pub fn divert_nth_write(&mut self, prefix: &str, nth: u64, destination: Destination) {
+        assert!(nth > 0, "writes are counted from 1");
+        self.stray_writes.push(StrayWrite {
+            prefix: prefix.to_owned(),
+            skip: nth - 1,
+            destination,
+        });
+    }
+
+    /// Counts a successful write to `path`, and returns its wrong destination if one is due. Of several that are due, the
+    /// last one planned applies.
+    pub fn check_write(&mut self, path: &Path) -> Option<Destination> {
+        let mut due = None;
+        self.stray_writes.retain_mut(|planned| {
+            if !has_name_prefix(path, &planned.prefix) {
+                return true;
+            }
+            if planned.skip == 0 {
+                due = Some(planned.destination.clone());
+                return false;
+            }
+            planned.skip -= 1;
+            true
+        });
+        due
     }
 
     /// Makes every operation fail after `changes` more modifying ones.

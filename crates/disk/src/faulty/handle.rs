@@ -83,6 +83,12 @@ impl DiskFile for FaultyFile {
                 return Err(failure);
             }
             state.check_room(self.file, offset + bytes.len() as u64)?;
+            if !bytes.is_empty()
+                && let Some(destination) = state.faults.check_write(&self.path)
+            {
+                let op = self.op(OpKind::Write, offset, bytes.len() as u64);
+                return state.write_astray(self.file, op, &bytes, destination);
+            }
             state.content(self.file)?.write(offset, &bytes);
             Ok(())
         })

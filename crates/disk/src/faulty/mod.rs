@@ -19,15 +19,19 @@
 //!   back.
 //! - **A full disk**: files cannot grow past a capacity.
 //! - **Bit rot**: bits of a byte are flipped, in both contents.
+//! - **Lost writes**: the n-th write to files with a given name prefix succeeds, and so does its sync, but the old bytes
+//!   stay. Readers see that at once, as if the page cache had been dropped.
+//! - **Misdirected writes**: a write is lost, and its bytes overwrite another offset of the file, or another file.
 //! - **Observation**: operations are counted, and recorded on request; a hook runs before each.
 //!
-//! Not simulated: misdirected writes, and reads that return the content of another sector.
+//! Not simulated: reads that return the content of another sector.
 
 mod content;
 mod disk;
 mod faults;
 mod handle;
 mod names;
+mod silent;
 mod state;
 mod trace;
 

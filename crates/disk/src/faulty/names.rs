@@ -46,6 +46,14 @@ impl Names {
         })
     }
 
+    /// The paths and numbers of the visible files whose name begins with `prefix`, sorted by path.
+    pub fn files_with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&Path, u64)> {
+        self.live.iter().filter_map(move |(path, node)| match node {
+            Node::File(file) if has_name_prefix(path, prefix) => Some((path.as_path(), *file)),
+            _ => None,
+        })
+    }
+
     /// Adds a name for a new file. It is not durable yet.
     pub fn create(&mut self, path: &Path, file: u64) -> io::Result<()> {
         self.check_parent(path)?;
@@ -154,4 +162,9 @@ impl Names {
             None => Err(io::ErrorKind::NotFound.into()),
         }
     }
+}
+
+/// True if the last component of `path` begins with `prefix`.
+pub fn has_name_prefix(path: &Path, prefix: &str) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
 }

@@ -34,6 +34,8 @@ pub(super) struct State {
     pub(super) locked: BTreeSet<PathBuf>,
     pub(super) faults: Faults,
     pub(super) trace: Trace,
+    /// The ranges that lost and misdirected writes have damaged: at most two for each planned fault.
+    pub(super) damage: Vec<Op>,
     pub(super) capacity_bytes: Option<u64>,
     files_made: u64,
     /// The number of power losses so far. Files and locks opened before the last one are unusable.
