@@ -213,6 +213,7 @@ allocations churn defragment full-disk memory scrapes small:
 
 bench-peer:
 	$(call bench,peer)
+	$(call bench,store)
 
 client-cost:
 	$(call bench,clients)
@@ -227,7 +228,7 @@ watch-long: N = 600
 watch-long:
 	$(call bench,watchers,--long $(N))
 
-curve: GIGABYTES = 1,5,10
+curve: GIGABYTES = 1,5,10,20
 curve:
 	$(call bench,curve,--gigabytes $(GIGABYTES))
 
