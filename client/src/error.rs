@@ -187,6 +187,11 @@ impl Error {
             Error::InvalidValue { .. } => Code::DataLoss,
             Error::Unreachable { .. } | Error::OlderThanSeen { .. } => Code::Unavailable,
             Error::Compacted { .. } => EtcdError::Compacted.code(),
+            Error::WatchCanceled { reason }
+                if reason.starts_with("rpc error: code = DataLoss ") =>
+            {
+                Code::DataLoss
+            }
             Error::WatchCanceled { reason } => {
                 named_in(reason).map_or(Code::FailedPrecondition, EtcdError::code)
             }

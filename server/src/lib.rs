@@ -61,7 +61,7 @@ mod telemetry;
 
 #[cfg(feature = "cli")]
 pub use cli::{command, etcdutl};
-pub use config::version;
+pub use config::{BackendKind, version};
 pub use embed::builder::Builder;
 pub use embed::cluster::{Cluster, ClusterBuilder, ClusterError};
 #[doc(hidden)]
@@ -69,7 +69,6 @@ pub use embed::fuzz as hostile;
 pub use embed::server::Server;
 pub use kvorum_disk::Disk;
 pub use kvorum_heap::{Heap, Policy as MemoryPolicy, Settings as MemorySettings};
-pub use kvorum_machine::BackendKind;
 pub use kvorum_mvcc::Options as StoreOptions;
 #[doc(hidden)]
 pub use kvorum_peer::PeerCuts;

@@ -166,11 +166,12 @@ fn shown(error: CodecError) -> String {
 
 /// The network factory of openraft, connected to [`Script`].
 fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
-    let found = Checkpoints::find(Arc::new(FaultyDisk::new()), Path::new("/member"));
+    let found =
+        Checkpoints::find(Arc::new(FaultyDisk::new()), Path::new("/member"), Default::default());
     let found = found.expect("an empty disk works");
     let (clock, stop) = (Arc::new(Clock::new(|| Duration::ZERO)), Arc::new(Stop::new(MemberId(1))));
     // No snapshot is sent, so the checkpoint worker is not needed.
-    let (_, _, transfers) = checkpoints::new(found, 0, clock, Bell::default(), stop);
+    let (_, _, transfers) = checkpoints::new(found, None, clock, Bell::default(), stop);
     let (transport, addresses) =
         (Arc::new(Script(answers)), Arc::new(Addresses::new(None, BTreeMap::new())));
     NetworkFactory {

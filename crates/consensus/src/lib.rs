@@ -132,7 +132,7 @@
 //! shared                  the contexts of all modules
 //! leases     members      keep-alives and expiry; membership changes
 //! writes     reads        batching and forwarding; read barriers, and catching up after a start
-//! handover                leadership transfers
+//! handover   repair       leadership transfers; copies of damaged records
 //! health                  probes between members: who responds, whose disk is full or an older copy
 //! snapshots               installing snapshots, and purging the log
 //! raft                    the current leader, its confirmation by a quorum, and the followers' progress
@@ -158,6 +158,7 @@ mod shared;
 mod leases;
 mod members;
 mod reads;
+mod repair;
 mod snapshots;
 mod writes;
 
@@ -185,14 +186,18 @@ pub use self::errors::{
 };
 pub use self::leases::TimeToLive;
 pub use self::lifecycle::{
-    Discovery, FoundError, Founding, Identity, IdentityError, found, identify, salvage,
+    Discovery, FoundError, Founding, Identity, IdentityError, OldLayoutError, found, identify,
+    salvage, write_old_layout,
 };
 pub use self::member::Member;
 pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::messages::SnapshotTraffic;
 pub use self::observe::{Direction, Observation};
 pub use self::settings::{InitialMember, Limits, Settings, Start};
-pub use self::state::{ApplyFigures, Backup, BackupError, BackupFormat, BackupRules, MinRate};
+pub use self::state::{
+    ApplyFigures, Backup, BackupError, BackupFormat, BackupRules, MinRate, RepairError,
+    RepairWaiter, Repairs,
+};
 pub use self::status::{Leadership, Status};
 pub use self::writes::{
     BatchName, ForwardCheck, MilestoneRecorder, Milestones, RefusedCommands, Sender, encode_entry,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_machine as machine;
-use kvorum_machine::{Defragmenter, MachineReader, PartialReply, Reply};
+use kvorum_machine::{MachineReader, PartialReply, Reply};
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::peer::DiscoverReply;
 use kvorum_types::{Incarnation, LeaseId, MemberId};
@@ -28,7 +28,7 @@ use crate::serve::serve;
 use crate::settings::Start;
 use crate::shared::Shared;
 use crate::snapshots::retention;
-use crate::state::{ApplyFigures, Backup, BackupError, BackupRules, backup};
+use crate::state::{ApplyFigures, Backup, BackupError, BackupRules, Repairs, backup};
 use crate::status::{Leadership, Status};
 use crate::writes::{ForwardCheck, MilestoneRecorder, Sender, append, level, room};
 
@@ -225,9 +225,21 @@ impl<E: Environment> Member<E> {
         &self.shared.reader
     }
 
-    /// The defragmenter, which moves the store into a new one while it is in use, so that unused disk space is freed.
-    pub fn defragmenter(&self) -> &Defragmenter {
-        &self.shared.defragmenter
+    /// The repairs of damaged records, for reads that have met one.
+    pub fn repairs(&self) -> &Repairs {
+        &self.shared.repairs
+    }
+
+    /// Reads and verifies the manifests, and returns the errors. If one is damaged, a new checkpoint is begun.
+    pub async fn verify_manifests(&self) -> Vec<machine::CheckpointError> {
+        let snapshots = &self.shared.snapshots;
+        let checkpoints = snapshots.transfers.checkpoints.clone();
+        let errors =
+            snapshots.transfers.run(move || checkpoints.examine()).await.unwrap_or_default();
+        if !errors.is_empty() {
+            snapshots.applier.want_checkpoint();
+        }
+        errors
     }
 
     /// The counters and the state of the write-ahead log.

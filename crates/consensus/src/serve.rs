@@ -22,6 +22,7 @@ use crate::members::reconfigure;
 use crate::messages::{CodecError, TypeConfig, codec};
 use crate::raft::confirmation;
 use crate::reads::rounds;
+use crate::repair;
 use crate::shared::Shared;
 use crate::snapshots::serve_snapshots;
 use crate::writes::{AppendRefusal, Forwarded, room};
@@ -288,6 +289,10 @@ async fn answer<E: Environment>(
         }
         Body::AdminRequest(request) => {
             Some(Body::AdminReply(reconfigure::answer_follower(&shared.changes, request).await))
+        }
+        Body::RecordsRequest(request) => {
+            let (transfers, store) = (&shared.snapshots.transfers, shared.reader.store());
+            repair::answer(transfers, store, request).await.map(Body::RecordsReply)
         }
         _ => None,
     }

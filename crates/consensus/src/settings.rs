@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_disk::Disk;
-use kvorum_machine::BackendKind;
 use kvorum_pool::BufferPool;
 use kvorum_types::{ClusterId, MemberId};
 
@@ -54,7 +53,8 @@ pub struct Settings {
     /// The number of entries before the newest checkpoint that the log keeps for lagging followers.
     pub catchup_entries: u64,
     /// The most bytes of those entries, counted back from the last checkpoint but one. The log after that checkpoint is
-    /// kept in any case: it is needed if the newest checkpoint is damaged.
+    /// kept in any case: it is needed if the newest checkpoint is damaged. Only a leader with a follower that needs them
+    /// keeps more than a sixteenth of these bytes.
     pub catchup_bytes: u64,
     /// The least number of bytes of log between two checkpoints.
     pub checkpoint_bytes: u64,
@@ -88,7 +88,7 @@ impl Settings {
             auto_promote: false,
             catchup_entries: 5_000,
             catchup_bytes: CATCHUP_BYTES,
-            checkpoint_bytes: 256 * 1024 * 1024,
+            checkpoint_bytes: 32 * 1024 * 1024,
             step_time_max: STEP_TIME_MAX,
             lease_checkpoint_interval: LEASE_CHECKPOINT_INTERVAL,
             append_compression_bytes: None,
@@ -137,12 +137,10 @@ pub struct Start<T> {
     pub settings: Settings,
     /// The disk for all durable files.
     pub disk: Arc<dyn Disk>,
-    /// The directory of the state machine's stores and checkpoints.
+    /// The directory of the state machine's files.
     pub data_dir: PathBuf,
     /// The directory of the write-ahead log.
     pub wal_dir: PathBuf,
-    /// The storage backend for the store's copy on disk.
-    pub backend: BackendKind,
     /// The options of the MVCC store.
     pub mvcc: kvorum_mvcc::Options,
     /// The options of the write-ahead log.

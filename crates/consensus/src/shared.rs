@@ -4,8 +4,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_machine::Defragmenter;
-
 use crate::environment::Environment;
 use crate::errors::FatalError;
 use crate::health::HealthContext;
@@ -13,7 +11,7 @@ use crate::leases::LeaseContext;
 use crate::members::ChangeContext;
 use crate::reads::ReadContext;
 use crate::snapshots::SnapshotContext;
-use crate::state::Backups;
+use crate::state::{Backups, Repairs};
 use crate::writes::WriteContext;
 
 /// The time limit for the engine's shutdown. The engine waits for a vote that is being made durable, and for nothing
@@ -28,8 +26,8 @@ pub(crate) struct Shared<E: Environment> {
     pub(crate) leasing: Arc<LeaseContext<E>>,
     pub(crate) changes: Arc<ChangeContext<E>>,
     pub(crate) snapshots: Arc<SnapshotContext<E>>,
-    pub(crate) defragmenter: Defragmenter,
     pub(crate) backups: Backups,
+    pub(crate) repairs: Repairs,
     /// Wakes every worker.
     pub(crate) ring_all: Box<dyn Fn() + Send + Sync>,
 }

@@ -9,7 +9,7 @@ pub const UNKNOWN_BYTES: u64 = u64::MAX;
 
 /// A disk or other place for files, shared as `Arc<dyn Disk>`.
 ///
-/// - Only one caller at a time changes the names in a directory. Files may be used from many threads.
+/// - Only one caller at a time changes a name. Files may be used from many threads.
 /// - No call is retried here. Callers decide what to do about a failure.
 pub trait Disk: Send + Sync + 'static {
     /// Opens a file. If this creates the file, its name is durable only after [`Disk::sync_dir`] of its directory.
@@ -46,9 +46,11 @@ pub trait Disk: Send + Sync + 'static {
     /// callers in this one, until it is dropped or the process ends.
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError>;
 
-    /// An id that changes whenever the machine restarts. If it differs from a saved one, data that was written but not
-    /// synced may be lost.
-    fn boot_id(&self) -> io::Result<String>;
+    /// Fails with [`io::ErrorKind::Unsupported`]. It exists so that older implementations compile.
+    #[deprecated(note = "a member needs no boot id; remove the implementation")]
+    fn boot_id(&self) -> io::Result<String> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// An open file.
@@ -56,6 +58,15 @@ pub trait Disk: Send + Sync + 'static {
 pub trait DiskFile: Send + Sync {
     /// Reads from `offset` on until `into` is full or the file ends. Returns the number of bytes read.
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize>;
+
+    /// Like [`DiskFile::read_at`], but fails with [`io::ErrorKind::WouldBlock`] instead of waiting for the medium, and
+    /// if the file system cannot tell.
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
+        self.read_at(offset, into)
+    }
+
+    /// Drops these bytes from the kernel's cache, so that the next read gets them from the medium. May do nothing.
+    fn drop_cached(&self, _offset: u64, _bytes: u64) {}
 
     /// Writes the parts one after the other from `offset` on, in a single system call if that takes so many parts.
     /// After a failure any part of the data may have been written.

@@ -1,13 +1,13 @@
 //! The disk of the machine, accessed through its file system.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::{Advice, FallocateFlags, FlockOperation, StatVfs};
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::{Disk, DiskFile, DiskLock, LockError, OpenMode, UNKNOWN_BYTES};
 
@@ -137,11 +137,6 @@ impl Disk for RealDisk {
             Err(error) => Err(failed(error.into())),
         }
     }
-
-    fn boot_id(&self) -> io::Result<String> {
-        let path = PathBuf::from("/proc/sys/kernel/random/boot_id");
-        Ok(fs::read_to_string(path)?.trim().to_owned())
-    }
 }
 
 /// A file system that reports no blocks at all, as some network and overlay file systems do, does not know its size.
@@ -211,6 +206,21 @@ impl DiskFile for RealFile {
         Ok(filled)
     }
 
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
+        let (length, parts) = (into.len(), &mut [IoSliceMut::new(into)]);
+        match rustix::io::preadv2(&self.file, parts, offset, ReadWriteFlags::NOWAIT) {
+            Ok(count) if count == length => Ok(count),
+            // Only a read that may wait tells the end of the file, or a failure, from bytes that are not cached.
+            Ok(_) | Err(_) => Err(io::ErrorKind::WouldBlock.into()),
+        }
+    }
+
+    fn drop_cached(&self, offset: u64, bytes: u64) {
+        if let Some(bytes) = NonZeroU64::new(bytes) {
+            let _ = rustix::fs::fadvise(&self.file, offset, Some(bytes), Advice::DontNeed);
+        }
+    }
+
     fn write_all_at(&self, mut offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         for group in parts.chunks(PARTS_PER_WRITE_MAX) {
             self.write_parts(&mut offset, group)?;
@@ -242,8 +252,8 @@ impl DiskFile for RealFile {
 
     fn start_writing(&self, offset: u64, bytes: u64) {
         // Linux writes changed pages first, and then drops only those that are not being written: practically none.
-        if let Some(bytes) = NonZeroU64::new(bytes).filter(|_| self.sync) {
-            let _ = rustix::fs::fadvise(&self.file, offset, Some(bytes), Advice::DontNeed);
+        if self.sync {
+            self.drop_cached(offset, bytes);
         }
     }
 }

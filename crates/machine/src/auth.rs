@@ -150,7 +150,6 @@ fn change_of(encoded: EncodedChange) -> Option<Change> {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::time::Duration;
 
     use kvorum_disk::{Disk, FaultyDisk};
     use kvorum_mvcc as mvcc;
@@ -159,28 +158,23 @@ mod tests {
     use kvorum_types::{ClusterId, Incarnation, MemberId, Position};
 
     use super::*;
-    use crate::checkpoint::{BackupCheck, BackupFile, Progress};
+    use crate::checkpoint::{BackupCheck, BackupFile, CheckpointStep};
     use crate::command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};
     use crate::machine::Payload;
     use crate::open::{LogExtent, Opened, open};
-    use crate::stores::{BackendKind, KeptStores};
 
     const ME: (MemberId, Incarnation) = (MemberId(1), Incarnation(1));
     const DIR: &str = "/data/member";
 
-    /// A machine with its disk, its store, and the log that it restarts with.
+    /// A machine with its disk, and the log that it restarts with.
     struct Restartable {
         disk: Arc<FaultyDisk>,
-        backend: BackendKind,
         log: Vec<Payload>,
         opened: Opened,
     }
 
-    fn start(disk: &Arc<FaultyDisk>, backend: &BackendKind, log: &[Payload]) -> Opened {
-        let durable = (log.len() as u64).checked_sub(1);
-        let extent = LogExtent { purged: None, durable };
-        let disk = disk.clone();
-        open(disk, Path::new(DIR), backend.clone(), mvcc::Options::default(), extent)
+    fn start(disk: &Arc<FaultyDisk>) -> Opened {
+        open(disk.clone(), Path::new(DIR), mvcc::Options::default(), LogExtent::default())
             .expect("the disk opens")
     }
 
@@ -190,10 +184,8 @@ mod tests {
 
     impl Restartable {
         fn new() -> Restartable {
-            let (disk, backend) =
-                (Arc::new(FaultyDisk::new()), BackendKind::Kept(KeptStores::default()));
-            let opened = start(&disk, &backend, &[]);
-            Restartable { disk, backend, log: Vec::new(), opened }
+            let disk = Arc::new(FaultyDisk::new());
+            Restartable { opened: start(&disk), disk, log: Vec::new() }
         }
 
         fn apply(&mut self, command: Command) -> Result<(), CommandError> {
@@ -244,35 +236,25 @@ mod tests {
             self.opened.machine.reader().auth().rules()
         }
 
-        fn checkpoint(&self) {
-            let pin = self.opened.machine.pin().unwrap();
-            let mut writer = self.opened.checkpoints.writer(pin);
-            while let Progress::More { .. } = writer.step().unwrap() {}
+        fn checkpoint(&mut self) {
+            let pending = self.opened.machine.checkpoint(Arc::new(|| ())).unwrap();
+            self.opened.maintainer.flush().unwrap();
+            let mut writer = self.opened.checkpoints.writer(pending);
+            while let CheckpointStep::More = writer.step(|_| true).unwrap() {}
         }
 
-        /// Starts again on the same disk and store.
+        /// Starts again on the same disk.
         fn restart(self) -> Restartable {
-            let Restartable { disk, backend, log, opened } = self;
-            let Opened { machine, mut maintainer, .. } = opened;
-            let durable = (log.len() as u64).checked_sub(1);
-            while !maintainer.step(durable, Duration::ZERO).unwrap().idle {}
-            maintainer.flush_all(durable).unwrap();
-            drop((machine, maintainer));
-            let mut opened = start(&disk, &backend, &log);
+            let Restartable { disk, log, opened } = self;
+            drop(opened);
+            let mut opened = start(&disk);
             let machine = &mut opened.machine;
-            if let Some(behind) = machine.leases_to_replay() {
-                assert!(machine.reader().auth().is_enabled(), "nobody gets in before the replay");
-                let entries = log.iter().enumerate().take(behind.end as usize);
-                for (index, payload) in entries.skip(behind.start as usize) {
-                    machine.replay_leases(at(index), payload.clone()).unwrap();
-                }
-            }
             let next = machine.applied().map_or(0, |applied| applied.index as usize + 1);
             for (index, payload) in log.iter().enumerate().skip(next) {
                 machine.apply(at(index), payload.clone(), None).unwrap();
             }
             machine.publish();
-            Restartable { disk, backend, log, opened }
+            Restartable { disk, log, opened }
         }
     }
 
@@ -348,14 +330,13 @@ mod tests {
         from.add_users();
         from.checkpoint();
         let info = from.opened.checkpoints.latest().unwrap();
-        let reader = from.opened.checkpoints.open(&info).unwrap();
-        let mut receiver = to.opened.checkpoints.receive().unwrap();
+        let mut reader = from.opened.checkpoints.read(&info, None).unwrap();
+        let mut receiver = to.opened.checkpoints.receive(None);
         receiver.write(&reader.read_at(0, usize::MAX).unwrap()).unwrap();
         to.opened.machine.install(receiver.finish().unwrap()).unwrap();
         assert_eq!(to.rules().encode(), from.rules().encode());
     }
 
-    /// A replay of the log does not know which keys were attached to a lease when its revoke was refused.
     #[test]
     fn a_refused_revoke_stays_refused_after_a_restart() {
         let mut member = Restartable::new();
@@ -382,7 +363,7 @@ mod tests {
         let mut member = Restartable::new();
         member.add_users();
         let pin = member.opened.machine.pin().unwrap();
-        let mut backup = member.opened.checkpoints.backup(pin, ClusterId::default(), None).unwrap();
+        let mut backup = member.opened.checkpoints.backup(pin, ClusterId::default(), None);
         let bytes = backup.read_at(0, usize::MAX).unwrap();
         assert!(!bytes.windows(32).any(|window| window == [7; 32]));
         let path = Path::new("/data/backup");

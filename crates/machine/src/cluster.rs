@@ -12,30 +12,6 @@ use crate::command_error::CommandError;
 use crate::outcome::Reply;
 use crate::state::State;
 
-/// True for commands that change the alarms or decide which alarms may be raised.
-pub(crate) fn decides_alarms(kind: CommandKind) -> bool {
-    match kind {
-        CommandKind::MemberAttributes
-        | CommandKind::MemberAdd
-        | CommandKind::MemberRemove
-        | CommandKind::MemberUpdate
-        | CommandKind::MemberPromote
-        | CommandKind::Alarm => true,
-        CommandKind::Unspecified
-        | CommandKind::Put
-        | CommandKind::DeleteRange
-        | CommandKind::Txn
-        | CommandKind::Compaction
-        | CommandKind::LeaseGrant
-        | CommandKind::LeaseRevoke
-        | CommandKind::LeaseExpire
-        | CommandKind::LeaseCheckpoint
-        | CommandKind::Downgrade
-        | CommandKind::RaiseLevel
-        | CommandKind::Auth => false,
-    }
-}
-
 /// Applies a command about the cluster.
 pub(crate) fn apply(
     state: &mut State,

@@ -53,12 +53,24 @@ pub(crate) struct Target<'a> {
     pub(crate) reads: ReadList,
 }
 
-/// Applies the commands of one entry. Returns the outcomes of the batches that the run `mine` of this member proposed.
+/// The part of an entry that is applied.
+#[derive(Default)]
+pub(crate) struct Cursor {
+    /// The number of batches that have begun, and of the commands that are done in the last of them.
+    batch_count: usize,
+    command_count: usize,
+    /// The outcomes of this member's own commands so far.
+    pub(crate) outcomes: Vec<BatchOutcome<PartialReply>>,
+}
+
+/// Applies the commands of one entry from the cursor on, and notes the outcomes of the batches that the run `mine` of this
+/// member proposed. A command that meets a damaged record changes nothing, and the cursor stays before it.
 pub(crate) fn apply_entry(
     mut target: Target<'_>,
     payload: Bytes,
     mine: Option<(MemberId, Incarnation)>,
-) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
+    cursor: &mut Cursor,
+) -> Result<(), FatalError> {
     let position = target.position;
     let entry =
         Entry::decode(payload).map_err(|source| FatalError::MalformedEntry { position, source })?;
@@ -66,46 +78,46 @@ pub(crate) fn apply_entry(
     if let Some(observer) = &mut *target.observer {
         observer.begin();
     }
-    let mut outcomes = Vec::new();
-    for batch in entry.batches {
-        let incarnation = Incarnation(batch.incarnation);
-        if incarnation == FORCED {
-            target.state.branch_history(position, MemberId(batch.origin));
+    let unfinished = cursor.batch_count.saturating_sub(1);
+    for (index, batch) in entry.batches.into_iter().enumerate().skip(unfinished) {
+        let is_own = mine == Some((MemberId(batch.origin), Incarnation(batch.incarnation)));
+        if index == cursor.batch_count {
+            begin_batch(&mut target, &batch, is_own, cursor);
         }
-        if mine == Some((MemberId(batch.origin), incarnation)) {
-            let sequence = batch.sequence;
-            let outcome = apply_own(&mut target, batch)?;
-            outcomes.push(BatchOutcome { incarnation, sequence, outcomes: outcome });
-        } else {
-            for command in batch.commands {
-                // The member that proposed the batch answers its clients.
-                let _ = apply_command(&mut target, command, false)?;
+        for command in batch.commands.into_iter().skip(cursor.command_count) {
+            let applied = apply_command(&mut target, command, is_own)?;
+            // The member that proposed the batch answers its clients.
+            if let Some(own) = cursor.outcomes.last_mut().filter(|_| is_own) {
+                own.outcomes.push(applied.map(|reply| own_reply(&mut target, reply)));
+                target.reads = ReadList::default();
             }
+            cursor.command_count += 1;
         }
     }
-    Ok(outcomes)
+    Ok(())
 }
 
-fn apply_own(
-    target: &mut Target<'_>,
-    batch: Batch,
-) -> Result<Vec<Result<PartialReply, CommandError>>, FatalError> {
-    let mut outcomes = Vec::with_capacity(batch.commands.len());
-    for command in batch.commands {
-        let applied = apply_command(target, command, true)?;
-        let ReadList { reads, .. } = std::mem::take(&mut target.reads);
-        let outcome = match applied {
-            Ok(Some(reply)) if reads.is_empty() => Ok(reply.into()),
-            Ok(Some(reply)) => {
-                let reads = DeferredReads { view: target.store.next_view(), reads };
-                Ok(PartialReply { reply, reads: Some(Box::new(reads)) })
-            }
-            Ok(None) => panic!("a command of this member's own batch has no reply"),
-            Err(error) => Err(error),
-        };
-        outcomes.push(outcome);
+fn begin_batch(target: &mut Target<'_>, batch: &Batch, is_own: bool, cursor: &mut Cursor) {
+    let (incarnation, sequence) = (Incarnation(batch.incarnation), batch.sequence);
+    if incarnation == FORCED {
+        target.state.branch_history(target.position, MemberId(batch.origin));
     }
-    Ok(outcomes)
+    if is_own {
+        let outcomes = Vec::with_capacity(batch.commands.len());
+        cursor.outcomes.push(BatchOutcome { incarnation, sequence, outcomes });
+    }
+    (cursor.batch_count, cursor.command_count) = (cursor.batch_count + 1, 0);
+}
+
+/// Adds the reads of the last command to its reply.
+fn own_reply(target: &mut Target<'_>, reply: Option<Reply>) -> PartialReply {
+    let Some(reply) = reply else { panic!("a command of this member's own batch has no reply") };
+    let reads = std::mem::take(&mut target.reads.reads);
+    if reads.is_empty() {
+        return reply.into();
+    }
+    let reads = DeferredReads { view: target.store.next_view(), reads };
+    PartialReply { reply, reads: Some(Box::new(reads)) }
 }
 
 /// Returns an error if the entry holds a batch or command that only a newer version can execute.
@@ -312,22 +324,6 @@ fn apply_lease(
         }
         (_, None) => Reply::LeaseRevoke(LeaseRevokeResponse { header }),
     }))
-}
-
-/// Applies only those commands of an entry again that concern leases, users and roles, which are older than the store.
-pub(crate) fn replay_leases(
-    leases: &mut Leases,
-    position: Position,
-    payload: Bytes,
-) -> Result<(), FatalError> {
-    let entry =
-        Entry::decode(payload).map_err(|source| FatalError::MalformedEntry { position, source })?;
-    check(&entry, position)?;
-    for command in entry.batches.into_iter().flat_map(|batch| batch.commands) {
-        // The client was answered when the command was first applied.
-        let _ = leases.replay(command, position);
-    }
-    Ok(())
 }
 
 fn apply_compaction(store: &mut Store, request: Bytes) -> Result<Option<Reply>, Failure> {

@@ -1,47 +1,45 @@
-//! The evidence that a member's state files give about its log, read before either is opened.
+//! The evidence that a member's state gives about its log, read before either is opened.
 //!
-//! A store is written only up to entries that are synced in the log, or that an installed checkpoint covers. So a store
-//! beyond all checkpoints proves that the log had reached its index. That holds after a reboot too, when the store's
-//! content is not trusted.
+//! A manifest says if the log had synced its entry when it was written. A log that ends before such an entry has lost
+//! what the member acknowledged.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use kvorum_disk::Disk;
-use kvorum_mvcc as mvcc;
 
-use crate::checkpoint::checkpoint_files;
+use crate::checkpoint::{Manifest, manifest_files};
 use crate::layout::Layout;
+use crate::old_layout;
 use crate::open::OpenError;
-use crate::stores::{BackendKind, Stores};
 
-/// The newest log indexes in a member's stores and checkpoints.
+/// The facts about a member's log that its manifests and checkpoints prove.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LogEvidence {
-    stored: Option<u64>,
-    checkpointed: Option<u64>,
+    has_state: bool,
+    synced_index: Option<u64>,
 }
 
 impl LogEvidence {
-    /// Reads the names of the checkpoints and the meta values of the stores below `dir`.
-    pub fn read(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        backend: BackendKind,
-    ) -> Result<LogEvidence, OpenError> {
+    /// Reads the names of the files below `dir`, and the header of the newest manifest. Changes nothing.
+    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<LogEvidence, OpenError> {
         let layout = Layout { dir: dir.to_owned() };
-        let checkpointed = checkpoint_files(&*disk, &layout)?.last().map(|(index, _)| *index);
-        let stores = Stores::new(disk, layout, backend, mvcc::Options::default());
-        Ok(LogEvidence { stored: stores.newest_applied_index()?, checkpointed })
+        let old = old_layout::checkpoint_files(disk, &layout)?.pop().map(|(index, _)| index);
+        let newest = manifest_files(disk, &layout)?.pop();
+        let has_state = old.is_some() || newest.is_some();
+        // An older manifest proves nothing: a newer snapshot may have replaced the log.
+        let newest = newest.filter(|(name, _)| Some(name.index) >= old);
+        let manifest = newest.and_then(|(_, path)| Manifest::read(disk, &path).ok());
+        let synced = manifest.filter(|manifest| manifest.is_in_log);
+        Ok(LogEvidence { has_state, synced_index: synced.map(|synced| synced.info.position.index) })
     }
 
     /// True if the state is not empty, so that the member has had a log.
     pub fn has_state(&self) -> bool {
-        self.stored.or(self.checkpointed).is_some()
+        self.has_state
     }
 
     /// The newest entry that is known to have been synced in the log.
     pub fn synced_index(&self) -> Option<u64> {
-        self.stored.filter(|_| self.stored > self.checkpointed)
+        self.synced_index
     }
 }

@@ -1,10 +1,9 @@
 //! The errors that stop a member.
 
 use kvorum_mvcc as mvcc;
-use kvorum_types::{LeaseId, Position};
+use kvorum_types::{Position, Revision};
 
 use crate::range::RangeError;
-use crate::stores::StoreSetupError;
 
 /// The reason this member's state may no longer match the log. After such an error the machine applies and publishes
 /// nothing more.
@@ -13,12 +12,21 @@ pub enum FatalError {
     /// The store failed, or found its data damaged.
     #[error("the store failed: {0}")]
     Store(#[source] mvcc::ReadError),
+    /// A command needs a record that is damaged, and no copy of it exists.
+    #[error(
+        "entry {position} needs {record}, which is damaged, and no other member has a copy. Check the disk. If other \
+         members run, replace this one (`kvorumctl member remove`, an empty data directory, `kvorumctl member add`). \
+         Otherwise restore a backup; `kvorum snapshot salvage DATA_DIR FILE` makes one of what is left"
+    )]
+    RecordLost {
+        /// The position of the entry.
+        position: Position,
+        /// The key and revision of the record.
+        record: mvcc::MissingRecord,
+    },
     /// A range that passed its checks before the transaction wrote could not be read during it.
     #[error("a range within a transaction failed: {0}")]
     Range(#[source] RangeError),
-    /// A checkpoint could not be installed.
-    #[error("the checkpoint could not be installed: {0}")]
-    Install(#[from] StoreSetupError),
     /// An entry was applied out of order: an index was skipped or repeated.
     #[error("entries are out of order: got entry {found}, expected index {expected}")]
     OutOfOrder {
@@ -69,21 +77,20 @@ pub enum FatalError {
         /// The first version that supports this level.
         first_version: String,
     },
-    /// A key is attached to a lease that exists in neither the checkpoint nor the log.
-    #[error("a key is attached to lease {lease}, which does not exist")]
-    UnknownLease {
-        /// The missing lease.
-        lease: LeaseId,
-    },
     /// The machine was called after an earlier error had stopped it.
     #[error("the state machine stopped after an earlier error")]
     Stopped,
 }
 
 impl FatalError {
-    /// True when a checkpoint could not be installed only because the disk is full. The state is then unchanged, and
-    /// the install can be retried.
-    pub fn is_out_of_space(&self) -> bool {
-        matches!(self, FatalError::Install(error) if error.is_out_of_space())
+    /// The revision of the damaged record, if that is the only cause.
+    pub(crate) fn damaged_revision(&self) -> Option<Revision> {
+        match self {
+            FatalError::Store(mvcc::ReadError::Damaged { revision })
+            | FatalError::Range(RangeError::Store(mvcc::ReadError::Damaged { revision })) => {
+                Some(*revision)
+            }
+            _ => None,
+        }
     }
 }

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
 //! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the level in the small state, users and roles, transactions nested deeper than 48 |
-//! | 2 | 0.3.0 | the peer messages of reversed connections, and records of first starts; no command |
+//! | 2 | 0.3.0 | the peer messages of reversed connections and of repairs, and records of first starts; no command |
 //!
 //! The **level of the cluster** is part of the replicated state. It starts at 0 and is raised by the command
 //! RAISE_LEVEL, which is proposed when a command of a higher level is first needed and every member has announced
@@ -109,6 +109,9 @@ pub fn of_message(body: &Body) -> u32 {
         | Body::AdminReply(_)
         | Body::HashRequest(_)
         | Body::HashReply(_) => 0,
-        Body::ReverseOffer(_) | Body::ReverseOpen(_) => 2,
+        Body::ReverseOffer(_)
+        | Body::ReverseOpen(_)
+        | Body::RecordsRequest(_)
+        | Body::RecordsReply(_) => 2,
     }
 }

@@ -9,14 +9,14 @@
 //! Each line uses only those below it.
 //!
 //! ```text
-//! open, install   check the store at a start, and rebuild it from a checkpoint
+//! open, install   load the state from a checkpoint, at a start or after a transfer
+//! old_layout      converts the directories of versions 0.1.0 and 0.2.0, and writes them again
 //! machine         applies entries in order, returns outcomes, publishes and pins the state
 //! command         executes the commands of an entry: entry -> command -> mvcc write transaction -> outcome
 //! txn, compaction the commands on keys: put, delete_range, transactions; etcd's reads in a transaction
-//! stores          the store in use, those it replaced, and the next one; defragment moves to it
-//! checkpoint      writes, reads, receives and deletes checkpoint files
-//! reader, pin     the published state, for other threads and for a checkpoint
-//! leases          grants, attached keys, revokes; their replay from a checkpoint and the log
+//! checkpoint      writes, sends, receives and deletes checkpoints; backups
+//! reader, pin     the published state, for other threads and for a backup
+//! leases          grants, attached keys, revokes
 //! cluster         the commands on members, alarms and levels
 //! state           everything but keys, leases and users: member, alarm (the commands refused while one is raised)
 //! auth            users and roles, by permission: the access that each request needs
@@ -35,7 +35,6 @@ mod command_error;
 mod compaction;
 mod counts;
 mod deferred;
-mod defragment;
 mod evidence;
 mod failure;
 mod fatal;
@@ -46,6 +45,7 @@ pub mod level;
 mod machine;
 mod member;
 mod observer;
+pub mod old_layout;
 mod open;
 mod operations;
 mod outcome;
@@ -55,7 +55,6 @@ pub mod range;
 mod reader;
 pub mod salvage;
 mod state;
-mod stores;
 pub mod stream;
 pub mod txn;
 pub mod validate;
@@ -66,20 +65,19 @@ pub use auth_reader::{AuthListener, AuthReader};
 pub use checkpoint::{
     Backup, BackupBase, BackupChain, BackupCheck, BackupDigest, BackupError, BackupFile,
     BackupLabel, BackupSummary, BaseError, Checkpoint, CheckpointError, CheckpointInfo,
-    CheckpointReader, CheckpointReceiver, CheckpointWriter, Checkpoints, EtcdBackupWriter,
-    Founding, HeaderError, IncrementError, InitialBlocks, InitialLease, InitialState, NamedBase,
-    Progress, RESTORED_AT, found,
+    CheckpointReader, CheckpointReceiver, CheckpointStep, CheckpointWriter, Checkpoints,
+    EtcdBackupWriter, Founding, HeaderError, IncrementError, InitialBlocks, InitialLease,
+    InitialState, NamedBase, PendingCheckpoint, Progress, RESTORED_AT, SnapshotBase, found,
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};
 pub use command_error::CommandError;
 pub use counts::Counts;
 pub use deferred::{DeferredRead, DeferredReads, PartialReply};
-pub use defragment::{DefragmentError, Defragmenter};
 pub use evidence::LogEvidence;
 pub use fatal::FatalError;
 pub use layout::Layout;
 pub use leases::LeaseListener;
-pub use machine::{Machine, Payload};
+pub use machine::{Applying, Machine, Payload};
 pub use member::{Member, MemberSeed};
 pub use observer::CommandObserver;
 pub use open::{LogExtent, OpenError, Opened, Origin, RejectedState, open};
@@ -88,5 +86,4 @@ pub use pin::Pin;
 pub use range::RangeError;
 pub use reader::{AppliedReader, MachineReader};
 pub use state::StateError;
-pub use stores::{BackendKind, KeptStores, StoreSetupError};
 pub use validate::RequestError;

@@ -1,18 +1,16 @@
 //! The state machine of one member: applies log entries and returns their outcomes.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_auth::Rules;
-use kvorum_mvcc::{Store, Wake};
-use kvorum_types::{Incarnation, MemberId, Position};
-use parking_lot::Mutex;
+use kvorum_mvcc::{Maintainer, MissingRecord, ReadError, Store, Wake};
+use kvorum_types::{Incarnation, MemberId, Position, Revision};
 
-use crate::command::{self, Target};
+use crate::checkpoint::{Contents, Loaded, PendingCheckpoint};
+use crate::command::{self, Cursor, Target};
 use crate::counts::Counts;
 use crate::deferred::{self, PartialReply, ReadList};
-use crate::defragment::Defragmenter;
 use crate::fatal::FatalError;
 use crate::leases::{LeaseListener, Leases};
 use crate::member::MemberSeed;
@@ -21,18 +19,15 @@ use crate::outcome::BatchOutcome;
 use crate::pin::Pin;
 use crate::reader::MachineReader;
 use crate::state::State;
-use crate::stores::Stores;
 
 /// The replicated state machine of one member: the single writer of its store.
 ///
 /// - Entries are applied in index order, each exactly once.
-/// - Applied changes become visible to readers, and may become durable, only after [`Machine::publish`]. The data that
-///   the store writes behind always matches the position stored with it.
+/// - Applied changes become visible to readers, and may become durable, only after [`Machine::publish`].
+/// - While an entry is suspended, nothing else is applied, and nothing is published.
 /// - After an error nothing more is applied or published.
 pub struct Machine {
     pub(crate) store: Store,
-    pub(crate) stores: Arc<Mutex<Stores>>,
-    defragmenter: Defragmenter,
     pub(crate) state: State,
     pub(crate) leases: Leases,
     pub(crate) counts: Counts,
@@ -41,6 +36,25 @@ pub struct Machine {
     observer: Option<Box<dyn CommandObserver>>,
     /// True after an error stopped this machine.
     pub(crate) stopped: bool,
+    suspended: Option<Unfinished>,
+}
+
+/// The result of applying an entry that may meet a damaged record.
+#[derive(Debug)]
+pub enum Applying {
+    /// The entry is applied. These are the outcomes of this member's batches.
+    Done(Vec<BatchOutcome<PartialReply>>),
+    /// A command needs the damaged record of this revision. Call [`Machine::resume`] when it is mended, or
+    /// [`Machine::abort`] if it is lost.
+    Suspended(Revision),
+}
+
+/// An entry with commands that is being applied.
+struct Unfinished {
+    position: Position,
+    bytes: Bytes,
+    mine: Option<(MemberId, Incarnation)>,
+    cursor: Cursor,
 }
 
 /// The part of an entry that the machine applies.
@@ -75,26 +89,25 @@ impl Published {
 }
 
 impl Machine {
-    pub(crate) fn new(store: Store, stores: Stores, mut state: State, leases: Leases) -> Machine {
+    pub(crate) fn new(loaded: Loaded) -> (Machine, Maintainer) {
+        let Loaded { store: opened, mut state, leases } = loaded;
+        let (store, leases) = (opened.store, Leases::new(leases));
         let published = Published::of(&mut state);
         let reader = MachineReader::new(store.reader(), &state, leases.view());
-        if leases.pending_replay().is_none() {
-            reader.auth().publish(&state.auth);
-        }
-        let stores = Arc::new(Mutex::new(stores));
-        let defragmenter = Defragmenter::new(stores.clone(), store.reader());
-        Machine {
+        reader.auth().publish(&state.auth);
+        let (counts, observer, stopped, suspended) = Default::default();
+        let machine = Machine {
             store,
-            stores,
-            defragmenter,
             state,
             leases,
-            counts: Counts::default(),
+            counts,
             published,
             reader,
-            observer: None,
-            stopped: false,
-        }
+            observer,
+            stopped,
+            suspended,
+        };
+        (machine, opened.maintainer)
     }
 
     /// The last entry applied, published or not.
@@ -110,53 +123,6 @@ impl Machine {
     /// A handle for reading the published state from other threads.
     pub fn reader(&self) -> MachineReader {
         self.reader.clone()
-    }
-
-    /// A handle for defragmenting the store and deleting replaced stores.
-    pub fn defragmenter(&self) -> Defragmenter {
-        self.defragmenter.clone()
-    }
-
-    /// The entries to pass to [`Machine::replay_leases`] before any other entry, because the store is ahead of the
-    /// lease table loaded from a checkpoint. None if there are none.
-    pub fn leases_to_replay(&self) -> Option<Range<u64>> {
-        self.leases.pending_replay()
-    }
-
-    /// Replays the commands of the next such entry that concern leases, users and roles. After the last one these are
-    /// complete and visible to readers.
-    pub fn replay_leases(
-        &mut self,
-        position: Position,
-        payload: Payload,
-    ) -> Result<(), FatalError> {
-        if self.stopped {
-            return Err(FatalError::Stopped);
-        }
-        let replayed = self.replay_next(position, payload);
-        self.stopped = replayed.is_err();
-        replayed
-    }
-
-    fn replay_next(&mut self, position: Position, payload: Payload) -> Result<(), FatalError> {
-        let next = self.state.applied.map_or(0, |applied| applied.index + 1);
-        let expected = self.leases.pending_replay().map_or(next, |entries| entries.start);
-        if self.leases.pending_replay().is_none() || position.index != expected {
-            return Err(FatalError::OutOfOrder { expected, found: position });
-        }
-        match payload {
-            Payload::Commands(bytes) => command::replay_leases(&mut self.leases, position, bytes)?,
-            Payload::Membership { members, .. } => self.leases.replay_founding(members),
-            Payload::Blank => {}
-        }
-        let caught_up = self.leases.mark_replayed(position.index);
-        if let Some(auth) = caught_up.map_err(|lease| FatalError::UnknownLease { lease })? {
-            self.state.auth = auth;
-            self.published = Published::of(&mut self.state);
-            self.reader.auth().publish(&self.state.auth);
-            self.reader.publish(&self.state, self.leases.view(), self.counts);
-        }
-        Ok(())
     }
 
     /// Applies the next entry. Returns the outcomes of the batches that the run `mine` of this member proposed, in
@@ -184,12 +150,49 @@ impl Machine {
         payload: Payload,
         mine: Option<(MemberId, Incarnation)>,
     ) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
+        match self.try_apply(position, payload, mine)? {
+            Applying::Done(outcomes) => Ok(outcomes),
+            Applying::Suspended(revision) => {
+                (self.stopped, self.suspended) = (true, None);
+                Err(FatalError::Store(ReadError::Damaged { revision }))
+            }
+        }
+    }
+
+    /// Like [`Machine::apply_deferred`], but a damaged record only suspends the entry.
+    pub fn try_apply(
+        &mut self,
+        position: Position,
+        payload: Payload,
+        mine: Option<(MemberId, Incarnation)>,
+    ) -> Result<Applying, FatalError> {
         if self.stopped {
             return Err(FatalError::Stopped);
         }
+        assert!(!self.is_suspended(), "entry {position} is applied within the one before it");
         let applied = self.apply_next(position, payload, mine);
         self.stopped = applied.is_err();
         applied
+    }
+
+    /// Goes on with the suspended entry, at the command that met the damage. Panics if there is none.
+    pub fn resume(&mut self) -> Result<Applying, FatalError> {
+        let entry = self.suspended.take().expect("an entry is suspended");
+        let applied = self.apply_commands(entry);
+        self.stopped = applied.is_err();
+        applied
+    }
+
+    /// Stops the machine, because the suspended entry needs a record that is lost. Panics if there is none.
+    pub fn abort(&mut self, record: MissingRecord) -> FatalError {
+        let Unfinished { position, .. } = self.suspended.take().expect("an entry is suspended");
+        self.stopped = true;
+        FatalError::RecordLost { position, record }
+    }
+
+    /// True while an entry is applied in part.
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.suspended.is_some()
     }
 
     fn apply_next(
@@ -197,36 +200,45 @@ impl Machine {
         position: Position,
         payload: Payload,
         mine: Option<(MemberId, Incarnation)>,
-    ) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
-        let next = self.state.applied.map_or(0, |applied| applied.index + 1);
-        let expected = self.leases.pending_replay().map_or(next, |entries| entries.start);
+    ) -> Result<Applying, FatalError> {
+        let expected = self.state.applied.map_or(0, |applied| applied.index + 1);
         if position.index != expected {
             return Err(FatalError::OutOfOrder { expected, found: position });
         }
-        let outcomes = match payload {
-            Payload::Blank => Vec::new(),
-            Payload::Commands(bytes) => self.apply_commands(position, bytes, mine)?,
+        if self.state.applied.is_some_and(|applied| applied.term != position.term) {
+            // The new leader may be one that names no times.
+            self.state.second = 0;
+        }
+        self.store.set_second(self.state.second);
+        match payload {
+            Payload::Blank => {}
+            Payload::Commands(bytes) => {
+                let cursor = Cursor::default();
+                return self.apply_commands(Unfinished { position, bytes, mine, cursor });
+            }
             Payload::Membership { encoded, members } => {
                 self.state.membership = Some((position, Bytes::copy_from_slice(&encoded)));
                 self.state.members.found(members);
                 self.state.touch();
-                Vec::new()
             }
-        };
+        }
         self.state.applied = Some(position);
-        Ok(outcomes)
+        Ok(Applying::Done(Vec::new()))
     }
 
-    fn apply_commands(
-        &mut self,
-        position: Position,
-        bytes: Bytes,
-        mine: Option<(MemberId, Incarnation)>,
-    ) -> Result<Vec<BatchOutcome<PartialReply>>, FatalError> {
+    fn apply_commands(&mut self, mut entry: Unfinished) -> Result<Applying, FatalError> {
         let Machine { store, state, leases, counts, observer, .. } = self;
-        let reads = ReadList::default();
+        let (position, reads) = (entry.position, ReadList::default());
         let target = Target { store, state, leases, counts, position, observer, reads };
-        command::apply_entry(target, bytes, mine)
+        let applied =
+            command::apply_entry(target, entry.bytes.clone(), entry.mine, &mut entry.cursor);
+        if let Err(error) = applied {
+            let revision = error.damaged_revision().ok_or(error)?;
+            self.suspended = Some(entry);
+            return Ok(Applying::Suspended(revision));
+        }
+        self.state.applied = Some(position);
+        Ok(Applying::Done(entry.cursor.outcomes))
     }
 
     /// Sets the callback that wakes the store's maintainer when it has work, for this store and all later ones.
@@ -247,26 +259,30 @@ impl Machine {
 
     /// Makes everything applied so far visible to readers: first the keys, then the position.
     pub fn publish(&mut self) {
-        if self.stopped || self.state.applied == self.published.position {
+        if self.stopped || self.is_suspended() || self.state.applied == self.published.position {
             return;
         }
-        let Some(position) = self.state.applied else { return };
         self.published = Published::of(&mut self.state);
         // Before the keys: whoever sees a key is checked against the rules under which it was written, or newer ones.
         self.reader.auth().publish(&self.state.auth);
-        self.store.publish(position.index, self.published.state.clone());
+        self.store.publish();
         self.reader.publish(&self.state, self.leases.view(), self.counts);
         self.leases.notify_listener();
     }
 
-    /// Pins the last published state, to write a checkpoint from it. None before the first entry is applied, and while
-    /// lease commands must be replayed.
+    /// Pins the last published state, for a backup. None before the first entry is applied.
     pub fn pin(&self) -> Option<Pin> {
-        if self.leases.pending_replay().is_some() {
-            return None;
-        }
         let Published { position, state, auth } = self.published.clone();
         let (view, leases) = (self.reader.store().view().kept(), self.reader.leases());
         position.map(|position| Pin { view, position, state, leases, auth })
+    }
+
+    /// Begins a checkpoint of the last published state, and abandons one that is still sealing. `wake` is called when its
+    /// writer can go on. None before the first entry is applied, and after an error.
+    pub fn checkpoint(&mut self, wake: Wake) -> Option<PendingCheckpoint> {
+        let Published { position, state, auth } = self.published.clone();
+        let position = position.filter(|_| !self.stopped)?;
+        let contents = Contents { position, state, leases: self.reader.leases(), auth };
+        Some(PendingCheckpoint { contents, sealing: self.store.seal(wake) })
     }
 }

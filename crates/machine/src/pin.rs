@@ -1,4 +1,4 @@
-//! The whole state at one log position, for a checkpoint.
+//! The whole state at one log position, for a backup.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use kvorum_lease::LeaseView;
 use kvorum_mvcc::View;
 use kvorum_types::Position;
 
-/// The whole state at one position, kept readable while it is written to a checkpoint.
+/// The whole state at one position, kept readable while it is written to a backup.
 pub struct Pin {
     pub(crate) view: View,
     pub(crate) position: Position,

@@ -39,7 +39,7 @@ pub enum RangeError {
     /// The request is invalid; see [`validate`].
     #[error(transparent)]
     Invalid(#[from] RequestError),
-    /// The store failed or is damaged, so the member must stop.
+    /// The store could not read a record. The inner error says what to do.
     #[error("the store failed: {0}")]
     Store(#[source] mvcc::ReadError),
 }

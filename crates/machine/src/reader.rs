@@ -73,7 +73,9 @@ impl MachineReader {
     /// The sizes of the store. Leases count as in use, as in etcd.
     pub fn sizes(&self) -> Sizes {
         let mut sizes = self.store().sizes();
-        sizes.in_use_bytes += self.lease_bytes();
+        let lease_bytes = self.lease_bytes();
+        sizes.in_use_bytes += lease_bytes;
+        sizes.stored_bytes += lease_bytes;
         sizes
     }
 

@@ -1,7 +1,6 @@
 //! The small state: everything in the machine except the keys, the leases, and users and roles.
 //!
-//! It is stored with every publish of the store, in the same write as the blocks, and in the header of every
-//! checkpoint. Its encoding is a protobuf message, drawn in `docs/formats/checkpoint.md`. Usually only the two indexes
+//! It is stored in the header of every checkpoint. Its encoding is a protobuf message, drawn in `docs/formats/checkpoint.md`. Usually only the two indexes
 //! have changed since the last publish, so the encoding of everything else is cached: two encoded messages written one
 //! after the other decode as one.
 
@@ -35,12 +34,14 @@ pub(crate) struct State {
     pub(crate) alarms: Alarms,
     /// The target version of a downgrade in progress.
     pub(crate) downgrade: Option<Arc<str>>,
-    /// The last entry that changed a lease, a user or a role. They are stored only in checkpoints; this index shows
-    /// which checkpoints are new enough.
+    /// The last entry that changed a lease, a user or a role. Versions 0.1.0 and 0.2.0 need it in a snapshot: they replay
+    /// these from their log at a start.
     pub(crate) lease_index: Option<u64>,
-    /// The last entry with a revoke of a lease that was refused because of the keys attached to it. A replay does not
-    /// know the keys, so leases cannot be restored from a checkpoint before this entry.
+    /// The last entry with a revoke of a lease that was refused because of the keys attached to it. Version 0.2.0 needs
+    /// it for that replay too.
     pub(crate) lease_floor: Option<u64>,
+    /// The second that changes get, since the Unix epoch; 0 until the leader of this term has named one.
+    pub(crate) second: u64,
     /// Users, roles and permissions. Not part of the encoding.
     pub(crate) auth: Arc<Rules>,
     /// The cluster's feature level: the log may hold commands up to it.
@@ -50,7 +51,7 @@ pub(crate) struct State {
     /// A random number that the first member drew when it announced itself; 0 if the cluster has none. It tells clusters
     /// apart that were founded with the same settings, and so have the same id.
     pub(crate) history: u64,
-    /// The cached encoding of everything but `applied` and `lease_index`. Empty when it is out of date.
+    /// The cached encoding of everything but `applied`, `lease_index` and `second`. Empty when it is out of date.
     settled: Bytes,
 }
 
@@ -77,7 +78,7 @@ pub enum StateError {
 }
 
 impl State {
-    /// Drops the cached encoding. Call it after any change except to the two indexes.
+    /// Drops the cached encoding. Call it after any change except to the two indexes and the second.
     pub(crate) fn touch(&mut self) {
         self.settled = Bytes::new();
     }
@@ -101,6 +102,7 @@ impl State {
         let applied = EncodedState {
             applied: self.applied.map(EncodedPosition::from),
             lease_index: self.lease_index,
+            second: self.second,
             ..EncodedState::default()
         };
         let mut bytes = BytesMut::with_capacity(self.settled.len() + applied.encoded_len());
@@ -134,6 +136,7 @@ impl State {
             downgrade: encoded.downgrade.map(Arc::from),
             lease_index: encoded.lease_index,
             lease_floor: encoded.lease_floor,
+            second: encoded.second,
             auth: Arc::default(),
             level: encoded.level,
             first_version: encoded.first_version.into(),
@@ -162,6 +165,7 @@ impl State {
             first_version: self.first_version.as_ref().to_owned(),
             lease_floor: self.lease_floor,
             history: self.history,
+            second: 0,
         }
     }
 }
@@ -190,9 +194,11 @@ struct EncodedState {
     first_version: String,
     #[prost(uint64, optional, tag = "11")]
     lease_floor: Option<u64>,
-    // Numbers 13 to 15 belong to `checkpoint/metadata.rs`, and 15 also to the meta of the store.
+    // Numbers 13 to 15 and 17 to 19 belong to `checkpoint/metadata.rs`.
     #[prost(fixed64, tag = "12")]
     history: u64,
+    #[prost(uint64, tag = "16")]
+    second: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

@@ -58,14 +58,15 @@ impl<R: Read> Chunks<R> {
         Ok(Chunks { view, request, keys, limit, chunk_keys, chunk_bytes, sent_count, done })
     }
 
-    /// Reads the next chunk. None after the last one.
+    /// Reads the next chunk. None after the last one. After a damaged record the call can be repeated.
     pub fn next_chunk(&mut self) -> Result<Option<RangeStreamResponse>, RangeError> {
         if self.done {
             return Ok(None);
         }
         let chunk = if is_one_chunk(&self.request) {
+            let whole = range::range(&self.view, &self.request)?;
             self.done = true;
-            range::range(&self.view, &self.request)?
+            whole
         } else {
             self.read_chunk()?
         };

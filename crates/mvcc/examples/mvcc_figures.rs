@@ -1,14 +1,16 @@
 //! Measures the cost of the store's operations: `cargo run --release -p kvorum-mvcc --example mvcc_figures`.
 //!
-//! The figures are for one thread on the in-memory backend, without network, log or codec.
+//! The figures are for one thread on a temporary directory, without syncs, network, log or codec.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use kvorum_disk::RealDisk;
 use kvorum_mvcc::{
-    Backend, Maintainer, MemBackend, Opened, Options, RangeOptions, Read, Store, View, create, open,
+    Maintainer, Opened, Options, RangeOptions, Read, SealStatus, SegmentDirectory, Store, View,
+    create, open,
 };
+use kvorum_random::Random;
 use kvorum_types::{KeyRange, RangeEnd};
 
 const VALUE_BYTES: usize = 256;
@@ -27,45 +29,52 @@ fn key(number: u64) -> String {
 
 fn measure(key_count: u64) {
     println!("{key_count} keys of 30 bytes, values of {VALUE_BYTES} bytes");
-    let backend = Arc::new(MemBackend::new());
-    let opened = create(backend.clone(), Options::default()).expect("memory does not fail");
-    let Opened { mut store, mut maintainer, .. } = opened;
+    let folder = tempfile::tempdir().expect("a temporary directory can be made");
+    let disk = Arc::new(RealDisk::without_sync());
+    let directory = SegmentDirectory::open(disk, folder.path(), Options::default());
+    let directory = directory.expect("the disk works");
+    let Opened { mut store, mut maintainer, .. } = create(&directory);
     let keys: Vec<String> = (0..key_count).map(key).collect();
     let resident_before = resident_bytes();
-    let beside_blocks = || {
-        let resident = resident_bytes().saturating_sub(resident_before);
-        resident.saturating_sub(backend.disk_bytes()) / key_count
-    };
+    let key_bytes = || resident_bytes().saturating_sub(resident_before) / key_count;
     put_all("new keys", &keys, &mut store, &mut maintainer);
-    println!("  memory beside the blocks, one version a key: {} B a key", beside_blocks());
+    println!("  memory, one version a key: {} B a key", key_bytes());
     put_all("overwriting", &keys, &mut store, &mut maintainer);
-    println!("  memory beside the blocks, two versions a key: {} B a key", beside_blocks());
+    println!("  memory, two versions a key: {} B a key", key_bytes());
 
     let current = store.revision();
     store.compact(current).expect("the current revision can be compacted");
-    store.publish(u64::MAX, Bytes::new());
+    store.publish();
     let start = Instant::now();
-    rest(&mut maintainer);
+    while !store.reader().is_reclaimed_up_to(current) || store.reader().retired_bytes() > 0 {
+        rest(&mut maintainer);
+        directory.remove_unused(Duration::ZERO);
+    }
     print_per("compaction of a version", "in the background", start.elapsed(), key_count);
 
     read(&store.reader().view(), &keys);
+    let sealing = store.seal(Arc::new(|| {}));
+    rest(&mut maintainer);
+    let SealStatus::Done(sealed) = sealing.status() else { panic!("the disk is full") };
     drop((store, maintainer));
     let start = Instant::now();
-    open(backend, Options::default()).expect("what was written can be opened");
+    open(&directory, &sealed.listing()).expect("what was written can be opened");
     println!("  open: {:?}", start.elapsed());
 }
 
 fn put_all(name: &str, keys: &[String], store: &mut Store, maintainer: &mut Maintainer) {
-    let value = [b'v'; VALUE_BYTES];
+    let mut random = Random::new(1);
     let (mut writing, mut maintaining) = (Duration::ZERO, Duration::ZERO);
     for batch in keys.chunks(BATCH) {
+        let numbers = (0..BATCH * VALUE_BYTES / 8).flat_map(|_| random.number().to_le_bytes());
+        let values: Vec<u8> = numbers.collect();
         let start = Instant::now();
-        for key in batch {
+        for (key, value) in batch.iter().zip(values.chunks(VALUE_BYTES)) {
             let mut txn = store.begin();
-            txn.put(key.as_bytes(), &value, 0);
+            txn.put(key.as_bytes(), value, 0);
             txn.commit();
         }
-        store.publish(0, Bytes::new());
+        store.publish();
         writing += start.elapsed();
         let start = Instant::now();
         rest(maintainer);
@@ -101,7 +110,7 @@ fn read(view: &View, keys: &[String]) {
 }
 
 fn rest(maintainer: &mut Maintainer) {
-    while !maintainer.step(Some(u64::MAX), Duration::ZERO).expect("memory does not fail").idle {}
+    while !maintainer.step(Duration::ZERO).expect("the disk works").idle {}
 }
 
 fn print_per(what: &str, how: &str, time: Duration, count: u64) {

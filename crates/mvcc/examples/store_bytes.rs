@@ -1,7 +1,7 @@
 //! Measures the bytes that the store writes and keeps on disk:
 //! `cargo run -p kvorum-mvcc --example store_bytes -- [DIRECTORY] [KEYS]`.
 //!
-//! Both backends get new keys of 30 bytes with random values of 256 bytes, first at full rate, and then ten a second
+//! The store gets new keys of 30 bytes with random values of 256 bytes, first at full rate, and then ten a second
 //! in simulated time. The counts are those of the device, so the directory should be on a file system that nobody else
 //! uses, such as one in a file: `truncate -s 8G image; mkfs.ext4 image; mount image DIRECTORY`.
 
@@ -12,9 +12,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use kvorum_disk::RealDisk;
-use kvorum_mvcc::{Backend, FileBackend, Maintainer, Opened, Options, SledBackend, Store, create};
+use kvorum_mvcc::{Maintainer, Opened, Options, SegmentDirectory, Store, create};
 use kvorum_random::Random;
 
 const VALUE_BYTES: usize = 256;
@@ -30,16 +29,12 @@ fn main() {
     let disk = Arc::new(RealDisk::new());
     println!("{keys} keys");
     let folder = tempfile::tempdir_in(parent).expect("a directory can be made there");
-    let files = folder.path().join("files");
-    let backend = FileBackend::open(disk, &files).expect("the files can be made");
-    measure("files", Arc::new(backend), &files, keys);
-    let sled = folder.path().join("sled");
-    measure("sled", Arc::new(SledBackend::open(&sled).expect("sled opens")), &sled, keys);
+    let directory = SegmentDirectory::open(disk, folder.path(), Options::default());
+    measure(&directory.expect("the disk works"), folder.path(), keys);
 }
 
-fn measure(name: &str, backend: Arc<dyn Backend>, dir: &Path, keys: u64) {
-    let opened = create(backend, Options::default()).expect("the disk works");
-    let Opened { mut store, mut maintainer, .. } = opened;
+fn measure(directory: &SegmentDirectory, dir: &Path, keys: u64) {
+    let Opened { mut store, mut maintainer, .. } = create(directory);
     let mut random = Random::new(1);
     let mut now = Duration::ZERO;
 
@@ -47,30 +42,28 @@ fn measure(name: &str, backend: Arc<dyn Backend>, dir: &Path, keys: u64) {
     for index in 0..keys {
         put(&mut store, index, &mut random);
         if index % BATCH == 0 {
-            store.publish(index, Bytes::from_static(&[7; 300]));
+            store.publish();
             rest(&mut maintainer, now);
         }
     }
-    store.publish(keys, Bytes::new());
-    maintainer.flush_all(Some(u64::MAX)).expect("the disk works");
+    store.publish();
+    let _sealing = store.seal(Arc::new(|| {}));
+    maintainer.flush().expect("the disk works");
     let written = (written_bytes(dir) - before) / keys;
-    println!("{name}: {written} bytes written a put at full rate");
-    println!("{name}: {} bytes on disk a key", disk_bytes(dir) / keys);
+    println!("{written} bytes written a put at full rate");
+    println!("{} bytes on disk a key", disk_bytes(dir) / keys);
 
     let before = written_bytes(dir);
     for index in keys..keys + SLOW_PUTS {
         now += Duration::from_millis(100);
         put(&mut store, index, &mut random);
-        store.publish(index, Bytes::from_static(&[7; 300]));
+        store.publish();
         if rest(&mut maintainer, now) {
             // The kernel writes changed pages after a while, and that has passed before the next batch.
             written_bytes(dir);
         }
     }
-    println!(
-        "{name}: {} bytes written a put at ten a second",
-        (written_bytes(dir) - before) / SLOW_PUTS
-    );
+    println!("{} bytes written a put at ten a second", (written_bytes(dir) - before) / SLOW_PUTS);
 }
 
 fn put(store: &mut Store, index: u64, random: &mut Random) {
@@ -81,12 +74,12 @@ fn put(store: &mut Store, index: u64, random: &mut Random) {
     txn.commit();
 }
 
-/// Runs the maintainer until it is idle. Returns true if it wrote any block.
+/// Runs the maintainer until it is idle. Returns true if it wrote any change.
 fn rest(maintainer: &mut Maintainer, now: Duration) -> bool {
     let mut has_written = false;
     loop {
-        let maintained = maintainer.step(Some(u64::MAX), now).expect("the disk works");
-        has_written |= maintained.blocks_written > 0;
+        let maintained = maintainer.step(now).expect("the disk works");
+        has_written |= maintained.written_count > 0;
         if maintained.idle {
             return has_written;
         }

@@ -1,6 +1,10 @@
 //! The errors of the store, grouped by what the caller does next.
 
+use std::io;
 use std::sync::Arc;
+
+use kvorum_disk::is_out_of_space;
+use kvorum_types::Revision;
 
 /// The reason a read failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -20,54 +24,45 @@ pub enum ReadError {
     /// The view's [`Meter`](crate::Meter) refused the memory for the read. Retry with a meter that allows it.
     #[error("the memory limit for reads is reached")]
     MemoryLimit,
-    /// The stored data cannot be read or is inconsistent. Stop the member.
+    /// The read needs the disk, and the view's [`Meter`](crate::Meter) may not wait. Retry on a thread that may.
+    #[error("the read would wait for the disk")]
+    WouldBlock,
+    /// A record cannot be read. Retry when [`StoreReader::damage_at`](crate::StoreReader::damage_at) says so.
+    #[error("the record of revision {} is damaged", revision.main)]
+    Damaged {
+        /// The revision of the record.
+        revision: Revision,
+    },
+    /// The index and the segments disagree. Stop the member.
     #[error(transparent)]
-    Backend(#[from] BackendError),
+    File(#[from] FileError),
 }
 
-/// A backend operation failed, or the stored data is damaged. The working copy can no longer be trusted.
+/// A file operation failed, or a file is damaged.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum BackendError {
-    /// The backend's storage failed.
-    #[error("store backend cannot {doing}: {source}")]
+pub enum FileError {
+    /// The disk failed.
+    #[error("the store cannot {doing}: {source}")]
     Failed {
         /// The operation that failed.
         doing: &'static str,
-        /// The error from the backend.
-        source: Arc<dyn std::error::Error + Send + Sync>,
+        /// The error from the operating system.
+        source: Arc<io::Error>,
     },
-    /// The disk is full. All data flushed before is intact, and the backend can be written again after a
-    /// [reopen](crate::Backend::reopen).
-    #[error("store backend has no free space to {doing}: {source}")]
-    NoRoom {
+    /// The disk is full. Nothing is lost, and the operation can be repeated.
+    #[error("the store has no free space to {doing}: {source}")]
+    NoSpace {
         /// The operation that failed.
         doing: &'static str,
         /// The error from the operating system.
-        source: Arc<std::io::Error>,
+        source: Arc<io::Error>,
     },
-    /// The backend panicked and is not used again.
-    #[error("store backend panicked when asked to {doing}")]
-    Panicked {
-        /// The operation that failed.
-        doing: &'static str,
-    },
-    /// A block or the meta value is damaged or missing.
+    /// A segment or a block is damaged or missing.
     #[error("store is corrupt: {what}")]
     Corrupt {
         /// The damage found.
         what: String,
     },
-}
-
-/// The reason a backend cannot be opened as a store. Discard its content and rebuild it.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The backend contains no store.
-    #[error("store backend is empty")]
-    Empty,
-    /// The backend cannot be read, or its data is damaged.
-    #[error(transparent)]
-    Backend(#[from] BackendError),
 }
 
 /// The reason a store could not be restored from exported blocks. Discard the partly restored store.
@@ -79,28 +74,42 @@ pub enum RestoreError {
         /// The problem found.
         what: String,
     },
-    /// The backend failed.
+    /// A segment could not be written.
     #[error(transparent)]
-    Backend(#[from] BackendError),
+    File(#[from] FileError),
 }
 
-/// The maintainer failed. Stop the member and discard the working copy.
+/// The maintainer failed. Stop the member.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct StoreError(#[from] pub BackendError);
+pub struct StoreError(#[from] pub FileError);
 
-impl BackendError {
+impl FileError {
     /// True when the only cause is a full disk.
     pub fn is_out_of_space(&self) -> bool {
-        matches!(self, BackendError::NoRoom { .. })
+        matches!(self, FileError::NoSpace { .. })
     }
 
-    pub(crate) fn no_room(doing: &'static str, source: std::io::Error) -> BackendError {
-        BackendError::NoRoom { doing, source: Arc::new(source) }
+    /// Returns a function that converts the error of an operation that can be repeated.
+    pub(crate) fn io(doing: &'static str) -> impl Fn(io::Error) -> FileError {
+        move |source| match is_out_of_space(source.kind()) {
+            true => FileError::NoSpace { doing, source: Arc::new(source) },
+            false => FileError::Failed { doing, source: Arc::new(source) },
+        }
     }
 
     /// Creates the error for damaged or inconsistent data.
-    pub(crate) fn corrupt(what: impl Into<String>) -> BackendError {
-        BackendError::Corrupt { what: what.into() }
+    pub(crate) fn corrupt(what: impl Into<String>) -> FileError {
+        FileError::Corrupt { what: what.into() }
+    }
+}
+
+impl RestoreError {
+    /// Separates invalid blocks, which are the sender's fault, from failures of the disk.
+    pub(crate) fn of_block(error: FileError) -> RestoreError {
+        match error {
+            FileError::Corrupt { what } => RestoreError::Invalid { what },
+            other => RestoreError::File(other),
+        }
     }
 }

@@ -16,9 +16,9 @@ use std::ops::ControlFlow;
 
 use kvorum_types::{KeyRange, Revision};
 
-use crate::block::StoredChange;
+use crate::change::StoredChange;
 use crate::error::ReadError;
-use crate::state::{Resolver, State};
+use crate::state::State;
 use crate::view::View;
 
 /// The name of etcd's bucket for key-values.
@@ -64,10 +64,16 @@ impl View {
             return Err(ReadError::Compacted);
         }
         let revision = if revision == 0 { current } else { revision };
-        let mut hasher =
-            Hasher { hash: crc32c::crc32c(BUCKET), steps: Steps { is_wanted, count: 0 } };
+        let mut hasher = Hasher {
+            hash: crc32c::crc32c(BUCKET),
+            steps: Steps { is_wanted, count: 0 },
+            damaged: None,
+        };
         let is_whole = hasher.add_kept(state, revision)? && hasher.add_later(state, revision)?;
-        let Hasher { hash, .. } = hasher;
+        let Hasher { hash, damaged, .. } = hasher;
+        if let Some(revision) = damaged.filter(|_| is_whole) {
+            return Err(ReadError::Damaged { revision });
+        }
         Ok(is_whole.then_some(HashResult { hash, compact_revision, revision }))
     }
 }
@@ -75,6 +81,8 @@ impl View {
 struct Hasher<W> {
     hash: u32,
     steps: Steps<W>,
+    /// The first damaged record.
+    damaged: Option<Revision>,
 }
 
 /// Counts the work done and checks for cancellation from time to time.
@@ -84,10 +92,14 @@ struct Steps<W> {
 }
 
 impl<W: Fn() -> bool> Steps<W> {
-    /// Counts one unit of work. Returns false if the hash is no longer wanted.
-    fn go_on(&mut self) -> bool {
-        self.count += 1;
-        !self.count.is_multiple_of(STEP_CHANGES) || (self.is_wanted)()
+    /// Counts units of work. Returns false if the hash is no longer wanted.
+    fn go_on_after(&mut self, count: usize) -> bool {
+        self.count += count;
+        if self.count < STEP_CHANGES {
+            return true;
+        }
+        self.count -= STEP_CHANGES;
+        (self.is_wanted)()
     }
 }
 
@@ -99,6 +111,13 @@ impl<W: Fn() -> bool> Hasher<W> {
         }
     }
 
+    /// Goes on after damage, so that one pass finds all records that the next one needs.
+    fn note_damage(&mut self, read: Result<(), ReadError>) -> Result<(), ReadError> {
+        let Err(ReadError::Damaged { revision }) = read else { return read };
+        self.damaged.get_or_insert(revision);
+        Ok(())
+    }
+
     /// Adds the relevant changes up to the compaction revision. Returns false if the hash is no longer wanted.
     fn add_kept(&mut self, state: &State, revision: i64) -> Result<bool, ReadError> {
         let compacted = state.compact_revision.min(revision);
@@ -106,12 +125,12 @@ impl<W: Fn() -> bool> Hasher<W> {
             return Ok(false);
         };
         kept.sort_unstable();
-        let mut resolver = Resolver::passing(state);
-        for change in kept {
-            if !self.steps.go_on() {
+        for changes in kept.chunks(STEP_CHANGES) {
+            if !self.steps.go_on_after(changes.len()) {
                 return Ok(false);
             }
-            self.add(&resolver.stored(change)?);
+            let read = state.content.read_each(changes, |stored| self.add(&stored));
+            self.note_damage(read)?;
         }
         Ok(true)
     }
@@ -134,30 +153,22 @@ impl<W: Fn() -> bool> Hasher<W> {
     /// Adds the changes above the compaction revision. Returns false if the hash is no longer wanted.
     fn add_later(&mut self, state: &State, revision: i64) -> Result<bool, ReadError> {
         let first = Revision::new(state.compact_revision.saturating_add(1), 0);
-        let mut change = state.change_at(first)?;
-        while let Some(info) = state.blocks.next_from(change) {
-            let block = state.source.block_once(info)?;
-            for stored in block.changes().filter(|stored| stored.change >= change) {
-                if stored.revision.main > revision {
-                    return Ok(true);
-                }
-                if !self.steps.go_on() {
-                    return Ok(false);
-                }
-                self.add(&stored);
-            }
-            change = info.span_end;
-        }
-        for stored in state.tail.changes(change) {
-            if stored.revision.main > revision {
-                break;
-            }
-            if !self.steps.go_on() {
+        let mut next = state.content.change_at(first);
+        loop {
+            let end = next + STEP_CHANGES as u64;
+            let mut is_first = true;
+            let run = state.content.run(next, |slot| {
+                slot.revision.main <= revision
+                    && (std::mem::take(&mut is_first) || slot.change < end)
+            });
+            let Some(end) = run.end() else { return Ok(true) };
+            if !self.steps.go_on_after(run.slots.len()) {
                 return Ok(false);
             }
-            self.add(&stored);
+            let read = state.content.read(&run, |stored| self.add(&stored));
+            self.note_damage(read)?;
+            next = end;
         }
-        Ok(true)
     }
 }
 
@@ -178,7 +189,7 @@ fn versions_at(
                 changes.push(found.change());
             }
         }
-        is_wanted = steps.go_on();
+        is_wanted = steps.go_on_after(1);
         if is_wanted { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     is_wanted.then_some((changes, is_any_live))

@@ -1,19 +1,19 @@
-//! A multi-version key-value store: index, revision blocks, views, write transactions, compaction and history hash.
+//! A multi-version key-value store: index, segments, views, write transactions, compaction and history hash.
 //! This crate must never know of leases, permissions, sockets or async code, and has no clock and no threads.
 //!
 //! # Model
 //!
 //! A write transaction gets the next revision. Its changes (puts and tombstones) are numbered by the sub revision
 //! within the transaction, and by a change number within the whole life of the store. A change is stored in etcd's
-//! format, an encoded `mvccpb.KeyValue`. Consecutive changes are packed into immutable blocks. The newest changes stay
-//! in an in-memory tail until they are written behind.
+//! format, an encoded `mvccpb.KeyValue`. Consecutive changes lie in one segment file. The newest changes stay in an
+//! in-memory tail until they are written behind.
 //!
 //! ```text
 //!              Store (one writer)                          Maintainer (one, any thread)
-//!   begin -> put / delete_range -> commit            write-behind, sweep, rewrite, free, move
+//!   begin -> put / delete_range -> commit            write-behind, sweep, rewrite
 //!                    | publish                                     |
 //!                    v                                             v
-//!   State = { index root, history, tail, block set, revision, compact revision }   <- pinned by a View
+//!   State = { index root, history, tail, segments, revision, compact revision }   <- pinned by a View
 //! ```
 //!
 //! A published state is immutable, so a [`View`] needs no lock: it holds one state and can read it for any length of
@@ -21,72 +21,87 @@
 //!
 //! A [`Follower`] reads every change once, in the order of publishing, even while compactions run.
 //!
-//! # Not provided here
+//! # Durability
 //!
-//! Durability: a backend is only a working copy. The caller keeps a log and checkpoints, tells the [`Maintainer`] which
-//! part of the log is durable, and rebuilds the store if [`open`] fails.
+//! [`Store::seal`] makes a published state durable, and returns it as [`Sealed`]. The caller writes its [`Listing`] into
+//! a manifest, from which [`open`] makes the store again, and replays what came later from a log of its own. A manifest
+//! costs what is new since the last one.
+//!
+//! # Damage
+//!
+//! Each record is verified when it is read, and a [`Scrub`] reads them all. A damaged one fails only the reads that need
+//! it, with [`ReadError::Damaged`], until the caller [mends](StoreReader::mend) it with a copy from elsewhere.
 
+mod change;
 mod error;
 mod options;
 mod record;
+mod varint;
 
-mod backend;
-mod block;
-mod block_builder;
-mod block_set;
+mod segment;
+
 mod cache;
-mod meta;
-mod pack;
+mod content;
+mod damage;
+mod resolve;
 mod source;
+mod tail;
 
 mod index;
 mod state;
-mod tail;
 mod writer;
 
 mod changes;
-mod export;
 mod hash;
 mod read;
+mod timeline;
 mod txn;
 mod txn_point;
 mod view;
 
 mod engine;
-mod loader;
+mod garbage;
 mod maintainer;
-mod relocation;
+mod sealed;
 
 mod follow;
 mod followers;
 mod hub;
 mod store;
+mod store_reader;
 
-mod import;
+mod loader;
 mod open;
 mod restore;
-mod splice;
+mod salvage;
+mod scrub;
+mod stream;
 
-pub use backend::{Backend, BlockKey, FileBackend, MemBackend, SledBackend};
-pub use changes::{Change, Changes};
-pub use error::{BackendError, OpenError, ReadError, RestoreError, StoreError};
-pub use export::Export;
+pub use change::{Change, REVISION_MAX};
+pub use changes::Changes;
+pub use damage::{DamageCounts, DamageStatus, MissingRecord};
+pub use error::{FileError, ReadError, RestoreError, StoreError};
 pub use follow::Follower;
 pub use followers::Wake;
 pub use hash::HashResult;
 pub use hub::CompactionObserver;
-pub use import::{HistoryPacker, changes_in};
-pub use maintainer::{Maintained, Maintainer, UnpausedMaintenance};
-pub use meta::REVISION_MAX;
-pub use open::{applied_index, create, open};
+pub use maintainer::{
+    Defragmentation, DefragmentationStatus, Maintained, Maintainer, UnpausedMaintenance,
+};
+pub use open::{create, open};
 pub use options::Options;
 pub use read::{KeyState, RangeOptions, RangeResult, Read};
 pub use record::Record;
-pub use relocation::{RelocateError, Relocated, Relocation};
-pub use restore::{Restore, check_block};
-pub use splice::Splice;
-pub use state::Meter;
-pub use store::{Meta, Opened, Sizes, Store, StoreReader};
+pub use resolve::Meter;
+pub use restore::Restore;
+pub use salvage::Losses;
+pub use scrub::{Scrub, Scrubbed};
+pub use sealed::{SealStatus, Sealed, Sealing};
+pub use segment::{KeptFiles, Listing, Revisions, SegmentDirectory};
+pub use store::{Opened, Store};
+pub use store_reader::{Sizes, StoreReader};
+pub use stream::{Export, HistoryPacker, Splice, changes_in, check_block};
+pub use timeline::TimeMark;
 pub use txn::{Committed, WriteTxn, Written};
 pub use txn_point::TxnPoint;
 pub use view::{NextView, View};

@@ -1,160 +1,107 @@
-//! Rebuilds the index from the blocks of a backend.
+//! Rebuilds the index from the key tables of a store's segments.
 //!
-//! The blocks may still contain data that a compaction made superfluous. The loader counts it per block, so that the
+//! The segments may still contain changes that a compaction made superfluous. The loader marks them, so that the
 //! maintainer need not repeat earlier sweeps after an open.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_types::Revision;
 
-use crate::block::{Block, BlockInfo, ENTRY_BYTES, StoredChange};
-use crate::block_set::BlockSet;
-use crate::error::BackendError;
+use crate::change::{RECORD_BYTES_MAX, SUB_MAX};
+use crate::error::FileError;
+use crate::garbage::Garbage;
 use crate::index::{Head, History, Tree};
-use crate::meta::StoredMeta;
 use crate::record::Fields;
+use crate::segment::{KeyEntry, Listing, Revisions, Seal, Segment, SegmentDirectory, Slot};
 
 /// The number of missing changes tolerated in the history, in addition to as many as it contains. It is more than any
 /// single revision makes superfluous itself.
 const MISSING_MAX: u64 = 1 << 16;
 
-/// The results of loading that the maintainer needs.
-#[derive(Debug)]
-pub(crate) struct Loaded {
-    pub meta: StoredMeta,
-    pub replacing_start: u64,
-    pub tombstone_start: u64,
-    pub dead: HashMap<u64, DeadRecords>,
-}
-
-/// The number of superfluous records in a block.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct DeadRecords {
-    pub versions: u32,
-    pub tombstones: u32,
-    pub tombstone_bytes: u32,
-}
-
-/// Builds an index from blocks that are added in order.
-#[derive(Debug)]
+/// The index of a store, and what else its key tables say.
+#[derive(Debug, Default)]
 pub(crate) struct Loader {
     pub tree: Tree,
+    /// None if there is no change from the compaction revision on.
     pub history: Option<History>,
-    pub blocks: Vec<BlockInfo>,
-    pub dead: HashMap<u64, DeadRecords>,
-    /// The first change at the compaction revision, and the first one above it.
-    pub tombstone_start: Option<u64>,
-    pub replacing_start: Option<u64>,
+    pub segments: Vec<Arc<Segment>>,
+    pub garbage: Garbage,
     /// The live keys that are attached to a lease, with its id.
     pub leased: HashMap<Bytes, i64>,
-    compact_revision: i64,
-    revision: i64,
+    revisions: Revisions,
     next_change: u64,
-    last: Revision,
+    last: Option<Slot>,
     /// The first change in the history table, and the number of changes in it.
     history_start: Option<u64>,
     history_count: u64,
-    /// The serials seen so far. They must be unique, because caches and counts use them as keys.
-    serials: BTreeSet<u64>,
 }
 
 impl Loader {
-    /// Creates a loader for the store described by `meta`.
-    pub fn new(meta: &StoredMeta) -> Loader {
-        Loader {
-            tree: Tree::default(),
-            history: None,
-            blocks: Vec::new(),
-            dead: HashMap::new(),
-            tombstone_start: None,
-            replacing_start: None,
-            leased: HashMap::new(),
-            compact_revision: meta.compact_revision,
-            revision: meta.revision,
-            next_change: meta.next_change,
-            last: Revision::default(),
-            history_start: None,
-            history_count: 0,
-            serials: BTreeSet::new(),
-        }
-    }
-
-    /// The lowest position at which the span of the next block may start.
-    pub fn span_end(&self) -> u64 {
-        self.blocks.last().map_or(0, |info| info.span_end)
-    }
-
-    /// Adds the next block.
-    pub fn add(&mut self, block: &Block) -> Result<(), BackendError> {
-        let info = *block.info();
-        if info.span_start < self.span_end() || info.span_end > self.next_change {
-            return Err(BackendError::corrupt(format!("block out of order: {info:?}")));
-        }
-        if !self.serials.insert(info.serial) {
-            return Err(BackendError::corrupt(format!("two blocks of serial {}", info.serial)));
-        }
-        self.blocks.push(info);
-        for stored in block.changes() {
-            self.add_change(&info, &stored)?;
-        }
-        Ok(())
-    }
-
-    fn add_change(&mut self, info: &BlockInfo, stored: &StoredChange) -> Result<(), BackendError> {
-        let fields = self.check(stored)?;
-        let main = stored.revision.main;
-        if main >= self.compact_revision {
-            self.tombstone_start.get_or_insert(stored.change);
-            if main > self.compact_revision {
-                self.replacing_start.get_or_insert(stored.change);
+    /// Reads and checks the key tables of a listing.
+    pub fn load(directory: &SegmentDirectory, listing: &Listing) -> Result<Loader, FileError> {
+        let Listing { revisions, next_change, .. } = *listing;
+        let (mut loader, mut serials) =
+            (Loader { revisions, next_change, ..Loader::default() }, BTreeSet::new());
+        for seal in &listing.segments {
+            if !serials.insert(seal.serial) {
+                return Err(FileError::corrupt(format!("segment {} is listed twice", seal.serial)));
             }
+            loader.add(directory, seal)?;
         }
-        self.note_lease(&fields);
-        let old = self.tree.get(fields.key).copied();
-        if main >= self.compact_revision {
-            self.history_start.get_or_insert(stored.change);
-            self.check_gaps(stored.change)?;
-            self.history_count += 1;
-            let history = self.history.get_or_insert_with(|| History::starting_at(stored.change));
-            history.record(stored.change, stored.is_tombstone, old.as_ref());
-        }
-        if let Some(old) = old.filter(|old| !old.is_tombstone())
-            && main <= self.compact_revision
-        {
-            self.count_replaced(old.change())?;
-        }
-        if !stored.is_tombstone {
-            let head = Head::live(main, fields.create_revision, fields.version, stored.change);
-            self.tree.set(fields.key, head, old.as_ref());
-        } else if main >= self.compact_revision {
-            self.tree.set(fields.key, Head::tombstone(main, stored.change), old.as_ref());
+        loader.check_gaps(next_change)?;
+        Ok(loader)
+    }
+
+    fn add(&mut self, directory: &SegmentDirectory, seal: &Seal) -> Result<(), FileError> {
+        let missing = || FileError::corrupt(format!("segment {} is missing", seal.serial));
+        let file = directory.file(seal.serial)?.ok_or_else(missing)?;
+        let known = self.segments.iter().rev().find_map(|segment| segment.dictionary.as_ref());
+        let (segment, table) = Segment::load(file, seal, known.map(|(_, known)| known))?;
+        let segment = Arc::new(segment);
+        self.segments.push(segment.clone());
+        table.entries().try_for_each(|entry| self.add_change(&segment, &entry))
+    }
+
+    fn add_change(&mut self, segment: &Segment, entry: &KeyEntry<'_>) -> Result<(), FileError> {
+        let KeyEntry { slot, fields, .. } = entry;
+        self.check(slot)?;
+        self.note_lease(fields);
+        let (main, compacted) = (slot.revision.main, self.revisions.compact_revision);
+        let old = if slot.is_tombstone && main < compacted {
+            self.garbage.mark(segment, slot);
+            let old = self.tree.get(fields.key).copied();
+            old.inspect(|old| self.tree.remove(fields.key, old))
         } else {
-            let dead = self.dead.entry(info.serial).or_default();
-            dead.tombstones += 1;
-            dead.tombstone_bytes += (stored.record.bytes().len() + ENTRY_BYTES) as u32;
-            if let Some(old) = old {
-                self.tree.remove(fields.key, &old);
-            }
+            let head = match slot.is_tombstone {
+                true => Head::tombstone(main, slot.change),
+                false => Head::live(main, fields.create_revision, fields.version, slot.change),
+            };
+            self.tree.update(fields.key, |_| head).0
+        };
+        if main >= compacted {
+            self.history_start.get_or_insert(slot.change);
+            self.check_gaps(slot.change)?;
+            self.history_count += 1;
+            let history = self.history.get_or_insert_with(|| History::starting_at(slot.change));
+            history.record(slot.change, slot.is_tombstone, old.as_ref());
+        }
+        if let Some(old) = old.filter(|old| !old.is_tombstone() && main <= compacted) {
+            self.mark_replaced(old.change());
         }
         Ok(())
     }
 
     /// Returns an error if the history has too many gaps before `change`. No change above the compaction revision is
-    /// ever dropped, so large gaps mean damage, and the table would take more memory than the blocks justify.
-    fn check_gaps(&self, change: u64) -> Result<(), BackendError> {
+    /// ever dropped, so large gaps mean damage, and the table would take more memory than the segments justify.
+    fn check_gaps(&self, change: u64) -> Result<(), FileError> {
         let Some(first) = self.history_start else { return Ok(()) };
         let missing = change.saturating_sub(first).saturating_sub(self.history_count);
         if missing > self.history_count.saturating_add(MISSING_MAX) {
             let what = format!("{missing} changes are missing before change {change}");
-            return Err(BackendError::corrupt(what));
+            return Err(FileError::corrupt(what));
         }
         Ok(())
-    }
-
-    /// Checks the history after the last block was added.
-    pub fn end(&self) -> Result<(), BackendError> {
-        self.check_gaps(self.next_change)
     }
 
     /// Records the lease of a key, or removes the record if the key has none or was deleted.
@@ -171,32 +118,26 @@ impl Loader {
         }
     }
 
-    /// Checks what a single block cannot: the content of the record, and its order relative to all others.
-    fn check<'a>(&mut self, stored: &'a StoredChange) -> Result<Fields<'a>, BackendError> {
-        let Some(fields) = Fields::decode(stored.record.bytes()) else {
-            let what = format!("record of revision {} is malformed", stored.revision);
-            return Err(BackendError::corrupt(what));
-        };
-        let is_known = fields.fits(stored.revision, stored.is_tombstone);
-        if !is_known || stored.revision <= self.last || stored.revision.main > self.revision {
-            let what = format!("record of revision {} does not fit: {fields:?}", stored.revision);
-            return Err(BackendError::corrupt(what));
+    /// Checks what a single key table cannot: the order of a change relative to all others, and to the listing.
+    fn check(&mut self, slot: &Slot) -> Result<(), FileError> {
+        let follows = |last: Slot| last.change < slot.change && last.revision < slot.revision;
+        let fits = self.last.replace(*slot).is_none_or(follows)
+            && slot.change < self.next_change
+            && (1..=self.revisions.revision).contains(&slot.revision.main)
+            && slot.revision.sub <= SUB_MAX
+            && slot.record_bytes as usize <= RECORD_BYTES_MAX;
+        if !fits {
+            return Err(FileError::corrupt(format!("a change is out of order: {slot:?}")));
         }
-        self.last = stored.revision;
-        Ok(fields)
-    }
-
-    fn count_replaced(&mut self, change: u64) -> Result<(), BackendError> {
-        let after = self.blocks.partition_point(|info| info.span_start <= change);
-        let Some(info) = after.checked_sub(1).and_then(|place| self.blocks.get(place)) else {
-            return Err(BackendError::corrupt(format!("no block for change {change}")));
-        };
-        self.dead.entry(info.serial).or_default().versions += 1;
         Ok(())
     }
 
-    /// Returns the set of all added blocks.
-    pub fn take_blocks(&mut self) -> BlockSet {
-        BlockSet::new(std::mem::take(&mut self.blocks))
+    fn mark_replaced(&mut self, change: u64) {
+        let index = self.segments.partition_point(|segment| segment.slots.last().change < change);
+        if let Some(segment) = self.segments.get(index)
+            && let Some(slot) = segment.slots.get(change)
+        {
+            self.garbage.mark(segment, &slot);
+        }
     }
 }

@@ -2,31 +2,32 @@
 
 use std::time::Duration;
 
-use crate::pack::PackLimits;
+/// The number of batches that fill a segment.
+const SEGMENT_BATCHES: u64 = 128;
 
 /// The limits and intervals of a store. The defaults are meant for production; tests use smaller values.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The size in bytes at which a block is full and the next one starts.
+    /// The size in bytes at which a block of an export is full. Fewer bytes of changes wait in memory for more.
     pub block_bytes: usize,
-    /// The size in bytes above which a record gets its own block, if it also exceeds half of `block_bytes`.
+    /// The size in bytes above which a record gets its own block of an export.
     pub value_block_bytes: usize,
-    /// The size in bytes of the cache for blocks read from the backend.
+    /// The size in bytes of the cache for records read from segments.
     pub block_cache_bytes: usize,
-    /// The most bytes of blocks written to the backend in one batch.
+    /// The most bytes of records written in one step. A segment is full after 128 times as much.
     pub batch_bytes: usize,
     /// The most bytes of changes that may wait in memory to be written behind. Beyond it [`Sizes::tail_is_full`] tells
     /// the caller to stop applying entries.
     ///
     /// [`Sizes::tail_is_full`]: crate::Sizes::tail_is_full
     pub tail_bytes_max: usize,
-    /// The longest time that a view may keep an unneeded block from being freed. An older view that reads such a block
-    /// gets [`ReadError::Compacted`](crate::ReadError::Compacted).
+    /// The longest time that a view may keep a replaced segment from being freed. An older view that reads such a
+    /// segment gets [`ReadError::Compacted`](crate::ReadError::Compacted).
     pub view_age_max: Duration,
-    /// The most bytes of such blocks that views may keep, regardless of their age. Blocks of a
+    /// The most bytes of such segments that views may keep for more than a tenth of that time. Segments of a
     /// [kept](crate::View::kept) view are not freed even then.
     pub held_bytes_max: u64,
-    /// The least bytes of tombstones of deleted keys that accumulate before older blocks are cleaned so that the
+    /// The least bytes of tombstones of deleted keys that accumulate before older segments are cleaned so that the
     /// tombstones can be dropped. A quarter of the live data is always allowed.
     pub tombstone_bytes_min: u64,
     /// The number of changes checked in one step of a compaction.
@@ -57,19 +58,20 @@ impl Default for Options {
 }
 
 impl Options {
+    /// The size in bytes at which a segment is full.
+    pub fn segment_bytes(&self) -> u64 {
+        (self.batch_bytes as u64).saturating_mul(SEGMENT_BATCHES)
+    }
+
+    /// The size of the tail at which write-behind does not wait for more.
+    pub(crate) fn due_bytes(&self) -> u64 {
+        self.batch_bytes.min(self.tail_bytes_max) as u64
+    }
+
     /// True if the maintainer must be woken because the tail has grown from `before` to `after` bytes: it has its
     /// first block, or a whole batch. In between, write-behind waits for a lull, which no publish announces.
     pub(crate) fn is_tail_due(&self, before: u64, after: u64) -> bool {
-        let batch_bytes = self.batch_bytes.min(self.tail_bytes_max);
-        (before + 1..=after).contains(&(self.block_bytes as u64)) || after >= batch_bytes as u64
-    }
-
-    pub(crate) fn pack_limits(&self) -> PackLimits {
-        PackLimits {
-            block_bytes: self.block_bytes,
-            // A block with a single large record must not look sparse, or it would be joined with others.
-            value_block_bytes: self.value_block_bytes.max(self.block_bytes / 2),
-        }
+        (before + 1..=after).contains(&(self.block_bytes as u64)) || after >= self.due_bytes()
     }
 }
 

@@ -72,7 +72,7 @@ pub trait Read {
     /// The record of `key`. None if the key does not exist.
     fn get(&self, key: &[u8], at: i64) -> Result<Option<Record>, ReadError>;
 
-    /// The index's data about `key`. Never reads a block.
+    /// The index's data about `key`. Never reads a record.
     fn state(&self, key: &[u8], at: i64) -> Result<Option<KeyState>, ReadError>;
 }
 
@@ -86,12 +86,11 @@ pub(crate) trait Lookup {
     fn end_change(&self) -> Option<u64> {
         None
     }
-    /// Calls `visit` with the record of each change, in the given order. Several changes must be given in ascending
-    /// order.
+    /// Calls `visit` with the index in `changes` and the record of each of them, in any order. `changes` ascend.
     fn resolve(
         &self,
         changes: impl Iterator<Item = u64>,
-        visit: impl FnMut(Record),
+        visit: impl FnMut(usize, Record),
     ) -> Result<(), ReadError>;
 }
 
@@ -133,7 +132,7 @@ impl<T: Lookup> Read for T {
         let at = check_revision(self, at)?;
         let Some(head) = live_at(self, self.tree().get(key), at) else { return Ok(None) };
         let mut record = None;
-        self.resolve(std::iter::once(head.change()), |found| record = Some(found))?;
+        self.resolve(std::iter::once(head.change()), |_, found| record = Some(found))?;
         Ok(record)
     }
 
@@ -213,17 +212,14 @@ fn find<'a>(
 }
 
 impl Found<'_> {
-    /// Reads the stored records. They are read in block order, so that each block is read only once.
+    /// Reads the stored records. They are read in the order of the files, so that neighbours are read together.
     fn records_of(&self, lookup: &impl Lookup) -> Result<Vec<Record>, ReadError> {
         let mut order: Vec<(u64, u32)> =
             self.heads.iter().zip(0..).map(|(head, place)| (head.change(), place)).collect();
         order.sort_unstable();
         let mut records = vec![Record::default(); order.len()];
-        let mut places = order.iter().map(|(_, place)| *place as usize);
-        lookup.resolve(order.iter().map(|(change, _)| *change), |record| {
-            if let Some(slot) = places.next().and_then(|place| records.get_mut(place)) {
-                *slot = record;
-            }
+        lookup.resolve(order.iter().map(|(change, _)| *change), |index, record| {
+            records[order[index].1 as usize] = record;
         })?;
         Ok(records)
     }

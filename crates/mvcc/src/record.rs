@@ -16,7 +16,9 @@
 //! A tombstone is a message that holds only the key.
 
 use bytes::{BufMut, Bytes};
-use kvorum_types::{ByteCursor, Revision};
+use kvorum_types::Revision;
+
+use crate::varint;
 
 const TAG_KEY: u8 = 0x0a;
 const TAG_CREATE_REVISION: u8 = 0x10;
@@ -25,15 +27,12 @@ const TAG_VERSION: u8 = 0x20;
 const TAG_VALUE: u8 = 0x2a;
 const TAG_LEASE: u8 = 0x30;
 
-/// The longest varint. It carries seven bits per byte, so 64 bits take ten bytes.
-const VARINT_BYTES_MAX: u32 = u64::BITS.div_ceil(7);
-
 /// One version of a key: a verified, encoded `mvccpb.KeyValue`, in the form sent to clients.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Record(Bytes);
 
 impl Record {
-    /// Wraps bytes that were encoded here or read from a block with a valid checksum.
+    /// Wraps bytes that were encoded here or read from a frame with a valid checksum.
     pub(crate) fn from_checked(bytes: Bytes) -> Record {
         Record(bytes)
     }
@@ -83,7 +82,7 @@ impl Record {
         self.fields().lease
     }
 
-    /// Decodes all fields. Records are verified when the store is opened, so the default is never used.
+    /// Decodes all fields. Records are verified before they are stored, so the default is never used.
     pub(crate) fn fields(&self) -> Fields<'_> {
         Fields::decode(&self.0).unwrap_or_default()
     }
@@ -138,23 +137,29 @@ impl<'a> Fields<'a> {
         put_varint_field(into, TAG_LEASE, self.lease);
     }
 
+    /// The record with these fields.
+    pub fn to_record(self) -> Record {
+        let mut bytes = Vec::with_capacity(self.encoded_len());
+        self.encode(&mut bytes);
+        Record(bytes.into())
+    }
+
     /// Decodes a message. None if [`Fields::encode`] could not have written it.
     pub fn decode(bytes: &'a [u8]) -> Option<Fields<'a>> {
-        let mut cursor = ByteCursor::new(bytes);
+        let mut cursor = bytes;
         let mut fields = Fields::default();
         let mut last_tag = 0;
-        while !cursor.is_at_end() {
-            let tag = cursor.take_u8().ok()?;
+        while let Some(&tag) = cursor.split_off_first() {
             if tag <= last_tag {
                 return None;
             }
             last_tag = tag;
             match tag {
-                TAG_KEY => fields.key = take_bytes(&mut cursor)?,
+                TAG_KEY => fields.key = varint::take_bytes(&mut cursor)?,
                 TAG_CREATE_REVISION => fields.create_revision = take_signed(&mut cursor)?,
                 TAG_MOD_REVISION => fields.mod_revision = take_signed(&mut cursor)?,
                 TAG_VERSION => fields.version = take_signed(&mut cursor)?,
-                TAG_VALUE => fields.value = take_bytes(&mut cursor)?,
+                TAG_VALUE => fields.value = varint::take_bytes(&mut cursor)?,
                 TAG_LEASE => fields.lease = take_signed(&mut cursor)?,
                 _ => return None,
             }
@@ -164,65 +169,29 @@ impl<'a> Fields<'a> {
 }
 
 fn bytes_field_len(bytes: &[u8]) -> usize {
-    if bytes.is_empty() { 0 } else { 1 + varint_len(bytes.len() as u64) + bytes.len() }
+    if bytes.is_empty() { 0 } else { 1 + varint::len(bytes.len() as u64) + bytes.len() }
 }
 
 fn varint_field_len(value: i64) -> usize {
-    if value == 0 { 0 } else { 1 + varint_len(value.cast_unsigned()) }
-}
-
-fn varint_len(value: u64) -> usize {
-    // Setting the lowest bit makes zero take one byte.
-    (u64::BITS - (value | 1).leading_zeros()).div_ceil(7) as usize
+    if value == 0 { 0 } else { 1 + varint::len(value.cast_unsigned()) }
 }
 
 fn put_bytes_field(into: &mut impl BufMut, tag: u8, bytes: &[u8]) {
     if !bytes.is_empty() {
         into.put_u8(tag);
-        put_varint(into, bytes.len() as u64);
-        into.put_slice(bytes);
+        varint::put_bytes(into, bytes);
     }
 }
 
 fn put_varint_field(into: &mut impl BufMut, tag: u8, value: i64) {
     if value != 0 {
         into.put_u8(tag);
-        put_varint(into, value.cast_unsigned());
+        varint::put(into, value.cast_unsigned());
     }
 }
 
-fn put_varint(into: &mut impl BufMut, mut value: u64) {
-    while value >= 0x80 {
-        into.put_u8((value & 0x7f) as u8 | 0x80);
-        value >>= 7;
-    }
-    into.put_u8(value as u8);
-}
-
-fn take_bytes<'a>(cursor: &mut ByteCursor<'a>) -> Option<&'a [u8]> {
-    let length = usize::try_from(take_varint(cursor)?).ok()?;
-    cursor.take(length).ok()
-}
-
-fn take_signed(cursor: &mut ByteCursor<'_>) -> Option<i64> {
-    take_varint(cursor).map(u64::cast_signed)
-}
-
-fn take_varint(cursor: &mut ByteCursor<'_>) -> Option<u64> {
-    let mut value = 0;
-    for place in 0..VARINT_BYTES_MAX {
-        let byte = cursor.take_u8().ok()?;
-        let bits = u64::from(byte & 0x7f);
-        let shifted = bits << (7 * place);
-        if shifted >> (7 * place) != bits {
-            return None;
-        }
-        value |= shifted;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+fn take_signed(from: &mut &[u8]) -> Option<i64> {
+    varint::take(from).map(u64::cast_signed)
 }
 
 #[cfg(test)]

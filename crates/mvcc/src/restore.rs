@@ -1,4 +1,4 @@
-//! Restores a store from exported blocks.
+//! Writes the segments of a store from exported blocks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,131 +6,148 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_types::Revision;
 
-use crate::backend::{Backend, BlockKey};
-use crate::block::Block;
-use crate::error::{BackendError, OpenError, RestoreError};
-use crate::meta::{NUMBER_MAX, Published, StoredMeta};
-use crate::open::open;
-use crate::options::Options;
-use crate::store::Opened;
+use crate::change::{Change, StoredChange};
+use crate::error::{FileError, RestoreError};
+use crate::sealed::Sealed;
+use crate::segment::{
+    Compressor, KeptFiles, Listing, Revisions, SegmentDirectory, SegmentFile, SegmentWriter,
+};
+use crate::stream::changes_in;
+use crate::timeline::TimeMark;
 
-/// Builds a store from the blocks of an [`Export`](crate::Export).
-///
-/// Until [`Restore::finish`] succeeds, the backend's content cannot be opened.
+/// Builds a store from the blocks of an [`Export`](crate::Export). No other store changes. If it is dropped, its files
+/// are unused.
 pub struct Restore {
-    backend: Arc<dyn Backend>,
-    options: Options,
-    batch: Vec<(BlockKey, Bytes)>,
+    directory: SegmentDirectory,
+    compressor: Compressor,
+    /// The segments that are complete, and their files.
+    listing: Listing,
+    files: Vec<Arc<SegmentFile>>,
+    /// The files of the state that this one continues.
+    _base: KeptFiles,
+    writer: Option<SegmentWriter>,
+    batch: Vec<StoredChange>,
     batch_bytes: usize,
-    meta: StoredMeta,
     last: Revision,
-    deletions_after: Option<i64>,
+    /// The marks that are not reached yet, the next one last, and the second of the last one reached.
+    marks: Vec<TimeMark>,
+    second: u64,
 }
 
 impl fmt::Debug for Restore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Restore").field("meta", &self.meta).finish_non_exhaustive()
+        f.debug_struct("Restore").field("last", &self.last).finish_non_exhaustive()
     }
 }
 
 impl Restore {
-    /// Clears `backend` and starts the restore.
-    pub fn new(backend: Arc<dyn Backend>, options: Options) -> Result<Restore, RestoreError> {
-        backend.clear()?;
-        Ok(Restore {
-            backend,
-            options,
+    /// Starts with an empty store.
+    pub fn new(directory: &SegmentDirectory) -> Restore {
+        Restore {
+            directory: directory.clone(),
+            compressor: Compressor::new(directory.options(), None),
+            listing: Listing::default(),
+            files: Vec::new(),
+            _base: KeptFiles::default(),
+            writer: None,
             batch: Vec::new(),
             batch_bytes: 0,
-            meta: StoredMeta {
-                revision: 0,
-                compact_revision: 0,
-                deletions_after: 0,
-                next_change: 0,
-                next_serial: 1,
-                block_count: 0,
-                set_hash: 0,
-                published: None,
-            },
             last: Revision::default(),
-            deletions_after: None,
-        })
+            marks: Vec::new(),
+            second: 0,
+        }
     }
 
-    /// Sets what [`View::deletions_after`](crate::View::deletions_after) said of the exported view. Without it, only the
-    /// deletions after the compaction count as complete.
-    pub fn set_deletions_after(&mut self, revision: i64) {
-        self.deletions_after = Some(revision);
+    /// Starts with the segments of an earlier state of the same history, which are shared and not copied. The blocks must
+    /// be those of an export after its revision.
+    pub fn after(base: &Sealed) -> Restore {
+        Restore {
+            listing: base.listing(),
+            files: base.segments.files().cloned().collect(),
+            _base: base.files().clone(),
+            last: Revision::new(base.revisions.revision, i64::MAX),
+            ..Restore::new(&base.source.directory)
+        }
+    }
+
+    /// Sets the times of the changes to come.
+    pub fn set_time_marks(&mut self, mut marks: Vec<TimeMark>) {
+        marks.reverse();
+        self.marks = marks;
     }
 
     /// Verifies and stores the next block.
     pub fn push(&mut self, block: Bytes) -> Result<(), RestoreError> {
-        let block = Block::parse(block).map_err(invalid)?;
-        let info = *block.info();
-        let first = block.change(0).map(|stored| stored.revision);
-        if info.span_start < self.meta.next_change || first.is_none_or(|first| first <= self.last) {
-            return Err(RestoreError::Invalid { what: format!("block out of order: {info:?}") });
+        for change in changes_in(block)? {
+            while let Some(mark) = self.marks.pop_if(|mark| mark.revision <= change.revision.main) {
+                self.second = mark.seconds;
+            }
+            self.push_change(change, self.second)?;
         }
-        if info.serial >= NUMBER_MAX || info.span_end > NUMBER_MAX {
-            return Err(RestoreError::Invalid { what: format!("number out of range: {info:?}") });
-        }
-        self.last = block
-            .len()
-            .checked_sub(1)
-            .and_then(|place| block.change(place))
-            .map_or(self.last, |stored| stored.revision);
-        self.meta.next_change = info.span_end;
-        self.meta.next_serial = self.meta.next_serial.max(info.serial + 1);
-        self.meta.block_count += 1;
-        self.meta.set_hash = self.meta.set_hash.wrapping_add(info.set_hash());
-        if self.batch_bytes + block.bytes().len() > self.options.batch_bytes {
-            self.write()?;
-        }
-        self.batch_bytes += block.bytes().len();
-        self.batch.push((info.key(), block.bytes().clone()));
         Ok(())
     }
 
-    /// Checks that the blocks match the given revisions, and opens the store.
-    pub fn finish(
-        mut self,
-        revision: i64,
-        compact_revision: i64,
-        index: u64,
-        meta: Bytes,
-    ) -> Result<Opened, RestoreError> {
-        if revision < self.last.main {
-            let what = format!("revision {revision}, last {}", self.last);
+    pub(crate) fn push_change(&mut self, change: Change, second: u64) -> Result<(), RestoreError> {
+        if !change.can_follow(self.last) {
+            let (revision, last) = (change.revision, self.last);
+            let what = format!("the record of revision {revision} does not fit after {last}");
             return Err(RestoreError::Invalid { what });
         }
-        self.meta.revision = revision;
-        self.meta.compact_revision = compact_revision;
-        self.meta.deletions_after = self.deletions_after.unwrap_or(compact_revision);
-        self.meta.check().map_err(|what| RestoreError::Invalid { what: what.into() })?;
+        self.last = change.revision;
+        self.batch_bytes += change.record.bytes().len();
+        self.batch.push(change.numbered(self.listing.next_change, second));
+        self.listing.next_change += 1;
+        if self.batch_bytes >= self.directory.options().batch_bytes {
+            self.write()?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the blocks match the given revisions, and makes the segments durable. Returns the listing for
+    /// [`open`](crate::open), and its files.
+    pub fn finish(mut self, revisions: Revisions) -> Result<(Listing, KeptFiles), RestoreError> {
+        if revisions.revision < self.last.main {
+            let what = format!("revision {}, last {}", revisions.revision, self.last.main);
+            return Err(RestoreError::Invalid { what });
+        }
+        revisions.check().map_err(|what| RestoreError::Invalid { what: what.into() })?;
+        let base = self.listing.revisions;
+        if revisions.compact_revision < base.compact_revision {
+            let what = "the earlier state was compacted further".into();
+            return Err(RestoreError::Invalid { what });
+        }
         self.write()?;
-        self.meta.published = Some(Published { index, meta });
-        self.backend.commit(&self.meta.encode(), &[])?;
-        open(self.backend, self.options).map_err(|error| match error {
-            OpenError::Empty => RestoreError::Invalid { what: "nothing was stored".into() },
-            OpenError::Backend(error) => invalid(error),
-        })
+        self.seal()?;
+        self.directory.sync()?;
+        let deletions_after = revisions.deletions_after.max(base.deletions_after);
+        self.listing.revisions = Revisions { deletions_after, ..revisions };
+        Ok((self.listing, KeptFiles::of(self.files.iter())))
     }
 
-    fn write(&mut self) -> Result<(), BackendError> {
+    fn write(&mut self) -> Result<(), FileError> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            empty => empty.insert(SegmentWriter::create(&self.directory)?),
+        };
+        writer.append(&self.batch, &mut self.compressor)?;
+        self.batch.clear();
         self.batch_bytes = 0;
-        self.backend.write(&std::mem::take(&mut self.batch))
+        if writer.bytes() >= self.directory.options().segment_bytes() {
+            self.seal()?;
+        }
+        Ok(())
     }
-}
 
-/// Verifies a single exported block. Returns the number of changes in it.
-pub fn check_block(block: Bytes) -> Result<u64, RestoreError> {
-    Ok(Block::parse(block).map_err(invalid)?.len() as u64)
-}
-
-/// Separates invalid blocks, which are the sender's fault, from failures of the backend.
-pub(crate) fn invalid(error: BackendError) -> RestoreError {
-    match error {
-        BackendError::Corrupt { what } => RestoreError::Invalid { what },
-        other => RestoreError::Backend(other),
+    fn seal(&mut self) -> Result<(), FileError> {
+        if let Some(mut writer) = self.writer.take()
+            && let Some(segment) = writer.seal()?
+        {
+            self.listing.segments.extend(segment.seal);
+            self.files.push(segment.file);
+        }
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The newest changes, kept in memory until they are written into blocks.
+//! The newest changes, kept in memory until they are written into a segment.
 //!
 //! Changes are stored in chunks of slots, and each slot is written once. The writer fills slots of a chunk that readers
 //! already share; a reader uses only the slots below the end of the state that it pinned. Many changes share one
@@ -9,8 +9,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use kvorum_types::Revision;
 
-use crate::block::{ENTRY_BYTES, StoredChange};
+use crate::change::{CHANGE_OVERHEAD_BYTES, StoredChange};
 use crate::record::Record;
+use crate::segment::Slot;
 
 const CHUNK_CHANGES: u64 = 256;
 
@@ -22,14 +23,16 @@ const CUT_BYTES_MAX: u64 = 256 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct TailChange {
     pub revision: Revision,
+    /// Seconds since the Unix epoch; 0 if the time is unknown.
+    pub second: u64,
     pub is_tombstone: bool,
     pub record: Bytes,
 }
 
 impl TailChange {
-    /// The size of the change in a block, in bytes.
+    /// The logical size of the change, in bytes.
     pub fn stored_bytes(&self) -> u64 {
-        (self.record.len() + ENTRY_BYTES) as u64
+        self.record.len() as u64 + CHANGE_OVERHEAD_BYTES
     }
 }
 
@@ -80,7 +83,7 @@ impl Tail {
         Tail { start, end: start, bytes_start: 0, bytes_end: 0, chunks }
     }
 
-    /// The first change that is not in a block.
+    /// The first change that is not in a segment.
     pub fn start(&self) -> u64 {
         self.start
     }
@@ -93,11 +96,6 @@ impl Tail {
     /// The total size of the changes in the tail, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes_end - self.bytes_start
-    }
-
-    /// The total bytes of changes ever published.
-    pub fn bytes_end(&self) -> u64 {
-        self.bytes_end
     }
 
     /// Appends changes.
@@ -149,20 +147,25 @@ impl Tail {
         (self.start..self.end).contains(&change).then(|| self.slot(change)?.get())?
     }
 
-    /// A change of the tail, in the form stored in a block.
+    /// A change of the tail, with its number.
     pub fn stored(&self, change: u64) -> Option<StoredChange> {
         let found = self.get(change)?;
         Some(StoredChange {
             change,
             revision: found.revision,
+            second: found.second,
             is_tombstone: found.is_tombstone,
             record: Record::from_checked(found.record.clone()),
         })
     }
 
-    /// The changes from `from` on.
-    pub fn changes(&self, from: u64) -> impl Iterator<Item = StoredChange> + '_ {
-        (from.max(self.start)..self.end).map_while(|change| self.stored(change))
+    /// The slots of the changes from `from` on. They have no position in a file.
+    pub fn slots_from(&self, from: u64) -> impl Iterator<Item = Slot> + '_ {
+        (from.max(self.start)..self.end).map_while(|change| {
+            let TailChange { revision, second, is_tombstone, ref record } = *self.get(change)?;
+            let record_bytes = u32::try_from(record.len()).ok()?;
+            Some(Slot { change, revision, second, record_bytes, is_tombstone, ..Slot::default() })
+        })
     }
 
     /// The number of the first change at or after a revision.
@@ -192,6 +195,7 @@ mod tests {
     fn change(main: i64) -> TailChange {
         TailChange {
             revision: Revision::new(main, 0),
+            second: 0,
             is_tombstone: false,
             record: Bytes::from(vec![0; main as usize % 7]),
         }
@@ -209,10 +213,11 @@ mod tests {
         }
         let large = |main| TailChange {
             revision: Revision::new(main, 0),
+            second: 0,
             is_tombstone: false,
             record: Bytes::from_owner(Holder(held.clone())),
         };
-        let bytes_each = (RECORD_BYTES + ENTRY_BYTES) as u64;
+        let bytes_each = RECORD_BYTES as u64 + CHANGE_OVERHEAD_BYTES;
         // The tail starts in the middle of a chunk, and no chunk is full at the cut.
         let mut tail = Tail::new(1000);
         tail.push((0..12).map(large));
@@ -222,7 +227,7 @@ mod tests {
         drop(pinned);
         assert_eq!(Arc::strong_count(&held), 1 + 2);
         tail.push((12..14).map(large));
-        let revisions: Vec<_> = tail.changes(0).map(|stored| stored.revision.main).collect();
+        let revisions: Vec<_> = tail.slots_from(0).map(|slot| slot.revision.main).collect();
         assert_eq!((revisions, tail.bytes()), (vec![10, 11, 12, 13], 4 * bytes_each));
     }
 
@@ -241,8 +246,7 @@ mod tests {
             }
         }
         assert_eq!((tail.start(), tail.end()), (2970, 3000));
-        let held: u64 =
-            tail.changes(0).map(|c| (c.record.bytes().len() + ENTRY_BYTES) as u64).sum();
+        let held: u64 = tail.slots_from(0).map(|slot| slot.size().logical_bytes).sum();
         assert_eq!(tail.bytes(), held);
         assert!(tail.get(2969).is_none() && tail.get(3000).is_none());
         for tail in &pinned {

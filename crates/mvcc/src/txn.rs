@@ -10,7 +10,7 @@ use crate::error::ReadError;
 use crate::index::{History, Tree};
 use crate::read::Lookup;
 use crate::record::Record;
-use crate::state::{Resolver, State};
+use crate::state::State;
 use crate::txn_point::TxnPoint;
 use crate::writer::Writer;
 
@@ -145,15 +145,17 @@ impl Lookup for WriteTxn<'_> {
     fn resolve(
         &self,
         changes: impl Iterator<Item = u64>,
-        mut visit: impl FnMut(Record),
+        mut visit: impl FnMut(usize, Record),
     ) -> Result<(), ReadError> {
-        let mut resolver = Resolver::new(self.base);
-        for change in changes {
-            visit(match self.writer.pending_record(change) {
-                Some(record) => record,
-                None => resolver.record(change)?,
-            });
-        }
+        // The pending changes are the newest, so the published ones keep their indexes.
+        let mut pending = Vec::new();
+        let published = changes.enumerate().filter_map(|(index, change)| {
+            let Some(record) = self.writer.pending_record(change) else { return Some(change) };
+            pending.push((index, record));
+            None
+        });
+        self.base.content.resolve(published, None, &mut visit)?;
+        pending.into_iter().for_each(|(index, record)| visit(index, record));
         Ok(())
     }
 }

@@ -10,7 +10,9 @@ use crate::error::ReadError;
 use crate::index::{Head, History, Tree};
 use crate::read::Lookup;
 use crate::record::Record;
-use crate::state::{Meter, Resolver, State};
+use crate::resolve::Meter;
+use crate::segment::KeptFiles;
+use crate::state::State;
 use crate::txn_point::TxnPoint;
 
 /// The number of keys visited to estimate the size of a whole range.
@@ -21,13 +23,13 @@ const KEY_OVERHEAD_BYTES: u64 = 96;
 
 /// A consistent view of the store, pinned at the revision that was current when it was created.
 ///
-/// A view holds no lock. It keeps the memory and blocks that it needs, but blocks for at most
-/// [`Options::view_age_max`](crate::Options::view_age_max). Reading a block that was freed returns
+/// A view holds no lock. It keeps the memory and segments that it needs, but replaced segments for at most
+/// [`Options::view_age_max`](crate::Options::view_age_max). Reading one that was freed returns
 /// [`ReadError::Compacted`], never an incomplete result. [`View::kept`] removes this time limit.
 #[derive(Clone)]
 pub struct View {
     state: Arc<State>,
-    _kept: Option<Arc<()>>,
+    _kept: Option<KeptFiles>,
     meter: Option<Arc<dyn Meter>>,
     /// `None`: it reads everything that `state` has.
     point: Option<TxnPoint>,
@@ -56,11 +58,11 @@ impl View {
         View { point: Some(point), ..self.clone() }
     }
 
-    /// Returns the same view, for which no block is freed until it is dropped. Use it for reads that must finish and
-    /// are certain to end. Meanwhile the disk also holds all data compacted since. Blocks freed earlier are not
+    /// Returns the same view, for which no segment is freed until it is dropped. Use it for reads that must finish and
+    /// are certain to end. Meanwhile the disk also holds all data compacted since. Segments freed earlier are not
     /// restored, so call this right after creating the view.
     pub fn kept(self) -> View {
-        let kept = self.state.blocks.keep();
+        let kept = KeptFiles::for_reading(self.state.content.segments.files());
         View { _kept: Some(kept), ..self }
     }
 
@@ -73,7 +75,7 @@ impl View {
     /// Estimates the total size of the newest records in `range`, or of the first `limit` of them; 0 means all. No
     /// record is read: the estimate extrapolates from the first keys.
     pub fn estimated_bytes(&self, range: &KeyRange, limit: u64) -> u64 {
-        self.estimate(range, limit, |_, head| self.state.mean_bytes_at(head.change()))
+        self.estimate(range, limit, |_, head| self.state.content.record_bytes(head.change()))
     }
 
     /// Estimates the memory for only the keys of these records, including the overhead per key.
@@ -85,7 +87,7 @@ impl View {
     pub fn estimated_record_bytes(&self, key: &[u8], at: i64) -> u64 {
         let head = self.state.tree.get(key).and_then(|head| self.state.history.at(head, at));
         let live = head.filter(|head| !head.is_tombstone());
-        live.map_or(0, |head| self.state.mean_bytes_at(head.change()))
+        live.map_or(0, |head| self.state.content.record_bytes(head.change()))
     }
 
     fn estimate(
@@ -147,18 +149,14 @@ impl Lookup for View {
     }
 
     fn end_change(&self) -> Option<u64> {
-        self.point.map(|point| point.end_change).filter(|end| *end < self.state.tail.end())
+        self.point.map(|point| point.end_change).filter(|end| *end < self.state.content.tail.end())
     }
 
     fn resolve(
         &self,
         changes: impl Iterator<Item = u64>,
-        mut visit: impl FnMut(Record),
+        visit: impl FnMut(usize, Record),
     ) -> Result<(), ReadError> {
-        let mut resolver = Resolver::metered(&self.state, self.meter.as_deref());
-        for change in changes {
-            visit(resolver.record(change)?);
-        }
-        Ok(())
+        self.state.content.resolve(changes, self.meter.as_deref(), visit)
     }
 }

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use kvorum_types::Revision;
 
-use crate::block::RECORD_BYTES_MAX;
+use crate::change::RECORD_BYTES_MAX;
 use crate::index::{Head, History, Tree};
 use crate::record::{Fields, Record};
 use crate::tail::TailChange;
@@ -23,6 +23,8 @@ pub(crate) struct Writer {
     /// The revision of the last committed transaction.
     pub revision: i64,
     pub compact_revision: i64,
+    /// The second that new changes get.
+    pub second: u64,
     /// The number of the first unpublished change.
     pub published_end: u64,
     pending: Vec<TailChange>,
@@ -42,6 +44,7 @@ impl Writer {
             history,
             revision,
             compact_revision,
+            second: 0,
             published_end: next_change,
             pending: Vec::new(),
             arena: BytesMut::new(),
@@ -96,7 +99,7 @@ impl Writer {
         let is_tombstone = head.is_tombstone();
         self.history.record(head.change(), is_tombstone, old.as_ref());
         let record = self.encode(fields);
-        self.pending.push(TailChange { revision, is_tombstone, record });
+        self.pending.push(TailChange { revision, second: self.second, is_tombstone, record });
     }
 
     /// Encodes a record into the current arena. An arena is freed when no record in it is needed any more.

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_client::{Client, Config};
 use kvorum_disk::FaultyDisk;
-use kvorum_machine::BackendKind;
 use kvorum_server::config::{ClusterState, InitialCluster};
 use kvorum_server::{Builder, PeerCuts, Server, StartError};
 use tempfile::TempDir;
@@ -379,7 +378,7 @@ impl Cluster {
             .client_threads(2)
             .peer_cuts(member.cuts.clone());
         let builder = match &member.disk {
-            Some(disk) => builder.disk(Arc::new(disk.clone())).backend(BackendKind::Memory),
+            Some(disk) => builder.disk(Arc::new(disk.clone())),
             None => builder,
         };
         let clock = member.clock.clone();

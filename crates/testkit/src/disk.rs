@@ -99,10 +99,6 @@ impl Disk for TestedDisk {
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError> {
         self.disk.lock(path)
     }
-
-    fn boot_id(&self) -> io::Result<String> {
-        self.disk.boot_id()
-    }
 }
 
 struct TestedFile {
@@ -114,6 +110,14 @@ struct TestedFile {
 impl DiskFile for TestedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.file.read_at(offset, into)
+    }
+
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
+        self.file.read_cached_at(offset, into)
+    }
+
+    fn drop_cached(&self, offset: u64, bytes: u64) {
+        self.file.drop_cached(offset, bytes);
     }
 
     fn write_all_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {

@@ -10,7 +10,6 @@ use crate::OpenError;
 /// The file's name in the log's directory.
 const FILE_NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"kvorumID";
-const FORMAT_VERSION: u32 = 1;
 
 const VERSION_OFFSET: usize = MAGIC.len();
 const RESERVED_OFFSET: usize = VERSION_OFFSET + size_of::<u32>();
@@ -19,6 +18,16 @@ const MEMBER_OFFSET: usize = CLUSTER_OFFSET + size_of::<u64>();
 const INCARNATION_OFFSET: usize = MEMBER_OFFSET + size_of::<u64>();
 const CRC_OFFSET: usize = INCARNATION_OFFSET + size_of::<u64>();
 const FILE_BYTES: usize = CRC_OFFSET + size_of::<u32>();
+
+/// The format version of the identity file. Every version reads this file first, so it tells an older one to keep away
+/// from a data directory whose layout it does not know.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum IdentityFormat {
+    /// Versions 0.1.0 and 0.2.0 open the log.
+    V1,
+    /// Versions 0.1.0 and 0.2.0 refuse the log. The fields are unchanged. New logs have this version.
+    V2,
+}
 
 /// The owner of a log, and the number of times it has been opened.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -33,6 +42,22 @@ pub struct Identity {
 
 /// Reads the identity of the log in `dir` without opening the log; `None` if there is no log yet.
 pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
+    Ok(read(disk, dir)?.map(|(_, identity)| identity))
+}
+
+/// Changes the format version of the identity file in `dir`, if there is one. Durable on return.
+pub fn set_identity_format(
+    disk: &dyn Disk,
+    dir: &Path,
+    format: IdentityFormat,
+) -> Result<(), OpenError> {
+    match read(disk, dir)? {
+        Some((found, identity)) if found != format => write_as(disk, dir, format, identity),
+        _ => Ok(()),
+    }
+}
+
+fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<(IdentityFormat, Identity)>, OpenError> {
     let path = path(dir);
     if !disk.exists(&path).map_err(OpenError::io(&path))? {
         return Ok(None);
@@ -43,21 +68,36 @@ pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenErr
     let length = file.read_at(0, &mut bytes).map_err(OpenError::io(&path))?;
     let bytes = bytes.get(..length).unwrap_or_default();
     match parse(bytes) {
-        Ok(Some((FORMAT_VERSION, identity))) if identity.incarnation.0 == u64::MAX => {
+        Ok(Some((1 | 2, identity))) if identity.incarnation.0 == u64::MAX => {
             Err(OpenError::BadIdentity { path, what: "its incarnation number is exhausted" })
         }
-        Ok(Some((FORMAT_VERSION, identity))) => Ok(Some(identity)),
+        Ok(Some((1, identity))) => Ok(Some((IdentityFormat::V1, identity))),
+        Ok(Some((2, identity))) => Ok(Some((IdentityFormat::V2, identity))),
         Ok(Some((version, _))) => Err(OpenError::UnknownFormat { path, version }),
         Ok(None) => Err(OpenError::BadIdentity { path, what: "its checksum does not match" }),
         Err(_) => Err(OpenError::BadIdentity { path, what: "the file is truncated" }),
     }
 }
 
-/// Writes the identity file. It is durable on return.
+/// Writes the identity file, in the format version that it has. It is durable on return.
 pub(crate) fn write(disk: &dyn Disk, dir: &Path, identity: Identity) -> Result<(), OpenError> {
+    let format = read(disk, dir)?.map_or(IdentityFormat::V2, |(format, _)| format);
+    write_as(disk, dir, format, identity)
+}
+
+fn write_as(
+    disk: &dyn Disk,
+    dir: &Path,
+    format: IdentityFormat,
+    identity: Identity,
+) -> Result<(), OpenError> {
     let mut bytes = Vec::with_capacity(FILE_BYTES);
     bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
+    let version: u32 = match format {
+        IdentityFormat::V1 => 1,
+        IdentityFormat::V2 => 2,
+    };
+    bytes.extend_from_slice(&version.to_le_bytes());
     bytes.extend_from_slice(&0_u32.to_le_bytes());
     bytes.extend_from_slice(&identity.cluster.0.to_le_bytes());
     bytes.extend_from_slice(&identity.member.0.to_le_bytes());

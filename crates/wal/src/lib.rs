@@ -75,7 +75,7 @@ pub mod inspect;
 pub use entry::{LogEntry, Vote};
 pub use entry_index::SegmentSize;
 pub use errors::{OpenError, is_closed};
-pub use identity::{Identity, identity};
+pub use identity::{Identity, IdentityFormat, identity, set_identity_format};
 pub use log::{Log, Read};
 pub use options::Options;
 pub use queue::Done;

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_mvcc::{MemBackend, Opened, Store, create};
+use kvorum_disk::FaultyDisk;
+use kvorum_mvcc::{Opened, SegmentDirectory, Store, create};
 use kvorum_types::KeyRange;
 use kvorum_watch::{Create, Hub, Options, Step, Stream};
 
@@ -51,8 +52,9 @@ impl Shape {
 }
 
 fn hub() -> (Store, Hub) {
-    let opened = create(Arc::new(MemBackend::new()), kvorum_mvcc::Options::default());
-    let Opened { store, .. } = opened.expect("memory does not fail");
+    let (disk, options) = (Arc::new(FaultyDisk::new()), kvorum_mvcc::Options::default());
+    let directory = SegmentDirectory::open(disk, "/".as_ref(), options);
+    let Opened { store, .. } = create(&directory.expect("memory does not fail"));
     let hub = Hub::new(store.reader(), Options::default());
     (store, hub)
 }
@@ -78,7 +80,7 @@ fn publish(store: &mut Store, group: usize, prefix: &str) {
         txn.put(format!("{prefix}{number:030}").as_bytes(), &VALUE, 0);
         txn.commit();
     }
-    store.publish(1, Bytes::new());
+    store.publish();
 }
 
 fn watch(hub: &Hub, streams: &[Stream], shape: Shape, count: usize, prev_kv: bool) {
@@ -182,7 +184,7 @@ fn large_revision(keys: usize, prev_kv: bool, ranges: usize) {
         }
         txn.commit();
     }
-    store.publish(1, Bytes::new());
+    store.publish();
     let streams = open(&hub, ranges);
     for (number, stream) in streams.iter().enumerate() {
         let key = format!("/registry/a{number}");
@@ -193,7 +195,7 @@ fn large_revision(keys: usize, prev_kv: bool, ranges: usize) {
     let mut txn = store.begin();
     txn.delete_range(&KeyRange::from_wire("/registry/".into(), "/registry0".into()));
     txn.commit();
-    store.publish(2, Bytes::new());
+    store.publish();
     let before = resident_bytes();
     let (mut longest, mut count, begun) = (Duration::ZERO, 0, Instant::now());
     loop {

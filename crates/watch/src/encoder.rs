@@ -5,8 +5,11 @@
 //! segment, the chunk is a slice of it, otherwise a copy. They are adjacent for the first range that wants them, and
 //! for every range that wants the same. So overlapping ranges share the memory of a large revision.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use kvorum_mvcc::{BackendError, Change, Read, ReadError, Record, View};
+use kvorum_mvcc::{Change, FileError, Read, ReadError, Record, View};
+use kvorum_types::Revision;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use crate::run::{ChangeIndexes, Chunk, RevisionEnd, Run, Variant};
@@ -35,6 +38,8 @@ pub(crate) struct Encoder<'a> {
     segments: Vec<Bytes>,
     /// For each change the place of its encoded event, without and with the previous value.
     spans: Vec<[Option<Span>; 2]>,
+    /// The changes whose previous value is damaged, with its revision. They are encoded without it.
+    damaged: BTreeMap<usize, Revision>,
 }
 
 #[derive(Clone, Copy)]
@@ -47,7 +52,24 @@ struct Span {
 impl<'a> Encoder<'a> {
     /// `view` is the one that the run was read from.
     pub fn new(run: &'a Run, view: &'a View) -> Encoder<'a> {
-        Encoder { run, view, segments: Vec::new(), spans: vec![[None; 2]; run.changes.len()] }
+        let spans = vec![[None; 2]; run.changes.len()];
+        Encoder { run, view, segments: Vec::new(), spans, damaged: BTreeMap::new() }
+    }
+
+    /// The first damaged previous value in a chunk that was built, from revision `from` on. A watcher that would get it must
+    /// not get the chunk.
+    pub fn first_damaged(
+        &self,
+        indexes: &ChangeIndexes,
+        variant: Variant,
+        from: i64,
+    ) -> Option<Revision> {
+        if self.damaged.is_empty() || !variant.prev_kv {
+            return None;
+        }
+        let is_sent = |change: &Change| change.revision.main >= from && variant.wants(change);
+        let sent = indexes.iter().filter(|index| self.run.changes.get(*index).is_some_and(is_sent));
+        sent.filter_map(|index| self.damaged.get(&index)).next().copied()
     }
 
     /// Builds the chunk of events that a watcher receives for the changes at `indexes`; `None` if it wants none of
@@ -56,7 +78,7 @@ impl<'a> Encoder<'a> {
         &mut self,
         indexes: &ChangeIndexes,
         variant: Variant,
-    ) -> Result<Option<Chunk>, BackendError> {
+    ) -> Result<Option<Chunk>, FileError> {
         self.encode(indexes, variant)?;
         let (mut revision_ends, mut bytes_end): (Vec<RevisionEnd>, usize) = (Vec::new(), 0);
         let mut slice: Option<Span> = None;
@@ -93,7 +115,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// Encodes the wanted events that are not encoded yet.
-    fn encode(&mut self, indexes: &ChangeIndexes, variant: Variant) -> Result<(), BackendError> {
+    fn encode(&mut self, indexes: &ChangeIndexes, variant: Variant) -> Result<(), FileError> {
         let run = self.run;
         let which = usize::from(variant.prev_kv);
         let missing = |spans: &[[Option<Span>; 2]], place: usize| {
@@ -124,8 +146,8 @@ impl<'a> Encoder<'a> {
         place: usize,
         change: &Change,
         prev_kv: bool,
-    ) -> Result<(), BackendError> {
-        let before = if prev_kv { before(self.view, change)? } else { None };
+    ) -> Result<(), FileError> {
+        let before = if prev_kv { self.before(place, change)? } else { None };
         let [plain, whole] = &mut self.spans[place];
         // Without a previous value, both encodings of the event are the same.
         let is_plain = before.is_none();
@@ -142,6 +164,28 @@ impl<'a> Encoder<'a> {
             *whole = Some(span);
         }
         Ok(())
+    }
+
+    /// The record of a key before a change; `None` if the key did not exist, or that revision is compacted or damaged.
+    fn before(&mut self, place: usize, change: &Change) -> Result<Option<Record>, FileError> {
+        let main = change.revision.main;
+        let is_create = !change.is_tombstone && change.record.create_revision() == main;
+        if is_create {
+            return Ok(None);
+        }
+        match self.view.get(change.record.key(), main - 1) {
+            Ok(found) => Ok(found),
+            Err(ReadError::Compacted) => Ok(None),
+            Err(ReadError::Damaged { revision }) => {
+                self.damaged.insert(place, revision);
+                Ok(None)
+            }
+            Err(ReadError::File(error)) => Err(error),
+            // These errors are impossible: the change was read from this view, and the view's reads are not metered.
+            Err(error) => {
+                Err(FileError::Corrupt { what: format!("before a change that there is: {error}") })
+            }
+        }
     }
 
     /// The wanted changes, with the places of their encoded events.
@@ -163,24 +207,6 @@ impl<'a> Encoder<'a> {
             bytes.extend_from_slice(&self.segments[span.segment][span.start..span.end]);
         }
         bytes.into()
-    }
-}
-
-/// The record of a key before a change; `None` if the key did not exist or that revision is compacted.
-fn before(view: &View, change: &Change) -> Result<Option<Record>, BackendError> {
-    let main = change.revision.main;
-    let is_create = !change.is_tombstone && change.record.create_revision() == main;
-    if is_create {
-        return Ok(None);
-    }
-    match view.get(change.record.key(), main - 1) {
-        Ok(found) => Ok(found),
-        Err(ReadError::Compacted) => Ok(None),
-        Err(ReadError::Backend(error)) => Err(error),
-        // These errors are impossible: the change was read from this view, and the view's reads are not metered.
-        Err(error @ (ReadError::Future { .. } | ReadError::MemoryLimit)) => {
-            Err(BackendError::Corrupt { what: format!("before a change that there is: {error}") })
-        }
     }
 }
 
@@ -245,7 +271,8 @@ fn put_head(out: &mut Vec<u8>, tag: u32, bytes: usize) {
 mod tests {
     use std::sync::Arc;
 
-    use kvorum_mvcc::{MemBackend, Opened, Options, create};
+    use kvorum_disk::FaultyDisk;
+    use kvorum_mvcc::{Opened, Options, SegmentDirectory, create};
     use kvorum_proto::api::mvccpb::event::EventType;
     use kvorum_proto::wire::{Event, KeyValue, WatchResponse};
     use kvorum_types::KeyRange;
@@ -255,7 +282,8 @@ mod tests {
     use crate::request::Filters;
 
     fn store() -> Opened {
-        create(Arc::new(MemBackend::new()), Options::default()).unwrap()
+        let disk = Arc::new(FaultyDisk::new());
+        create(&SegmentDirectory::open(disk, "/".as_ref(), Options::default()).unwrap())
     }
 
     fn indexes(indexes: impl IntoIterator<Item = u32>) -> ChangeIndexes {
@@ -280,7 +308,7 @@ mod tests {
         txn.delete_range(&KeyRange::point(Bytes::from_static(b"key")));
         txn.put(b"other", b"", 0);
         txn.commit();
-        store.publish(1, Bytes::new());
+        store.publish();
 
         let view = store.reader().view();
         let run = Run::read(&view, 2, 1 << 20).unwrap();
@@ -319,7 +347,7 @@ mod tests {
             txn.put(format!("key{number:03}").as_bytes(), &[b'v'; 100], 0);
         }
         txn.commit();
-        store.publish(1, Bytes::new());
+        store.publish();
         let view = store.reader().view();
         let run = Run::read(&view, 2, 1 << 20).unwrap();
         let mut encoder = Encoder::new(&run, &view);

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::channel::Wake;
 use crate::hub_shared::{HubFigures, Shared};
-use crate::hub_state::{HubState, Step};
+use crate::hub_state::{HubState, RepairCheck, Step};
 use crate::meter::Meter;
 use crate::options::Options;
 use crate::stream::{Stream, TooManyStreams};
@@ -72,6 +72,12 @@ impl Hub {
     /// Sets the callback that announces work for [`Hub::step`].
     pub fn set_wake(&self, wake: Wake) {
         self.shared.set_wake(wake);
+    }
+
+    /// Sets the function that tells how the repair of a damaged record has ended. Without one, a record that the store
+    /// cannot mend by itself is lost.
+    pub fn set_repair_check(&self, check: RepairCheck) {
+        self.hub_state.lock().set_repair_check(check);
     }
 
     /// Ends all streams. Streams opened later end at once.

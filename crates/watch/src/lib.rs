@@ -15,7 +15,7 @@
 //!   client reads: drain ---+                +--> queue of stream 2 ...
 //! ```
 //!
-//! The hub's revision is the newest one whose changes it has sent to synced watchers. A watcher is in one of four
+//! The hub's revision is the newest one whose changes it has sent to synced watchers. A watcher is in one of five
 //! states:
 //!
 //! | state | receives | leaves the state when |
@@ -24,6 +24,7 @@
 //! | catching up | past changes from its next revision on, read once for many | it reaches the hub's revision: synced |
 //! | listing | the keys at one revision, page by page (not in etcd) | all keys are sent: synced or catching up |
 //! | blocked | nothing, and nothing is read for it | its client has read half of the queue: catching up or listing |
+//! | parked | nothing: it needs a damaged record | a pause has passed: it tries again, and is cancelled if the record is lost |
 //!
 //! # Worked example
 //!
@@ -72,7 +73,7 @@ mod watcher;
 pub use channel::{Ended, Wake};
 pub use hub::Hub;
 pub use hub_shared::HubFigures;
-pub use hub_state::Step;
+pub use hub_state::{RepairCheck, Step};
 pub use meter::{Held, Meter};
 pub use options::Options;
 pub use reply::{Events, Reply};

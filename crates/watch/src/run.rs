@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use kvorum_mvcc::{Change, Read, ReadError, View};
+use kvorum_mvcc::{Change, DamageStatus, MissingRecord, Read, ReadError, StoreReader, View};
 use kvorum_types::Revision;
 
 use crate::request::Filters;
@@ -49,6 +49,37 @@ impl Run {
             read = view.changes(next, bytes_max)?;
             changes.append(&mut read.changes);
         }
+    }
+
+    /// Reads the one revision `main` without its damaged records, and returns those too. A record whose key the store has
+    /// not found out yet is the last one that is looked at, since it concerns every watcher.
+    pub fn read_around(
+        view: &View,
+        main: i64,
+        store: &StoreReader,
+    ) -> Result<(Run, Vec<MissingRecord>), ReadError> {
+        let (mut changes, mut missing) = (Vec::new(), Vec::new());
+        let mut next = Some(Revision::new(main, 0));
+        while let Some(from) = next.filter(|next| next.main == main) {
+            next = match view.changes(from, 1) {
+                Ok(read) => {
+                    changes.extend(read.changes.into_iter().filter(|it| it.revision.main == main));
+                    read.next
+                }
+                Err(ReadError::Damaged { revision }) if revision.main > main => None,
+                Err(ReadError::Damaged { revision }) => {
+                    let record = match store.damage_at(revision) {
+                        DamageStatus::Missing(record) => record,
+                        _ => MissingRecord { revision, key: Bytes::new() },
+                    };
+                    let has_key = !record.key.is_empty();
+                    missing.push(record);
+                    has_key.then_some(Revision::new(main, revision.sub + 1))
+                }
+                Err(error) => return Err(error),
+            };
+        }
+        Ok((Run::new(changes, main, main), missing))
     }
 
     /// Removes the revision that begins at `place`, and everything after it, for the next run.
@@ -147,12 +178,14 @@ impl Chunk {
 mod tests {
     use std::sync::Arc;
 
-    use kvorum_mvcc::{MemBackend, Opened, Options, create};
+    use kvorum_disk::FaultyDisk;
+    use kvorum_mvcc::{Opened, Options, SegmentDirectory, create};
 
     use super::*;
 
     fn store() -> Opened {
-        create(Arc::new(MemBackend::new()), Options::default()).unwrap()
+        let disk = Arc::new(FaultyDisk::new());
+        create(&SegmentDirectory::open(disk, "/".as_ref(), Options::default()).unwrap())
     }
 
     #[test]
@@ -174,7 +207,7 @@ mod tests {
             }
             txn.commit();
         }
-        store.publish(1, Bytes::new());
+        store.publish();
         let view = store.reader().view();
         let mains = |from, bytes_max| {
             let run = Run::read(&view, from, bytes_max).unwrap();

@@ -62,6 +62,8 @@ pub(crate) enum State {
     Listing,
     /// The stream's queue is full. Nothing is read for this watcher until there is room.
     Blocked,
+    /// Needs a damaged record, and tries again after a pause.
+    Parked,
 }
 
 /// A watcher's progress through the initial keys of its range.

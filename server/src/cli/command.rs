@@ -1,5 +1,5 @@
 //! Entry point of the executable `kvorum`: `kvorum [flags]`, `kvorum dev`, `kvorum wal`, `kvorum snapshot`,
-//! `kvorum migrate`.
+//! `kvorum migrate`, `kvorum downgrade-layout`.
 //!
 //! | exit code | after |
 //! |---|---|
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::process::{Signals, exit, failed, raise_descriptor_limit, removed};
-use super::{dev, drill, snapshot, systemd, wal};
+use super::{dev, downgrade_layout, drill, snapshot, systemd, wal};
 use crate::api::relay::Relay;
 use crate::config::{
     Action, Diagnostics, DrillSettings, FollowArguments, LogConfig, MemberConfig, Profile,
@@ -61,6 +61,7 @@ pub fn run(
         Action::Snapshot(SnapshotAction::Restore(arguments)) => snapshot::run_restore(&arguments),
         Action::Snapshot(SnapshotAction::Drill(settings)) => on_runtime(run_drill(settings)),
         Action::Snapshot(SnapshotAction::Salvage(settings)) => snapshot::salvage(&settings),
+        Action::DowngradeLayout(settings) => on_runtime(downgrade_layout::run(&settings)),
         Action::Convert(arguments) => crate::migration::offline::run(&arguments),
         Action::Follower(request) => live::ask(&request),
         Action::MigrateBack(settings) => on_runtime(live::migrate_back(&settings)),

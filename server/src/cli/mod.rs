@@ -4,6 +4,7 @@
 
 pub mod command;
 mod dev;
+mod downgrade_layout;
 mod drill;
 pub mod etcdutl;
 mod process;

@@ -36,8 +36,8 @@ impl Signals {
     }
 }
 
-/// Raises the limit on open files as far as the system allows: every connection needs a descriptor, and every file of a
-/// backup with increments.
+/// Raises the limit on open files as far as the system allows: every connection needs a descriptor, as do every segment
+/// of the store and every file of a backup with increments.
 pub(crate) fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
     let wanted =

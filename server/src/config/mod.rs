@@ -40,6 +40,7 @@ mod request_error;
 mod tests;
 pub mod version;
 
+pub use commands::downgrade_layout::DowngradeLayoutSettings;
 pub(crate) use commands::follow::FollowArguments;
 pub use commands::follow::{
     BackSettings, BackTarget, FollowAction, FollowRequest, SourceSettings, SourceUser,
@@ -49,6 +50,7 @@ pub(crate) use commands::parse::{Action, parse_action};
 pub use commands::snapshot::{DrillSettings, SalvageSettings, SnapshotOutput};
 pub(crate) use commands::snapshot::{RestoreArguments, SnapshotAction};
 pub use commands::wal::{WalAction, WalCommand};
+pub use compat::backend::{BackendKind, KeptStores};
 pub use compat::config::{Config, MemberOptions, Operations, ProcessOptions};
 #[allow(deprecated, reason = "programs written for 0.1.0 call it")]
 pub use compat::invocation::parse;

@@ -12,7 +12,6 @@ use http::{Request, Response};
 use kvorum_consensus::{Clock, MinRate};
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_heap::Heap;
-use kvorum_machine::BackendKind;
 use kvorum_peer::PeerCuts;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -87,7 +86,7 @@ impl Builder {
     /// Keeps everything in memory: all data is lost when the member ends.
     pub fn in_memory(self) -> Builder {
         let disk = Arc::new(FaultyDisk::new());
-        self.disk(disk).backend(BackendKind::Memory).data_dir("/memory")
+        self.disk(disk).data_dir("/memory")
     }
 
     /// Reads and writes through `disk` instead of the machine's disk.
@@ -96,9 +95,10 @@ impl Builder {
         self
     }
 
-    /// The storage backend of the store on disk, which is rebuilt from checkpoint and log when in doubt.
-    pub fn backend(mut self, backend: BackendKind) -> Builder {
-        self.spec.backend = backend;
+    /// Has no effect: there is one store. [`Builder::in_memory`] keeps it in memory.
+    #[deprecated(note = "there is one store; `in_memory` keeps it in memory")]
+    pub fn backend(self, backend: crate::BackendKind) -> Builder {
+        drop(backend);
         self
     }
 
@@ -121,7 +121,7 @@ impl Builder {
         self
     }
 
-    /// Block and cache sizes of the store.
+    /// Batch and cache sizes of the store.
     pub fn store_options(mut self, options: kvorum_mvcc::Options) -> Builder {
         self.spec.mvcc = options;
         self

@@ -192,7 +192,6 @@ fn start_of(
         disk,
         data_dir: dirs.member.clone(),
         wal_dir: dirs.wal.clone(),
-        backend: spec.backend,
         mvcc: spec.mvcc,
         wal: spec.wal,
         transport,

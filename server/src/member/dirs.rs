@@ -29,9 +29,14 @@ impl Dirs {
     }
 
     pub(crate) fn of(config: &MemberConfig) -> Dirs {
-        let member = config.storage.data_dir.join("member");
-        let wal = config.storage.wal_dir.clone().unwrap_or_else(|| member.join("wal"));
-        Dirs { data: config.storage.data_dir.clone(), member, wal }
+        Dirs::at(&config.storage.data_dir, config.storage.wal_dir.as_deref())
+    }
+
+    /// Without `wal_dir`, the log is in the data directory.
+    pub(crate) fn at(data_dir: &Path, wal_dir: Option<&Path>) -> Dirs {
+        let member = data_dir.join("member");
+        let wal = wal_dir.map_or_else(|| member.join("wal"), Path::to_owned);
+        Dirs { data: data_dir.to_owned(), member, wal }
     }
 
     /// Locks the data directory, and the log directory if it lies elsewhere.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use kvorum_consensus::{Clock, MinRate};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_heap::Heap;
-use kvorum_machine::BackendKind;
 use kvorum_peer::PeerCuts;
 
 use crate::api::host_services::HostServices;
@@ -22,7 +21,6 @@ pub(crate) struct MemberSpec {
     pub(crate) sockets: GivenSockets,
     /// `None`: the machine's disk.
     pub(crate) disk: Option<Arc<dyn Disk>>,
-    pub(crate) backend: BackendKind,
     pub(crate) wal: kvorum_wal::Options,
     pub(crate) mvcc: kvorum_mvcc::Options,
     pub(crate) checkpoint_bytes: u64,
@@ -51,7 +49,6 @@ impl MemberSpec {
         MemberSpec {
             sockets: GivenSockets::default(),
             disk: None,
-            backend: BackendKind::Files,
             wal: sizes.wal(),
             mvcc: sizes.store(&config.maintenance),
             checkpoint_bytes: sizes.checkpoint_bytes,

@@ -63,6 +63,10 @@ impl InitialState for WithProgress<'_> {
         self.state.alarms()
     }
 
+    fn time_marks(&self) -> Vec<kvorum_mvcc::TimeMark> {
+        self.state.time_marks()
+    }
+
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
         let blocks = self.state.blocks()?;
         Ok(Box::new(blocks.inspect(|block| {

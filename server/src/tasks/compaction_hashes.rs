@@ -21,8 +21,9 @@ use kvorum_mvcc::{HashResult, View};
 use kvorum_peer::CoreMember;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tracing::debug;
+
+use super::mended_read::read_mended;
 
 /// Number of hashes that are remembered, as in etcd.
 const HASHES_MAX: usize = 10;
@@ -71,7 +72,7 @@ impl CompactionHashes {
                 // The view holds disk space.
                 move || !member.is_stopped() && !member.reader().store().lacks_room()
             };
-            let hashed = spawn_blocking(move || view.hash_while(revision, is_wanted)).await;
+            let hashed = read_mended(&member, move || view.hash_while(revision, &is_wanted)).await;
             let found = hashed.ok().and_then(Result::ok).flatten();
             if found.is_none() {
                 debug!(revision, "compaction not hashed: HashKV answers with what is left");

@@ -34,10 +34,10 @@ use kvorum_proto::entry::CommandKind;
 use kvorum_proto::peer::HashReply;
 use kvorum_types::MemberId;
 use prost::Message;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, error, info, warn};
 
+use super::mended_read::read_mended;
 use crate::config::CorruptionChecks;
 
 /// Time that a member waits to reach the revision it is asked about.
@@ -372,23 +372,14 @@ fn hash_changed(first: (i64, &MemberHash), second: (i64, &MemberHash)) -> bool {
 }
 
 /// Hashes the data at `revision`, 0 for the newest, and returns the revision used. `None` if there is no such revision,
-/// or when the member stops.
+/// if a record is lost, or when the member stops.
 async fn hash(member: &CoreMember, revision: i64) -> Option<(i64, MemberHash)> {
     let view = member.reader().store().view();
-    let member = member.clone();
-    let hashing = move || {
-        let hashed = view.hash_while(revision, || !member.is_stopped()).ok()??;
-        let newest_revision = view.revision();
-        Some((
-            hashed.revision,
-            MemberHash {
-                newest_revision,
-                compact_revision: hashed.compact_revision,
-                hash: hashed.hash,
-            },
-        ))
-    };
-    spawn_blocking(hashing).await.ok()?
+    let (newest_revision, running) = (view.revision(), member.clone());
+    let hashing = move || view.hash_while(revision, || !running.is_stopped());
+    let hashed = read_mended(member, hashing).await.ok()?.ok()??;
+    let (compact_revision, hash) = (hashed.compact_revision, hashed.hash);
+    Some((hashed.revision, MemberHash { newest_revision, compact_revision, hash }))
 }
 
 /// Answers the hash request of another member.

@@ -8,3 +8,4 @@ pub(crate) mod attributes;
 pub(crate) mod auto_compaction;
 pub(crate) mod compaction_hashes;
 pub(crate) mod corruption;
+pub(crate) mod mended_read;

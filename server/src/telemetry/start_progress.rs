@@ -1,6 +1,6 @@
 //! Progress of a start: how much of its data a member has read and written.
 //!
-//! After a reboot the store is rebuilt from a checkpoint and the log, which takes as long as the disk needs for them.
+//! A start reads the log and the key tables. The first one on an old layout also converts its checkpoint.
 
 use std::io;
 use std::path::Path;
@@ -21,7 +21,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct StartProgress {
     /// Bytes read and written so far.
     moved_bytes: AtomicU64,
-    /// Size of the log and the newest checkpoint, once it is known.
+    /// Size of the log and of a checkpoint to convert, once it is known.
     data_bytes: AtomicU64,
     is_open: AtomicBool,
 }
@@ -56,7 +56,7 @@ impl StartProgress {
         self.moved_bytes.store(0, Ordering::Relaxed);
         let log = sizes(disk, log).unwrap_or_default().into_iter().sum::<u64>();
         let checkpoint = sizes(disk, checkpoints).unwrap_or_default().into_iter().max();
-        self.data_bytes.store(log + checkpoint.unwrap_or(0), Ordering::Relaxed);
+        self.data_bytes.store(log + 2 * checkpoint.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Ends the count: the member has opened its data, or has failed.

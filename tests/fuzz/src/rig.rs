@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::{
-    BATCH_FORMAT_VERSION, BackendKind, BatchOutcome, COMMAND_FORMAT_VERSION, CheckpointInfo,
-    CheckpointWriter, Checkpoints, FatalError, KeptStores, LogExtent, Machine, OpenError, Opened,
-    Payload, Progress,
+    BATCH_FORMAT_VERSION, BatchOutcome, COMMAND_FORMAT_VERSION, Checkpoint, CheckpointError,
+    CheckpointInfo, CheckpointStep, Checkpoints, FatalError, LogExtent, Machine, OpenError, Opened,
+    Payload,
 };
 use kvorum_mvcc::{Maintainer, Options};
 use kvorum_proto::entry::{Batch, Command, CommandKind, Entry};
@@ -19,6 +19,9 @@ use prost::Message;
 
 /// The member whose batches get outcomes.
 pub const ME: (MemberId, Incarnation) = (MemberId(0xa), Incarnation(1));
+
+/// The bytes of a snapshot that arrive at a time.
+const CHUNK_BYTES: usize = 1000;
 
 /// The directory of the machine's files.
 pub fn member_dir() -> PathBuf {
@@ -41,14 +44,12 @@ pub struct Rig {
 impl Rig {
     /// The machine of a new member.
     pub fn new() -> Rig {
-        let (disk, kept) = (FaultyDisk::new(), KeptStores::default());
-        Rig::open(disk, kept, LogExtent::default()).expect("an empty disk opens")
+        Rig::open(FaultyDisk::new(), LogExtent::default()).expect("an empty disk opens")
     }
 
     /// The machine of a member that starts on existing files.
-    pub fn open(disk: FaultyDisk, kept: KeptStores, log: LogExtent) -> Result<Rig, OpenError> {
-        let (dir, backend) = (member_dir(), BackendKind::Kept(kept));
-        let opened = kvorum_machine::open(Arc::new(disk.clone()), &dir, backend, options(), log)?;
+    pub fn open(disk: FaultyDisk, log: LogExtent) -> Result<Rig, OpenError> {
+        let opened = kvorum_machine::open(Arc::new(disk.clone()), &member_dir(), options(), log)?;
         let Opened { machine, maintainer, checkpoints, .. } = opened;
         Ok(Rig { disk, machine, maintainer, checkpoints })
     }
@@ -75,27 +76,44 @@ impl Rig {
 
     /// Writes everything in memory behind, to the store.
     pub fn maintain(&mut self) {
-        let durable = self.machine.applied().map(|applied| applied.index);
-        while !self.maintainer.step(durable, Duration::ZERO).expect("the store works").idle {}
-        self.maintainer.flush_all(durable).expect("the store works");
+        while !self.maintainer.step(Duration::ZERO).expect("the store works").idle {}
+        self.maintainer.flush().expect("the store works");
     }
 
     /// Writes a checkpoint of the published state.
-    pub fn checkpoint(&self) -> CheckpointInfo {
-        let pin = self.machine.pin().expect("something was applied");
-        let mut writer: CheckpointWriter = self.checkpoints.writer(pin);
+    pub fn checkpoint(&mut self) -> CheckpointInfo {
+        let pending = self.machine.checkpoint(Arc::new(|| ())).expect("something was applied");
+        self.maintainer.flush().expect("the store works");
+        let mut writer = self.checkpoints.writer(pending);
         loop {
-            if let Progress::Done(info) = writer.step().expect("a checkpoint is written") {
-                return info;
+            match writer.step(|_| true).expect("a checkpoint is written") {
+                CheckpointStep::Done(info) => return info,
+                CheckpointStep::More => {}
+                step => panic!("the segments are not sealed: {step:?}"),
             }
         }
+    }
+
+    /// The snapshot of a checkpoint; with `since`, only the changes after that revision.
+    pub fn snapshot(&self, info: &CheckpointInfo, since: Option<i64>) -> Vec<u8> {
+        let mut reader = self.checkpoints.read(info, since).expect("the manifest is intact");
+        let bytes = reader.read_at(0, usize::MAX).expect("the segments are intact");
+        assert_eq!(bytes.len() as u64, reader.bytes(), "the announced length");
+        bytes.to_vec()
+    }
+
+    /// Receives a snapshot, which must continue the newest checkpoint if there is one.
+    pub fn receive(&self, bytes: &[u8]) -> Result<Checkpoint, CheckpointError> {
+        let mut receiver = self.checkpoints.receive(self.checkpoints.snapshot_base());
+        bytes.chunks(CHUNK_BYTES).try_for_each(|chunk| receiver.write(chunk))?;
+        receiver.finish()
     }
 
     /// A backup of the published state.
     pub fn backup(&self) -> Vec<u8> {
         let pin = self.machine.pin().expect("something was applied");
-        let backup = self.checkpoints.backup(pin, ClusterId::default(), None);
-        let (mut backup, mut bytes) = (backup.expect("a backup begins"), Vec::new());
+        let mut backup = self.checkpoints.backup(pin, ClusterId::default(), None);
+        let mut bytes = Vec::new();
         while (bytes.len() as u64) < backup.bytes() {
             let read = backup.read_at(bytes.len() as u64, usize::MAX);
             bytes.extend_from_slice(&read.expect("a backup is read"));

@@ -1,10 +1,12 @@
 //! Valid bytes of every format, from the real encoders.
 
-use std::sync::OnceLock;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::{MemberSeed, Payload};
-use kvorum_mvcc::{Backend, BlockKey, MemBackend, Read};
+use kvorum_mvcc::{Export, Read, SealStatus, create};
 use kvorum_proto::entry::{CommandKind, LeaseCheckpoint, LeaseCheckpoints, MemberAttributes};
 use kvorum_proto::wire::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
@@ -13,24 +15,31 @@ use kvorum_proto::wire::{
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::examine::new_store;
+use crate::examine::{SEGMENTS_DIR, new_directory};
 use crate::rig::{Rig, commands, member_dir};
 
 /// The files of a machine, and the blocks and revisions of its store.
 pub struct Sample {
     pub checkpoint: Vec<u8>,
     pub backup: Vec<u8>,
-    pub current: Vec<u8>,
+    /// The snapshot of an earlier state, and the increment that leads from there to `checkpoint`.
+    pub base: Vec<u8>,
+    pub increment: Vec<u8>,
+    pub manifest: Vec<u8>,
+    /// The segments that the manifest names.
+    pub segments: Vec<(PathBuf, Vec<u8>)>,
     pub index: u64,
     pub revision: i64,
     pub compact_revision: i64,
     pub blocks: Vec<Bytes>,
 }
 
-/// The raw contents of a store's backend.
-pub struct Kept {
-    pub meta: Bytes,
-    pub blocks: Vec<(BlockKey, Bytes)>,
+/// A store on disk, and its export.
+pub struct SampleStore {
+    pub listing: Vec<u8>,
+    /// In the order of the listing.
+    pub segments: Vec<Vec<u8>>,
+    pub blocks: Vec<Bytes>,
 }
 
 /// A machine with some history: keys with several generations, leases, members, a compaction.
@@ -111,57 +120,77 @@ pub fn requests() -> Vec<(CommandKind, Vec<u8>)> {
     ]
 }
 
-/// The files of [`populated`].
+/// The files of [`populated`] after two more puts.
 pub fn sample() -> &'static Sample {
     static SAMPLE: OnceLock<Sample> = OnceLock::new();
     SAMPLE.get_or_init(|| {
-        let rig = populated();
+        let mut rig = populated();
+        let base = rig.checkpoint();
+        rig.put("key1", "after the base", 0);
+        rig.put("leased too", "value", 7);
         let info = rig.checkpoint();
+        rig.checkpoints.free_all_unused();
         let view = rig.machine.reader().store().view();
-        let mut blocks = Vec::new();
-        let mut export = view.export();
-        while let Some(block) = export.next_block().expect("the sample can be exported") {
-            blocks.push(block);
-        }
-        let contents = |path| rig.disk.contents(path).expect("the file is there");
         Sample {
-            checkpoint: contents(&info.path),
+            checkpoint: rig.snapshot(&info, None),
             backup: rig.backup(),
-            current: contents(&member_dir().join("CURRENT")),
+            base: rig.snapshot(&base, None),
+            increment: rig.snapshot(&info, Some(base.revision)),
+            manifest: rig.disk.contents(&info.path).expect("the file is there"),
+            segments: segments_in(&rig.disk, &member_dir().join("state")),
             index: info.position.index,
             revision: view.revision(),
             compact_revision: view.compact_revision(),
-            blocks,
+            blocks: blocks_of(view.export()),
         }
     })
 }
 
-/// The store's backend after writes, a compaction, and more writes.
-pub fn kept() -> &'static Kept {
-    static KEPT: OnceLock<Kept> = OnceLock::new();
-    KEPT.get_or_init(|| {
-        let (mut opened, backend) = new_store();
-        for number in 0..40_u8 {
-            let mut txn = opened.store.begin();
-            txn.put(&[b'a' + number % 3], &vec![number; usize::from(number)], 0);
-            if number % 7 == 3 {
-                txn.put(b"leased", b"", 9);
-            }
-            txn.commit();
-        }
-        opened.store.compact(20).expect("it is in the past");
-        opened.store.publish(40, Bytes::from_static(b"the caller's own"));
-        opened.maintainer.flush_all(Some(40)).expect("memory does not fail");
-        keep(&backend)
+/// Two stores of two segments each, after writes and a compaction. The second has a dictionary and compressed records.
+pub fn stores() -> &'static [SampleStore; 2] {
+    static STORES: OnceLock<[SampleStore; 2]> = OnceLock::new();
+    STORES.get_or_init(|| {
+        let object = |number| format!(r#"{{"kind":"Pod","name":"pod-{number}"}}"#).repeat(16);
+        [
+            store_of(40, |number| vec![number; usize::from(number)]),
+            store_of(60, |number| object(number).into_bytes()),
+        ]
     })
 }
 
-fn keep(backend: &MemBackend) -> Kept {
-    let meta = backend.meta().expect("memory does not fail").expect("it was committed");
-    let read = |key: BlockKey| {
-        let block = backend.read(key).expect("memory does not fail");
-        (key, block.expect("it is there"))
-    };
-    let keys = backend.keys().expect("memory does not fail");
-    Kept { meta, blocks: keys.into_iter().map(read).collect() }
+fn store_of(count: u8, value: impl Fn(u8) -> Vec<u8>) -> SampleStore {
+    let (disk, directory) = new_directory(&[]);
+    let (mut opened, mut listing) = (create(&directory), Vec::new());
+    for number in 0..count {
+        opened.store.set_second(1_800_000_000 + u64::from(number / 8));
+        let mut txn = opened.store.begin();
+        txn.put(&[b'a' + number % 3], &value(number), 0);
+        if number % 7 == 3 {
+            txn.put(b"leased", b"", 9);
+        }
+        txn.commit();
+        if number + 1 == count {
+            opened.store.compact(20).expect("it is in the past");
+        }
+        if (number + 1).is_multiple_of(count / 2) {
+            opened.store.publish();
+            let sealing = opened.store.seal(Arc::new(|| ()));
+            opened.maintainer.flush().expect("the disk works");
+            let SealStatus::Done(sealed) = sealing.status() else { panic!("it is not sealed") };
+            listing = sealed.listing().encode();
+        }
+    }
+    let segments = segments_in(&disk, Path::new(SEGMENTS_DIR)).into_iter().map(|(_, bytes)| bytes);
+    let blocks = blocks_of(opened.store.reader().view().export());
+    SampleStore { listing, segments: segments.collect(), blocks }
+}
+
+fn segments_in(disk: &FaultyDisk, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let names = disk.list(dir).expect("the disk works").into_iter();
+    let paths = names.filter(|name| name.starts_with("segment-")).map(|name| dir.join(name));
+    paths.map(|path| (path.clone(), disk.contents(&path).expect("the file is there"))).collect()
+}
+
+fn blocks_of(mut export: Export) -> Vec<Bytes> {
+    std::iter::from_fn(|| export.next_block().expect("the sample can be exported")).collect()
 }

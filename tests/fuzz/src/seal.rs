@@ -13,6 +13,12 @@ const CHECKPOINT_FIXED_BYTES: usize = 48;
 const CHUNK_HEAD_BYTES: usize = 12;
 const TRAILER_BYTES: usize = 20;
 const BLOCK_MAGIC: &[u8] = b"kvbl";
+const SEGMENT_HEADER_BYTES: usize = 16;
+
+/// The length of a listing without its segments.
+pub const LISTING_HEAD_BYTES: usize = 32;
+/// The length of the description of one segment in a listing.
+pub const SEAL_BYTES: usize = 36;
 
 /// Sets the checksum at `place`, which covers everything before it.
 fn seal_before(bytes: &mut [u8], place: usize) {
@@ -70,20 +76,48 @@ pub fn record_checksums(record: &[u8], segment: u64, offset: u64) -> (u32, u32) 
     (header, crc32c_append(header, &record[RECORD_HEADER_BYTES..]))
 }
 
-/// Corrects a block of the store, or the store's meta, which has its checksum at the same place.
+/// Corrects a block of an export.
 pub fn block(bytes: &mut [u8]) {
     seal_behind(bytes, 8);
 }
 
-/// Corrects a `CURRENT` file.
-pub fn current(bytes: &mut [u8]) {
-    let place = u32_at(bytes, 12).and_then(|boot_id| boot_id.checked_add(24));
-    if let Some(place) = place.filter(|place| *place < bytes.len()) {
-        seal_before(bytes, place);
+/// Corrects the frames of a store's segment, up to the first one that is cut off.
+pub fn frames(bytes: &mut [u8], serial: u64) {
+    let mut offset = SEGMENT_HEADER_BYTES;
+    while let Some((field_bytes, payload_bytes)) = bytes.get(offset..).and_then(frame_lengths) {
+        let frame = &mut bytes[offset..][..field_bytes + size_of::<u32>() + payload_bytes];
+        let payload = crc32c(&frame[field_bytes + size_of::<u32>()..]);
+        let address = [serial.to_le_bytes(), (offset as u64).to_le_bytes()];
+        let fields = crc32c_append(payload, &frame[..field_bytes]);
+        put(frame, field_bytes, crc32c_append(fields, address.as_flattened()));
+        offset += frame.len();
     }
 }
 
-/// Corrects all checksums of a checkpoint. Returns the end of its trailer, if it has one.
+/// The lengths of the fields and of the payload of the frame at the front of `bytes`. None if it is cut off.
+fn frame_lengths(bytes: &[u8]) -> Option<(usize, usize)> {
+    let (flags, mut rest) = bytes.split_first()?;
+    // A record has change, revision and sub revision; two flags add its second and its length without compression.
+    let number_count = if flags & 8 == 0 { 3 + (flags & 6).count_ones() } else { 0 };
+    let mut payload_bytes = 0;
+    for _ in 0..=number_count {
+        payload_bytes = usize::try_from(prost::encoding::decode_varint(&mut rest).ok()?).ok()?;
+    }
+    rest.get(size_of::<u32>()..)?.get(..payload_bytes)?;
+    Some((bytes.len() - rest.len(), payload_bytes))
+}
+
+/// Compresses a key table, and corrects the lengths and the checksum in its segment's part of a listing.
+pub fn key_table(seal: &mut [u8], frame_bytes: usize, table: &[u8]) -> Vec<u8> {
+    let stored = zstd::bulk::compress(table, 1).expect("any bytes can be compressed");
+    let ends = [frame_bytes, frame_bytes + stored.len()].map(|end| (end as u64).to_le_bytes());
+    seal[8..24].copy_from_slice(ends.as_flattened());
+    put(seal, 28, u32::try_from(table.len()).expect("an input is short"));
+    put(seal, 32, crc32c(table));
+    stored
+}
+
+/// Corrects all checksums of a checkpoint or manifest. Returns the end of its trailer, if it has one.
 pub fn checkpoint(bytes: &mut [u8]) -> Option<usize> {
     let header = u32_at(bytes, 12)?.checked_add(CHECKPOINT_FIXED_BYTES)?;
     if header >= bytes.len() {

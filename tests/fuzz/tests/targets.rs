@@ -244,7 +244,11 @@ fn the_seal_puts_checksums_where_the_writers_put_them() {
         assert_ne!(sealed, original);
     };
     unchanged(include_bytes!("../pinned/block_v1.bin"), &seal::block);
-    unchanged(include_bytes!("../pinned/meta_v1.bin"), &seal::block);
+    let manifest = include_bytes!("../pinned/manifest_v1.bin");
+    let mut sealed = manifest.to_vec();
+    sealed[manifest.len() - 1] ^= 1;
+    assert_eq!(seal::checkpoint(&mut sealed), Some(manifest.len()));
+    assert_eq!(sealed, manifest);
     let example = |name: &str| {
         let path =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/wal/tests/data/example");

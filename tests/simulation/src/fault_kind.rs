@@ -51,8 +51,10 @@ pub enum Kind {
     MachineLost,
     /// A record in the middle of a log is damaged, was never written, or is overwritten by another one.
     LogRot,
-    /// A bit changes in a checkpoint or in a store.
+    /// A bit changes in the newest manifest.
     CheckpointRot,
+    /// Bits change in segments and manifests, or writes to them are lost or go to another place.
+    StateDamage,
     /// A backup is taken, and a new cluster is restored from it.
     Restore,
     /// The answers to a leader are delayed until the others have elected another leader.
@@ -73,7 +75,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Kind; 33] = [
+    pub const ALL: [Kind; 34] = [
         Kind::Kill,
         Kind::PowerLoss,
         Kind::PowerLossEverywhere,
@@ -99,6 +101,7 @@ impl Kind {
         Kind::MachineLost,
         Kind::LogRot,
         Kind::CheckpointRot,
+        Kind::StateDamage,
         Kind::Restore,
         Kind::LateAnswers,
         Kind::SlowFollower,
@@ -137,6 +140,7 @@ impl Kind {
             Kind::MachineLost => "machine lost",
             Kind::LogRot => "damage in a log",
             Kind::CheckpointRot => "bit rot in a checkpoint",
+            Kind::StateDamage => "damage in segments or manifests",
             Kind::Restore => "restore",
             Kind::LateAnswers => "late answers",
             Kind::SlowFollower => "slow follower",

@@ -143,9 +143,10 @@ fn mvcc(small: bool, mut random: impl FnMut(u64) -> u64) -> kvorum_mvcc::Options
         return options;
     }
     kvorum_mvcc::Options {
-        block_bytes: 512 << random(3),
-        batch_bytes: 2 << 10,
-        block_cache_bytes: 8 << 10,
+        block_bytes: 256 << random(4),
+        // Segments of 8 to 256 KiB.
+        batch_bytes: 64 << random(6),
+        block_cache_bytes: (4 << 10) * random(3) as usize,
         tombstone_bytes_min: 256,
         compaction_step_changes: 16,
         held_bytes_max: 32 << 10,

@@ -11,7 +11,7 @@ use crate::{MIB, client_of};
 /// Disk space of all files below a directory.
 fn disk_bytes(dir: &Path) -> u64 {
     let files = walkdir::WalkDir::new(dir).into_iter();
-    // sled removes files of its own at any time.
+    // The member removes files at any time.
     let files = files.filter_map(|file| file.ok()?.metadata().ok());
     files.filter(|file| file.is_file()).map(|file| file.blocks() * 512).sum()
 }

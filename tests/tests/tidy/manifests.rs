@@ -215,7 +215,13 @@ const PACKAGES: [Package; 26] = [
             "wal",
         ],
         // base64 is needed because the fuzz targets include a source file of `kvorumctl`.
-        layers: &[CORE, RUNTIME, PROTOBUF, TESTING, &["base64", "http", "http-body", "sha2"]],
+        layers: &[
+            CORE,
+            RUNTIME,
+            PROTOBUF,
+            TESTING,
+            &["base64", "http", "http-body", "sha2", "zstd"],
+        ],
     },
     Package { folder: "tests/judges", workspace: &["proto", "types"], layers: &[CORE, &["prost"]] },
     Package {
@@ -377,7 +383,13 @@ fn may_test_with(manifest: &Manifest, package: &Package, name: &str) -> Option<F
     }
     let is_for_tests =
         ["kvorum-random", "kvorum-testkit"].contains(&name) || TESTING.contains(&name);
-    if is_for_tests { None } else { may_use(manifest, package, name, PROTOBUF_GENERATOR) }
+    // Whoever uses the store needs a disk to test with.
+    let is_store_disk = name == "kvorum-disk" && package.workspace.contains(&"mvcc");
+    if is_for_tests || is_store_disk {
+        None
+    } else {
+        may_use(manifest, package, name, PROTOBUF_GENERATOR)
+    }
 }
 
 #[cfg(test)]

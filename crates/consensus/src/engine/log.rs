@@ -54,6 +54,7 @@ pub(crate) struct LogStore {
     applied: AppliedIndex,
     purge_limit: PurgeLimit,
     stop: Arc<Stop>,
+    hides_committed: bool,
 }
 
 impl LogStore {
@@ -64,7 +65,13 @@ impl LogStore {
         purge_limit: PurgeLimit,
         stop: Arc<Stop>,
     ) -> LogStore {
-        LogStore { log, voters, applied, purge_limit, stop }
+        LogStore { log, voters, applied, purge_limit, stop, hides_committed: false }
+    }
+
+    /// Keeps the log's commit index from openraft, which would apply up to it before the workers and the connections run.
+    /// A leader tells it again.
+    pub(crate) fn hide_committed(&mut self) {
+        self.hides_committed = true;
     }
 
     /// Limits `range` to the entries that the log holds.
@@ -297,7 +304,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.log.committed().map(log_id))
+        Ok(self.log.committed().filter(|_| !self.hides_committed).map(log_id))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig<R>>) -> io::Result<()>

@@ -9,7 +9,7 @@
 //! | purges entries that were never applied | all entries count as applied, and none are kept for lagging followers; the tests below show that a purge respects both |
 //! | builds a snapshot of entries applied a moment ago | a snapshot is a checkpoint, written in the background: the builder waits for it |
 //! | asks for a snapshot where nothing is applied and the log is purged | a log is only purged up to a checkpoint: an empty snapshot is made up |
-//! | installs one member's snapshot on another | a snapshot is a file, and is copied first, as a transfer does |
+//! | installs one member's snapshot on another | a snapshot names files of its member, and is copied first, as a transfer does |
 //! | sleeps, in case a purge takes a while | a purge takes effect at once, so no sleep is needed: [`Sleepless`] |
 
 use std::future::Future;
@@ -21,9 +21,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use kvorum_disk::FaultyDisk;
-use kvorum_machine::{
-    BackendKind, Checkpoint, CheckpointError, CheckpointInfo, Checkpoints, LogExtent,
-};
+use kvorum_machine::{Checkpoint, CheckpointError, CheckpointInfo, Checkpoints, LogExtent};
 use kvorum_types::{ClusterId, MemberId, Position};
 use kvorum_wal::Wal;
 use openraft::entry::RaftEntry;
@@ -42,9 +40,10 @@ use crate::lifecycle::worker_steps::{StoreRoom, WorkerSteps};
 use crate::messages::{
     Entry, LogId, Node, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id, position,
 };
+use crate::state::reclaim::Reclaimer;
 use crate::state::{
-    Applied, Applier, ApplierHandle, ApplyListener, CheckpointPolicy, Schedule, SnapshotData,
-    checkpoints,
+    Applied, Applier, ApplierHandle, ApplyListener, CheckpointPolicy, Repairs, Schedule,
+    SnapshotData, checkpoints,
 };
 use crate::stop::Stop;
 
@@ -132,7 +131,6 @@ impl Bench {
         let opened = kvorum_machine::open(
             disk,
             Path::new(DIR),
-            BackendKind::Memory,
             kvorum_mvcc::Options::default(),
             LogExtent::default(),
         );
@@ -150,7 +148,7 @@ impl Bench {
         let clock = Arc::new(Clock::start::<Sleepless>());
         let (checkpointer, schedule, _) = checkpoints::new(
             checkpoints.clone(),
-            0,
+            Some(log.clone()),
             clock.clone(),
             for_checkpoints.clone(),
             stop.clone(),
@@ -158,7 +156,9 @@ impl Bench {
 
         let voters = Arc::new(Voters::new(ME, None));
         let handle = ApplierHandle::new(for_applier.clone());
-        let (defragmenter, incarnation) = (machine.defragmenter(), kvorum_types::Incarnation(1));
+        let (store, incarnation) = (machine.reader().store().clone(), kvorum_types::Incarnation(1));
+        let repairs =
+            Repairs::new::<Sleepless>(store.clone(), Duration::ZERO, clock.clone(), stop.clone());
         let applier = Applier {
             reader: machine.reader(),
             machine,
@@ -169,12 +169,14 @@ impl Bench {
             policy: CheckpointPolicy { bytes_min: 0, bytes: 0, last_bytes: 0 },
             clock: clock.clone(),
             stop: stop.clone(),
+            repairs,
+            suspended: None,
         };
         let worker_steps =
             WorkerSteps { clock, stop: stop.clone(), log: log.clone(), observers: Arc::default() };
-        let maintainer =
-            worker_steps.maintainer(maintainer, defragmenter.clone(), room, schedule.clone());
-        let checkpointer = worker_steps.checkpointer(checkpointer, defragmenter);
+        let maintainer = worker_steps.maintainer(maintainer, room, schedule.clone());
+        let reclaimer = Reclaimer::new(schedule.clone(), handle.clone(), store);
+        let checkpointer = worker_steps.checkpointer(checkpointer, reclaimer);
         let threads = vec![
             spawn("writer", &for_writer, worker_steps.writer(writer)),
             spawn("reader", &for_reader, worker_steps.reader(reader)),
@@ -387,8 +389,8 @@ fn copy(
     info: &CheckpointInfo,
     to: &Checkpoints,
 ) -> Result<Checkpoint, CheckpointError> {
-    let reader = from.open(info)?;
-    let mut receiver = to.receive()?;
+    let mut reader = from.read(info, None)?;
+    let mut receiver = to.receive(None);
     loop {
         let piece = reader.read_at(receiver.received_bytes(), PIECE_BYTES)?;
         if piece.is_empty() {

@@ -33,7 +33,10 @@ use crate::reads::{CatchUp, ReadContext, Reads};
 use crate::settings::{Settings, Start};
 use crate::shared::Shared;
 use crate::snapshots::{Retention, SnapshotContext, retention};
-use crate::state::{Applier, ApplierHandle, Backups, CheckpointPolicy, Schedule, Transfers};
+use crate::state::reclaim::Reclaimer;
+use crate::state::{
+    Applier, ApplierHandle, Backups, CheckpointPolicy, Repairs, Schedule, Transfers,
+};
 use crate::stop::Stop;
 use crate::writes::{Proposals, WriteContext};
 
@@ -82,10 +85,10 @@ pub(super) struct Assembly {
     pub(super) lease_requests: Arc<LeaseRequests>,
     pub(super) applier: ApplierHandle,
     pub(super) reader: machine::MachineReader,
-    pub(super) defragmenter: machine::Defragmenter,
     pub(super) addresses: Arc<Addresses>,
     pub(super) retention: Retention,
     pub(super) store_room: StoreRoom,
+    pub(super) repairs: Repairs,
 }
 
 impl Assembly {
@@ -116,7 +119,9 @@ impl Assembly {
             settings.election_timeout,
             parts.bells.lease_deadlines.clone(),
         );
+        let (store, timeout) = (reader.store().clone(), settings.request_timeout());
         let assembly = Assembly {
+            repairs: Repairs::new::<E::Runtime>(store, timeout, clock.clone(), parts.stop.clone()),
             voters: Arc::new(Voters::new(
                 settings.id,
                 parts.log.vote().as_ref().map(vote_from_log),
@@ -127,7 +132,6 @@ impl Assembly {
             lease_requests: Arc::new(LeaseRequests::new(clock.clone())),
             clock,
             applier: ApplierHandle::new(parts.bells.applier.clone()),
-            defragmenter: machine.defragmenter(),
             addresses: Arc::new(Addresses::new(Some(reader.clone()), peer_list)),
             reader,
             retention,
@@ -172,7 +176,7 @@ impl Assembly {
         });
         let (reads, proposals) = (self.reads.clone(), self.proposals.clone());
         let (applier, transfers) = (self.applier.clone(), parts.transfers.clone());
-        let bells = parts.bells.clone();
+        let (bells, repairs) = (parts.bells.clone(), self.repairs.clone());
         Arc::new(Shared {
             reading: Arc::new(ReadContext {
                 health: health.clone(),
@@ -198,7 +202,8 @@ impl Assembly {
                 lease_deadlines: self.lease_deadlines.clone(),
                 lease_requests: self.lease_requests.clone(),
             }),
-            backups: Backups::new(applier.clone(), transfers.clone()),
+            backups: Backups::new(applier.clone(), transfers.clone(), repairs.clone()),
+            repairs,
             snapshots: Arc::new(SnapshotContext {
                 raft,
                 applier,
@@ -208,7 +213,6 @@ impl Assembly {
                 feed: Arc::default(),
                 incoming: Arc::default(),
             }),
-            defragmenter: self.defragmenter.clone(),
             health,
             ring_all: Box::new(move || bells.ring_all()),
         })
@@ -263,6 +267,7 @@ pub(super) fn build_workers<E: Environment>(
     let observers = assembly.applier.observers.clone();
     machine.set_command_observer(Box::new(CommandTimer::new(&observers, &assembly.clock)));
     let (settings, latest) = (&shared.settings, parts.schedule.latest());
+    let latest_index = latest.as_ref().map(|info| info.position.index);
     let applier = Applier {
         machine,
         reader: assembly.reader.clone(),
@@ -276,17 +281,15 @@ pub(super) fn build_workers<E: Environment>(
         schedule: parts.schedule.clone(),
         policy: CheckpointPolicy {
             bytes_min: settings.checkpoint_bytes,
-            bytes: retention::bytes_behind(
-                &parts.log,
-                latest.as_ref().map(|info| info.position.index),
-            ),
+            bytes: retention::bytes_behind(&parts.log, latest_index),
             last_bytes: latest.map_or(0, |info| info.bytes),
         },
         clock: assembly.clock.clone(),
         stop: parts.stop.clone(),
+        repairs: assembly.repairs.clone(),
+        suspended: None,
     };
     let StartupWorkers { writer, reader, checkpointer, .. } = startup;
-    let checkpointer = checkpointer.into_iter();
     let (clock, log) = (assembly.clock.clone(), parts.log.clone());
     let workers = WorkerSteps { clock, stop: parts.stop.clone(), log, observers };
     let worker = |name, bell: &Bell, on_hang, step: Box<dyn FnMut() -> Step + Send>| {
@@ -295,8 +298,7 @@ pub(super) fn build_workers<E: Environment>(
         let worker = Worker::new(name, bell.clone(), step, panicked);
         worker.timed(shared.watchdog.watch(name, on_hang))
     };
-    let (defragmenter, room) = (shared.defragmenter.clone(), assembly.store_room.clone());
-    let store = workers.maintainer(maintainer, defragmenter, room, parts.schedule.clone());
+    let store = workers.maintainer(maintainer, assembly.store_room.clone(), parts.schedule.clone());
     let (report, stop) = (OnHang::Report, OnHang::Stop);
     let deadlines = workers.lease_deadlines(assembly.lease_deadlines.clone());
     let mut all = vec![
@@ -306,8 +308,10 @@ pub(super) fn build_workers<E: Environment>(
         worker("kv-store", &bells.maintainer, stop, store),
         worker("kv-lease", &bells.lease_deadlines, report, deadlines),
     ];
-    all.extend(checkpointer.map(|checkpointer| {
-        let step = workers.checkpointer(checkpointer, shared.defragmenter.clone());
+    all.extend(checkpointer.into_iter().map(|checkpointer| {
+        let (applier, store) = (assembly.applier.clone(), assembly.reader.store().clone());
+        let step = workers
+            .checkpointer(checkpointer, Reclaimer::new(parts.schedule.clone(), applier, store));
         worker("kv-checkpoint", &bells.checkpointer, report, step)
     }));
     bells.ring_all();

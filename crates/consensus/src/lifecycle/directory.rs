@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kvorum_machine::LogEvidence;
 use kvorum_wal::{OpenError, Wal};
 
+use super::conversion;
 use super::peer_list::{self, PeerList};
 use crate::environment::{Environment, random};
 use crate::errors::{FatalError, StartError};
@@ -28,7 +29,8 @@ pub(super) struct Directory {
 pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Directory, StartError> {
     let Start { disk, data_dir, wal_dir, settings: Settings { cluster, id, .. }, .. } = start;
     let io_error = |error| StartError::Fatal(FatalError::Log(Arc::new(error)));
-    let evidence = LogEvidence::read(disk.clone(), data_dir, start.backend.clone())?;
+    let evidence = LogEvidence::read(&**disk, data_dir)?;
+    conversion::check(&**disk, data_dir, wal_dir)?;
     let owner = kvorum_wal::identity(&**disk, wal_dir)?.map(|found| (found.cluster, found.member));
     let marker = RemovalMarker::new(disk.clone(), data_dir);
     let is_blank = kvorum_wal::is_unused(&**disk, wal_dir)?;

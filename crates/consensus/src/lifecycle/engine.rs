@@ -49,7 +49,12 @@ pub(super) async fn build_engine<E: Environment>(
     let (log, voters) = (parts.log.clone(), assembly.voters.clone());
     let (applied, retention) = (applied_index(&assembly.reader), assembly.retention.clone());
     let purge_limit: PurgeLimit = Arc::new(move || retention.purge_limit());
-    let log_store = LogStore::new(log, voters, applied, purge_limit, parts.stop.clone());
+    let mut log_store = LogStore::new(log, voters, applied, purge_limit, parts.stop.clone());
+    if replay::committed_end(&parts.log) > machine.applied().map_or(0, |applied| applied.index + 1)
+    {
+        // The replay has ended before an entry that needs a damaged record.
+        log_store.hide_committed();
+    }
     let state_machine = StateMachine::new(
         assembly.applier.clone(),
         parts.transfers.checkpoints.clone(),

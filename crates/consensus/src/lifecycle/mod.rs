@@ -4,6 +4,7 @@ mod admission;
 mod assembly;
 mod bootstrap;
 mod clients;
+mod conversion;
 mod directory;
 mod engine;
 mod force_new_cluster;
@@ -20,6 +21,7 @@ mod startup_workers;
 mod tasks;
 pub(crate) mod worker_steps;
 
+pub use self::conversion::{OldLayoutError, write_old_layout};
 pub use self::founding::{FoundError, Founding, found};
 pub use self::identity::{Discovery, Identity, IdentityError, identify};
 pub use self::salvage::salvage;

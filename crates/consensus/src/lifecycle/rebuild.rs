@@ -35,11 +35,11 @@ pub(crate) async fn fetch<E: Environment>(
     stop: &Arc<Stop>,
     startup: &mut StartupWorkers,
 ) -> Result<(), StartError> {
-    let found = Checkpoints::find(start.disk.clone(), &start.data_dir);
+    let found = Checkpoints::find(start.disk.clone(), &start.data_dir, start.mvcc.clone());
     let found = found.map_err(kvorum_machine::OpenError::from)?;
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let (checkpointer, _, transfers) =
-        checkpoints::new(found, 0, clock, Bell::default(), stop.clone());
+        checkpoints::new(found, None, clock, Bell::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
     let addresses = Addresses::new(None, peer_list::load(start));
     add_addresses_from_checkpoints(&transfers.checkpoints, &addresses);

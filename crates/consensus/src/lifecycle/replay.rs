@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kvorum_machine as machine;
-use kvorum_machine::{Checkpoints, Machine};
-use kvorum_types::Position;
+use kvorum_machine::{Applying, Machine};
+use kvorum_mvcc::Maintainer;
 use kvorum_wal::{Log, LogEntry};
 
 use super::startup_workers::StartupWorkers;
@@ -18,61 +18,50 @@ use crate::state::to_machine;
 /// The most bytes of entries that are read and applied at a time.
 const REPLAY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Brings the leases up to the position of the store, because they come from an older checkpoint.
-pub(crate) async fn leases(
-    machine: &mut Machine,
-    log: &Log,
-    startup: &mut StartupWorkers,
-) -> Result<(), StartError> {
-    let Some(behind) = machine.leases_to_replay() else { return Ok(()) };
-    // The log holds the entries that were applied only if it agrees with the state on the last of them.
-    let agrees = |applied: Position| log.term_at(applied.index) == Some(applied.term);
-    if !machine.applied().is_some_and(agrees) {
-        let what = "the log does not belong to this store: they disagree on the last applied entry";
-        return Err(log_error(io::Error::new(io::ErrorKind::InvalidData, what)));
-    }
-    let mut next = behind.start;
-    while next < behind.end {
-        for entry in read(log, next..behind.end, startup).await? {
-            let position = entry.position();
-            machine.replay_leases(position, to_machine(entry.payload)).map_err(fatal)?;
-            next = position.index + 1;
-        }
-    }
-    tracing::info!(
-        from = behind.start,
-        to = behind.end - 1,
-        "replayed lease commands from the log"
-    );
-    Ok(())
+/// The end of a replay.
+pub(crate) enum Replayed {
+    /// All entries are applied and published.
+    All,
+    /// The entry at this index needs a damaged record. It is applied in part, so the machine is of no further use.
+    Damaged { index: u64 },
 }
 
-/// Applies the entries after the state that are known to be committed: by the log's own record, or because a checkpoint
-/// covers them.
-pub(crate) async fn committed(
-    machine: &mut Machine,
-    checkpoints: &Checkpoints,
+/// The index after the entries that are committed by the log's own record.
+pub(crate) fn committed_end(log: &Log) -> u64 {
+    let committed = log.committed().map(|at| at.index);
+    committed.min(log.last().map(|last| last.index)).map_or(0, |index| index + 1)
+}
+
+/// Applies the entries between the state and the index `end`.
+pub(crate) async fn up_to(
+    end: u64,
+    (machine, maintainer): (&mut Machine, &mut Maintainer),
     log: &Log,
     startup: &mut StartupWorkers,
-) -> Result<(), StartError> {
-    let in_log = |at: &Position| log.term_at(at.index) == Some(at.term);
-    let checkpoints = checkpoints.newest_first().into_iter().map(|info| info.position);
-    let committed = checkpoints.filter(in_log).chain(log.committed()).map(|at| at.index).max();
-    let end = committed.min(log.last().map(|last| last.index)).map_or(0, |index| index + 1);
+) -> Result<Replayed, StartError> {
     let mut next = machine.applied().map_or(0, |applied| applied.index + 1);
     let first = next;
     while next < end {
         for entry in read(log, next..end, startup).await? {
             let position = entry.position();
-            machine.apply(position, to_machine(entry.payload), None).map_err(fatal)?;
+            let applying = machine.try_apply(position, to_machine(entry.payload), None);
+            if let Applying::Suspended(_) = applying.map_err(fatal)? {
+                return Ok(Replayed::Damaged { index: position.index });
+            }
             next = position.index + 1;
         }
         machine.publish();
+        // A log of the old layout may hold gigabytes after its checkpoint.
+        if machine.reader().store().sizes().tail_is_full {
+            maintainer
+                .flush()
+                .map_err(|error| StartError::Fatal(FatalError::Store(error.into())))?;
+        }
     }
     if next > first {
         tracing::info!(from = first, to = next - 1, "committed entries applied again");
     }
-    Ok(())
+    Ok(Replayed::All)
 }
 
 fn fatal(error: machine::FatalError) -> StartError {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! log opened -> state opened -(lost, and the log is purged)-> snapshot from a peer -> state opened
-//!            -> leases, and committed entries beyond the state, applied
+//!            -> old layout removed -> committed entries beyond the state applied
 //!            -> engine built -> tasks started -> workers returned
 //! ```
 //!
@@ -18,11 +18,12 @@ use kvorum_wal::{Log, Wal};
 use super::assembly::{Assembly, Bells, Parts, build_workers};
 use super::directory::{self, Directory};
 use super::engine::build_engine;
+use super::replay::Replayed;
 use super::startup_workers::StartupWorkers;
 use super::worker_steps::StoreRoom;
-use super::{admission, force_new_cluster, rebuild, replay, tasks};
+use super::{admission, conversion, force_new_cluster, rebuild, replay, tasks};
 use crate::environment::{Clock, Environment, Transport, Workers};
-use crate::errors::{FatalError, StartError};
+use crate::errors::StartError;
 use crate::health::old_copy;
 use crate::members::removal;
 use crate::settings::{Settings, Start};
@@ -50,19 +51,15 @@ pub(crate) async fn start<E: Environment>(
     transport.opened(incarnation);
 
     let mut startup = StartupWorkers::new::<E::Runtime>(writer, reader);
-    let opened = open_machine::<E>(&start, &log, &stop, &mut startup).await?;
-    let machine::Opened { mut machine, maintainer, checkpoints, .. } = opened;
-    replay::leases(&mut machine, &log, &mut startup).await?;
-    replay::committed(&mut machine, &checkpoints, &log, &mut startup).await?;
+    let opened = open_and_replay::<E>(&start, &log, &stop, &mut startup).await?;
+    let machine::Opened { machine, maintainer, checkpoints, .. } = opened;
     removal::check_state(&machine, settings.id)?;
     let forced = force_new_cluster::force_entry(settings, &machine, &log, &mut startup).await?;
-    checkpoints::ensure_checkpoint(&machine, &checkpoints, log.purged())
-        .map_err(|error| StartError::Fatal(FatalError::Checkpoint(Arc::new(error))))?;
     let room = StoreRoom::new(start.disk.clone(), &start.data_dir, wal.segment_bytes);
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let (checkpointer, schedule, transfers) = checkpoints::new(
         checkpoints,
-        room.left_bytes(),
+        Some(log.clone()),
         clock,
         bells.checkpointer.clone(),
         stop.clone(),
@@ -104,6 +101,36 @@ fn check(settings: &Settings) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Opens the state, and applies the committed entries after it.
+///
+/// An entry that needs a damaged record is left to the running member, which can ask its peers. The state is then opened
+/// again, since the commands of that entry that are applied already cannot be undone.
+async fn open_and_replay<E: Environment>(
+    start: &Start<E::Transport>,
+    log: &Log,
+    stop: &Arc<Stop>,
+    startup: &mut StartupWorkers,
+) -> Result<machine::Opened, StartError> {
+    let mut damaged_index = None;
+    loop {
+        let mut opened = open_machine::<E>(start, log, stop, startup).await?;
+        conversion::finish(&*start.disk, &start.data_dir, &start.wal_dir)?;
+        let end = damaged_index.unwrap_or_else(|| replay::committed_end(log));
+        match replay::up_to(end, (&mut opened.machine, &mut opened.maintainer), log, startup)
+            .await?
+        {
+            Replayed::All => return Ok(opened),
+            Replayed::Damaged { index } => {
+                tracing::info!(
+                    index,
+                    "an entry needs a damaged record: it is applied after the start"
+                );
+                damaged_index = Some(index);
+            }
+        }
+    }
+}
+
 async fn open_machine<E: Environment>(
     start: &Start<E::Transport>,
     log: &Log,
@@ -112,9 +139,7 @@ async fn open_machine<E: Environment>(
 ) -> Result<machine::Opened, StartError> {
     let open = || {
         let purged = log.purged().map(|position| position.index);
-        let extent = LogExtent { purged, durable: log.durable_index().max(purged) };
-        let (backend, options) = (start.backend.clone(), start.mvcc.clone());
-        machine::open(start.disk.clone(), &start.data_dir, backend, options, extent)
+        machine::open(start.disk.clone(), &start.data_dir, start.mvcc.clone(), LogExtent { purged })
     };
     let opened = match open() {
         Err(OpenError::NeedsSnapshot { purged, refused }) => {
@@ -135,14 +160,10 @@ async fn open_machine<E: Environment>(
 
 fn log_rejected(rejected: &[RejectedState]) {
     for reason in rejected {
-        if matches!(reason, RejectedState::OtherBoot) {
-            tracing::info!(%reason, "rebuilding the state from the log and the checkpoints, as after each reboot");
-        } else {
-            tracing::warn!(
-                %reason,
-                "cannot use a stored state: rebuilding it from the log and the checkpoints; check the disk if the \
-                 reason is damage"
-            );
-        }
+        tracing::warn!(
+            %reason,
+            "cannot use a stored state: rebuilding it from the log and the checkpoints; check the disk if the reason is \
+             damage"
+        );
     }
 }

@@ -14,7 +14,7 @@ use crate::raft::progress;
 use crate::reads::{catch_up, rounds};
 use crate::shared::Shared;
 use crate::writes::proposer;
-use crate::{leases, offers};
+use crate::{leases, offers, repair};
 
 /// The interval for checking for requests that have timed out and workers that hang.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,6 +33,7 @@ pub(crate) fn spawn_all<E: Environment>(shared: &Arc<Shared<E>>) {
     E::spawn(stalled::run(shared.health.clone()));
     E::spawn(full_disk::run(shared.health.clone()));
     E::spawn(unreachable::run(shared.health.clone()));
+    E::spawn(repair::run(shared.health.clone(), shared.repairs.clone()));
     E::spawn(offers::run(shared.clone()));
     E::spawn(sweep(shared.clone()));
     E::spawn(shut_down_after_fatal(shared.clone()));

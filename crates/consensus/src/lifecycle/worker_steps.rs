@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_disk::{Disk, RemovedFiles};
-use kvorum_machine::Defragmenter;
+use kvorum_disk::Disk;
 use kvorum_mvcc::Maintainer;
 use kvorum_wal::{Log, Reader, Writer};
 
@@ -13,12 +12,14 @@ use crate::environment::{Clock, Step};
 use crate::errors::FatalError;
 use crate::leases::LeaseDeadlines;
 use crate::observe::{Observation, Observers};
+use crate::state::checkpoints::STOP_INTERVAL;
+use crate::state::reclaim::{Reclaimer, URGENT_INTERVAL};
 use crate::state::{Applier, Checkpointer, Schedule};
 use crate::stop::Stop;
 
 /// The delay before the log's workers are stepped again while the disk is full.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
-/// The interval for the store's maintenance when nothing else requests it, because views grow old.
+/// The interval for the store's maintenance when nothing else requests it, because changes wait for a lull.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The store is not written while the disk has less free space than a log segment divided by this: a write could fail,
@@ -36,11 +37,6 @@ pub(crate) struct StoreRoom {
 impl StoreRoom {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> StoreRoom {
         StoreRoom { disk, dir: dir.to_owned(), reserve_bytes: segment_bytes / STORE_RESERVE_PART }
-    }
-
-    /// The free space that all others must leave for the store, in bytes.
-    pub(crate) fn left_bytes(&self) -> u64 {
-        self.reserve_bytes
     }
 
     /// True if the store may be written. A disk that does not report its free space counts as having enough.
@@ -116,32 +112,29 @@ impl WorkerSteps {
     pub(crate) fn maintainer(
         &self,
         mut maintainer: Maintainer,
-        defragmenter: Defragmenter,
         room: StoreRoom,
         schedule: Arc<Schedule>,
     ) -> BoxStep {
         let clock = self.clock.clone();
-        let (stop, log, observers) = (self.stop.clone(), self.log.clone(), self.observers.clone());
+        let (stop, observers) = (self.stop.clone(), self.observers.clone());
         let mut lacked_room = false;
+        // A rewrite leaves as much again, so that it does not stop write-behind.
+        maintainer.set_reserve_bytes(2 * room.reserve_bytes);
         Box::new(move || {
             if stop.are_workers_stopped() {
-                // After a fatal error the store is left as it is, and so it is while the disk is full.
-                if stop.fatal().is_none()
-                    && room.is_there()
-                    && let Err(error) = maintainer.flush_all(log.durable_index())
-                {
-                    stop.fail(FatalError::Store(Arc::new(error)));
-                }
-                return Step::Stopped;
+                return seal_last(&mut maintainer, &room, &schedule, &stop);
             }
             if !room.is_there() {
-                // A defragmentation in progress takes up space that others wait for.
-                maintainer.give_up_move();
+                maintainer.abandon_rewrite();
+                schedule.checkpoints().drop_fallback();
+                schedule.ring();
+                // An earlier failure has stopped the member, and this adds none.
+                let _ = maintainer.inspect();
                 return Step::Wait(Some(FULL_INTERVAL));
             }
             let begun = clock.now();
-            let maintained = maintainer.step(log.durable_index(), begun);
-            if maintained.as_ref().is_ok_and(|maintained| maintained.blocks_written > 0) {
+            let maintained = maintainer.step(begun);
+            if maintained.as_ref().is_ok_and(|maintained| maintained.written_count > 0) {
                 let took = clock.now().saturating_sub(begun);
                 observers.report(Observation::StoreWritten { took });
             }
@@ -157,13 +150,10 @@ impl WorkerSteps {
             match maintained {
                 Ok(_) if lacks_room => Step::Wait(Some(FULL_INTERVAL)),
                 Ok(maintained) if maintained.idle => {
-                    if defragmenter.has_unused() {
-                        schedule.ring();
-                    }
-                    if maintained.is_held_back || defragmenter.is_held_back() {
-                        schedule.hurry_pins();
-                    }
-                    Step::Wait(Some(maintained.pause.unwrap_or(STORE_INTERVAL).min(STORE_INTERVAL)))
+                    schedule.set_store_held_back(maintained.is_held_back);
+                    let interval =
+                        if maintained.is_held_back { URGENT_INTERVAL } else { STORE_INTERVAL };
+                    Step::Wait(Some(maintained.pause.unwrap_or(interval).min(interval)))
                 }
                 Ok(_) => Step::Again,
                 Err(error) => {
@@ -184,29 +174,40 @@ impl WorkerSteps {
     pub(crate) fn checkpointer(
         &self,
         checkpointer: Checkpointer,
-        defragmenter: Defragmenter,
+        mut reclaimer: Reclaimer,
     ) -> BoxStep {
         let clock = self.clock.clone();
         let mut checkpointer = checkpointer.paced(clock.clone());
-        let mut gives_back_at = Duration::ZERO;
         Box::new(move || {
             let step = checkpointer.step();
-            // A checkpointer that continues at once does so because the disk is full.
-            let is_due = match step {
-                Step::Wait(_) => true,
-                Step::Again => clock.now() >= gives_back_at,
-                Step::Stopped => false,
-            };
-            if !is_due {
+            if step == Step::Stopped {
                 return step;
             }
-            defragmenter.remove_unused();
-            let has_more = [defragmenter.free_piece(), checkpointer.free_piece()].contains(&true);
-            gives_back_at = clock.now() + RemovedFiles::PAUSE;
+            let pause = reclaimer.step(clock.now());
             let Step::Wait(time) = step else { return step };
-            // No bell rings for files that are removed elsewhere.
-            let pause = if has_more { RemovedFiles::PAUSE } else { STORE_INTERVAL };
             Step::Wait(Some(time.map_or(pause, |time| time.min(pause))))
         })
     }
+}
+
+/// Seals the segments for the last checkpoint of a member that stops. After a fatal error the store is left as it is, and
+/// so it is while the disk is full.
+fn seal_last(
+    maintainer: &mut Maintainer,
+    room: &StoreRoom,
+    schedule: &Schedule,
+    stop: &Stop,
+) -> Step {
+    // Read first: the last request is made before the schedule is closed.
+    let is_closed = schedule.is_closed();
+    if stop.fatal().is_none() && !schedule.is_aborted() && room.is_there() {
+        match maintainer.flush() {
+            Ok(flushed) if flushed.lacks_room => {}
+            Ok(_) if is_closed => return Step::Stopped,
+            Ok(_) => return Step::Wait(Some(STOP_INTERVAL)),
+            Err(error) => stop.fail(FatalError::Store(Arc::new(error))),
+        }
+    }
+    schedule.abort();
+    Step::Stopped
 }

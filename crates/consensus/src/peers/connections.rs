@@ -21,6 +21,8 @@ pub(crate) struct Peer<T: Transport> {
     pub(crate) control: Calls<T>,
     /// For forwarded writes, read barriers and lease requests.
     pub(crate) forward: Calls<T>,
+    /// For copies of damaged records. They may be large, so they have a connection of their own on the forward lane.
+    pub(crate) repair: Calls<T>,
     /// The first index whose entry the log still keeps for this peer.
     kept_from: AtomicU64,
 }
@@ -30,6 +32,7 @@ impl<T: Transport> Peer<T> {
     pub(crate) async fn close(&self) {
         self.control.close().await;
         self.forward.close().await;
+        self.repair.close().await;
     }
 
     /// Ends the peer's append stream if it still needs an entry up to `last`. False if that was requested before.
@@ -82,7 +85,7 @@ impl<T: Transport> Peers<T> {
             Calls::new(self.dialer.clone(), self.levels.clone(), self.warnings.clone(), (id, lane))
         };
         let (control, forward) = (calls(Lane::Control), calls(Lane::Forward));
-        Peer { control, forward, kept_from: AtomicU64::new(0) }
+        Peer { control, forward, repair: calls(Lane::Forward), kept_from: AtomicU64::new(0) }
     }
 
     /// Closes all connections.

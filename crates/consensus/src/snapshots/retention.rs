@@ -10,7 +10,7 @@
 //! The state can be rebuilt from the newest checkpoint and the log behind it. If that checkpoint is damaged, the one
 //! before it is used, the fallback: so the log reaches back to the fallback, or to its beginning while there is none.
 //! Entries before the fallback are kept for lagging followers. Their number and their bytes are limited, so that large
-//! entries do not fill the disk.
+//! entries do not fill the disk. Most of these bytes are kept only by a leader, while a follower needs them.
 //!
 //! The engine is told of every checkpoint, and purges only what it is asked to. If it also decided by itself, it could
 //! ask for less than before while a follower is still being sent those entries, which it does not tolerate. It never
@@ -41,6 +41,9 @@ use crate::environment::Environment;
 use crate::settings::Settings;
 use crate::state::{Transfers, snapshot_receive};
 
+/// While no follower needs more, the bytes kept for lagging followers are divided by this number.
+const UNNEEDED_PART: u64 = 16;
+
 /// Decides up to which index the log is purged.
 ///
 /// - [`Retention::purge_limit`] `<=` fallback `<=` newest checkpoint `<=` applied.
@@ -52,11 +55,13 @@ pub(crate) struct Retention {
     entries: u64,
     /// The most bytes of entries before the fallback that are kept for lagging followers.
     bytes_max: u64,
+    /// True while a follower of this leader needs more than the entries that are always kept.
+    has_lagging_follower: Arc<AtomicBool>,
     /// True while the disk has no space for entries kept for followers.
     is_disk_nearly_full: Arc<AtomicBool>,
-    /// The applied position, the size of the state in MiB and the free disk space in MiB when a checkpoint was last
+    /// The applied position and the free disk space in MiB when a checkpoint was last
     /// requested to free space.
-    asked_at: Arc<Mutex<Option<(Position, u64, u64)>>>,
+    asked_at: Arc<Mutex<Option<(Position, u64)>>>,
 }
 
 impl Retention {
@@ -67,6 +72,7 @@ impl Retention {
             checkpoints: transfers.checkpoints.clone(),
             entries,
             bytes_max,
+            has_lagging_follower: Arc::default(),
             is_disk_nearly_full: transfers.is_disk_nearly_full.clone(),
             asked_at: Arc::default(),
         }
@@ -79,8 +85,8 @@ impl Retention {
 
     /// True if anything has changed since the last call, so that a checkpoint that found no space is not tried again in
     /// vain.
-    fn is_worth_asking(&self, applied: Position, in_use_bytes: u64, available_bytes: u64) -> bool {
-        let now = (applied, in_use_bytes >> 20, available_bytes >> 20);
+    fn is_worth_asking(&self, applied: Position, available_bytes: u64) -> bool {
+        let now = (applied, available_bytes >> 20);
         self.asked_at.lock().replace(now) != Some(now)
     }
 
@@ -96,8 +102,10 @@ impl Retention {
         let fallback = fallback.position.index;
         let for_room = if self.is_disk_nearly_full() {
             Some(fallback)
+        } else if self.has_lagging_follower.load(Ordering::Relaxed) {
+            self.last_index_over(self.bytes_max, fallback)
         } else {
-            self.last_index_over_bytes_max(fallback)
+            self.last_index_over(self.bytes_max / UNNEEDED_PART, fallback)
         };
         by_number.max(for_room)
     }
@@ -114,20 +122,29 @@ impl Retention {
         if self.is_disk_nearly_full() {
             Some(fallback)
         } else {
-            self.last_index_over_bytes_max(fallback)
+            self.last_index_over(self.bytes_max, fallback)
         }
+    }
+
+    /// Notes how far the followers of this member are, if it leads.
+    fn note_followers(&self, matched: impl IntoIterator<Item = Option<u64>>) {
+        let fallback = self.checkpoints.fallback().map(|fallback| fallback.position.index);
+        let unneeded =
+            fallback.and_then(|at| self.last_index_over(self.bytes_max / UNNEEDED_PART, at));
+        let is_lagging = matched.into_iter().any(|matched| matched < unneeded);
+        self.has_lagging_follower.store(is_lagging, Ordering::Relaxed);
     }
 
     /// The last index to purge so that at most `bytes_max` of log remain before `fallback`. Only whole segments count,
     /// because only whole segments are removed.
-    fn last_index_over_bytes_max(&self, fallback: u64) -> Option<u64> {
+    fn last_index_over(&self, bytes_max: u64, fallback: u64) -> Option<u64> {
         let sizes = self.log.segment_sizes();
         let is_before = |size: &SegmentSize| size.last_index.is_some_and(|last| last < fallback);
         let before = sizes.into_iter().filter(is_before);
         let mut bytes = 0;
         let too_many = |size: &SegmentSize| {
             bytes += size.bytes;
-            bytes > self.bytes_max
+            bytes > bytes_max
         };
         before.rev().find(too_many)?.last_index
     }
@@ -164,6 +181,8 @@ pub(crate) async fn run<E: Environment>(shared: Arc<SnapshotContext<E>>) {
 
 /// Asks the engine to purge the entries that are no longer needed. False once the engine has stopped.
 async fn purge<E: Environment>(shared: &SnapshotContext<E>) -> bool {
+    let matched = shared.view.matched_by_others().into_iter();
+    shared.retention.note_followers(matched.map(|(_, matched)| matched));
     let Some(index) = shared.retention.last_index_to_purge() else { return true };
     let is_running = shared.engine.trigger().purge_log(index).await.is_ok();
     end_lagging_streams(shared);
@@ -191,9 +210,7 @@ fn end_lagging_streams<E: Environment>(shared: &SnapshotContext<E>) {
 ///
 /// Entries kept for followers are purged at once, and so is the received part of a snapshot whose transfer broke. A
 /// follower that is still being sent an older checkpoint is sent the newest instead. The rest of the log, and older
-/// checkpoints, can only go when there are newer checkpoints: so one is written whenever there is something new, as
-/// long as it finds space. After a large deletion and a compaction checkpoints are short, however long the log behind
-/// them is.
+/// checkpoints, can only go when there are newer checkpoints: so one is written whenever there is something new.
 pub(crate) async fn make_room<E: Environment>(
     shared: &SnapshotContext<E>,
     available_bytes: Option<u64>,
@@ -206,7 +223,7 @@ pub(crate) async fn make_room<E: Environment>(
     shorten_log(shared, available_bytes);
 }
 
-/// Writes a checkpoint if there is anything new and the disk has space for it, so that the log before it can be purged.
+/// Writes a checkpoint if there is anything new, so that the log before it can be purged.
 /// Entries kept for followers stay.
 pub(crate) fn shorten_log<E: Environment>(shared: &SnapshotContext<E>, available_bytes: u64) {
     let written = shared.schedule.latest().map(|info| info.position);
@@ -217,11 +234,7 @@ pub(crate) fn shorten_log<E: Environment>(shared: &SnapshotContext<E>, available
     if shared.schedule.skip_pauses() {
         return;
     }
-    let in_use_bytes = shared.reader.store().sizes().in_use_bytes;
-    let retention = &shared.retention;
-    if in_use_bytes < available_bytes / 2
-        && retention.is_worth_asking(applied, in_use_bytes, available_bytes)
-    {
+    if shared.retention.is_worth_asking(applied, available_bytes) {
         shared.applier.want_checkpoint();
     }
 }

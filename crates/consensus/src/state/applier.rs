@@ -4,16 +4,20 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use kvorum_machine as machine;
-use kvorum_machine::{BatchOutcome, Checkpoint, Machine, MachineReader, PartialReply, Pin};
-use kvorum_types::{Incarnation, MemberId, Position};
+use kvorum_machine::{
+    Applying, BatchOutcome, Checkpoint, CheckpointInfo, Machine, MachineReader, PartialReply, Pin,
+};
+use kvorum_types::{Incarnation, MemberId, Position, Revision};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::checkpoints::Schedule;
 use super::counters::{ApplyCounters, ApplyFigures};
+use super::repairs::Repairs;
 use crate::environment::{Bell, Clock, Step};
 use crate::errors::FatalError;
 use crate::messages::{Entry, Payload, membership};
@@ -28,9 +32,8 @@ const ENTRY_OVERHEAD_BYTES: u64 = 64;
 /// Retry interval while the store's tail of unwritten revisions is full.
 const BEHIND_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Retry interval for installing a snapshot on a full disk. Each attempt copies the snapshot until the disk is full
-/// again.
-const NO_ROOM_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which a suspended job looks at the repair of its record.
+const REPAIR_INTERVAL: Duration = Duration::from_millis(5);
 
 type Done = oneshot::Sender<io::Result<()>>;
 
@@ -131,26 +134,25 @@ pub(crate) trait ApplyListener: Send {
 
 /// Decides when the next checkpoint is due.
 ///
-/// A checkpoint costs about as much as the last one did, so the log may grow by the size of the last checkpoint before
-/// the next one is worth its cost. The size of the current live data would not do: where nothing is ever deleted, it
-/// grows as fast as the log.
+/// A checkpoint syncs what is new, and writes a manifest with all leases. A million of them take 32 MB, so the log may
+/// also grow by twice the size of the last manifest before the next one is worth its cost.
 pub(crate) struct CheckpointPolicy {
     /// Minimum bytes of log between two checkpoints.
     pub(crate) bytes_min: u64,
     /// Bytes of log applied since the last checkpoint, or since the start.
     pub(crate) bytes: u64,
-    /// Approximate size of the last checkpoint.
+    /// The length of the last manifest.
     pub(crate) last_bytes: u64,
 }
 
 impl CheckpointPolicy {
     fn is_due(&self) -> bool {
-        self.bytes >= self.bytes_min.max(self.last_bytes)
+        self.bytes >= self.bytes_min.max(2 * self.last_bytes)
     }
 
-    fn begin(&mut self, live_bytes: u64) {
+    fn begin(&mut self, last: Option<CheckpointInfo>) {
         self.bytes = 0;
-        self.last_bytes = live_bytes;
+        self.last_bytes = last.map_or(0, |last| last.bytes);
     }
 }
 
@@ -168,13 +170,37 @@ pub(crate) struct Applier {
     pub(crate) policy: CheckpointPolicy,
     pub(crate) clock: Arc<Clock>,
     pub(crate) stop: Arc<Stop>,
+    pub(crate) repairs: Repairs,
+    pub(crate) suspended: Option<Suspended>,
+}
+
+/// A job that waits for the repair of a record. Nothing of it is published meanwhile.
+pub(crate) struct Suspended {
+    job: ApplyJob,
+    revision: Revision,
+}
+
+/// Entries that are being applied together.
+struct ApplyJob {
+    /// The entries that have not begun.
+    entries: std::vec::IntoIter<Entry>,
+    outcomes: Vec<BatchOutcome<PartialReply>>,
+    /// The applied entry and the time when the job began.
+    before: Option<Position>,
+    began: Duration,
+    done: Done,
 }
 
 impl Applier {
     pub(crate) fn step(&mut self) -> Step {
         self.send_pins();
-        if self.handle.checkpoint_wanted.swap(false, Ordering::Relaxed) {
+        if self.handle.checkpoint_wanted.swap(false, Ordering::Relaxed)
+            && !self.stop.are_workers_stopped()
+        {
             self.write_checkpoint();
+        }
+        if let Some(suspended) = self.suspended.take() {
+            return self.resume(suspended);
         }
         if self.reader.store().sizes().tail_is_full && !self.stop.are_workers_stopped() {
             // The store's worker writes the tail behind and so makes room.
@@ -183,18 +209,34 @@ impl Applier {
         let job = self.handle.jobs.lock().pop_front();
         match job {
             Some(Job::Apply(entries, done)) => {
-                let applied = self.apply(entries);
-                self.finish(applied, done);
+                let (entries, outcomes) = (entries.into_iter(), Vec::new());
+                let (before, began) = (self.machine.applied(), self.clock.now());
+                self.run(ApplyJob { entries, outcomes, before, began, done }, false)
+            }
+            Some(Job::Install(checkpoint, done)) => {
+                let installed = self.install(checkpoint);
+                self.finish(installed, done);
                 Step::Again
             }
-            Some(Job::Install(checkpoint, done)) => self.install(checkpoint, done),
-            None if self.stop.are_workers_stopped() => {
-                // Dropping the requests tells their callers that no pin comes.
-                *self.handle.pins.lock() = None;
-                Step::Stopped
-            }
+            None if self.stop.are_workers_stopped() => self.stop(),
             None => Step::Wait(None),
         }
+    }
+
+    /// Begins a last checkpoint, so that the next start has nothing to apply again.
+    fn stop(&mut self) -> Step {
+        // Dropping the requests tells their callers that no pin comes.
+        *self.handle.pins.lock() = None;
+        if self.stop.fatal().is_none() && !self.schedule.is_aborted() {
+            if self.schedule.skip_pauses() {
+                return Step::Wait(Some(BEHIND_INTERVAL));
+            }
+            if self.reader.applied() > self.schedule.latest().map(|info| info.position) {
+                self.write_checkpoint();
+            }
+        }
+        self.schedule.close();
+        Step::Stopped
     }
 
     /// Sends a pin to every caller that is still waiting for one.
@@ -219,25 +261,77 @@ impl Applier {
         let _ = done.send(reply);
     }
 
-    fn apply(&mut self, entries: Vec<Entry>) -> Result<(), machine::FatalError> {
-        let before = self.machine.applied();
-        let mut outcomes = Vec::new();
-        let began = self.clock.now();
-        let mut since = began;
-        for entry in entries {
-            let (position, payload) = (entry.position(), to_machine(entry.payload));
-            self.policy.bytes += payload_bytes(&payload) + ENTRY_OVERHEAD_BYTES;
-            outcomes.append(&mut self.machine.apply_deferred(
-                position,
-                payload,
-                Some(self.own_run),
-            )?);
+    /// Applies the rest of a job, unless an entry needs a damaged record.
+    fn run(&mut self, mut job: ApplyJob, resumes: bool) -> Step {
+        match self.apply(&mut job, resumes) {
+            Ok(None) => {
+                let done = self.publish(job);
+                self.finish(Ok(()), done);
+            }
+            Ok(Some(revision)) => {
+                self.suspended = Some(Suspended { job, revision });
+                // Tells the store's maintainer of the damage.
+                let _ = self.repairs.outcome(revision);
+                return Step::Wait(Some(REPAIR_INTERVAL));
+            }
+            Err(error) => self.finish(Err(error), job.done),
+        }
+        Step::Again
+    }
+
+    /// Resumes a job if its record is mended, and stops the member if it is lost. There is no time limit: the entry
+    /// cannot be skipped, and a peer that is down may have the record.
+    fn resume(&mut self, suspended: Suspended) -> Step {
+        if self.stop.are_workers_stopped() {
+            // The next start applies the entries again.
+            self.suspended = Some(suspended);
+            return self.stop();
+        }
+        match self.repairs.outcome(suspended.revision) {
+            Poll::Ready(Ok(())) => self.run(suspended.job, true),
+            Poll::Ready(Err(record)) => {
+                let error = self.machine.abort(record);
+                self.finish(Err(error), suspended.job.done);
+                Step::Again
+            }
+            Poll::Pending => {
+                self.suspended = Some(suspended);
+                Step::Wait(Some(REPAIR_INTERVAL))
+            }
+        }
+    }
+
+    /// Applies entries. Returns the revision of the damaged record that suspends one of them.
+    fn apply(
+        &mut self,
+        job: &mut ApplyJob,
+        mut resumes: bool,
+    ) -> Result<Option<Revision>, machine::FatalError> {
+        let mut since = if resumes { self.clock.now() } else { job.began };
+        loop {
+            let applying = if std::mem::take(&mut resumes) {
+                self.machine.resume()?
+            } else {
+                let Some(entry) = job.entries.next() else { return Ok(None) };
+                let (position, payload) = (entry.position(), to_machine(entry.payload));
+                self.policy.bytes += payload_bytes(&payload) + ENTRY_OVERHEAD_BYTES;
+                self.machine.try_apply(position, payload, Some(self.own_run))?
+            };
+            match applying {
+                Applying::Done(mut outcomes) => job.outcomes.append(&mut outcomes),
+                Applying::Suspended(revision) => return Ok(Some(revision)),
+            }
             let now = self.clock.now();
             self.handle.counters.applied(now.saturating_sub(since));
             since = now;
         }
+    }
+
+    /// Publishes the entries of a job, and tells the listener.
+    fn publish(&mut self, job: ApplyJob) -> Done {
+        let ApplyJob { outcomes, before, began, done, .. } = job;
         self.machine.publish();
-        let Some(last) = self.machine.applied() else { return Ok(()) };
+        let Some(last) = self.machine.applied() else { return done };
         debug_assert_eq!(self.reader.applied(), Some(last), "an entry is answered unpublished");
         self.listener.applied(Applied {
             outcomes,
@@ -248,56 +342,32 @@ impl Applier {
         if self.policy.is_due() {
             self.write_checkpoint();
         }
-        Ok(())
+        done
     }
 
-    fn install(&mut self, checkpoint: Checkpoint, done: Done) -> Step {
-        self.handle.counters.set_installing(true);
-        let installed = self.machine.install(&checkpoint);
-        if let Err(error) = &installed
-            && error.is_out_of_space()
-        {
-            if self.stop.are_workers_stopped() {
-                // The job is dropped, which tells its caller that the member stops.
-                return Step::Again;
-            }
-            if let Some(suppressed) = self.schedule.warnings.pass("install") {
-                tracing::warn!(
-                    member = %self.own_run.0,
-                    snapshot = %checkpoint.position(),
-                    %error,
-                    suppressed,
-                    retry_in = ?NO_ROOM_INTERVAL,
-                    "disk is full: cannot install a snapshot, will retry; free or add disk space"
-                );
-            }
-            self.handle.jobs.lock().push_front(Job::Install(checkpoint, done));
-            return Step::Wait(Some(NO_ROOM_INTERVAL));
-        }
+    fn install(&mut self, checkpoint: Checkpoint) -> Result<(), machine::FatalError> {
         let end = checkpoint.position();
-        // The installed checkpoint's file can be deleted once nothing else uses it.
-        drop(checkpoint);
+        self.handle.counters.set_installing(true);
+        let installed = self.machine.install(checkpoint);
         if installed.is_ok() {
-            self.note_installed(end);
+            debug_assert_eq!(
+                self.reader.applied(),
+                Some(end),
+                "a snapshot is reported unpublished"
+            );
+            self.schedule.installed();
+            self.policy.begin(self.schedule.latest());
+            self.listener.installed(end);
+            tracing::info!(position = %end, "snapshot installed");
         }
         self.handle.counters.set_installing(false);
-        self.finish(installed, done);
-        Step::Again
+        installed
     }
 
-    fn note_installed(&mut self, end: Position) {
-        debug_assert_eq!(self.reader.applied(), Some(end), "a snapshot is reported unpublished");
-        self.schedule.installed();
-        self.policy.begin(self.reader.store().sizes().in_use_bytes);
-        self.listener.installed(end);
-        tracing::info!(position = %end, "snapshot installed");
-    }
-
-    /// Requests a checkpoint, unless one is being written or the disk is full.
+    /// Begins a checkpoint, unless one is being written.
     fn write_checkpoint(&mut self) {
-        let bytes = self.reader.store().sizes().in_use_bytes;
-        if self.schedule.want(bytes, || self.machine.pin()) {
-            self.policy.begin(bytes);
+        if self.schedule.want(|wake| self.machine.checkpoint(wake)) {
+            self.policy.begin(self.schedule.latest());
         }
     }
 }

@@ -1,15 +1,13 @@
 //! Backups: the last published state, for a client to download.
 //!
 //! A backup blocks nothing else. The applier hands out a pin of the state between two jobs, and the checkpoint worker reads
-//! pieces of it on request, between its other duties. The pin keeps the store from freeing what is compacted meanwhile. So
-//! when the client takes long, or the store needs its space, the worker moves the rest to a file and releases the pin. A
-//! backup in etcd's format is such a file from the start. The file is unlinked and disappears when it is closed.
+//! pieces of it on request, between its other duties. Its segments are not rewritten meanwhile. A backup in etcd's format
+//! is written to a file first, which is unlinked and disappears when it is closed.
 //!
 //! A backup does not use up the disk either. Its file is written only if it fits beside the space that must stay free,
-//! which is checked again with each step. Without that room the client goes on reading from the store. When the disk is
-//! nearly full, a backup that has a file, or should have one, is dropped. So is one that its client reads too slowly.
+//! which is checked again with each step. When the disk is nearly full, a backup that has a file, or keeps space from
+//! being freed, is dropped. So is one that its client reads too slowly.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,6 +16,7 @@ use kvorum_machine as machine;
 use kvorum_machine::{
     BackupBase, CheckpointError, Checkpoints, IncrementError, MachineReader, Pin, Progress,
 };
+use kvorum_mvcc::ReadError;
 use kvorum_types::ClusterId;
 use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
@@ -25,16 +24,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::applier::ApplierHandle;
 use super::backup_pace::BackupPace;
-use super::checkpoints::{Transfers, pause_after};
+use super::checkpoints::Transfers;
 use super::min_rate::{MinRate, RateMeter, TooSlow};
+use super::repairs::{RepairError, RepairWaiter, Repairs};
 use crate::environment::{Clock, Runtime, spawn};
 use crate::stop::Stop;
 
-/// Maximum number of backups at the same time. Each may take as much disk space as a checkpoint.
+/// Maximum number of backups at the same time.
 const BACKUPS_MAX: usize = 2;
-/// The time after which the rest of a backup moves to a file, as a multiple of the time over which the client's rate is
-/// measured.
-const WINDOWS_IN_STORE: u32 = 2;
 
 /// Formats of a backup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -93,6 +90,12 @@ pub enum BackupError {
     /// The state does not continue the backup since which an increment was requested.
     #[error(transparent)]
     NoIncrement(#[from] IncrementError),
+    /// A record of the backup is damaged, and was not mended.
+    #[error("the backup failed: {0}")]
+    Damaged(#[from] RepairError),
+    /// A damaged record that a compaction has made superfluous is still in the segments. They are being rewritten.
+    #[error("backup aborted: a damaged record is being removed from the store; try again")]
+    Rewriting,
     /// Writing or reading the backup failed.
     #[error("the backup failed: {0}")]
     Failed(Arc<CheckpointError>),
@@ -103,10 +106,23 @@ pub enum BackupError {
 
 impl From<CheckpointError> for BackupError {
     fn from(error: CheckpointError) -> BackupError {
-        match error.is_out_of_space() {
-            true => BackupError::Aborted,
-            false => BackupError::Failed(Arc::new(error)),
+        match error {
+            CheckpointError::View(ReadError::Compacted) => BackupError::Rewriting,
+            _ if error.is_out_of_space() => BackupError::Aborted,
+            _ => BackupError::Failed(Arc::new(error)),
         }
+    }
+}
+
+impl BackupError {
+    /// Waits until the read that failed with this error can be repeated, or returns the error that ends the backup.
+    async fn wait_for_repair(self, waiter: &mut RepairWaiter) -> Result<(), BackupError> {
+        if let BackupError::Failed(error) = &self
+            && let CheckpointError::View(ReadError::Damaged { revision }) = **error
+        {
+            return Ok(waiter.wait(revision).await?);
+        }
+        Err(self)
     }
 }
 
@@ -114,6 +130,7 @@ impl From<CheckpointError> for BackupError {
 pub(crate) struct Backups {
     applier: ApplierHandle,
     transfers: Transfers,
+    repairs: Repairs,
     /// Limits the number of backups at the same time.
     slots: Arc<Semaphore>,
     /// Backups that clients are reading.
@@ -123,15 +140,16 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    pub(crate) fn new(applier: ApplierHandle, transfers: Transfers) -> Backups {
+    pub(crate) fn new(applier: ApplierHandle, transfers: Transfers, repairs: Repairs) -> Backups {
         let slots = Arc::new(Semaphore::new(BACKUPS_MAX));
-        Backups { applier, transfers, slots, open: Mutex::default(), reserved: Arc::default() }
+        let (open, reserved) = Default::default();
+        Backups { applier, transfers, repairs, slots, open, reserved }
     }
 
     /// Drops the backups that take up disk space. False if there were none.
     pub(crate) fn abort_all(&self) -> bool {
         let open: Vec<_> = self.open.lock().iter().filter_map(Weak::upgrade).collect();
-        let takes_space = open.iter().filter(|open| open.takes_space.load(Ordering::Relaxed));
+        let takes_space = open.iter().filter(|open| open.takes_space());
         takes_space.filter(|open| open.end(BackupError::Aborted)).count() > 0
     }
 }
@@ -140,6 +158,7 @@ impl Backups {
 pub struct Backup {
     open: Arc<OpenBackup>,
     transfers: Transfers,
+    repairs: Repairs,
     pace: BackupPace,
     revision: i64,
     bytes: u64,
@@ -149,8 +168,6 @@ pub struct Backup {
 struct OpenBackup {
     reading: Mutex<Reading>,
     rate: MinRate,
-    /// True if it has a file, or has kept the store from freeing space for long.
-    takes_space: AtomicBool,
 }
 
 enum Reading {
@@ -182,8 +199,15 @@ impl Backup {
         // The guard also ends the read if its future is dropped.
         let clock = &self.transfers.clock;
         let mut under_way = PendingRead { open: &self.open, clock, reached: 0 };
-        let read = self.transfers.run(move || backup.lock().read_at(offset, bytes_max));
-        let read = self.pace.step(read).await.map_err(|_| BackupError::Stopped)??;
+        let mut waiter = self.repairs.waiter();
+        let read = loop {
+            let backup = backup.clone();
+            let read = self.transfers.run(move || backup.lock().read_at(offset, bytes_max));
+            match self.pace.step(read).await.map_err(|_| BackupError::Stopped)? {
+                Ok(read) => break read,
+                Err(error) => BackupError::from(error).wait_for_repair(&mut waiter).await?,
+            }
+        };
         under_way.reached = offset.saturating_add(read.len() as u64);
         Ok(read)
     }
@@ -205,11 +229,13 @@ impl Drop for PendingRead<'_> {
 }
 
 impl OpenBackup {
-    /// The backup, unless it has ended.
-    fn backup(&self) -> Option<Arc<Mutex<machine::Backup>>> {
+    /// True if ending the backup would free disk space. One that is being read right now is asked the next time.
+    fn takes_space(&self) -> bool {
         match &*self.reading.lock() {
-            Reading::Open { backup, .. } => Some(backup.clone()),
-            Reading::Ended(_) => None,
+            Reading::Open { backup, .. } => {
+                backup.try_lock().is_some_and(|idle| idle.takes_space())
+            }
+            Reading::Ended(_) => false,
         }
     }
 
@@ -330,65 +356,18 @@ pub(crate) async fn back_up<R: Runtime>(
         Select2::Second(begun) => begun?,
     };
     let (revision, bytes) = (backup.revision(), backup.bytes());
-    let is_in_store = backup.store_bytes() > 0;
     let clock = backups.transfers.clock.clone();
     let meter = Meter::new(bytes, RateMeter::new(rules.rate, clock.now()));
     let reading = Reading::Open { backup: Arc::new(Mutex::new(backup)), meter, _place: place };
-    let open = Arc::new(OpenBackup {
-        reading: Mutex::new(reading),
-        rate: rules.rate,
-        takes_space: AtomicBool::new(!is_in_store),
-    });
+    let open = Arc::new(OpenBackup { reading: Mutex::new(reading), rate: rules.rate });
     {
         let mut all = backups.open.lock();
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&open));
     }
     spawn::<R>(watch::<R>(Arc::downgrade(&open), clock));
-    if is_in_store {
-        let (transfers, reserved) = (backups.transfers.clone(), backups.reserved.clone());
-        spawn::<R>(leave_store::<R>(Arc::downgrade(&open), transfers, rules, reserved));
-    }
-    Ok(Backup { open, transfers: backups.transfers.clone(), pace, revision, bytes })
-}
-
-/// Moves what the store still has to give to a file, once the client has taken long or the store needs its space.
-async fn leave_store<R: Runtime>(
-    open: Weak<OpenBackup>,
-    transfers: Transfers,
-    rules: BackupRules,
-    reserved: Arc<Mutex<u64>>,
-) {
-    let window = rules.rate.window;
-    let too_long = Box::pin(R::sleep(window * WINDOWS_IN_STORE));
-    R::select2(too_long, Box::pin(transfers.store_is_held.notified())).await;
-    if let Some(open) = open.upgrade() {
-        open.takes_space.store(true, Ordering::Relaxed);
-    }
-    while let Some(backup) = open.upgrade().and_then(|open| open.backup()) {
-        let (checkpoints, clock) = (transfers.checkpoints.clone(), transfers.clock.clone());
-        let reserved = reserved.clone();
-        let step = move || {
-            let begun = clock.now();
-            let mut backup = backup.lock();
-            let mut room = SpaceReservation::new(backup.store_bytes(), rules.left_bytes, reserved);
-            let moved = room.check_disk(&checkpoints).and_then(|()| Ok(backup.leave_store()?));
-            (moved, clock.now().saturating_sub(begun))
-        };
-        match transfers.run(step).await {
-            Ok((Ok(true), took)) => R::sleep(pause_after(took)).await,
-            Ok((Ok(false), _)) | Err(_) => return,
-            // The store cannot be read, so the client cannot go on either.
-            Ok((Err(BackupError::Failed(error)), _))
-                if matches!(*error, CheckpointError::View(_)) =>
-            {
-                open.upgrade().map(|open| open.end(BackupError::Failed(error)));
-                return;
-            }
-            // The client goes on reading from the store.
-            Ok((Err(_), _)) => R::sleep(window).await,
-        }
-    }
+    let (transfers, repairs) = (backups.transfers.clone(), backups.repairs.clone());
+    Ok(Backup { open, transfers, repairs, pace, revision, bytes })
 }
 
 /// Checks the read rate of a backup once per window, until the backup is done or dropped.
@@ -409,7 +388,7 @@ async fn begin(
     let base = since.map(|base| base.check(&pin, cluster)).transpose()?;
     let checkpoints = backups.transfers.checkpoints.clone();
     let begun = backups.transfers.run(move || checkpoints.backup(pin, cluster, base)).await;
-    Ok(begun.map_err(|_| BackupError::Stopped)??)
+    begun.map_err(|_| BackupError::Stopped)
 }
 
 /// Writes a backup in etcd's format to a file.
@@ -420,7 +399,7 @@ async fn write_for_etcd(
     pace: &BackupPace,
 ) -> Result<machine::Backup, BackupError> {
     let checkpoints = backups.transfers.checkpoints.clone();
-    let mut writer = checkpoints.etcd_backup_writer(pin);
+    let (mut writer, mut waiter) = (checkpoints.etcd_backup_writer(pin), backups.repairs.waiter());
     loop {
         let checkpoints = checkpoints.clone();
         // The writer moves into the job: if the job is dropped, or its caller is gone, the file is removed with the
@@ -434,9 +413,11 @@ async fn write_for_etcd(
         };
         let (written, reservation_after, writer_after) =
             pace.step(backups.transfers.run(step)).await.map_err(|_| BackupError::Stopped)?;
-        match written? {
-            Progress::Done(backup) => return Ok(backup),
-            Progress::More { .. } => (reservation, writer) = (reservation_after, writer_after),
+        (reservation, writer) = (reservation_after, writer_after);
+        match written {
+            Ok(Progress::Done(backup)) => return Ok(backup),
+            Ok(Progress::More { .. }) => {}
+            Err(error) => error.wait_for_repair(&mut waiter).await?,
         }
     }
 }

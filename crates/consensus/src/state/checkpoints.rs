@@ -1,7 +1,10 @@
 //! The worker that reads and writes checkpoint files, so that no other thread waits for them.
 //!
-//! It writes checkpoints in small steps and serves snapshot transfers between two steps. After each step it pauses for
-//! longer than the step took: a checkpoint of several gigabytes takes minutes, and must not slow down clients.
+//! It writes manifests in small steps and serves snapshot transfers between two steps. After each step it pauses for
+//! longer than the step took: a manifest may hold millions of leases, and must not slow down clients.
+//!
+//! When the member stops, the applier begins a last checkpoint and closes the [`Schedule`]. The store's worker and this
+//! one end after that checkpoint, or as soon as one of them cannot complete it.
 
 use std::io;
 use std::sync::Arc;
@@ -9,10 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_machine::{
-    Checkpoint, CheckpointError, CheckpointInfo, CheckpointWriter, Checkpoints, Machine, Pin,
-    Progress,
+    Checkpoint, CheckpointError, CheckpointInfo, CheckpointStep, CheckpointWriter, Checkpoints,
+    PendingCheckpoint,
 };
+use kvorum_mvcc::Wake;
 use kvorum_types::Position;
+use kvorum_wal::Log;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -29,7 +34,10 @@ const PAUSE_FACTOR: u32 = 2;
 /// Longest pause. A step may seem very long because the machine was suspended.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A snapshot as openraft handles it: a reference to a checkpoint file of this member.
+/// The interval at which the workers look at each other while the last checkpoint is written.
+pub(crate) const STOP_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A snapshot as openraft handles it: a reference to a checkpoint of this member.
 pub(crate) enum SnapshotData {
     /// Written by this member, to be sent.
     Own(CheckpointInfo),
@@ -53,8 +61,6 @@ pub(crate) struct Transfers {
     pub(crate) is_disk_nearly_full: Arc<AtomicBool>,
     /// Counts the snapshot bytes sent.
     pub(crate) sent: Counter,
-    /// Notified while the store cannot free much space because of a pinned state.
-    pub(crate) store_is_held: Arc<Notify>,
 }
 
 impl Transfers {
@@ -88,7 +94,8 @@ pub(crate) struct Schedule {
     bell: Bell,
     /// Notified when a checkpoint is durable.
     written: Notify,
-    store_is_held: Arc<Notify>,
+    /// True while a rewrite waits for replaced segments to be deleted.
+    is_store_held_back: AtomicBool,
     /// Limits the member's repeated warnings.
     pub(crate) warnings: Arc<RepeatLimit>,
 }
@@ -97,6 +104,9 @@ struct State {
     next: Next,
     /// True if the requested or running checkpoint is to be written without pauses.
     is_hurried: bool,
+    /// True once no further checkpoint is requested, and once the running one will not be completed.
+    is_closed: bool,
+    is_aborted: bool,
 }
 
 impl State {
@@ -108,15 +118,14 @@ impl State {
 
 enum Next {
     Idle,
-    Wanted(Box<Pin>),
+    Wanted(Box<PendingCheckpoint>),
     UnderWay,
 }
 
 impl Schedule {
-    /// Requests a checkpoint of the state that `pin` returns, of about `bytes` bytes. False if another checkpoint is
-    /// being written, so that no state stays pinned for long, or if the disk has too little free space. In the first
-    /// case the running checkpoint continues without pauses, because the log has already grown enough for the next one.
-    pub(crate) fn want(&self, bytes: u64, pin: impl FnOnce() -> Option<Pin>) -> bool {
+    /// Requests the checkpoint that `begin` returns. False if another checkpoint is being written. That one then continues
+    /// without pauses, because the log has already grown enough for the next one.
+    pub(crate) fn want(&self, begin: impl FnOnce(Wake) -> Option<PendingCheckpoint>) -> bool {
         let mut state = self.state.lock();
         if !matches!(state.next, Next::Idle) {
             let is_news = state.hurry();
@@ -126,11 +135,9 @@ impl Schedule {
             }
             return false;
         }
-        if !self.checkpoints.has_room_for(bytes) {
-            return false;
-        }
-        let Some(pin) = pin() else { return false };
-        state.next = Next::Wanted(Box::new(pin));
+        let bell = self.bell.clone();
+        let Some(pending) = begin(Arc::new(move || bell.ring())) else { return false };
+        state.next = Next::Wanted(Box::new(pending));
         drop(state);
         self.ring();
         true
@@ -144,6 +151,7 @@ impl Schedule {
     /// Removes the checkpoints that are obsolete after a snapshot was installed.
     pub(crate) fn installed(&self) {
         self.checkpoints.remove_unneeded();
+        self.ring();
     }
 
     /// Makes the running checkpoint continue without pauses. False if there is none.
@@ -157,10 +165,44 @@ impl Schedule {
         is_any
     }
 
-    /// Hurries everyone who pins a state, because the store cannot free much space until they are done.
-    pub(crate) fn hurry_pins(&self) {
-        self.skip_pauses();
-        self.store_is_held.notify_waiters();
+    /// Notes whether a rewrite waits for replaced segments to be deleted.
+    pub(crate) fn set_store_held_back(&self, is_held_back: bool) {
+        if !self.is_store_held_back.swap(is_held_back, Ordering::Relaxed) && is_held_back {
+            self.ring();
+        }
+    }
+
+    pub(super) fn is_store_held_back(&self) -> bool {
+        self.is_store_held_back.load(Ordering::Relaxed)
+    }
+
+    /// Notes that no further checkpoint is requested, because the member stops.
+    pub(crate) fn close(&self) {
+        self.state.lock().is_closed = true;
+        self.ring();
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
+    /// Notes that no checkpoint can be completed any more, because the store's worker or this one has ended early.
+    pub(crate) fn abort(&self) {
+        self.state.lock().is_aborted = true;
+        self.ring();
+    }
+
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.state.lock().is_aborted
+    }
+
+    /// True if no checkpoint is requested or running.
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self.state.lock().next, Next::Idle)
+    }
+
+    pub(crate) fn checkpoints(&self) -> &Checkpoints {
+        &self.checkpoints
     }
 
     /// Wakes the worker to check for work.
@@ -174,9 +216,10 @@ impl Schedule {
 
     /// Marks the running checkpoint as ended. Later calls of `hurry` apply to the next one.
     fn end(&self) {
-        let idle = State { next: Next::Idle, is_hurried: false };
-        let ended = std::mem::replace(&mut *self.state.lock(), idle);
-        assert!(matches!(ended.next, Next::UnderWay), "a checkpoint ends that was not running");
+        let mut state = self.state.lock();
+        state.is_hurried = false;
+        let ended = std::mem::replace(&mut state.next, Next::Idle);
+        assert!(matches!(ended, Next::UnderWay), "a checkpoint ends that was not running");
     }
 
     pub(crate) fn latest(&self) -> Option<CheckpointInfo> {
@@ -191,73 +234,39 @@ pub(crate) struct Checkpointer {
     writer: Option<CheckpointWriter>,
     /// Pauses between steps. None: there are no pauses.
     pace: Option<Pace>,
-    /// Disk space that a checkpoint must leave free.
-    left_bytes: u64,
+    /// The member's log. None while a start only receives a snapshot.
+    log: Option<Log>,
     stop: Arc<Stop>,
 }
 
 pub(crate) fn new(
     checkpoints: Checkpoints,
-    left_bytes: u64,
+    log: Option<Log>,
     clock: Arc<Clock>,
     bell: Bell,
     stop: Arc<Stop>,
 ) -> (Checkpointer, Arc<Schedule>, Transfers) {
     let (jobs_tx, jobs) = mpsc::channel(JOBS_MAX);
     let warnings = Arc::new(RepeatLimit::new((*clock).clone()));
-    let store_is_held = Arc::new(Notify::new());
     let schedule = Arc::new(Schedule {
         checkpoints: checkpoints.clone(),
-        state: Mutex::new(State { next: Next::Idle, is_hurried: false }),
+        state: Mutex::new(State {
+            next: Next::Idle,
+            is_hurried: false,
+            is_closed: false,
+            is_aborted: false,
+        }),
         bell: bell.clone(),
         written: Notify::new(),
-        store_is_held: store_is_held.clone(),
+        is_store_held_back: AtomicBool::new(false),
         warnings: warnings.clone(),
     });
     let (is_disk_nearly_full, sent) = (Arc::default(), Counter::default());
-    let transfers = Transfers {
-        checkpoints,
-        jobs: jobs_tx,
-        bell,
-        clock,
-        warnings,
-        is_disk_nearly_full,
-        sent,
-        store_is_held,
-    };
-    let checkpointer = Checkpointer {
-        schedule: schedule.clone(),
-        jobs,
-        writer: None,
-        pace: None,
-        left_bytes,
-        stop,
-    };
+    let transfers =
+        Transfers { checkpoints, jobs: jobs_tx, bell, clock, warnings, is_disk_nearly_full, sent };
+    let checkpointer =
+        Checkpointer { schedule: schedule.clone(), jobs, writer: None, pace: None, log, stop };
     (checkpointer, schedule, transfers)
-}
-
-/// Writes a checkpoint from the store if no usable one lies between the purged part of the log and the applied
-/// position. That happens when the checkpoints are damaged or lost, but the store is intact. Without one, openraft
-/// cannot start on a purged log, and the state could not be rebuilt at the next start.
-pub(crate) fn ensure_checkpoint(
-    machine: &Machine,
-    checkpoints: &Checkpoints,
-    purged: Option<Position>,
-) -> Result<(), CheckpointError> {
-    let Some(purged) = purged else { return Ok(()) };
-    let usable = Some(purged.index)..=machine.applied().map(|applied| applied.index);
-    let mut known = checkpoints.newest_first().into_iter();
-    if known.any(|info| usable.contains(&Some(info.position.index))) {
-        return Ok(());
-    }
-    tracing::warn!(
-        purged_up_to = %purged,
-        "the checkpoints are damaged or missing: writing a new one from the store; check the disk for errors"
-    );
-    let Some(pin) = machine.pin() else { return Ok(()) };
-    let mut writer = checkpoints.writer(pin);
-    while matches!(writer.step()?, Progress::More { .. }) {}
-    Ok(())
 }
 
 impl Checkpointer {
@@ -271,8 +280,7 @@ impl Checkpointer {
             // Dropping the jobs tells their callers that no result comes.
             self.jobs.close();
             while self.jobs.try_recv().is_ok() {}
-            self.writer = None;
-            return Step::Stopped;
+            return self.write_last();
         }
         let job = self.jobs.try_recv();
         let had_job = job.is_ok();
@@ -285,9 +293,20 @@ impl Checkpointer {
         }
     }
 
-    /// Frees a part of the disk space of removed checkpoints. True if there is more to free.
-    pub(crate) fn free_piece(&self) -> bool {
-        self.schedule.checkpoints.free_piece()
+    /// Completes the last checkpoint of a member that stops.
+    fn write_last(&mut self) -> Step {
+        let is_done = self.schedule.is_closed() && self.schedule.is_idle();
+        if is_done || self.schedule.is_aborted() || self.stop.fatal().is_some() {
+            self.writer = None;
+            self.schedule.abort();
+            return Step::Stopped;
+        }
+        self.pace = None;
+        match self.write() {
+            // A worker that panics closes nothing.
+            Step::Wait(_) => Step::Wait(Some(STOP_INTERVAL)),
+            step => step,
+        }
     }
 
     /// Runs one step of the current checkpoint, if there is one.
@@ -299,38 +318,50 @@ impl Checkpointer {
         if self.writer.is_none() {
             let mut state = self.schedule.state.lock();
             match std::mem::replace(&mut state.next, Next::Idle) {
-                Next::Wanted(pin) => {
+                Next::Wanted(pending) => {
                     state.next = Next::UnderWay;
-                    self.writer = Some(self.schedule.checkpoints.writer(*pin));
+                    self.writer = Some(self.schedule.checkpoints.writer(*pending));
                 }
                 other => state.next = other,
             }
         }
         let Some(writer) = &mut self.writer else { return Step::Wait(None) };
         let begun = self.pace.as_ref().map(|pace| pace.clock.now());
-        // Stop before the disk is full: the log and the store need the rest.
-        let step = if self.schedule.checkpoints.has_room_for(self.left_bytes) {
-            writer.step()
-        } else {
-            Err(self.schedule.checkpoints.no_room())
+        let is_in_log = |at: Position| {
+            let has = |log: &Log| {
+                log.term_at(at.index) == Some(at.term) && log.durable_index() >= Some(at.index)
+            };
+            self.log.as_ref().is_some_and(has)
         };
-        let ended = match step {
-            Ok(Progress::More { .. }) => {
+        let ended = match writer.step(is_in_log) {
+            Ok(CheckpointStep::Sealing) => return Step::Wait(None),
+            Ok(CheckpointStep::More) => {
                 self.pace.iter_mut().zip(begun).for_each(|(pace, begun)| pace.step_ended(begun));
                 return Step::Again;
             }
-            Ok(Progress::Done(info)) => {
-                tracing::info!(position = %info.position, bytes = info.bytes, "checkpoint written");
-                self.schedule.written.notify_one();
-                Ok(())
-            }
+            Ok(CheckpointStep::Done(info)) => Ok(Some(info)),
+            Ok(CheckpointStep::Abandoned) => Ok(None),
             Err(error) => Err(error),
         };
         self.writer = None;
         self.schedule.end();
+        self.report(ended);
+        Step::Again
+    }
+
+    fn report(&self, ended: Result<Option<CheckpointInfo>, CheckpointError>) {
+        let warnings = &self.schedule.warnings;
         match ended {
+            Ok(None) => {}
+            Ok(Some(info)) => {
+                if let Some(suppressed) = warnings.pass("checkpoint") {
+                    tracing::info!(position = %info.position, bytes = info.bytes, suppressed, "checkpoint written");
+                }
+                self.schedule.written.notify_one();
+            }
             Err(error) if error.is_out_of_space() => {
-                if let Some(suppressed) = self.schedule.warnings.pass("no checkpoint") {
+                self.schedule.checkpoints.drop_fallback();
+                if let Some(suppressed) = warnings.pass("no checkpoint") {
                     tracing::warn!(
                         %error,
                         suppressed,
@@ -339,9 +370,7 @@ impl Checkpointer {
                 }
             }
             Err(error) => self.stop.fail(FatalError::Checkpoint(Arc::new(error))),
-            Ok(()) => {}
         }
-        Step::Again
     }
 }
 
@@ -406,15 +435,16 @@ mod tests {
 
     #[test]
     fn a_new_request_removes_the_pauses_of_the_running_checkpoint() {
-        let found = Checkpoints::find(Arc::new(FaultyDisk::new()), Path::new("/data"));
+        let found =
+            Checkpoints::find(Arc::new(FaultyDisk::new()), Path::new("/data"), Default::default());
         let found = found.expect("no checkpoints");
         let (_checkpointer, schedule, _transfers) =
-            new(found, 0, clock().1, Bell::default(), Arc::new(Stop::new(MemberId(1))));
+            new(found, None, clock().1, Bell::default(), Arc::new(Stop::new(MemberId(1))));
         assert!(!schedule.is_hurried());
         assert!(!schedule.skip_pauses(), "there is none, and the next is not hurried for it");
         assert!(!schedule.is_hurried());
         schedule.state.lock().next = Next::UnderWay;
-        assert!(!schedule.want(1, || unreachable!("one is under way")));
+        assert!(!schedule.want(|_| unreachable!("one is under way")));
         assert!(schedule.is_hurried());
         schedule.end();
         assert!(!schedule.is_hurried());

@@ -11,7 +11,7 @@ const SLOW_TIME: Duration = Duration::from_millis(100);
 pub struct ApplyFigures {
     /// The number of entries that took longer than 100 ms to apply, since the member was started.
     pub slow_entries: u64,
-    /// True while a snapshot is replacing the state, or waits for disk space to do so.
+    /// True while a snapshot is replacing the state.
     pub is_installing: bool,
 }
 

@@ -6,6 +6,8 @@ mod backup_pace;
 pub(crate) mod checkpoints;
 mod counters;
 mod min_rate;
+pub(crate) mod reclaim;
+mod repairs;
 pub(crate) mod snapshot_receive;
 pub(crate) mod snapshot_send;
 
@@ -17,6 +19,7 @@ pub use self::backup::{Backup, BackupError, BackupFormat, BackupRules};
 pub(crate) use self::checkpoints::{Checkpointer, Schedule, SnapshotData, Transfers};
 pub use self::counters::ApplyFigures;
 pub use self::min_rate::MinRate;
+pub use self::repairs::{RepairError, RepairWaiter, Repairs};
 pub(crate) use self::snapshot_receive::{
     Incoming, IncomingSlot, receive_checkpoint, refuse, with_acks,
 };

@@ -1,5 +1,7 @@
 //! Receives a checkpoint from another member, by the message sequence drawn in `snapshot_send`.
 //!
+//! A member that has a checkpoint asks for only the changes after it, and keeps its segments.
+//!
 //! A snapshot for which the disk has no space is refused before any of it is sent. The sender offers it again and
 //! again, so the member catches up as soon as there is space.
 
@@ -7,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_machine::{Checkpoint, CheckpointError, CheckpointReceiver};
+use kvorum_machine::{Checkpoint, CheckpointError, CheckpointReceiver, SnapshotBase};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::Position;
@@ -22,14 +24,15 @@ use crate::messages::{codec, compression};
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
 const _: () = assert!(2 * ACK_INTERVAL.as_millis() < super::snapshot_send::SILENCE_MAX.as_millis());
 
-/// The disk space that a snapshot needs until the store that it replaces is gone, in halves of the snapshot's length:
-/// its own file, and a new store that is a quarter longer, with some to spare.
-const ROOM_HALVES: u64 = 5;
+/// A snapshot needs the disk space that its sender names, and that divided by this number to spare.
+const SPARE_PART: u64 = 8;
 
 /// The received part of a snapshot whose transfer broke off. The next transfer of the same snapshot goes on from there.
 #[derive(Default)]
 pub(crate) struct Incoming {
     partial: Option<PartialSnapshot>,
+    /// True after a snapshot that continued this member's state was unusable. The next one is whole.
+    needs_whole: bool,
 }
 
 /// The chunks of a snapshot that were checked and written.
@@ -38,6 +41,8 @@ pub(crate) struct Incoming {
 struct PartialSnapshot {
     position: Position,
     bytes: u64,
+    /// The state that the snapshot continues. None if it is whole.
+    base: Option<SnapshotBase>,
     receiver: CheckpointReceiver,
 }
 
@@ -51,8 +56,9 @@ pub(crate) async fn receive_checkpoint<R: Runtime>(
     transfers: &Transfers,
     incoming: &mut Incoming,
 ) -> io::Result<Checkpoint> {
-    let position = Position::new(header.term, header.index);
-    let mut partial = incoming.resume(position, header.bytes, left_bytes, transfers).await?;
+    let (header, base) = incoming.agree::<R>(tx, rx, header, transfers).await?;
+    let is_increment = base.is_some();
+    let mut partial = incoming.resume(&header, base, left_bytes, transfers).await?;
     loop {
         let received_bytes = partial.receiver.received_bytes();
         debug_assert!(
@@ -76,46 +82,91 @@ pub(crate) async fn receive_checkpoint<R: Runtime>(
             }
         };
         let last = chunk.last;
+        // Set until the chunk turns out usable.
+        let needed_whole = std::mem::replace(&mut incoming.needs_whole, is_increment);
         partial = write(partial, chunk, transfers).await?;
         if last {
-            return with_acks::<R, _>(tx, finish(partial, transfers)).await?;
+            let checkpoint = with_acks::<R, _>(tx, finish(partial, transfers)).await??;
+            incoming.needs_whole = false;
+            return Ok(checkpoint);
         }
+        incoming.needs_whole = needed_whole;
     }
 }
 
 impl Incoming {
+    /// Asks for an increment if the sender offers one. Returns the header of what it will send, and the state that this
+    /// continues.
+    async fn agree<R: Runtime>(
+        &self,
+        tx: &mut impl PipeTx,
+        rx: &mut impl PipeRx,
+        offered: &peer::SnapshotHeader,
+        transfers: &Transfers,
+    ) -> io::Result<(peer::SnapshotHeader, Option<SnapshotBase>)> {
+        let position = |header: &peer::SnapshotHeader| Position::new(header.term, header.index);
+        let checkpoints = transfers.checkpoints.clone();
+        let base = match self.partial.as_ref().filter(|part| part.position == position(offered)) {
+            _ if !offered.offers_increment || self.needs_whole => None,
+            Some(partial) => partial.base.clone(),
+            None => transfers.run(move || checkpoints.snapshot_base()).await?,
+        };
+        let Some(base) = base else { return Ok((offered.clone(), None)) };
+        let ack = peer::SnapshotAck { since_revision: base.revision(), ..Default::default() };
+        tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await?;
+        match receive::<R>(rx).await? {
+            Body::SnapshotHeader(header) if position(&header) == position(offered) => {
+                let base = (header.since_revision != 0).then_some(base);
+                Ok((header, base))
+            }
+            _ => Err(invalid("the peer sent another message instead of a header")),
+        }
+    }
+
     async fn resume(
         &mut self,
-        position: Position,
-        bytes: u64,
+        header: &peer::SnapshotHeader,
+        base: Option<SnapshotBase>,
         left_bytes: u64,
         transfers: &Transfers,
     ) -> io::Result<PartialSnapshot> {
+        let (position, bytes) = (Position::new(header.term, header.index), header.bytes);
+        let disk_bytes = if header.disk_bytes == 0 { bytes } else { header.disk_bytes.min(bytes) };
         let (partial, checkpoints) = (self.partial.take(), transfers.checkpoints.clone());
-        // This runs on a worker because it may delete the file of an older transfer, which takes the disk a moment.
+        // This runs on a worker because it may delete the files of an older transfer, which takes the disk a moment.
         let resume = move || {
-            let partial =
-                partial.filter(|partial| (partial.position, partial.bytes) == (position, bytes));
+            let is_same = |partial: &PartialSnapshot| {
+                (partial.position, partial.bytes, partial.base.is_some())
+                    == (position, bytes, base.is_some())
+            };
+            let partial = partial.filter(is_same);
             let received_bytes =
                 partial.as_ref().map_or(0, |partial| partial.receiver.received_bytes());
             // A disk that does not report its free space counts as having enough.
             if let Some(available_bytes) = checkpoints.available_bytes() {
-                check_room(bytes, received_bytes, left_bytes, available_bytes)?;
+                check_room(
+                    needed_bytes(disk_bytes, received_bytes, bytes),
+                    left_bytes,
+                    available_bytes,
+                )?;
             }
-            match partial {
-                Some(partial) => Ok(partial),
-                None => {
-                    let receiver = checkpoints.receive().map_err(io::Error::other)?;
-                    Ok(PartialSnapshot { position, bytes, receiver })
-                }
-            }
+            Ok(partial.unwrap_or_else(|| {
+                let receiver = checkpoints.receive(base.clone());
+                PartialSnapshot { position, bytes, base, receiver }
+            }))
         };
         transfers.run(resume).await?
     }
 }
 
-fn check_room(bytes: u64, received: u64, left: u64, available: u64) -> io::Result<()> {
-    let needed = (bytes / 2).saturating_mul(ROOM_HALVES).saturating_sub(received);
+/// The disk space for the rest of a snapshot of `bytes`, which takes `disk_bytes` as a whole.
+fn needed_bytes(disk_bytes: u64, received_bytes: u64, bytes: u64) -> u64 {
+    let whole = u128::from(disk_bytes) + u128::from(disk_bytes / SPARE_PART);
+    let missing = u128::from(bytes.saturating_sub(received_bytes));
+    u64::try_from(whole.saturating_mul(missing) / u128::from(bytes.max(1))).unwrap_or(u64::MAX)
+}
+
+fn check_room(needed: u64, left: u64, available: u64) -> io::Result<()> {
     if available < needed.saturating_add(left) {
         let what = format!(
             "not enough disk space for a snapshot: it needs {needed} bytes and must leave {left} free, but only \
@@ -131,7 +182,7 @@ fn check_room(bytes: u64, received: u64, left: u64, available: u64) -> io::Resul
 pub(crate) async fn delete_partial(slot: &IncomingSlot, transfers: &Transfers) {
     let partial = slot.try_lock().ok().and_then(|mut incoming| incoming.partial.take());
     if let Some(partial) = partial {
-        // If the worker has stopped, the file is deleted at the next start.
+        // If the worker has stopped, the files are deleted at the next start.
         drop(transfers.run(move || drop(partial)).await);
     }
 }
@@ -237,14 +288,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_needs_space_for_its_file_and_a_new_store() {
-        assert!(check_room(1_000, 0, 0, 2_500).is_ok());
-        assert!(check_room(1_000, 400, 100, 2_200).is_ok(), "a part was received before");
-        let refused = check_room(1_000, 400, 100, 2_199).unwrap_err();
+    fn a_snapshot_needs_space_for_the_segments_that_are_missing() {
+        assert_eq!(needed_bytes(800, 0, 4_000), 900);
+        assert_eq!(needed_bytes(800, 1_000, 4_000), 675, "a part was received before");
+        assert_eq!(needed_bytes(u64::MAX, 0, 1), u64::MAX);
+        assert!(check_room(2_100, 100, 2_200).is_ok());
+        let refused = check_room(2_100, 100, 2_199).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         let text = "not enough disk space for a snapshot: it needs 2100 bytes and must leave 100 free, but only \
                     2199 are available";
         assert_eq!(refused.to_string(), text);
-        assert!(check_room(u64::MAX, 0, u64::MAX, u64::MAX - 1).is_err());
+        assert!(check_room(u64::MAX, u64::MAX, u64::MAX - 1).is_err());
     }
 }

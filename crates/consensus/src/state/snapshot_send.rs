@@ -3,6 +3,8 @@
 //! ```text
 //! sender                              receiver
 //!   header ------------------------>
+//!          <------------------------ ack: has the state up to a revision      (only if both know increments)
+//!   header, of what follows it ---->
 //!          <------------------------ ack: wants chunk n (what an earlier transfer left)
 //!   chunk n, n+1, .. (a few ahead) >
 //!          <------------------------ ack: wants chunk m
@@ -10,12 +12,11 @@
 //!          <------------------------ ack: installed
 //! ```
 //!
-//! The file being sent cannot be deleted meanwhile. So a transfer is given up if the receiver takes it too slowly, or
-//! if newer checkpoints have replaced the file and the disk gets full. The receiver keeps what it has by then, and goes
-//! on from there if it is offered the same snapshot again.
+//! The snapshot is encoded from the checkpoint's segments, which cannot be freed meanwhile. So a transfer is given up if
+//! the receiver takes it too slowly, or if newer checkpoints have replaced this one and the disk gets full. The receiver
+//! keeps what it has by then, and goes on from there if it is offered the same snapshot again.
 //!
-//! A receiver that refuses a snapshot after receiving all of it may have found it damaged, by a failing disk here. Then
-//! the file is read again here. If it is damaged, it is sent to no other member, and a new checkpoint is written.
+//! Every record is verified before it is sent. A damaged one fails the transfer, and the next checkpoint has it mended.
 
 use std::io;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use openraft::storage::Snapshot;
 use openraft::vote::leader_id_std::CommittedLeaderId;
+use parking_lot::Mutex;
 
 use super::applier::ApplierHandle;
 use super::checkpoints::{SnapshotData, Transfers};
@@ -43,10 +45,13 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The lowest rate at which a receiver may take a snapshot, counting only the time spent waiting for it.
 const RATE_MIN: MinRate = MinRate { bytes_per_second: 200 * 1024, window: Duration::from_secs(30) };
 
+/// The header of a snapshot, and its bytes.
+type Opened = (peer::SnapshotHeader, Arc<Mutex<CheckpointReader>>);
+
 /// A checkpoint to send.
 pub(crate) struct Source {
     transfers: Transfers,
-    /// The applier, which is asked for a new checkpoint if this one is damaged.
+    /// The applier, which is asked for a new checkpoint if the manifest of this one is damaged.
     applier: ApplierHandle,
     info: CheckpointInfo,
 }
@@ -73,63 +78,38 @@ impl Source {
         Source { transfers: transfers.clone(), applier: applier.clone(), info }
     }
 
-    fn header(&self, vote: Option<&Vote>) -> peer::SnapshotHeader {
-        let membership = self.info.membership.as_ref();
-        peer::SnapshotHeader {
+    /// Begins the snapshot, with only the changes after `since` if that is possible.
+    async fn open(&self, since: Option<i64>, vote: Option<&Vote>) -> io::Result<Opened> {
+        let (checkpoints, info) = (self.transfers.checkpoints.clone(), self.info.clone());
+        let reader = self.transfers.run(move || checkpoints.read(&info, since)).await?;
+        if reader.as_ref().is_err_and(CheckpointError::is_damage) {
+            self.applier.want_checkpoint();
+        }
+        let (reader, membership) =
+            (reader.map_err(io::Error::other)?, self.info.membership.as_ref());
+        let header = peer::SnapshotHeader {
             vote: vote.map(codec::vote_to_wire),
             index: self.info.position.index,
             term: self.info.position.term,
             membership: membership.map(|(_, bytes)| bytes.clone()).unwrap_or_default(),
             membership_at: membership.map(|(position, _)| codec::position_to_wire(*position)),
-            bytes: self.info.bytes,
-        }
-    }
-
-    async fn open(&self) -> io::Result<Arc<CheckpointReader>> {
-        let (checkpoints, info) = (self.transfers.checkpoints.clone(), self.info.clone());
-        if checkpoints.is_damaged(&info) {
-            // An earlier request may have failed for lack of disk space.
-            self.applier.want_checkpoint();
-            return Err(io::Error::other("the newest checkpoint is damaged: writing a new one"));
-        }
-        let opened = self.transfers.run(move || checkpoints.open(&info)).await?;
-        opened.map(Arc::new).map_err(io::Error::other)
-    }
-
-    /// Verifies the file again, and requests a new checkpoint if it is damaged. The damaged one stays until then,
-    /// because the engine needs a snapshot that reaches up to the log.
-    async fn examine(&self) {
-        let (checkpoints, info) = (self.transfers.checkpoints.clone(), self.info.clone());
-        let (applier, warnings) = (self.applier.clone(), self.transfers.warnings.clone());
-        let examine = move || {
-            if let Err(error) = checkpoints.examine(&info)
-                && let Some(suppressed) = warnings.pass(&format!("examine: {error}"))
-            {
-                tracing::warn!(
-                    %error,
-                    suppressed,
-                    checkpoint = %info.position,
-                    "a peer refused this checkpoint, and it cannot be verified: check this member's disk; if the file \
-                     is damaged, a new one is written"
-                );
-            }
-            if checkpoints.is_damaged(&info) {
-                applier.want_checkpoint();
-            }
+            bytes: reader.bytes(),
+            offers_increment: since.is_none(),
+            since_revision: reader.since().unwrap_or(0),
+            disk_bytes: reader.disk_bytes(),
         };
-        // If the worker has stopped, so has the member.
-        drop(self.transfers.run(examine).await);
+        Ok((header, Arc::new(Mutex::new(reader))))
     }
 
     /// Reads a chunk, compressed if that makes it shorter.
     async fn read(
         &self,
-        reader: &Arc<CheckpointReader>,
+        reader: &Arc<Mutex<CheckpointReader>>,
         number: u64,
     ) -> io::Result<peer::SnapshotChunk> {
         let reader = reader.clone();
         let read = move || {
-            let raw = reader.read_at(number * CHUNK_BYTES as u64, CHUNK_BYTES)?;
+            let raw = reader.lock().read_at(number * CHUNK_BYTES as u64, CHUNK_BYTES)?;
             Ok::<_, CheckpointError>((raw.len(), compression::compress(&raw).ok_or(raw)))
         };
         let (raw_bytes, bytes) = self.transfers.run(read).await?.map_err(io::Error::other)?;
@@ -167,11 +147,18 @@ async fn transfer<E: Environment>(
     source: Source,
     vote: Option<&Vote>,
 ) -> io::Result<peer::SnapshotAck> {
-    let reader = source.open().await?;
-    let header = Body::SnapshotHeader(source.header(vote));
-    tx.send(&[codec::encode(0, header)]).await?;
-    let mut ack = accepted(receive_ack::<E::Runtime>(&mut rx).await?)?;
-    let chunk_count = source.info.bytes.div_ceil(CHUNK_BYTES as u64).max(1);
+    let mut since = None;
+    let (bytes, reader, mut ack) = loop {
+        let (header, reader) = source.open(since, vote).await?;
+        let bytes = header.bytes;
+        tx.send(&[codec::encode(0, Body::SnapshotHeader(header))]).await?;
+        let ack = accepted(receive_ack::<E::Runtime>(&mut rx).await?)?;
+        if since.is_some() || ack.since_revision == 0 {
+            break (bytes, reader, ack);
+        }
+        since = Some(ack.since_revision);
+    };
+    let chunk_count = bytes.div_ceil(CHUNK_BYTES as u64).max(1);
     let mut number = ack.next_number;
     let clock = &source.transfers.clock;
     let mut rate_meter = RateMeter::new(RATE_MIN, clock.now());
@@ -187,11 +174,7 @@ async fn transfer<E: Environment>(
             tx.send(&[codec::encode(0, Body::SnapshotChunk(chunk))]).await?;
             number += 1;
         } else {
-            let told = receive_ack::<E::Runtime>(&mut rx).await?;
-            if number == chunk_count && !told.refusal.is_empty() {
-                source.examine().await;
-            }
-            ack = accepted(told)?;
+            ack = accepted(receive_ack::<E::Runtime>(&mut rx).await?)?;
             // A receiver that has all chunks still has to verify and install the snapshot.
             if ack.next_number < chunk_count {
                 let taken_bytes = ack.next_number.saturating_mul(CHUNK_BYTES as u64);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kvorum_consensus::{FatalError, ProposeError, ReadBarrierError};
 use kvorum_disk::OpKind;
-use kvorum_mvcc::{BackendError, StoreError};
+use kvorum_mvcc::{FileError, StoreError};
 
 use crate::harness::{Cluster, PATIENCE, Plan, TestMember};
 
@@ -53,7 +53,7 @@ async fn two_members_go_on_without_one_that_failed() {
 async fn a_fatal_error_reported_from_outside_stops_the_member() {
     let cluster = Cluster::start(Plan::members(1)).await;
     let node = &cluster.nodes[0];
-    let error = StoreError(BackendError::Corrupt { what: "on purpose".to_owned() });
+    let error = StoreError(FileError::Corrupt { what: "on purpose".to_owned() });
     node.member.fail(FatalError::Store(Arc::new(error)));
     assert!(matches!(fatal(&node.member).await, FatalError::Store(_)));
     let error = node.put("key", "value").await.expect_err("it has stopped");

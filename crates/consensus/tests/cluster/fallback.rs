@@ -1,38 +1,18 @@
 //! Recovery from a damaged newest checkpoint, and the part of the log that is kept for it.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kvorum_consensus::{Lane, StartError};
+use kvorum_consensus::StartError;
 use kvorum_disk::FaultyDisk;
-use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
-use kvorum_wal::inspect::{self, Record};
 
-use crate::harness::{Cluster, Network, Node, Plan, body_of, eventually, files_in};
+use crate::harness::files::{WAL, checkpoints, damage, entry_bytes_up_to, manifests, purged};
+use crate::harness::{Cluster, Node, Plan, eventually, files_in};
+use crate::snapshots::count_snapshots;
 
-const CHECKPOINTS: &str = "/data/member/checkpoint";
-const WAL: &str = "/data/member/wal";
-
-/// The indexes of the checkpoints on a disk, in order.
-fn checkpoints(disk: &FaultyDisk) -> Vec<u64> {
-    let names = files_in(disk, CHECKPOINTS).into_iter();
-    names.filter_map(|name| name.strip_suffix(".ckpt")?.parse().ok()).collect()
-}
-
-fn checkpoint_path(index: u64) -> PathBuf {
-    Path::new(CHECKPOINTS).join(format!("{index:020}.ckpt"))
-}
-
-fn damage(disk: &FaultyDisk, checkpoint: u64) {
-    disk.flip(&checkpoint_path(checkpoint), 300, 1).expect("the checkpoint is there");
-}
-
-fn purged(disk: &FaultyDisk) -> Option<u64> {
-    let summary = inspect::verify(disk, Path::new(WAL)).expect("the log is whole");
-    summary.purged.map(|position| position.index)
+fn damage_newest(disk: &FaultyDisk) {
+    damage(disk, manifests(disk).last().expect("there is a checkpoint"));
 }
 
 /// Writes through a member until its log begins with a later segment than before. Returns the number of the last key.
@@ -52,21 +32,6 @@ async fn write_until_purged(node: &Node, disk: &FaultyDisk, prefix: &str) -> u64
     panic!("nothing is purged");
 }
 
-/// Counts the snapshots that are sent, and those that are requested.
-fn count_snapshots(network: &Network) -> Arc<AtomicUsize> {
-    let counted = Arc::new(AtomicUsize::new(0));
-    let count = counted.clone();
-    network.set_filter(move |_, _, lane, message| {
-        let is_transfer =
-            || matches!(body_of(message), Body::SnapshotHeader(_) | Body::SnapshotRequest(_));
-        if lane == Lane::Snapshot && is_transfer() {
-            count.fetch_add(1, Ordering::Relaxed);
-        }
-        true
-    });
-    counted
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sole_member_whose_newest_checkpoint_is_damaged_loses_nothing() {
     let mut cluster = Cluster::start(Plan::small_log(1)).await;
@@ -75,12 +40,11 @@ async fn a_sole_member_whose_newest_checkpoint_is_damaged_loses_nothing() {
         let node = &cluster.nodes[0];
         let last = write_until_purged(node, &node.disk, &format!("{round}.")).await;
         let revision = node.revision();
-        // These members lose their store with every stop.
         let disk = cluster.take(id).lose_power(&cluster.network, round).await;
         let kept = checkpoints(&disk);
         assert_eq!(kept.len(), 2, "{kept:?}");
         assert!(purged(&disk).is_some_and(|purged| purged <= kept[0]), "{kept:?}");
-        damage(&disk, kept[1]);
+        damage_newest(&disk);
         cluster.restart(id, disk).await;
         let node = &cluster.nodes[0];
         for key in ["0.0".to_owned(), format!("{round}.{last}")] {
@@ -98,9 +62,7 @@ async fn a_sole_member_without_a_valid_checkpoint_does_not_start() {
     let id = node.id;
     write_until_purged(node, &node.disk, "key").await;
     let disk = cluster.take(id).stop(&cluster.network).await;
-    for checkpoint in checkpoints(&disk) {
-        damage(&disk, checkpoint);
-    }
+    manifests(&disk).iter().for_each(|manifest| damage(&disk, manifest));
     let started = Node::start(&cluster.plan, id, &cluster.network, disk.fork()).await;
     let error = started.map(|node| node.id).expect_err("the beginning of the log is gone");
     assert!(matches!(error, StartError::NoSnapshot(_)), "{error}");
@@ -108,11 +70,12 @@ async fn a_sole_member_without_a_valid_checkpoint_does_not_start() {
     assert!(error.to_string().starts_with(text), "{error}");
 }
 
-/// A follower that was sent a snapshot and had no checkpoint before.
-async fn follower_with_a_snapshot(cluster: &mut Cluster) -> MemberId {
+/// A follower that was sent a snapshot, and a copy of its disk from before that.
+async fn follower_with_a_snapshot(cluster: &mut Cluster) -> (MemberId, FaultyDisk) {
     let leader = cluster.leader().await;
     let behind = cluster.other_than(leader).id;
     let disk = cluster.take(behind).stop(&cluster.network).await;
+    let copy = disk.fork();
     for part in 0..3 {
         let node = cluster.node(leader);
         let before = node.member.status().purged_index;
@@ -128,14 +91,14 @@ async fn follower_with_a_snapshot(cluster: &mut Cluster) -> MemberId {
     let revision = cluster.node(leader).revision();
     let node = cluster.node(behind);
     eventually("the same revision", || node.revision() >= revision).await;
-    behind
+    (behind, copy)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_installed_snapshot_is_the_fallback_of_the_next_checkpoint() {
     let mut cluster = Cluster::start(Plan::small_log(3)).await;
     let snapshots = count_snapshots(&cluster.network);
-    let member = follower_with_a_snapshot(&mut cluster).await;
+    let (member, _) = follower_with_a_snapshot(&mut cluster).await;
     assert_eq!(snapshots.load(Ordering::Relaxed), 1);
     let disk = cluster.node(member).disk.clone();
     let installed = *checkpoints(&disk).last().expect("the one installed");
@@ -151,11 +114,11 @@ async fn an_installed_snapshot_is_the_fallback_of_the_next_checkpoint() {
     node.put("last", "of all").await.expect("a put");
     let node = cluster.node(member);
     eventually("the last put", || node.get_here("last").is_some()).await;
-    let disk = cluster.take(member).stop(&cluster.network).await;
+    let disk = cluster.take(member).kill(&cluster.network).await;
     let kept = checkpoints(&disk);
     assert_eq!(kept[..kept.len() - 1], [installed], "those before it are of no use");
     assert_eq!(purged(&disk), Some(installed), "the log began anew behind it");
-    damage(&disk, kept[1]);
+    damage_newest(&disk);
     cluster.restart(member, disk).await;
     let node = cluster.node(member);
     assert_eq!(node.get("last").await.as_deref(), Some("of all"));
@@ -177,12 +140,17 @@ async fn a_checkpoint_that_the_log_does_not_reach_is_no_fallback() {
         }
     }
     let snapshots = count_snapshots(&cluster.network);
-    let member = follower_with_a_snapshot(&mut cluster).await;
-    let disk = cluster.take(member).stop(&cluster.network).await;
-    let kept = checkpoints(&disk);
-    assert_eq!(kept.len(), 2, "its own, and the one installed: {kept:?}");
-    assert_eq!(purged(&disk), Some(kept[1]));
-    damage(&disk, kept[1]);
+    let (member, before) = follower_with_a_snapshot(&mut cluster).await;
+    let disk = &cluster.node(member).disk;
+    let (own, own_index) = (manifests(&before).pop().expect("its own"), checkpoints(&before).pop());
+    eventually("the end of its own checkpoint and log", || {
+        !manifests(disk).contains(&own) && purged(disk) > own_index
+    })
+    .await;
+    let disk = cluster.take(member).kill(&cluster.network).await;
+    manifests(&disk).iter().for_each(|manifest| damage(&disk, manifest));
+    // A crash may leave the member's own checkpoint, whose segments the installed one shares.
+    disk.set_contents(&own, &before.contents(&own).expect("its own")).expect("it works");
     let transfers = snapshots.load(Ordering::Relaxed);
     cluster.restart(member, disk).await;
     let revision = cluster.node(cluster.leader().await).revision();
@@ -194,22 +162,6 @@ async fn a_checkpoint_that_the_log_does_not_reach_is_no_fallback() {
     let fetched = snapshots.load(Ordering::Relaxed) - transfers;
     assert!((2..=3).contains(&fetched), "one or two requests and a snapshot: {fetched}");
     cluster.stop().await;
-}
-
-/// The bytes of entries up to an index that the log on a disk holds beyond its purged part.
-fn entry_bytes_up_to(disk: &FaultyDisk, last: u64) -> u64 {
-    let purged = purged(disk);
-    let mut bytes = 0;
-    let mut add = |shown: inspect::Shown<'_>| {
-        if let Record::Entry { position, .. } = shown.record
-            && Some(position.index) > purged
-            && position.index <= last
-        {
-            bytes += shown.bytes;
-        }
-    };
-    inspect::dump(disk, Path::new(WAL), &mut add).expect("the log is whole");
-    bytes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -272,13 +224,13 @@ async fn entries_kept_in_the_log_trigger_no_checkpoint_at_the_next_start() {
         // A checkpoint that is being written is soon done.
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    let disk = cluster.take(id).stop(&cluster.network).await;
+    let disk = cluster.take(id).kill(&cluster.network).await;
     let kept = checkpoints(&disk);
-    cluster.restart(id, disk.clone()).await;
+    cluster.restart(id, disk).await;
     for number in 0..20 {
         cluster.nodes[0].put("few", &number.to_string()).await.expect("a put");
     }
-    cluster.take(id).stop(&cluster.network).await;
+    let disk = cluster.take(id).kill(&cluster.network).await;
     assert_eq!(checkpoints(&disk), kept);
 }
 

@@ -16,9 +16,16 @@ use kvorum_proto::entry::CommandKind;
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::harness::{Cluster, Gate, Node, PATIENCE, Plan, eventually, grant};
+use crate::harness::files::{STATE, is_write_to};
+use crate::harness::{Cluster, Gate, Node, PATIENCE, Plan, eventually, files_in, grant};
 
-const CHECKPOINTS: &str = "/data/member/checkpoint";
+/// The beginning of the name of a manifest that is being written.
+const NEW_MANIFEST: &str = "new-manifest";
+
+/// The manifests on a disk, complete or not.
+fn all_manifests(disk: &FaultyDisk) -> Vec<String> {
+    files_in(disk, STATE).into_iter().filter(|name| name.contains("manifest")).collect()
+}
 
 /// Small segments, so that a few values fill them.
 fn plan(member_count: u64) -> Plan {
@@ -290,12 +297,12 @@ async fn a_checkpoint_that_was_wanted_while_another_found_no_room_is_written() {
     let gate = Arc::new(Gate::default());
     let held = gate.clone();
     node.disk.set_hook(move |op| {
-        if op.kind == OpKind::Write && op.path.starts_with(CHECKPOINTS) {
+        if is_write_to(op, NEW_MANIFEST) {
             held.pass();
         }
     });
     let make_room = || node.member.make_room(Some(1 << 30));
-    let files = || node.disk.list(CHECKPOINTS.as_ref()).expect("it works");
+    let files = || all_manifests(&node.disk);
     make_room().await;
     eventually("a checkpoint under way", || !files().is_empty()).await;
     node.put("key", "other").await.expect("a put");
@@ -324,12 +331,12 @@ async fn a_checkpoint_that_meets_a_quota_is_written_later() {
     let (disk, is_refused) = (node.disk.clone(), Arc::new(AtomicBool::new(false)));
     let refused = is_refused.clone();
     node.disk.set_hook(move |op| {
-        let is_checkpoint = op.kind == OpKind::Write && op.path.starts_with(CHECKPOINTS);
+        let is_checkpoint = is_write_to(op, NEW_MANIFEST);
         if is_checkpoint && !refused.swap(true, Ordering::SeqCst) {
             disk.fail_nth(Some(OpKind::Write), 1, ErrorKind::QuotaExceeded);
         }
     });
-    let files = || node.disk.list(CHECKPOINTS.as_ref()).expect("it works");
+    let files = || all_manifests(&node.disk);
     node.member.make_room(Some(1 << 30)).await;
     eventually("a refusal", || is_refused.load(Ordering::SeqCst) && files().is_empty()).await;
     node.disk.clear_hook();

@@ -15,9 +15,8 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::harness::{Cluster, Network, Plan, TestMember, body_of, eventually, files_in, put};
-
-const MEMBER: &str = "/data/member";
+use crate::harness::files::{MEMBER, assert_manifests_are_intact};
+use crate::harness::{Cluster, Network, Plan, TestMember, body_of, eventually, put};
 
 fn rounds() -> u64 {
     let rounds = std::env::var("KVORUM_TEST_SNAPSHOT_ROUNDS").ok();
@@ -129,12 +128,6 @@ impl Installing {
     }
 }
 
-/// Every file with a checkpoint's name is a valid checkpoint: no crash leaves another.
-fn assert_none_refused(disk: &FaultyDisk) {
-    let files = files_in(disk, "/data/member/checkpoint");
-    assert!(files.iter().all(|file| !file.ends_with(".refused")), "{files:?}");
-}
-
 /// The number of disk changes that it takes to receive and install a snapshot.
 async fn changes_of_an_install() -> usize {
     let mut cluster = Cluster::start(Plan::small_log(3)).await;
@@ -192,8 +185,8 @@ async fn a_follower_that_dies_while_it_installs_a_snapshot_recovers() {
         disk.clear_hook();
         drop(cluster.take(id).stop(&cluster.network).await);
         let image = left.lock().take().expect("it was just there");
-        cluster.restart(id, image.clone()).await;
-        assert_none_refused(&image);
+        assert_manifests_are_intact(&image);
+        cluster.restart(id, image).await;
         let node = cluster.node(id);
         eventually("it catches up", || node.get_here("load1").is_some()).await;
         let acknowledged = load.end().await;
@@ -240,8 +233,8 @@ async fn an_installed_snapshot_survives_a_power_loss() {
         others.push((other, cluster.take(other).stop(&cluster.network).await));
     }
     network.set_filter(|_, _, _, _| true);
-    cluster.restart(id, image.clone()).await;
-    assert_none_refused(&image);
+    assert_manifests_are_intact(&image);
+    cluster.restart(id, image).await;
     let node = cluster.node(id);
     assert!(node.get_here("key0").is_some(), "{:?}", node.member.status());
     for (other, disk) in others {

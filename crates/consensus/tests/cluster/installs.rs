@@ -13,7 +13,7 @@ use prost::Message;
 
 use crate::harness::{Cluster, Plan, body_of, eventually};
 
-/// The messages of an intercepted transfer: a header, and all chunks.
+/// The messages of an intercepted transfer: its headers, and all chunks.
 type Captured = Arc<Mutex<Vec<Bytes>>>;
 
 /// Intercepts the messages of a transfer to `to`. Neither a chunk nor a new commit index arrives there.
@@ -29,7 +29,10 @@ fn capture(cluster: &Cluster, to: MemberId) -> Captured {
         }
         let mut kept = keep.lock();
         match body_of(message) {
-            Body::SnapshotHeader(_) => *kept = vec![message.clone()],
+            Body::SnapshotHeader(header) if header.offers_increment => {
+                *kept = vec![message.clone()]
+            }
+            Body::SnapshotHeader(_) => kept.push(message.clone()),
             Body::SnapshotChunk(_) => {
                 kept.push(message.clone());
                 return false;

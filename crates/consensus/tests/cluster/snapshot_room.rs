@@ -4,32 +4,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_consensus::Lane;
-use kvorum_disk::{Disk, FaultyDisk, OpKind};
+use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
 use parking_lot::Mutex;
 
-use crate::harness::{Clocks, Cluster, Gate, Node, PATIENCE, Plan, body_of, eventually, files_in};
+use crate::harness::files::{is_write_to, manifests, segment_bytes, used_bytes};
+use crate::harness::{Clocks, Cluster, Gate, Node, PATIENCE, Plan, body_of, eventually, is_offer};
 use crate::snapshots::write_past_a_checkpoint;
 
-const CHECKPOINTS: &str = "/data/member/checkpoint";
-/// The chunk length of a transfer, and the number of chunks sent before the first is acknowledged.
-const CHUNK_BYTES: u64 = 256 << 10;
+/// The number of chunks sent before the first is acknowledged.
 const CHUNKS_AHEAD: u64 = 8;
 
 /// Writes `count` values, each longer than a chunk.
 async fn put_large(node: &Node, count: usize) {
-    let value = "x".repeat(300 << 10);
-    for number in 0..count {
-        node.put(&format!("large{number}"), &value).await.expect("a put");
-    }
+    node.put_noise("large", count, 300 << 10).await;
+}
+
+/// A small log, and a receiver that writes each large value as it arrives. Segments with such a value are not joined.
+fn plan() -> Plan {
+    let mvcc = kvorum_mvcc::Options { batch_bytes: 16 << 10, ..Default::default() };
+    Plan { mvcc, ..Plan::small_log(3) }
 }
 
 /// Leaves `bytes` free on a disk.
 fn leave(disk: &FaultyDisk, bytes: u64) {
     disk.set_capacity(None);
-    let (total, available) = (disk.total_bytes("/".as_ref()), disk.available_bytes("/".as_ref()));
-    let used = total.expect("it works") - available.expect("it works");
-    disk.set_capacity(Some(used + bytes));
+    disk.set_capacity(Some(used_bytes(disk) + bytes));
 }
 
 /// Records the headers and chunks that are sent, in order.
@@ -53,25 +53,25 @@ fn watch(cluster: &Cluster, mut passes: impl FnMut(&[Body]) -> bool + Send + 'st
 
 type Sent = Arc<Mutex<Vec<Body>>>;
 
-fn count_headers(sent: &[Body]) -> usize {
-    sent.iter().filter(|body| matches!(body, Body::SnapshotHeader(_))).count()
+fn count_offers(sent: &[Body]) -> usize {
+    sent.iter().filter(|body| is_offer(body)).count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_without_room_for_a_snapshot_lives_and_catches_up_when_there_is_some() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
+    let mut cluster = Cluster::start(plan()).await;
     let leader = cluster.leader().await;
     let behind = cluster.other_than(leader).id;
     let disk = cluster.take(behind).stop(&cluster.network).await;
     put_large(cluster.node(leader), 6).await;
     write_past_a_checkpoint(&cluster, "key").await;
     let sent = watch(&cluster, |_| true);
-    // There is space for the file, but not for the new store beside the old one.
-    leave(&disk, 3 << 20);
+    // There is space for the log, but not for all new segments.
+    leave(&disk, 3 << 19);
     cluster.restart(behind, disk).await;
-    eventually("refusals", || count_headers(&sent.lock()) >= 3).await;
-    let seen = sent.lock().clone();
-    assert_eq!(seen.len(), count_headers(&seen), "not a byte is sent");
+    eventually("refusals", || count_offers(&sent.lock()) >= 3).await;
+    let is_header = |body: &Body| matches!(body, Body::SnapshotHeader(_));
+    assert!(sent.lock().iter().all(is_header), "not a byte is sent");
     let node = cluster.node(behind);
     assert_eq!(node.member.status().leader, Some(leader));
 
@@ -83,19 +83,19 @@ async fn a_follower_without_room_for_a_snapshot_lives_and_catches_up_when_there_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_rest_of_a_broken_transfer_is_deleted_when_the_disk_is_full() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
+    let mut cluster = Cluster::start(plan()).await;
     let leader = cluster.leader().await;
     let behind = cluster.other_than(leader).id;
     let disk = cluster.take(behind).stop(&cluster.network).await;
     put_large(cluster.node(leader), 4).await;
     write_past_a_checkpoint(&cluster, "key").await;
-    // A header and two chunks arrive, and nothing more.
-    let sent = watch(&cluster, |sent| sent.len() <= 3);
+    // Two headers and two chunks arrive, and nothing more.
+    let sent = watch(&cluster, |sent| sent.len() <= 4);
+    let before = segment_bytes(&disk);
     cluster.restart(behind, disk).await;
-    eventually("a transfer that breaks", || count_headers(&sent.lock()) >= 2).await;
+    eventually("a transfer that breaks", || count_offers(&sent.lock()) >= 2).await;
     let node = cluster.node(behind);
-    let is_begun =
-        || files_in(&node.disk, CHECKPOINTS).iter().any(|name| name.contains("received"));
+    let is_begun = || segment_bytes(&node.disk) > before;
     assert!(is_begun(), "it would go on from there");
     let gone = async {
         while is_begun() {
@@ -112,14 +112,16 @@ async fn the_rest_of_a_broken_transfer_is_deleted_when_the_disk_is_full() {
 /// The progress of the transfers.
 #[derive(Default)]
 struct Progress {
-    headers: usize,
+    offers: usize,
     last_chunk: u64,
+    /// The chunk that the receiver has asked for.
+    next_chunk: u64,
 }
 
 impl Progress {
-    /// True if the sender of the first transfer may send more before this chunk is acknowledged.
-    fn is_leader_busy(&self, number: u64) -> bool {
-        self.headers == 1 && self.last_chunk < number + CHUNKS_AHEAD - 1
+    /// True if the sender of the first transfer may send more before the next chunk is acknowledged.
+    fn is_leader_busy(&self) -> bool {
+        self.offers == 1 && self.last_chunk < self.next_chunk + CHUNKS_AHEAD - 1
     }
 }
 
@@ -127,7 +129,7 @@ impl Progress {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
     let clocks = Clocks::new();
-    let plan = Plan { clocks: Some(clocks.clone()), ..Plan::small_log(3) };
+    let plan = Plan { clocks: Some(clocks.clone()), ..plan() };
     let mut cluster = Cluster::start(plan).await;
     let leader = cluster.leader().await;
     let behind = cluster.other_than(leader).id;
@@ -140,10 +142,11 @@ async fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
         if lane == Lane::Snapshot {
             let mut seen = seen.lock();
             match body_of(message) {
-                Body::SnapshotHeader(_) => seen.headers += 1,
+                body if is_offer(&body) => seen.offers += 1,
                 Body::SnapshotChunk(chunk) => seen.last_chunk = chunk.number,
                 // The time passes on the sender's clock while it waits.
-                Body::SnapshotAck(_) if from == behind && seen.headers == 1 => {
+                Body::SnapshotAck(ack) if from == behind && seen.offers == 1 => {
+                    seen.next_chunk = ack.next_number;
                     clocks.leap(leader, Duration::from_secs(9));
                 }
                 _ => {}
@@ -154,9 +157,8 @@ async fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
     // No chunk is written before the leader has sent all that it may, and waits.
     let seen = progress.clone();
     disk.set_hook(move |op| {
-        if op.kind == OpKind::Write && op.path.starts_with(CHECKPOINTS) {
-            let number = op.offset / CHUNK_BYTES;
-            while seen.lock().is_leader_busy(number) {
+        if is_write_to(op, "segment-") {
+            while seen.lock().is_leader_busy() {
                 std::thread::sleep(Duration::from_millis(1));
             }
         }
@@ -164,13 +166,13 @@ async fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
     cluster.restart(behind, disk).await;
     let node = cluster.node(behind);
     eventually("the snapshot", || node.get_here("large23").is_some()).await;
-    assert!(progress.lock().headers >= 2, "the first transfer was given up");
+    assert!(progress.lock().offers >= 2, "the first transfer was given up");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replaced_snapshot_is_sent_no_longer_when_the_disk_gets_full() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
+    let mut cluster = Cluster::start(plan()).await;
     let leader = cluster.leader().await;
     let behind = cluster.other_than(leader).id;
     let disk = cluster.take(behind).stop(&cluster.network).await;
@@ -181,25 +183,24 @@ async fn a_replaced_snapshot_is_sent_no_longer_when_the_disk_gets_full() {
     let gate = Arc::new(Gate::default());
     let held = gate.clone();
     disk.set_hook(move |op| {
-        if op.kind == OpKind::Write && op.path.starts_with(CHECKPOINTS) {
+        if is_write_to(op, "segment-") {
             held.pass();
         }
     });
     cluster.restart(behind, disk.clone()).await;
-    eventually("a transfer", || sent.lock().len() > 1).await;
+    eventually("a transfer", || sent.lock().len() > 2).await;
     let node = cluster.node(leader);
-    let newest = || files_in(&node.disk, CHECKPOINTS).into_iter().filter(|n| n.ends_with("ckpt"));
-    let first = newest().collect::<Vec<_>>();
-    while newest().any(|name| first.contains(&name)) {
+    let first = manifests(&node.disk);
+    while manifests(&node.disk).iter().any(|path| first.contains(path)) {
         write_past_a_checkpoint(&cluster, "later").await;
     }
     node.member.make_room(Some(1 << 40)).await;
     disk.clear_hook();
     gate.open();
     let follower = cluster.node(behind);
-    eventually("another snapshot", || count_headers(&sent.lock()) >= 2).await;
+    eventually("another snapshot", || count_offers(&sent.lock()) >= 2).await;
     let sent = sent.lock().clone();
-    let second = sent.iter().skip(1).position(|body| matches!(body, Body::SnapshotHeader(_)));
+    let second = sent.iter().skip(1).position(is_offer);
     let before = &sent[..=second.expect("there are two")];
     let is_last = |body: &Body| matches!(body, Body::SnapshotChunk(chunk) if chunk.last);
     assert!(!before.iter().any(is_last), "it was sent to its end");

@@ -10,10 +10,22 @@ use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_proto::peer::message::Body;
 use parking_lot::Mutex;
 
-use crate::harness::{Cluster, Plan, body_of, eventually, files_in};
+use crate::harness::files::{STATE, WAL, damage, manifests};
+use crate::harness::{Cluster, Network, Plan, body_of, eventually, files_in, is_offer};
 
-const CHECKPOINTS: &str = "/data/member/checkpoint";
-const WAL: &str = "/data/member/wal";
+/// Counts the snapshots that are offered, and those that are requested.
+pub fn count_snapshots(network: &Network) -> Arc<AtomicUsize> {
+    let counted = Arc::new(AtomicUsize::new(0));
+    let count = counted.clone();
+    network.set_filter(move |_, _, lane, message| {
+        let is_transfer = |body| is_offer(&body) || matches!(body, Body::SnapshotRequest(_));
+        if lane == Lane::Snapshot && is_transfer(body_of(message)) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+        true
+    });
+    counted
+}
 
 /// Writes until the leader has written a checkpoint and purged an entry written here, so that members behind it need a
 /// snapshot.
@@ -61,14 +73,7 @@ async fn a_follower_that_fell_behind_is_sent_a_snapshot() {
     let mut cluster = Cluster::start(Plan::small_log(3)).await;
     let leader = cluster.leader().await;
     let behind = cluster.other_than(leader).id;
-    let transfers = Arc::new(AtomicUsize::new(0));
-    let count = transfers.clone();
-    cluster.network.set_filter(move |_, _, lane, message| {
-        if lane == Lane::Snapshot && matches!(body_of(message), Body::SnapshotHeader(_)) {
-            count.fetch_add(1, Ordering::Relaxed);
-        }
-        true
-    });
+    let transfers = count_snapshots(&cluster.network);
     for round in 0..2 {
         let disk = cluster.take(behind).stop(&cluster.network).await;
         let mut count = 0;
@@ -160,7 +165,7 @@ async fn a_member_that_lost_its_state_fetches_it_before_it_takes_part() {
         true
     });
     let disk = cluster.take(robbed).stop(&cluster.network).await;
-    forget(&disk, CHECKPOINTS);
+    forget(&disk, STATE);
     cluster.restart(robbed, disk).await;
     assert_ne!(requests.load(Ordering::Relaxed), 0);
     let node = cluster.node(robbed);
@@ -177,14 +182,9 @@ async fn a_checkpoint_with_a_flipped_byte_is_not_used() {
     write_past_a_checkpoint(&cluster, "a").await;
     let count = write_past_a_checkpoint(&cluster, "b").await;
     let damaged = cluster.other_than(leader).id;
-    eventually("a checkpoint there", || {
-        !files_in(&cluster.node(damaged).disk, CHECKPOINTS).is_empty()
-    })
-    .await;
+    eventually("a checkpoint there", || !manifests(&cluster.node(damaged).disk).is_empty()).await;
     let disk = cluster.take(damaged).stop(&cluster.network).await;
-    for name in files_in(&disk, CHECKPOINTS) {
-        disk.flip(&Path::new(CHECKPOINTS).join(name), 300, 1).expect("a file");
-    }
+    manifests(&disk).iter().for_each(|manifest| damage(&disk, manifest));
     cluster.restart(damaged, disk).await;
     let node = cluster.node(damaged);
     assert!(node.get("a0").await.is_some());

@@ -1,75 +1,75 @@
 //! A store without disk space: the member serves what it has, and resumes by itself once there is space.
 
-use std::io::ErrorKind;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io;
+use std::path::Path;
 
-use bytes::Bytes;
 use kvorum_consensus::ProposeError;
-use kvorum_disk::FaultyDisk;
-use kvorum_machine::KeptStores;
-use kvorum_mvcc::{Backend, BackendError, BlockKey, MemBackend, Options};
+use kvorum_disk::{Disk, DiskFile, DiskLock, FaultyDisk, LockError, OpenMode};
+use kvorum_mvcc::Options;
 
+use crate::harness::files::STATE;
 use crate::harness::{Alone, eventually, get_here, put};
 
-/// Blocks in memory that fail to grow while the disk counts as full. A failed write is cut off, and no further write
-/// works before the store is reopened.
-#[derive(Default)]
-struct Full {
-    kept: MemBackend,
-    is_full: Arc<AtomicBool>,
-    is_shut: AtomicBool,
+/// A disk with a quota on the state's directory. The free space that it reports does not show the quota.
+#[derive(Clone, Default)]
+struct WithQuota {
+    state: FaultyDisk,
+    rest: FaultyDisk,
 }
 
-impl Full {
-    fn check(&self, doing: &'static str) -> Result<(), BackendError> {
-        if self.is_full.load(Ordering::SeqCst) {
-            self.is_shut.store(true, Ordering::SeqCst);
-        }
-        if self.is_shut.load(Ordering::SeqCst) {
-            let source = Arc::new(ErrorKind::StorageFull.into());
-            return Err(BackendError::NoRoom { doing, source });
-        }
-        Ok(())
+impl WithQuota {
+    fn set_full(&self, is_full: bool) {
+        self.state.set_capacity(is_full.then_some(0));
+    }
+
+    fn of(&self, path: &Path) -> &FaultyDisk {
+        if path.starts_with(STATE) { &self.state } else { &self.rest }
     }
 }
 
-impl Backend for Full {
-    fn meta(&self) -> Result<Option<Bytes>, BackendError> {
-        self.kept.meta()
+impl Disk for WithQuota {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
+        self.of(path).open(path, mode)
     }
 
-    fn keys(&self) -> Result<Vec<BlockKey>, BackendError> {
-        self.kept.keys()
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.of(path).create_dir_all(path)
     }
 
-    fn read(&self, key: BlockKey) -> Result<Option<Bytes>, BackendError> {
-        self.kept.read(key)
+    fn rename(&self, path: &Path, to: &Path) -> io::Result<()> {
+        self.of(path).rename(path, to)
     }
 
-    fn write(&self, blocks: &[(BlockKey, Bytes)]) -> Result<(), BackendError> {
-        let checked = self.check("write blocks");
-        let written = if checked.is_ok() { blocks } else { &blocks[..1] };
-        self.kept.write(written)?;
-        checked
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.of(path).remove(path)
     }
 
-    fn commit(&self, meta: &[u8], removed: &[BlockKey]) -> Result<(), BackendError> {
-        self.check("commit")?;
-        self.kept.commit(meta, removed)
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.of(path).remove_dir_all(path)
     }
 
-    fn reopen(&self) -> Result<(), BackendError> {
-        self.is_shut.store(false, Ordering::SeqCst);
-        Ok(())
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        self.of(path).list(path)
     }
 
-    fn clear(&self) -> Result<(), BackendError> {
-        self.kept.clear()
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.of(path).exists(path)
     }
 
-    fn disk_bytes(&self) -> u64 {
-        self.kept.disk_bytes()
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.of(path).sync_dir(path)
+    }
+
+    fn available_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.rest.available_bytes(path)
+    }
+
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.rest.total_bytes(path)
+    }
+
+    fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError> {
+        self.of(path).lock(path)
     }
 }
 
@@ -87,17 +87,12 @@ fn check(alone: &Alone, acknowledged: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_store_has_no_room_serves_reads_and_goes_on_when_there_is_some() {
-    let (disk, is_full) = (FaultyDisk::new(), Arc::new(AtomicBool::new(false)));
-    let make = {
-        let is_full = is_full.clone();
-        move || Arc::new(Full { is_full: is_full.clone(), ..Full::default() }) as Arc<dyn Backend>
-    };
-    let kept = KeptStores::new(make);
+    let disk = WithQuota::default();
     let options = Options { tail_bytes_max: 4 << 20, block_cache_bytes: 0, ..Options::default() };
-    let mut alone = Alone::start(disk.clone(), kept.clone(), None, options.clone()).await;
+    let mut alone = Alone::start(disk.clone(), None, options.clone()).await;
     let mut acknowledged = 0;
     for is_stopped_while_full in [false, false, true] {
-        is_full.store(true, Ordering::SeqCst);
+        disk.set_full(true);
         let refused = loop {
             match put(&alone.member, &format!("key{acknowledged}"), &value(acknowledged)).await {
                 Ok(_) => acknowledged += 1,
@@ -112,10 +107,10 @@ async fn a_member_whose_store_has_no_room_serves_reads_and_goes_on_when_there_is
         if is_stopped_while_full {
             alone.member.shutdown().await;
             alone.join();
-            is_full.store(false, Ordering::SeqCst);
-            alone = Alone::start(disk.clone(), kept.clone(), None, options.clone()).await;
+            disk.set_full(false);
+            alone = Alone::start(disk.clone(), None, options.clone()).await;
         }
-        is_full.store(false, Ordering::SeqCst);
+        disk.set_full(false);
         eventually("room", || !alone.member.reader().store().lacks_room()).await;
         eventually("what waited is written behind", || {
             alone.member.reader().store().sizes().tail_bytes < 1 << 20

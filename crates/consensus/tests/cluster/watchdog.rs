@@ -4,62 +4,30 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kvorum_consensus::{Clock, FatalError, ProposeError, Settings};
 use kvorum_disk::{FaultyDisk, OpKind};
-use kvorum_machine::KeptStores;
-use kvorum_mvcc::{Backend, BackendError, BlockKey, MemBackend};
 
+use crate::harness::files::is_write_to;
 use crate::harness::{Alone, Cluster, Gate, PATIENCE, Plan, TestMember, eventually, put};
 
-/// Blocks in memory whose flush hangs on request.
+/// Makes writes to segments hang on request.
 #[derive(Clone, Default)]
 struct Hanging {
-    kept: Arc<MemBackend>,
     gate: Arc<Gate>,
     must_hang: Arc<AtomicBool>,
     hangs: Arc<AtomicBool>,
 }
 
-impl Backend for Hanging {
-    fn meta(&self) -> Result<Option<Bytes>, BackendError> {
-        self.kept.meta()
-    }
-
-    fn keys(&self) -> Result<Vec<BlockKey>, BackendError> {
-        self.kept.keys()
-    }
-
-    fn read(&self, key: BlockKey) -> Result<Option<Bytes>, BackendError> {
-        self.kept.read(key)
-    }
-
-    fn write(&self, blocks: &[(BlockKey, Bytes)]) -> Result<(), BackendError> {
-        if self.must_hang.load(Ordering::SeqCst) {
-            self.hangs.store(true, Ordering::SeqCst);
-            self.gate.pass();
+/// Starts a member on a disk that hangs on request.
+async fn start(hanging: &Hanging, time: &Jumping, mvcc: kvorum_mvcc::Options) -> Alone {
+    let (disk, Hanging { gate, must_hang, hangs }) = (FaultyDisk::new(), hanging.clone());
+    disk.set_hook(move |op| {
+        if is_write_to(op, "segment-") && must_hang.load(Ordering::SeqCst) {
+            hangs.store(true, Ordering::SeqCst);
+            gate.pass();
         }
-        self.kept.write(blocks)
-    }
-
-    fn commit(&self, meta: &[u8], removed: &[BlockKey]) -> Result<(), BackendError> {
-        self.kept.commit(meta, removed)
-    }
-
-    fn clear(&self) -> Result<(), BackendError> {
-        self.kept.clear()
-    }
-
-    fn disk_bytes(&self) -> u64 {
-        self.kept.disk_bytes()
-    }
-}
-
-/// Starts a member on this store.
-async fn start(backend: &Hanging, time: &Jumping, mvcc: kvorum_mvcc::Options) -> Alone {
-    let backend = backend.clone();
-    let kept = KeptStores::new(move || Arc::new(backend.clone()) as Arc<dyn Backend>);
-    Alone::start(FaultyDisk::new(), kept, Some(time.clock()), mvcc).await
+    });
+    Alone::start(disk, Some(time.clock()), mvcc).await
 }
 
 /// A clock that jumps on request.
@@ -92,16 +60,16 @@ async fn fatal(member: &TestMember) -> FatalError {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flush_that_hangs_stops_the_member_though_its_thread_never_comes_back() {
-    let (backend, time) = (Hanging::default(), Jumping::new());
-    let alone = start(&backend, &time, kvorum_mvcc::Options::default()).await;
+    let (hanging, time) = (Hanging::default(), Jumping::new());
+    let alone = start(&hanging, &time, kvorum_mvcc::Options::default()).await;
     put(&alone.member, "before", "value").await.expect("a put");
-    backend.must_hang.store(true, Ordering::SeqCst);
+    hanging.must_hang.store(true, Ordering::SeqCst);
     // Enough for a block, so that the store writes something behind.
     for number in 0..20 {
         let key = format!("key{number}");
         put(&alone.member, &key, &"x".repeat(20_000)).await.expect("a put");
     }
-    eventually("a flush that hangs", || backend.hangs.load(Ordering::SeqCst)).await;
+    eventually("a flush that hangs", || hanging.hangs.load(Ordering::SeqCst)).await;
     put(&alone.member, "meanwhile", "value").await.expect("it is not late yet");
 
     time.jump(61);
@@ -114,24 +82,24 @@ async fn a_flush_that_hangs_stops_the_member_though_its_thread_never_comes_back(
     alone.ends_but_for("kv-store").await;
     tokio::time::timeout(PATIENCE, alone.member.shutdown()).await.expect("it waits for nobody");
 
-    backend.gate.open();
+    hanging.gate.open();
     alone.join();
 }
 
 /// Applied entries wait for the store once too much of them is only in memory. The member must stop all the same.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_writes_wait_for_the_hanging_store_stops_too() {
-    let (backend, time) = (Hanging::default(), Jumping::new());
+    let (hanging, time) = (Hanging::default(), Jumping::new());
     let mvcc = kvorum_mvcc::Options { tail_bytes_max: 1 << 20, ..Default::default() };
-    let alone = start(&backend, &time, mvcc).await;
-    backend.must_hang.store(true, Ordering::SeqCst);
+    let alone = start(&hanging, &time, mvcc).await;
+    hanging.must_hang.store(true, Ordering::SeqCst);
     let mut puts = Vec::new();
     for number in 0..60 {
         let (member, key) = (alone.member.clone(), format!("key{number}"));
         puts.push(tokio::spawn(async move { put(&member, &key, &"x".repeat(50_000)).await }));
     }
     eventually("a full tail", || alone.member.reader().store().sizes().tail_is_full).await;
-    eventually("a flush that hangs", || backend.hangs.load(Ordering::SeqCst)).await;
+    eventually("a flush that hangs", || hanging.hangs.load(Ordering::SeqCst)).await;
     time.jump(61);
     let error = fatal(&alone.member).await;
     assert!(matches!(error, FatalError::Hung { worker: "kv-store", .. }), "{error}");
@@ -141,7 +109,7 @@ async fn a_member_whose_writes_wait_for_the_hanging_store_stops_too() {
         assert!(is_told, "{ended:?}");
     }
     alone.ends_but_for("kv-store").await;
-    backend.gate.open();
+    hanging.gate.open();
     alone.join();
 }
 
@@ -226,17 +194,17 @@ async fn a_leader_whose_disk_is_needed_keeps_the_lead_while_it_stalls() {
 /// Every step looks late when a paused process resumes, which must not count as a hang.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_step_that_ends_soon_after_a_pause_is_no_hang() {
-    let (backend, time) = (Hanging::default(), Jumping::new());
-    let alone = start(&backend, &time, kvorum_mvcc::Options::default()).await;
-    backend.must_hang.store(true, Ordering::SeqCst);
+    let (hanging, time) = (Hanging::default(), Jumping::new());
+    let alone = start(&hanging, &time, kvorum_mvcc::Options::default()).await;
+    hanging.must_hang.store(true, Ordering::SeqCst);
     for number in 0..20 {
         let key = format!("key{number}");
         put(&alone.member, &key, &"x".repeat(20_000)).await.expect("a put");
     }
-    eventually("a flush that hangs", || backend.hangs.load(Ordering::SeqCst)).await;
+    eventually("a flush that hangs", || hanging.hangs.load(Ordering::SeqCst)).await;
     time.jump(3600);
-    backend.must_hang.store(false, Ordering::SeqCst);
-    backend.gate.open();
+    hanging.must_hang.store(false, Ordering::SeqCst);
+    hanging.gate.open();
     tokio::time::sleep(Duration::from_secs(2)).await;
     put(&alone.member, "later", "value").await.expect("it goes on");
     alone.member.shutdown().await;

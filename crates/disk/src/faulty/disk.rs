@@ -27,7 +27,7 @@ impl FaultyDisk {
     }
 
     /// Simulates a power loss. Each change that was not synced is kept, lost or torn, depending on the seed. Planned
-    /// failures are cleared, open files and locks become unusable, and the boot id changes.
+    /// failures are cleared, and open files and locks become unusable.
     pub fn power_loss(&self, seed: u64) {
         self.lose(Loss::Chosen(Random::new(seed)));
     }
@@ -251,9 +251,5 @@ impl Disk for FaultyDisk {
             Ok(None) => Err(LockError::Held { path: path.to_owned() }),
             Err(source) => Err(LockError::Io { path: path.to_owned(), source }),
         }
-    }
-
-    fn boot_id(&self) -> io::Result<String> {
-        self.run(OpKind::Look, Path::new(""), |state| Ok(format!("boot-{}", state.power_losses)))
     }
 }

@@ -12,8 +12,7 @@
 //! ```
 //!
 //! - **Power loss**: each unsynced write is kept, dropped, kept up to some sector, or torn sector by sector, depending
-//!   on the seed. Unsynced names are kept or lost, one directory at a time. Open files and locks become unusable, and
-//!   the boot id changes.
+//!   on the seed. Unsynced names are kept or lost, one directory at a time. Open files and locks become unusable.
 //! - **Failures**: the n-th operation, or the n-th of a kind, fails with a given error. A failed write leaves half of
 //!   its bytes behind. A failed sync loses the data it should have made durable, and a later sync does not bring it
 //!   back.

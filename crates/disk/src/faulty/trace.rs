@@ -31,7 +31,7 @@ pub enum OpKind {
     Rename,
     /// Removing a file or a directory.
     Remove,
-    /// Listing a directory, checking that a name exists, or reading the disk's size or boot id.
+    /// Listing a directory, checking that a name exists, or reading the disk's size.
     Look,
     /// Taking a lock.
     Lock,

@@ -227,11 +227,41 @@ fn a_lock_excludes_the_second_until_the_first_is_dropped() {
 }
 
 #[test]
-fn the_boot_id_and_the_disk_size_are_reported() {
+fn the_disk_size_is_reported() {
     over_each_disk(|disk, dir| {
         assert!(disk.available_bytes(dir).expect("available") > 0);
-        let boot = disk.boot_id().expect("boot id");
-        assert!(!boot.is_empty());
-        assert_eq!(boot, disk.boot_id().expect("boot id"));
+    });
+}
+
+#[test]
+fn a_cached_read_returns_the_right_bytes_or_would_block() {
+    over_each_disk(|disk, dir| {
+        let file = disk.open(&dir.join("file"), OpenMode::Create).expect("create");
+        let bytes: Vec<u8> = (0..50_000_u32).map(|number| (number % 251) as u8).collect();
+        file.write_all_at(0, &[&bytes]).expect("write");
+        for (offset, length) in [(0, 50_000), (4095, 2), (49_990, 100), (60_000, 10), (7, 0)] {
+            let mut into = vec![0; length];
+            let rest = bytes.get(offset..).unwrap_or_default();
+            match file.read_cached_at(offset as u64, &mut into) {
+                Ok(count) => assert_eq!(into[..count], rest[..length.min(rest.len())]),
+                Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
+            }
+            // The second half is gone from the cache, as far as the file system does that.
+            file.sync_data().expect("sync");
+            file.drop_cached(24_576, 25_424);
+        }
+    });
+}
+
+#[test]
+fn dropping_cached_bytes_loses_none_even_before_a_sync() {
+    over_each_disk(|disk, dir| {
+        let path = dir.join("file");
+        let file = disk.open(&path, OpenMode::Create).expect("create");
+        file.write_all_at(0, &[&[7; 10_000]]).expect("write");
+        for (offset, bytes) in [(0, 10_000), (0, 0), (5000, 1 << 40), (1 << 40, 1)] {
+            file.drop_cached(offset, bytes);
+            assert_eq!(read_all(disk, &path), [7; 10_000]);
+        }
     });
 }

@@ -45,13 +45,11 @@ fn a_new_name_is_lost_until_its_directory_is_synced() {
 }
 
 #[test]
-fn a_power_loss_kills_open_files_and_locks_and_changes_the_boot_id() {
+fn a_power_loss_kills_open_files_and_locks() {
     let (disk, file) = disk_with_file();
-    let boot = disk.boot_id().expect("boot id");
     let lock_path = Path::new("/data/lock");
     let dead = disk.lock(lock_path).expect("lock");
     disk.power_loss(1);
-    assert_ne!(disk.boot_id().expect("boot id"), boot);
     assert!(file.write_all_at(0, &[b"x"]).is_err());
     assert!(file.sync_data().is_err());
     assert!(file.read_at(0, &mut [0]).is_err());

@@ -16,7 +16,7 @@ use kvorum_lease::Table;
 use sha2::{Digest, Sha256};
 
 use super::format::{
-    BACKUP_ALIGN_BYTES, BACKUP_DIGEST_BYTES, CheckpointError, Header, padding_bytes,
+    BACKUP_ALIGN_BYTES, BACKUP_DIGEST_BYTES, CheckpointError, Header, Kind, padding_bytes,
 };
 use super::metadata::{BackupDigest, BackupMetadata, NamedBase};
 use super::scanner::{Ending, Scanner};
@@ -26,6 +26,7 @@ use crate::state::State;
 const READ_BYTES: usize = 1024 * 1024;
 
 /// The padding and SHA-256 digest at the end of a backup. The digest covers all bytes before it.
+#[derive(Clone)]
 pub(super) struct Seal {
     digest: Sha256,
 }
@@ -54,7 +55,7 @@ impl Seal {
 pub enum BackupCheck {
     /// The file must be complete and match its digest.
     Digest,
-    /// The digest is not required and not compared, so that a checkpoint copied from a data directory is accepted too.
+    /// The digest is not required and not compared, so that a checkpoint file of version 0.2.0 is accepted too.
     /// The checksums inside the checkpoint must still match.
     NoDigest,
 }
@@ -174,8 +175,9 @@ impl BackupFile {
             BackupCheck::Digest => Ending::Sealed,
             BackupCheck::NoDigest => Ending::Any,
         };
-        let (mut scanner, header, State { .. }) = Scanner::begin_with(&*file, path, ending)?;
-        let (leases, auth) = (scanner.leases()?, scanner.auth());
+        let (mut scanner, header, State { .. }) =
+            Scanner::begin(&*file, path, Kind::Stream, ending)?;
+        let (auth, leases) = scanner.leases()?;
         let base = BackupMetadata::decode(&header.state).and_then(|metadata| metadata.base);
         if base.is_some() != header.is_increment {
             return Err(scanner
@@ -183,7 +185,7 @@ impl BackupFile {
                 .into());
         }
         let mut change_count = 0;
-        while let Some(block) = scanner.next_chunk()? {
+        while let Some(block) = scanner.next_block()? {
             // The first block of an increment may begin with changes that its base has too.
             let counted = match base {
                 None => kvorum_mvcc::check_block(block),
@@ -243,7 +245,7 @@ impl BackupFile {
 
     /// Reads the file again, positioned after the leases.
     pub(super) fn scanner(&self) -> Result<Scanner<'_>, CheckpointError> {
-        let (mut scanner, ..) = Scanner::begin_with(&*self.file, &self.path, Ending::Any)?;
+        let (mut scanner, ..) = Scanner::begin(&*self.file, &self.path, Kind::Stream, Ending::Any)?;
         scanner.leases()?;
         Ok(scanner)
     }

@@ -17,10 +17,10 @@ use bytes::Bytes;
 use kvorum_auth::Rules;
 use kvorum_disk::{Disk, OpenMode};
 use kvorum_lease::Table;
-use kvorum_mvcc::{RestoreError, Splice};
+use kvorum_mvcc::{RestoreError, Splice, TimeMark};
 
 use super::backup::{BackupCheck, BackupError, BackupFile, BackupSummary, read_digest};
-use super::format::CheckpointError;
+use super::format::{CheckpointError, Kind};
 use super::metadata::{BackupDigest, BackupMetadata, NamedBase};
 use super::restore::{InitialBlocks, InitialLease, InitialState};
 use super::scanner::{Ending, Scanner};
@@ -42,7 +42,7 @@ impl BackupLabel {
     /// Reads the label of a file.
     pub fn read(disk: &dyn Disk, path: &Path) -> Result<BackupLabel, CheckpointError> {
         let file = disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
-        let (_, header, _) = Scanner::begin_with(&*file, path, Ending::Any)?;
+        let (_, header, _) = Scanner::begin(&*file, path, Kind::Stream, Ending::Any)?;
         Ok(BackupLabel {
             path: path.to_owned(),
             digest: read_digest(&*file, path)?,
@@ -121,6 +121,17 @@ impl InitialState for BackupChain {
         self.last.auth()
     }
 
+    fn time_marks(&self) -> Vec<TimeMark> {
+        let mut marks = Vec::new();
+        for file in self.files.iter().chain([&self.last]) {
+            // The first revisions of an increment may have no time.
+            let revision = file.base_revision().unwrap_or(0).saturating_add(1);
+            marks.push(TimeMark { revision, seconds: 0 });
+            marks.extend(file.time_marks());
+        }
+        marks
+    }
+
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
         if self.files.is_empty() {
             return self.last.blocks();
@@ -182,11 +193,10 @@ fn refused(error: RestoreError) -> CheckpointError {
 #[cfg(test)]
 mod tests {
     use kvorum_disk::FaultyDisk;
-    use kvorum_lease::chunk::Encoder;
     use kvorum_types::LeaseId;
 
     use super::super::backup::Seal;
-    use super::super::encoding::Encoding;
+    use super::super::encoding::{Chunks, Encoding};
     use super::super::format::Header;
     use super::super::restore::RESTORED_AT;
     use super::*;
@@ -208,11 +218,10 @@ mod tests {
             ..BackupMetadata::default()
         };
         let auth = Rules::default();
-        let header = Header::new(RESTORED_AT, 1, -1, metadata.after(&state.encode()), &auth);
+        let header =
+            Header::new(RESTORED_AT, Default::default(), metadata.after(&state.encode()), &auth);
         let header = if base.is_some() { header.into_increment() } else { header };
-        let mut encoder = Encoder::new(table.view());
-        let chunks = header.auth_chunk(&auth).into_iter();
-        let chunks = chunks.chain(std::iter::from_fn(|| encoder.next_chunk())).map(Ok);
+        let chunks = Chunks::new(&header, &auth, table.view(), None);
         let bytes = Encoding::new(header, chunks, Some(Seal::new())).next_part().unwrap().unwrap();
         disk.set_contents(path, &bytes).unwrap();
         *bytes.last_chunk().unwrap()

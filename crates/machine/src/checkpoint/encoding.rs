@@ -1,8 +1,13 @@
-//! The encoded parts of a checkpoint or backup, in their order.
+//! The encoded parts of a snapshot, a backup or a manifest, in their order.
+
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use kvorum_auth::Rules;
+use kvorum_lease::LeaseView;
 use kvorum_lease::chunk::Encoder;
-use kvorum_mvcc::{Export, Read};
+use kvorum_mvcc::{Export, KeptFiles, Revisions};
+use kvorum_types::Position;
 
 use super::backup::Seal;
 use super::format::{
@@ -15,11 +20,21 @@ use crate::pin::Pin;
 /// a millisecond, for which requests may have to wait if all cores are busy.
 const PART_BYTES: usize = 256 * 1024;
 
+/// Everything in a checkpoint but the keys.
+pub(crate) struct Contents {
+    pub(crate) position: Position,
+    /// The metadata, encoded.
+    pub(crate) state: Bytes,
+    pub(crate) leases: LeaseView,
+    pub(crate) auth: Arc<Rules>,
+}
+
 /// A header with chunks, encoded part by part.
-pub(super) struct Encoding<C> {
+#[derive(Clone)]
+pub(super) struct Encoding {
     header: Header,
-    chunks: C,
-    /// The digest for the end of a backup. None for one of the member's own checkpoints.
+    chunks: Chunks,
+    /// The digest for the end of a backup. None for anything else.
     seal: Option<Seal>,
     encoded_bytes: u64,
     /// The checksum of everything encoded so far.
@@ -28,9 +43,8 @@ pub(super) struct Encoding<C> {
     is_done: bool,
 }
 
-impl<C: Iterator<Item = Result<Bytes, CheckpointError>>> Encoding<C> {
-    /// The chunks are users and roles, if there are any, then leases, then the blocks of the store.
-    pub(super) fn new(header: Header, chunks: C, seal: Option<Seal>) -> Encoding<C> {
+impl Encoding {
+    pub(super) fn new(header: Header, chunks: Chunks, seal: Option<Seal>) -> Encoding {
         let (encoded_bytes, crc, chunk_count, is_done) = (0, 0, 0, false);
         Encoding { header, chunks, seal, encoded_bytes, crc, chunk_count, is_done }
     }
@@ -49,7 +63,7 @@ impl<C: Iterator<Item = Result<Bytes, CheckpointError>>> Encoding<C> {
         self.is_done
     }
 
-    /// Returns the next part. None after the last one.
+    /// Returns the next part. None after the last one. After an error the call can be repeated.
     pub(super) fn next_part(&mut self) -> Result<Option<Bytes>, CheckpointError> {
         if self.is_done {
             return Ok(None);
@@ -59,7 +73,12 @@ impl<C: Iterator<Item = Result<Bytes, CheckpointError>>> Encoding<C> {
             part.extend_from_slice(&self.header.encode());
         }
         while part.len() < PART_BYTES && !self.is_done {
-            let Some(chunk) = self.chunks.next().transpose()? else {
+            let chunk = match self.chunks.next() {
+                // The next call meets the error again.
+                Err(_) if !part.is_empty() => break,
+                next => next?,
+            };
+            let Some(chunk) = chunk else {
                 self.is_done = true;
                 break;
             };
@@ -96,74 +115,88 @@ impl<C: Iterator<Item = Result<Bytes, CheckpointError>>> Encoding<C> {
     }
 }
 
-/// The chunks of a pinned state.
+/// The chunks of a state: users and roles, if there are any, then leases, then the blocks of the store.
 #[derive(Clone)]
-pub(super) struct PinnedChunks {
+pub(super) struct Chunks {
     /// Users and roles, until they are taken.
     auth: Option<Bytes>,
     leases: Encoder,
-    export: Export,
+    /// None in a manifest.
+    export: Option<Export>,
 }
 
-impl Iterator for PinnedChunks {
-    type Item = Result<Bytes, CheckpointError>;
+impl Chunks {
+    pub(super) fn new(
+        header: &Header,
+        auth: &Rules,
+        leases: LeaseView,
+        export: Option<Export>,
+    ) -> Chunks {
+        Chunks { auth: header.auth_chunk(auth), leases: Encoder::new(leases), export }
+    }
 
-    fn next(&mut self) -> Option<Self::Item> {
-        match self.auth.take().or_else(|| self.leases.next_chunk()) {
-            Some(small) => Some(Ok(small)),
-            None => self.export.next_block().map_err(Into::into).transpose(),
+    fn next(&mut self) -> Result<Option<Bytes>, CheckpointError> {
+        match (self.auth.take().or_else(|| self.leases.next_chunk()), &mut self.export) {
+            (None, Some(export)) => Ok(export.next_block()?),
+            (small, _) => Ok(small),
         }
     }
-}
 
-impl PinnedChunks {
-    /// The number of all chunks, and their total length. Blocks in the store are not read for it.
-    fn size(&self) -> Result<(u64, u64), CheckpointError> {
-        let (mut count, mut bytes) = self.export.size()?;
-        let PinnedChunks { auth, mut leases, .. } = self.clone();
+    /// The number of all chunks, and their total length. No record is read for it.
+    fn size(&self) -> (u64, u64) {
+        let (mut count, mut bytes) = self.export.as_ref().map_or((0, 0), Export::size);
+        let Chunks { auth, mut leases, .. } = self.clone();
         for chunk in auth.into_iter().chain(std::iter::from_fn(|| leases.next_chunk())) {
             (count, bytes) = (count + 1, bytes + chunk.len() as u64);
         }
-        Ok((count, bytes))
+        (count, bytes)
     }
 }
 
-impl Encoding<PinnedChunks> {
-    /// One of the member's own checkpoints.
-    pub(super) fn of_checkpoint(pin: Pin) -> Encoding<PinnedChunks> {
-        Encoding::of_pinned(pin, BackupMetadata::default(), None)
-    }
-
+impl Encoding {
     /// A full backup, or an increment if the metadata names a base.
-    pub(super) fn of_backup(pin: Pin, metadata: BackupMetadata) -> Encoding<PinnedChunks> {
-        let pin = Pin { auth: pin.auth.without_token_key().into(), ..pin };
-        Encoding::of_pinned(pin, metadata, Some(Seal::new()))
+    pub(super) fn of_backup(pin: Pin, metadata: BackupMetadata) -> Encoding {
+        let Pin { view, position, state, leases, auth } = pin;
+        let contents = Contents { position, state, leases, auth: auth.without_token_key().into() };
+        let export = view.export_after(metadata.base.map_or(0, |base| base.revision));
+        Encoding::of_state(contents, (view.revisions(), export), metadata, Some(Seal::new()))
     }
 
-    fn of_pinned(pin: Pin, metadata: BackupMetadata, seal: Option<Seal>) -> Encoding<PinnedChunks> {
-        let Pin { view, position, state, leases, auth } = pin;
-        let (revision, compact_revision) = (view.revision(), view.compact_revision());
-        let deletions_after = view.deletions_after();
+    /// A whole state, or an increment if the metadata names a base.
+    pub(super) fn of_state(
+        contents: Contents,
+        (revisions, export): (Revisions, Export),
+        metadata: BackupMetadata,
+        seal: Option<Seal>,
+    ) -> Encoding {
+        let Contents { position, state, leases, auth } = contents;
+        let Revisions { compact_revision, deletions_after, .. } = revisions;
         let metadata = BackupMetadata {
             deletions_after: (deletions_after != compact_revision).then_some(deletions_after),
+            time_marks: export.time_marks(),
             ..metadata
         };
-        let header =
-            Header::new(position, revision, compact_revision, metadata.after(&state), &auth);
-        let (header, export) = match metadata.base {
-            None => (header, view.export()),
-            Some(base) => (header.into_increment(), view.export_after(base.revision)),
-        };
-        let auth = header.auth_chunk(&auth);
-        Encoding::new(header, PinnedChunks { auth, leases: Encoder::new(leases), export }, seal)
+        let header = Header::new(position, revisions, metadata.after(&state), &auth);
+        let header = if metadata.base.is_some() { header.into_increment() } else { header };
+        let chunks = Chunks::new(&header, &auth, leases, Some(export));
+        Encoding::new(header, chunks, seal)
     }
 
-    /// The length of the whole backup. Blocks in the store are not read for it.
-    pub(super) fn backup_bytes(&self) -> Result<u64, CheckpointError> {
-        let (chunk_count, chunk_bytes) = self.chunks.size()?;
+    /// The segment files that the encoding keeps.
+    pub(super) fn files(&self) -> Option<&KeptFiles> {
+        self.chunks.export.as_ref().map(Export::files)
+    }
+
+    /// The length up to the end of the trailer. Call it before the first part. No record is read for it.
+    pub(super) fn stream_bytes(&self) -> u64 {
+        let (chunk_count, chunk_bytes) = self.chunks.size();
         let heads_bytes = chunk_count * size_of::<ChunkHead>() as u64;
-        let around_bytes = self.header.encode().len() + TRAILER_BYTES;
-        let bytes = chunk_bytes + heads_bytes + around_bytes as u64;
-        Ok(bytes + (padding_bytes(bytes) + BACKUP_DIGEST_BYTES) as u64)
+        chunk_bytes + heads_bytes + (self.header.encode().len() + TRAILER_BYTES) as u64
+    }
+
+    /// That length with the padding and the digest of a backup.
+    pub(super) fn backup_bytes(&self) -> u64 {
+        let bytes = self.stream_bytes();
+        bytes + (padding_bytes(bytes) + BACKUP_DIGEST_BYTES) as u64
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kvorum_disk::{DiskFile, OpenMode};
 use kvorum_etcd_data::{DatabaseWriter, EtcdLease, EtcdState};
-use kvorum_mvcc::{Export, Read};
+use kvorum_mvcc::{Export, Read, View};
 use kvorum_types::Revision;
 
 use super::backup::Seal;
@@ -35,7 +35,7 @@ pub struct EtcdBackupWriter {
     shared: Arc<Shared>,
     path: PathBuf,
     revision: i64,
-    /// None after the last step, and after an error.
+    /// None after the last step, and after an error of the file.
     stage: Option<Stage>,
 }
 
@@ -45,6 +45,7 @@ enum Stage {
     /// The history is being written.
     History {
         writer: DatabaseWriter,
+        view: View,
         export: Export,
         etcd_state: Box<EtcdState>,
         last_revision: i64,
@@ -54,14 +55,25 @@ enum Stage {
 }
 
 impl EtcdBackupWriter {
-    /// Writes the next part.
+    /// Writes the next part. After [`CheckpointError::View`] the call can be repeated.
     pub fn step(&mut self) -> Result<Progress<Backup>, CheckpointError> {
         let stage = match self.stage.take().expect("the backup is already complete") {
             Stage::Waiting(pin) => self.begin(&pin)?,
-            Stage::History { mut writer, mut export, etcd_state, mut last_revision } => {
-                match self.add_history(&mut writer, &mut export, &mut last_revision)? {
-                    true => Stage::History { writer, export, etcd_state, last_revision },
-                    false => self.end_history(writer, &etcd_state, last_revision)?,
+            Stage::History { mut writer, view, mut export, etcd_state, mut last_revision } => {
+                match self.add_history(&mut writer, (&view, &mut export), &mut last_revision) {
+                    Ok(true) => Stage::History { writer, view, export, etcd_state, last_revision },
+                    Ok(false) => self.end_history(writer, &etcd_state, last_revision)?,
+                    Err(error @ CheckpointError::View(_)) => {
+                        self.stage = Some(Stage::History {
+                            writer,
+                            view,
+                            export,
+                            etcd_state,
+                            last_revision,
+                        });
+                        return Err(error);
+                    }
+                    Err(error) => return Err(error),
                 }
             }
             Stage::Digest { file, bytes, covered, mut seal } => {
@@ -104,6 +116,7 @@ impl EtcdBackupWriter {
         };
         Ok(Stage::History {
             writer: DatabaseWriter::new(file),
+            view: pin.view.clone(),
             export: pin.view.export(),
             etcd_state: Box::new(etcd_state),
             last_revision: 0,
@@ -114,16 +127,13 @@ impl EtcdBackupWriter {
     fn add_history(
         &self,
         writer: &mut DatabaseWriter,
-        export: &mut Export,
+        (view, export): (&View, &mut Export),
         last_revision: &mut i64,
     ) -> Result<bool, CheckpointError> {
         let end = writer.written_bytes() + STEP_BYTES;
         while writer.written_bytes() < end {
             let Some(block) = export.next_block()? else { return Ok(false) };
-            let changes = export.kept_changes(block).map_err(|error| match error {
-                kvorum_mvcc::RestoreError::Backend(error) => CheckpointError::View(error.into()),
-                invalid => CheckpointError::Initial(Box::new(invalid)),
-            })?;
+            let changes = view.kept_changes(block).map_err(CheckpointError::restore(&self.path))?;
             for change in changes {
                 *last_revision = change.revision.main;
                 writer

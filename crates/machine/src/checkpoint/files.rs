@@ -1,44 +1,30 @@
-//! The checkpoint directory: the list of checkpoints and the rule for deleting old ones.
+//! The directory of a member's state: its manifests, and through them its segments.
 //!
-//! ```text
-//!     deleted      own: at or below the applied index      ahead: received, not installed
-//!   -----------  ------------------------------------  --------------------------------------
-//!   older ones   second newest: fallback    newest     those that may be installed    newest
-//!                |
-//!                the log reaches back to here, or to its beginning while there is no fallback
-//! ```
-//!
-//! - The newest own checkpoint and the fallback are kept until the machine has written or installed a newer one. A
-//!   checkpoint that was only received replaces neither.
-//! - A checkpoint found damaged while the member runs is kept as long as it is the newest, since the log may begin
-//!   right after it. It never serves as the fallback, and is deleted once a newer one exists.
-//! - A received checkpoint that the log has overtaken counts as an own one: like every checkpoint a leader sends, it
-//!   holds committed state.
+//! A segment is deleted only after the last manifest that names it, and a manifest only after a newer one is durable.
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_disk::{Disk, DiskFile, OpenMode, RemovedFiles};
+use kvorum_disk::{Disk, DiskFile, RemovedFiles};
 use kvorum_lease::Table;
-use kvorum_types::Position;
+use kvorum_mvcc::{KeptFiles, Options, Sealed, SegmentDirectory};
 use parking_lot::Mutex;
 
 use super::format::CheckpointError;
-use super::reader::{Checkpoint, CheckpointReader};
-use super::scanner::Scanner;
+use super::kept::{KeptCheckpoints, Known};
+use super::loaded::Loaded;
+use super::manifest::{CheckpointInfo, Manifest, ManifestName, manifest_files};
+use super::scanner;
 use crate::layout::Layout;
+use crate::old_layout;
 use crate::reader::AppliedReader;
 use crate::state::State;
 
-/// The number of own checkpoints kept: the newest, and a fallback in case the newest turns out damaged.
-const OWN_COUNT: usize = 2;
-
-const SUFFIX: &str = ".ckpt";
 const TEMPORARY_SUFFIX: &str = ".tmp";
-/// The suffix given to damaged checkpoints. They are kept for inspection until the next checkpoint is written.
-const REFUSED_SUFFIX: &str = ".refused";
 
 /// The durable checkpoints of a member. Clones refer to the same directory.
 #[derive(Clone)]
@@ -49,182 +35,114 @@ pub struct Checkpoints {
 pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
-    files: Mutex<Files>,
-    /// Cloned by every open checkpoint: a count above one means that some checkpoint is being read.
-    readers: Arc<()>,
+    pub(super) segments: SegmentDirectory,
+    pub(super) kept: Mutex<KeptCheckpoints>,
+    /// The manifests whose header is damaged, and the damage until somebody takes it.
+    unreadable: Mutex<Vec<(PathBuf, Option<CheckpointError>)>>,
+    /// The segments of manifests that could not be deleted. They stay until the next start.
+    stuck: Mutex<Vec<KeptFiles>>,
+    /// The last number given to a manifest or to a temporary file.
+    last_number: AtomicU64,
     removed: RemovedFiles,
 }
 
-#[derive(Default)]
-struct Files {
-    /// Sorted by index, newest last.
-    known: Vec<Known>,
-    /// The number of temporary files named so far, for received checkpoints and backups.
-    temporary_count: u64,
-    /// The machine's applied index. None before the machine is open; until then no checkpoint is deleted.
-    applied: Option<AppliedReader>,
-}
-
-struct Known {
-    info: CheckpointInfo,
-    /// Alive while the receiver of this checkpoint may still install it.
-    receiver: Weak<()>,
-    /// True when a second read found the file damaged.
-    is_damaged: bool,
-}
-
-impl Files {
-    /// The number of known checkpoints that lie at or below the machine's applied index.
-    fn own_count(&self) -> usize {
-        let applied = self.applied.as_ref().and_then(AppliedReader::index);
-        self.known.partition_point(|known| Some(known.info.position.index) <= applied)
-    }
-
-    /// The position in `known` of the second newest intact checkpoint among the first `own`.
-    fn fallback(&self, own: usize) -> Option<usize> {
-        let own = self.known.iter().enumerate().take(own).rev();
-        let mut whole = own.filter(|(_, known)| !known.is_damaged);
-        whole.nth(OWN_COUNT - 1).map(|(place, _)| place)
-    }
-
-    /// Removes the checkpoints that are no longer needed from the list and returns them.
-    fn take_unneeded(&mut self) -> Vec<CheckpointInfo> {
-        if self.applied.is_none() {
-            return Vec::new();
-        }
-        let look = |known: &Known| (known.receiver.strong_count() > 0, known.is_damaged);
-        let seen: Vec<(bool, bool)> = self.known.iter().map(look).collect();
-        // Read after `seen`: a checkpoint released because it was installed is then already at or below the applied
-        // index.
-        let own = self.own_count();
-        let (fallback, newest) = (self.fallback(own), seen.len().saturating_sub(1));
-        let stays = |(place, (is_held, is_damaged)): (usize, (bool, bool))| match place < own {
-            true => place + 1 == own || (!is_damaged && Some(place) >= fallback),
-            false => is_held || place == newest,
-        };
-        let mut stays = seen.into_iter().enumerate().map(stays);
-        let unneeded = self.known.extract_if(.., |_| stays.next() == Some(false));
-        unneeded.map(|known| known.info).collect()
-    }
-}
-
-/// The header of a checkpoint, and its file.
-#[derive(Clone, Debug)]
-pub struct CheckpointInfo {
-    /// The last log entry included in the checkpoint.
-    pub position: Position,
-    /// The membership at that position: the position of the entry that set it, and the consensus engine's own encoding.
-    pub membership: Option<(Position, Bytes)>,
-    /// The current revision.
-    pub revision: i64,
-    /// The compaction revision.
-    pub compact_revision: i64,
-    /// The file.
-    pub path: PathBuf,
-    /// The length of the file.
-    pub bytes: u64,
-}
-
-/// The files of all checkpoints, damaged ones included, each with the index in its name; newest last. Changes nothing.
-pub(crate) fn checkpoint_files(
-    disk: &dyn Disk,
-    layout: &Layout,
-) -> Result<Vec<(u64, PathBuf)>, CheckpointError> {
-    let dir = layout.checkpoints();
-    if !disk.exists(&dir).map_err(CheckpointError::io(&dir))? {
-        return Ok(Vec::new());
-    }
-    let file = |name: &String| {
-        let index = name.strip_suffix(REFUSED_SUFFIX).unwrap_or(name).strip_suffix(SUFFIX)?;
-        Some((index.parse().ok()?, dir.join(name)))
-    };
-    Ok(disk.list(&dir).map_err(CheckpointError::io(&dir))?.iter().filter_map(file).collect())
-}
-
 impl Checkpoints {
-    /// Lists the checkpoints in a member's directory and deletes files that a crash left incomplete. A file whose
-    /// header does not verify is renamed with the suffix for damaged ones.
-    pub fn find(disk: Arc<dyn Disk>, member_dir: &Path) -> Result<Checkpoints, CheckpointError> {
-        let dir = Layout { dir: member_dir.to_owned() }.checkpoints();
+    /// Reads the headers of the manifests in a member's directory, and deletes temporary files that a crash left.
+    pub fn find(
+        disk: Arc<dyn Disk>,
+        member_dir: &Path,
+        options: Options,
+    ) -> Result<Checkpoints, CheckpointError> {
+        let layout = Layout { dir: member_dir.to_owned() };
+        let dir = layout.state();
         disk.create_dir_all(&dir).map_err(CheckpointError::io(&dir))?;
-        let names = disk.list(&dir).map_err(CheckpointError::io(&dir))?;
-        let (files, readers, removed) = Default::default();
-        let shared = Shared { disk, dir, files, readers, removed };
-        let checkpoints = Checkpoints { shared: Arc::new(shared) };
-        for name in names {
-            let path = checkpoints.shared.dir.join(&name);
-            if name.ends_with(TEMPORARY_SUFFIX) {
-                checkpoints.shared.disk.remove(&path).map_err(CheckpointError::io(&path))?;
-            } else if name.ends_with(SUFFIX) {
-                checkpoints.take_in(&path)?;
-            }
+        let segments = SegmentDirectory::open(disk.clone(), &dir, options);
+        let segments = segments.map_err(CheckpointError::store(&dir))?;
+        let (kept, unreadable, stuck, last_number, removed) = Default::default();
+        let shared = Shared { disk, dir, segments, kept, unreadable, stuck, last_number, removed };
+        for (name, path) in manifest_files(&*shared.disk, &layout)? {
+            shared.take_in(name, path)?;
         }
-        Ok(checkpoints)
-    }
-
-    fn take_in(&self, path: &Path) -> Result<(), CheckpointError> {
-        match self.shared.read_info(path) {
-            Ok(info) => {
-                self.shared.insert(info, Weak::new());
-                Ok(())
-            }
-            Err(error) if error.is_damage() => self.shared.set_aside(path),
-            Err(error) => Err(error),
+        let names = shared.disk.list(&shared.dir).map_err(CheckpointError::io(&shared.dir))?;
+        for name in names.iter().filter(|name| name.ends_with(TEMPORARY_SUFFIX)) {
+            let path = shared.dir.join(name);
+            shared.disk.remove(&path).map_err(CheckpointError::io(&path))?;
         }
+        Ok(Checkpoints { shared: Arc::new(shared) })
     }
 
     /// The newest durable checkpoint.
     pub fn latest(&self) -> Option<CheckpointInfo> {
-        self.shared.files.lock().known.last().map(|known| known.info.clone())
+        self.shared.kept.lock().known.last().map(|known| known.info.clone())
     }
 
     /// All durable checkpoints, the newest first.
     pub fn newest_first(&self) -> Vec<CheckpointInfo> {
-        self.shared.files.lock().known.iter().rev().map(|known| known.info.clone()).collect()
+        self.shared.kept.lock().known.iter().rev().map(|known| known.info.clone()).collect()
     }
 
-    /// The memberships in all checkpoints, and in damaged ones whose header is still readable; newest last.
+    /// The memberships in all checkpoints whose header is readable, those of the old layout included; newest last.
     pub fn memberships(&self) -> Vec<Bytes> {
-        let names = self.shared.disk.list(&self.shared.dir).unwrap_or_default();
-        let refused = names.iter().filter(|name| name.ends_with(REFUSED_SUFFIX));
-        let refused =
-            refused.filter_map(|name| self.shared.read_info(&self.shared.dir.join(name)).ok());
-        let mut infos: Vec<CheckpointInfo> = refused.chain(self.newest_first()).collect();
-        infos.sort_by_key(|info| info.position);
-        infos.into_iter().filter_map(|info| Some(info.membership?.1)).collect()
+        let layout =
+            Layout { dir: self.shared.dir.parent().unwrap_or(&self.shared.dir).to_owned() };
+        let disk = &*self.shared.disk;
+        let old = old_layout::checkpoint_files(disk, &layout).unwrap_or_default();
+        let old = old.iter().filter_map(|(_, path)| scanner::read_state(disk, path).ok());
+        let own = self.newest_first().into_iter().map(|info| info.membership);
+        let mut all: Vec<_> = old.map(|state| state.membership).chain(own).flatten().collect();
+        all.sort_by_key(|(position, _)| *position);
+        all.into_iter().map(|(_, encoded)| encoded).collect()
     }
 
-    /// The checkpoint to rebuild the state from if the newest turns out damaged: the second newest intact one at or
-    /// below the machine's applied index. The log must reach back to it, or to its own beginning while there is none.
+    /// The checkpoint to start from if the newest turns out damaged: the second newest intact one at or below the
+    /// machine's applied index. The log must reach back to it, or to its own beginning while there is none.
     pub fn fallback(&self) -> Option<CheckpointInfo> {
-        let files = self.shared.files.lock();
-        let place = files.fallback(files.own_count())?;
-        files.known.get(place).map(|known| known.info.clone())
+        let kept = self.shared.kept.lock();
+        kept.fallback(kept.own()).map(|known| known.info.clone())
     }
 
-    /// Sets the source of the applied index, which decides from now on which checkpoints are kept.
-    pub(crate) fn follow(&self, applied: AppliedReader) {
-        self.shared.files.lock().applied = Some(applied);
+    /// Gives up the fallback if there are segments that only it names, so that they are freed. For a disk that is too full
+    /// for a new checkpoint.
+    pub fn drop_fallback(&self) {
+        let mut kept = self.shared.kept.lock();
+        if let [.., older, newest] = kept.own()
+            && !newest.is_damaged
+            && !older.files.is_subset(&newest.files)
+        {
+            kept.floor = newest.name;
+        }
+        drop(kept);
         self.remove_unneeded();
     }
 
-    /// Deletes the checkpoints that are no longer needed. Call it after an install; writing or receiving a checkpoint
-    /// does it automatically.
+    /// True if a new checkpoint would help to free segments that the store has replaced, or to replace a damaged manifest.
+    pub fn has_obsolete(&self) -> bool {
+        let is_obsolete =
+            |known: &Known| known.is_damaged || self.shared.segments.has_obsolete(&known.files);
+        self.shared.kept.lock().own().iter().any(is_obsolete)
+    }
+
+    /// Deletes the manifests that are no longer needed. Call it after an install; writing or receiving a checkpoint does
+    /// it automatically.
     pub fn remove_unneeded(&self) {
         self.shared.remove_unneeded();
+    }
+
+    /// Deletes the segments that no manifest, view or transfer holds. `now` is the time of the maintainer's clock.
+    pub fn remove_unused_segments(&self, now: Duration) {
+        self.shared.segments.remove_unused(now);
     }
 
     /// Frees the next part of the deleted files' disk space. Returns true when there is more to free; call again after
     /// [a pause](RemovedFiles::PAUSE).
     pub fn free_piece(&self) -> bool {
-        self.shared.removed.free_piece()
+        self.shared.segments.free_piece() | self.shared.removed.free_piece()
     }
 
-    /// True when the disk has room for a checkpoint of about `bytes` bytes plus a quarter, or does not report its free
-    /// space.
-    pub fn has_room_for(&self, bytes: u64) -> bool {
-        let needed = bytes.saturating_add(bytes / 4);
-        self.available_bytes().is_none_or(|available| available >= needed)
+    /// Deletes the unused segments and frees all of their space at once. Call it only while no client waits for the disk.
+    pub fn free_all_unused(&self) {
+        self.remove_unused_segments(Duration::ZERO);
+        while self.free_piece() {}
     }
 
     /// The free bytes on the disk. None when the disk does not report them.
@@ -232,129 +150,140 @@ impl Checkpoints {
         self.shared.disk.available_bytes(&self.shared.dir).ok()
     }
 
-    /// The error for a checkpoint that stops because the disk is full.
-    pub fn no_room(&self) -> CheckpointError {
-        let path = self.shared.dir.clone();
-        CheckpointError::Io { path, source: io::ErrorKind::StorageFull.into() }
+    /// Reads and verifies all manifests while the member runs, and returns the errors. A damaged one stays in place until
+    /// a newer one exists.
+    pub fn examine(&self) -> Vec<CheckpointError> {
+        let errors = |info: &CheckpointInfo| self.read_state(info).err();
+        let is_gone = |error: &CheckpointError| matches!(error, CheckpointError::Replaced);
+        self.newest_first().iter().filter_map(errors).filter(|error| !is_gone(error)).collect()
     }
 
-    /// Opens a checkpoint to send its bytes unchecked: the receiver verifies them.
-    pub fn open(&self, info: &CheckpointInfo) -> Result<CheckpointReader, CheckpointError> {
-        let reading = self.shared.reading();
-        Ok(CheckpointReader::open(&*self.shared.disk, &info.path)?.mark_in_use(reading))
+    /// Verifies a manifest, and notes it if it is damaged.
+    pub(super) fn read_state(
+        &self,
+        info: &CheckpointInfo,
+    ) -> Result<(State, Table), CheckpointError> {
+        Manifest::read_state(&*self.shared.disk, &info.path).map_err(|error| {
+            let mut kept = self.shared.kept.lock();
+            let Some(known) = kept.get_mut(info) else { return CheckpointError::Replaced };
+            known.is_damaged |= error.is_damage() || error.is_missing_file();
+            error
+        })
     }
 
-    pub(super) fn into_shared(self) -> Arc<Shared> {
-        self.shared
+    pub(crate) fn segments(&self) -> &SegmentDirectory {
+        &self.shared.segments
     }
 
-    /// Reads and verifies a whole checkpoint. A damaged one is renamed and dropped from the list.
-    pub fn verify(&self, info: &CheckpointInfo) -> Result<Checkpoint, CheckpointError> {
-        let reading = self.shared.reading();
-        let verified = Checkpoint::verify(&*self.shared.disk, &info.path);
-        let verified = verified.map(|checkpoint| checkpoint.mark_in_use(reading));
-        if let Err(error) = &verified
-            && error.is_damage()
-        {
-            self.refuse(info)?;
+    /// Takes the damage of the manifests whose header could not be read.
+    pub(crate) fn take_unreadable(&self) -> Vec<CheckpointError> {
+        let mut unreadable = self.shared.unreadable.lock();
+        unreadable.iter_mut().rev().filter_map(|(_, error)| error.take()).collect()
+    }
+
+    /// Opens the state of a checkpoint. A damaged one is noted, so that it does not become the fallback.
+    pub(crate) fn load(&self, info: &CheckpointInfo) -> Result<Loaded, CheckpointError> {
+        let listing = Manifest::read(&*self.shared.disk, &info.path)?.listing;
+        let loaded =
+            Manifest::read_state(&*self.shared.disk, &info.path).and_then(|(state, leases)| {
+                Loaded::open((self.segments(), &listing), state, leases, &info.path)
+            });
+        if let Some(known) = self.shared.kept.lock().get_mut(info) {
+            known.sealed = loaded.as_ref().ok().map(|loaded| loaded.store.sealed.clone());
+            known.is_damaged = loaded.as_ref().is_err_and(CheckpointError::is_damage);
         }
-        verified
+        loaded
     }
 
-    /// Reads and verifies a whole checkpoint while the member runs. A damaged one stays in place until a newer one
-    /// exists; see [`Checkpoints::is_damaged`].
-    pub fn examine(&self, info: &CheckpointInfo) -> Result<(), CheckpointError> {
-        let _reading = self.shared.reading();
-        let verified = Checkpoint::verify(&*self.shared.disk, &info.path);
-        if verified.as_ref().is_err_and(CheckpointError::is_damage) {
-            let mut files = self.shared.files.lock();
-            let mut known = files.known.iter_mut();
-            if let Some(known) = known.find(|known| known.info.path == info.path) {
-                known.is_damaged = true;
-            }
+    /// Deletes the segments that no readable manifest names, unless a manifest is unreadable.
+    pub(crate) fn remove_unnamed(&self) -> Result<(), CheckpointError> {
+        if self.shared.unreadable.lock().is_empty() {
+            self.segments().remove_unknown().map_err(CheckpointError::store(&self.shared.dir))?;
         }
-        verified.map(drop)
+        self.free_all_unused();
+        Ok(())
     }
 
-    /// True when [`Checkpoints::examine`] found this checkpoint damaged.
-    pub fn is_damaged(&self, info: &CheckpointInfo) -> bool {
-        let files = self.shared.files.lock();
-        files.known.iter().any(|known| known.is_damaged && known.info.path == info.path)
-    }
-
-    /// Reads the leases of a checkpoint, without their attached keys, and the small state with users and roles. Only the
-    /// header and these parts are verified.
-    pub(crate) fn leases(&self, info: &CheckpointInfo) -> Result<(Table, State), CheckpointError> {
-        let file = self.shared.disk.open(&info.path, OpenMode::Read);
-        let file = file.map_err(CheckpointError::io(&info.path))?;
-        let (mut scanner, _, mut state) = Scanner::begin(&*file, &info.path)?;
-        let leases = scanner.leases()?;
-        state.auth = scanner.auth();
-        Ok((leases, state))
-    }
-
-    /// Renames a damaged checkpoint and drops it from the list.
-    pub(crate) fn refuse(&self, info: &CheckpointInfo) -> Result<(), CheckpointError> {
-        self.shared.files.lock().known.retain(|known| known.info.path != info.path);
-        self.shared.set_aside(&info.path)
+    /// Sets the source of the applied index, which decides from now on which checkpoints are kept. Deletes those that the
+    /// start has rejected, those that the log does not reach, and what a crash left behind.
+    pub(crate) fn follow(
+        &self,
+        applied: AppliedReader,
+        purged: Option<u64>,
+    ) -> Result<(), CheckpointError> {
+        let mut kept = self.shared.kept.lock();
+        let opened = kept.known.iter().rposition(|known| known.sealed.is_some());
+        let rejected = kept.known.split_off(opened.map_or(0, |index| index + 1));
+        kept.floor = ManifestName { index: purged.unwrap_or(0), number: 0 };
+        kept.applied = Some(applied);
+        drop(kept);
+        let unreadable = std::mem::take(&mut *self.shared.unreadable.lock());
+        let unreadable = unreadable.iter().map(|(path, _)| path);
+        for path in unreadable.chain(rejected.iter().map(|known| &known.info.path)) {
+            self.shared.disk.remove(path).map_err(CheckpointError::io(path))?;
+        }
+        drop(rejected);
+        self.remove_unneeded();
+        self.remove_unnamed()
     }
 }
 
 impl Shared {
+    fn take_in(&self, name: ManifestName, path: PathBuf) -> Result<(), CheckpointError> {
+        self.last_number.fetch_max(name.number.min(u64::MAX / 2), Ordering::Relaxed);
+        let read = Manifest::read(&*self.disk, &path).and_then(|manifest| {
+            if manifest.info.position.index == name.index {
+                return Ok(manifest);
+            }
+            let what = "the name belongs to another log position";
+            Err(CheckpointError::Corrupt { path: path.clone(), offset: 0, what })
+        });
+        match read {
+            Ok(Manifest { info, listing, .. }) => {
+                let files = self.segments.keep(&listing).map_err(CheckpointError::store(&path))?;
+                self.insert(name, info, files, None, Weak::new());
+            }
+            Err(error) if error.is_damage() => self.unreadable.lock().push((path, Some(error))),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
     /// A temporary path that no other file uses.
     pub(super) fn next_temporary(&self, what: &str) -> PathBuf {
-        let mut files = self.files.lock();
-        files.temporary_count += 1;
-        self.dir.join(format!("{what}-{}{TEMPORARY_SUFFIX}", files.temporary_count))
+        self.dir.join(format!("{what}-{}{TEMPORARY_SUFFIX}", self.next_number()))
     }
 
-    /// The final path of the checkpoint at a position.
-    pub(super) fn path_of(&self, position: Position) -> PathBuf {
-        self.dir.join(format!("{:020}{SUFFIX}", position.index))
+    /// The name for a new manifest at this index.
+    pub(super) fn next_name(&self, index: u64) -> ManifestName {
+        ManifestName { index, number: self.next_number() }
     }
 
-    /// The path of that checkpoint while it is being written.
-    pub(super) fn temporary_path_of(&self, position: Position) -> PathBuf {
-        self.dir.join(format!("{:020}{SUFFIX}{TEMPORARY_SUFFIX}", position.index))
-    }
-
-    /// Renames a complete and synced file to its final name and deletes checkpoints that are no longer needed. The new
-    /// name is durable on return. `receiver` is alive as long as the checkpoint may still be installed.
-    pub(super) fn complete(
+    /// Adds a durable manifest. `receiver` is alive as long as the checkpoint may still be installed.
+    pub(super) fn insert(
         &self,
-        temporary: &Path,
-        position: Position,
+        name: ManifestName,
+        info: CheckpointInfo,
+        files: KeptFiles,
+        sealed: Option<Sealed>,
         receiver: Weak<()>,
-    ) -> Result<CheckpointInfo, CheckpointError> {
-        let path = self.path_of(position);
-        self.disk.rename(temporary, &path).map_err(CheckpointError::io(&path))?;
-        let info = self.read_info(&path)?;
-        self.insert(info.clone(), receiver);
-        self.remove_unneeded();
-        self.remove_refused();
-        Ok(info)
+    ) {
+        let (resume_points, is_damaged) = Default::default();
+        let known = Known { name, info, files, sealed, resume_points, receiver, is_damaged };
+        self.kept.lock().insert(known);
     }
 
-    fn insert(&self, info: CheckpointInfo, receiver: Weak<()>) {
-        let mut files = self.files.lock();
-        files.known.retain(|known| known.info.path != info.path);
-        files.known.push(Known { info, receiver, is_damaged: false });
-        files.known.sort_by_key(|known| known.info.position.index);
+    pub(super) fn remove_unneeded(&self) {
+        let unneeded = self.kept.lock().take_unneeded();
+        for known in unneeded {
+            self.remove_manifest(&known.info.path, known.files);
+        }
     }
 
-    /// A token to hold while a checkpoint is open. Take it before opening the file.
-    pub(super) fn reading(&self) -> Arc<()> {
-        self.readers.clone()
-    }
-
-    /// Deletes the checkpoints that are no longer needed. One that cannot be deleted only costs space until the next
-    /// start.
-    fn remove_unneeded(&self) {
-        let unneeded = self.files.lock().take_unneeded();
-        for info in unneeded {
-            // A reader takes its token before it opens a file, so after the unlink no new reader can find this name.
-            let is_read = || Arc::strong_count(&self.readers) > 1;
-            let _ = self.removed.remove(&*self.disk, &info.path, is_read);
+    /// Deletes a manifest, if it exists. Its segments are released only if that is certain.
+    pub(super) fn remove_manifest(&self, path: &Path, files: KeptFiles) {
+        if self.disk.remove(path).is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
+            self.stuck.lock().push(files);
         }
     }
 
@@ -370,32 +299,7 @@ impl Shared {
         self.removed.add(file);
     }
 
-    /// Deletes the damaged checkpoints that were kept for inspection.
-    fn remove_refused(&self) {
-        for name in self.disk.list(&self.dir).unwrap_or_default() {
-            if name.ends_with(REFUSED_SUFFIX) {
-                let _ = self.disk.remove(&self.dir.join(name));
-            }
-        }
-    }
-
-    fn read_info(&self, path: &Path) -> Result<CheckpointInfo, CheckpointError> {
-        let file = self.disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
-        let bytes = file.len().map_err(CheckpointError::io(path))?;
-        let (_, header, state) = Scanner::begin(&*file, path)?;
-        Ok(CheckpointInfo {
-            position: header.position,
-            membership: state.membership,
-            revision: header.revision,
-            compact_revision: header.compact_revision,
-            path: path.to_owned(),
-            bytes,
-        })
-    }
-
-    fn set_aside(&self, path: &Path) -> Result<(), CheckpointError> {
-        let mut name = path.as_os_str().to_owned();
-        name.push(REFUSED_SUFFIX);
-        self.disk.rename(path, Path::new(&name)).map_err(CheckpointError::io(path))
+    fn next_number(&self) -> u64 {
+        self.last_number.fetch_add(1, Ordering::Relaxed) + 1
     }
 }

@@ -1,4 +1,4 @@
-//! The byte format of a checkpoint, drawn in `docs/formats/checkpoint.md`.
+//! The byte format of a checkpoint and of a manifest, drawn in `docs/formats/checkpoint.md`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,11 +8,13 @@ use kvorum_auth::Rules;
 use kvorum_disk::is_out_of_space;
 use kvorum_lease::chunk::ChunkError;
 use kvorum_mvcc as mvcc;
-use kvorum_types::{ByteCursor, Position, UnexpectedEnd};
+use kvorum_types::{ByteCursor, LeaseId, Position, UnexpectedEnd};
 
 use crate::state::StateError;
 
-pub(super) const MAGIC: [u8; 8] = *b"kvorumck";
+const MAGIC: [u8; 8] = *b"kvorumck";
+const MANIFEST_MAGIC: [u8; MAGIC.len()] = *b"kvorummf";
+const MANIFEST_FORMAT_VERSION: u32 = 1;
 
 /// A backup's length without its digest is a multiple of this.
 pub const BACKUP_ALIGN_BYTES: u64 = 512;
@@ -103,6 +105,25 @@ pub enum CheckpointError {
         /// The error from the decoder.
         source: StateError,
     },
+    /// A segment could not be read or written, or is damaged.
+    #[error("{path}: {source}")]
+    Store {
+        /// The manifest, or the source of the segment's changes.
+        path: PathBuf,
+        /// The error from the store.
+        source: mvcc::FileError,
+    },
+    /// A key is attached to a lease that the checkpoint does not contain.
+    #[error("{path}: a key is attached to lease {lease}, which does not exist")]
+    UnknownLease {
+        /// The file.
+        path: PathBuf,
+        /// The missing lease.
+        lease: LeaseId,
+    },
+    /// The checkpoint was deleted, because there is a newer one.
+    #[error("a newer checkpoint has replaced this one")]
+    Replaced,
     /// The revision of the new cluster would exceed the highest one a store may have.
     #[error("{path}: revision {revision} raised by {bump_revision} is too high")]
     RevisionTooHigh {
@@ -122,20 +143,23 @@ pub enum CheckpointError {
 }
 
 impl CheckpointError {
-    /// True when the only cause is a full disk, either for the checkpoint or for the store it is written from.
+    /// True when the only cause is a full disk, for the checkpoint or for its segments.
     pub fn is_out_of_space(&self) -> bool {
         match self {
             CheckpointError::Io { source, .. } => is_out_of_space(source.kind()),
-            CheckpointError::View(mvcc::ReadError::Backend(error)) => error.is_out_of_space(),
+            CheckpointError::Store { source, .. } => source.is_out_of_space(),
             _ => false,
         }
     }
 
     /// True when the file itself is damaged, so that another checkpoint may work. A file that could not be read, or
     /// that a newer version wrote, may be intact.
-    pub(crate) fn is_damage(&self) -> bool {
+    pub fn is_damage(&self) -> bool {
         match self {
-            CheckpointError::Corrupt { .. } => true,
+            CheckpointError::Corrupt { .. } | CheckpointError::UnknownLease { .. } => true,
+            CheckpointError::Store { source, .. } => {
+                matches!(source, mvcc::FileError::Corrupt { .. })
+            }
             CheckpointError::Leases { source, .. } => {
                 !matches!(source, ChunkError::UnknownFormatVersion { .. })
             }
@@ -148,13 +172,49 @@ impl CheckpointError {
             | CheckpointError::Increment { .. }
             | CheckpointError::RevisionTooHigh { .. }
             | CheckpointError::Initial(_)
+            | CheckpointError::Replaced
             | CheckpointError::View(_) => false,
+        }
+    }
+
+    pub(super) fn is_missing_file(&self) -> bool {
+        matches!(self, CheckpointError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+    }
+
+    pub(crate) fn store(path: &Path) -> impl Fn(mvcc::FileError) -> CheckpointError {
+        move |source| CheckpointError::Store { path: path.to_owned(), source }
+    }
+
+    pub(crate) fn restore(path: &Path) -> impl Fn(mvcc::RestoreError) -> CheckpointError {
+        move |error| {
+            CheckpointError::store(path)(match error {
+                mvcc::RestoreError::Invalid { what } => mvcc::FileError::Corrupt { what },
+                mvcc::RestoreError::File(error) => error,
+            })
         }
     }
 
     pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> CheckpointError {
         let path = path.to_owned();
         move |source| CheckpointError::Io { path: path.clone(), source }
+    }
+}
+
+/// The two uses of the format.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Kind {
+    /// A snapshot or a backup, with blocks.
+    Stream,
+    /// A manifest, which names segments.
+    Manifest,
+}
+
+impl Kind {
+    pub(super) fn magic(self) -> [u8; MAGIC.len()] {
+        match self {
+            Kind::Stream => MAGIC,
+            Kind::Manifest => MANIFEST_MAGIC,
+        }
     }
 }
 
@@ -169,19 +229,34 @@ pub(crate) struct Header {
     pub(super) has_leases: bool,
     pub(super) has_auth: bool,
     pub(super) is_increment: bool,
+    kind: Kind,
 }
 
 impl Header {
     pub(super) fn new(
         position: Position,
-        revision: i64,
-        compact_revision: i64,
+        revisions: mvcc::Revisions,
         state: Bytes,
         auth: &Rules,
     ) -> Header {
         let has_auth = !auth.is_untouched();
-        let (has_leases, is_increment) = (true, false);
-        Header { position, revision, compact_revision, state, has_leases, has_auth, is_increment }
+        let mvcc::Revisions { revision, compact_revision, .. } = revisions;
+        let (has_leases, is_increment, kind) = (true, false, Kind::Stream);
+        Header {
+            position,
+            revision,
+            compact_revision,
+            state,
+            has_leases,
+            has_auth,
+            is_increment,
+            kind,
+        }
+    }
+
+    /// The header of a manifest. Users and roles are always part of it.
+    pub(super) fn into_manifest(self) -> Header {
+        Header { has_auth: true, kind: Kind::Manifest, ..self }
     }
 
     /// The header of an increment. Users and roles are always part of it.
@@ -215,15 +290,24 @@ impl Header {
     /// None if the format version is unknown.
     pub(super) fn of(fixed: &FixedHeader, state: Bytes) -> Option<Header> {
         let FixedHeader { format_version, position, revision, compact_revision, .. } = *fixed;
-        let is_known = (FORMAT_VERSION_WITHOUT_LEASES..=FORMAT_VERSION).contains(&format_version);
-        is_known.then_some(Header {
+        let kind = if fixed.magic == MANIFEST_MAGIC { Kind::Manifest } else { Kind::Stream };
+        let (has_leases, has_auth, is_increment) = match (kind, format_version) {
+            (Kind::Stream, FORMAT_VERSION_WITHOUT_LEASES) => (false, false, false),
+            (Kind::Stream, FORMAT_VERSION_WITHOUT_AUTH) => (true, false, false),
+            (Kind::Stream, FORMAT_VERSION_WITH_AUTH)
+            | (Kind::Manifest, MANIFEST_FORMAT_VERSION) => (true, true, false),
+            (Kind::Stream, FORMAT_VERSION) => (true, true, true),
+            _ => return None,
+        };
+        Some(Header {
             position,
             revision,
             compact_revision,
             state,
-            has_leases: format_version != FORMAT_VERSION_WITHOUT_LEASES,
-            has_auth: format_version >= FORMAT_VERSION_WITH_AUTH,
-            is_increment: format_version == FORMAT_VERSION,
+            has_leases,
+            has_auth,
+            is_increment,
+            kind,
         })
     }
 
@@ -231,8 +315,9 @@ impl Header {
         let state_bytes = u32::try_from(self.state.len()).unwrap_or(u32::MAX);
         assert!(self.state.len() <= STATE_BYTES_MAX, "a small state of {state_bytes} bytes");
         let mut bytes = Vec::with_capacity(HEADER_FIXED_BYTES + self.state.len() + CRC_BYTES);
-        bytes.extend_from_slice(&MAGIC);
+        bytes.extend_from_slice(&self.kind.magic());
         let format_version = match (self.is_increment, self.has_auth) {
+            _ if self.kind == Kind::Manifest => MANIFEST_FORMAT_VERSION,
             (true, _) => FORMAT_VERSION,
             (false, true) => FORMAT_VERSION_WITH_AUTH,
             (false, false) => FORMAT_VERSION_WITHOUT_AUTH,

@@ -1,9 +1,10 @@
-//! Facts about a checkpoint or backup that are not part of the state in it.
+//! Facts about a snapshot, a backup or a manifest that are not part of the state in it.
 //!
 //! They follow the small state in the header, as further fields of the same protobuf message. Versions that do not know
 //! them skip them.
 
 use bytes::{Bytes, BytesMut};
+use kvorum_mvcc::{Listing, TimeMark};
 use kvorum_types::ClusterId;
 use prost::Message;
 
@@ -13,14 +14,24 @@ use super::format::BACKUP_DIGEST_BYTES;
 pub type BackupDigest = [u8; BACKUP_DIGEST_BYTES];
 
 /// Facts about a checkpoint or backup.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct BackupMetadata {
-    /// The cluster that was backed up; 0 in a member's own checkpoints and in backups by older versions.
+    /// The cluster that was backed up; 0 in snapshots and in backups by older versions.
     pub(crate) cluster: ClusterId,
     /// The backup that an increment continues. None in anything else.
     pub(super) base: Option<NamedBase>,
     /// The blocks have the tombstone of every deletion after this revision. None if it is the compaction revision.
     pub(crate) deletions_after: Option<i64>,
+    /// The times of the changes in the blocks.
+    pub(super) time_marks: Vec<TimeMark>,
+}
+
+/// Facts about a manifest.
+#[derive(Clone, Debug)]
+pub(super) struct ManifestMetadata {
+    pub(super) listing: Listing,
+    /// True if the member's log had synced the entry at the manifest's position.
+    pub(super) is_in_log: bool,
 }
 
 /// The backup that an increment continues.
@@ -40,6 +51,21 @@ struct EncodedMetadata {
     base: Option<EncodedBase>,
     #[prost(sfixed64, optional, tag = "15")]
     deletions_after: Option<i64>,
+    #[prost(bytes = "vec", tag = "17")]
+    time_marks: Vec<u8>,
+    #[prost(bytes = "vec", tag = "18")]
+    listing: Vec<u8>,
+    #[prost(bool, tag = "19")]
+    is_in_log: bool,
+}
+
+impl EncodedMetadata {
+    fn after(&self, state: &[u8]) -> Bytes {
+        let mut bytes = BytesMut::with_capacity(state.len() + self.encoded_len());
+        bytes.extend_from_slice(state);
+        self.encode_raw(&mut bytes);
+        bytes.freeze()
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -58,16 +84,14 @@ impl BackupMetadata {
             revision,
         });
         let BackupMetadata { cluster, deletions_after, .. } = *self;
-        let metadata = EncodedMetadata { cluster: cluster.0, base, deletions_after };
-        let mut bytes = BytesMut::with_capacity(state.len() + metadata.encoded_len());
-        bytes.extend_from_slice(state);
-        metadata.encode_raw(&mut bytes);
-        bytes.freeze()
+        let (cluster, time_marks) = (cluster.0, TimeMark::encode_all(&self.time_marks));
+        EncodedMetadata { cluster, base, deletions_after, time_marks, ..Default::default() }
+            .after(state)
     }
 
     /// Reads the metadata behind a small state. None if it is malformed.
     pub(crate) fn decode(state: &[u8]) -> Option<BackupMetadata> {
-        let EncodedMetadata { cluster, base, deletions_after } =
+        let EncodedMetadata { cluster, base, deletions_after, time_marks, .. } =
             EncodedMetadata::decode(state).ok()?;
         let base = match base {
             Some(EncodedBase { digest, revision }) => {
@@ -75,6 +99,21 @@ impl BackupMetadata {
             }
             None => None,
         };
-        Some(BackupMetadata { cluster: ClusterId(cluster), base, deletions_after })
+        let time_marks = TimeMark::decode_all(&time_marks)?;
+        Some(BackupMetadata { cluster: ClusterId(cluster), base, deletions_after, time_marks })
+    }
+}
+
+impl ManifestMetadata {
+    /// Returns an encoded small state with this metadata behind it.
+    pub(super) fn after(&self, state: &Bytes) -> Bytes {
+        let (listing, is_in_log) = (self.listing.encode(), self.is_in_log);
+        EncodedMetadata { listing, is_in_log, ..Default::default() }.after(state)
+    }
+
+    /// Reads the metadata behind a small state. None if it is malformed.
+    pub(super) fn decode(state: &[u8]) -> Option<ManifestMetadata> {
+        let EncodedMetadata { listing, is_in_log, .. } = EncodedMetadata::decode(state).ok()?;
+        Some(ManifestMetadata { listing: Listing::decode(&listing).ok()?, is_in_log })
     }
 }

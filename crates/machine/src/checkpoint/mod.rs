@@ -1,27 +1,24 @@
-//! Checkpoints: the whole state at one log position, in a file.
+//! Checkpoints: the whole state at one log position.
 //!
-//! Checkpoints, not the store, are the authoritative copy of the state. The store is a working copy that can be deleted
-//! and rebuilt from the newest checkpoint and the log after it. If that checkpoint is damaged, the previous one is
-//! used: the log is purged only up to the older of the two. The same bytes, sent to another member, are a snapshot
-//! transfer.
+//! On a member's disk a checkpoint is a manifest and the segments that it names, most of which it shares with the one
+//! before. Outside, it is one stream of bytes, made on the fly: a snapshot for another member, or a backup.
 //!
 //! ```text
-//! Machine::pin -> CheckpointWriter -> checkpoint/N.ckpt -> CheckpointReader ~~> CheckpointReceiver -> Machine::install
-//!                 bounded steps       header, chunks,      any range of         a temporary file,
-//!                                     trailer              bytes                verified whole
+//! Machine::checkpoint -> CheckpointWriter -> manifest -> CheckpointReader ~~> CheckpointReceiver -> Machine::install
+//! seals the segments     bounded steps                   header, chunks,      new segments,
+//!                                                        trailer              and a manifest
 //! ```
 //!
-//! - A file gets its final name only when it is complete and synced. Files with a temporary name are deleted after a
-//!   crash.
-//! - [`Checkpoint`] is a file that was fully read and found intact; [`CheckpointInfo`] is only its header.
+//! - A manifest gets its final name only when it and its segments are complete and synced. Files with a temporary name
+//!   are deleted after a crash.
+//! - [`Checkpoint`] was received whole and found intact; [`CheckpointInfo`] is only a header.
 //! - A [`Backup`] is a checkpoint with a digest, for use outside the member: it is encoded while a client reads it, and
 //!   needs no file. [`BackupFile`] is a backup that was read back and found intact. Neither counts as one of the member's
 //!   checkpoints or delays their deletion.
 //! - An increment is a backup that has only what changed since another one, its [`BackupBase`]. A [`BackupChain`] is a
 //!   full backup with its increments.
 //! - A backup may also be written in etcd's format, for etcd's tools.
-//! - Of the applied checkpoints the newest and its predecessor are kept; of those received but not installed, the
-//!   newest. A damaged one is renamed and never used.
+//! - Of the applied checkpoints the newest and its predecessor are kept. The log is purged only up to the older one.
 
 mod backup;
 mod base;
@@ -30,9 +27,13 @@ mod encoding;
 mod etcd_backup;
 mod files;
 mod format;
+mod kept;
+mod loaded;
+mod manifest;
 mod metadata;
 mod outgoing;
 mod output;
+mod parser;
 mod progress;
 mod reader;
 mod receiver;
@@ -43,20 +44,22 @@ mod writer;
 pub use backup::{BackupCheck, BackupError, BackupFile, BackupSummary};
 pub use base::{BackupBase, BaseError, IncrementError};
 pub use chain::{BackupChain, BackupLabel};
+pub(crate) use encoding::Contents;
 pub use etcd_backup::EtcdBackupWriter;
-pub(crate) use files::checkpoint_files;
-pub use files::{CheckpointInfo, Checkpoints};
-pub(crate) use format::Header;
+pub use files::Checkpoints;
 pub use format::{
     BACKUP_ALIGN_BYTES, BACKUP_DIGEST_BYTES, CHUNK_BYTES_MAX, CheckpointError, HeaderError,
     STATE_BYTES_MAX,
 };
-pub(crate) use metadata::BackupMetadata;
+pub(crate) use loaded::Loaded;
+pub use manifest::CheckpointInfo;
+pub(crate) use manifest::{Manifest, manifest_files};
 pub use metadata::{BackupDigest, NamedBase};
 pub use outgoing::Backup;
+pub(crate) use output::Output;
 pub use progress::Progress;
-pub use reader::{Checkpoint, CheckpointReader};
-pub use receiver::CheckpointReceiver;
+pub use reader::CheckpointReader;
+pub use receiver::{Checkpoint, CheckpointReceiver, SnapshotBase};
 pub use restore::{Founding, InitialBlocks, InitialLease, InitialState, RESTORED_AT, found};
-pub(crate) use scanner::Scanner;
-pub use writer::CheckpointWriter;
+pub(crate) use scanner::read_state;
+pub use writer::{CheckpointStep, CheckpointWriter, PendingCheckpoint};

@@ -1,8 +1,7 @@
 //! Backups on their way to a client.
 //!
-//! A backup in kvorum's format is encoded while it is read. Until then it is only a pinned state, which keeps the store
-//! from freeing what is compacted meanwhile. If the client takes long, the rest moves to a file. A backup in etcd's format
-//! is a file from the start.
+//! A backup in kvorum's format is encoded while it is read. It takes no disk space, except that the segments which it has
+//! yet to read are not deleted. A backup in etcd's format is a file.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +11,7 @@ use bytes::Bytes;
 use kvorum_disk::OpenMode;
 use kvorum_types::ClusterId;
 
-use super::encoding::{Encoding, PinnedChunks};
+use super::encoding::Encoding;
 use super::files::{Checkpoints, Shared};
 use super::format::CheckpointError;
 use super::metadata::{BackupMetadata, NamedBase};
@@ -22,24 +21,18 @@ use crate::pin::Pin;
 impl Checkpoints {
     /// A backup of the pinned state that names its cluster, or an increment of `base`.
     /// [`BackupBase::check`](super::BackupBase::check) tells whether there can be one.
-    pub fn backup(
-        &self,
-        pin: Pin,
-        cluster: ClusterId,
-        base: Option<NamedBase>,
-    ) -> Result<Backup, CheckpointError> {
+    pub fn backup(&self, pin: Pin, cluster: ClusterId, base: Option<NamedBase>) -> Backup {
         let metadata = BackupMetadata { cluster, base, ..BackupMetadata::default() };
         let encoding = Encoding::of_backup(pin, metadata);
-        Ok(Backup {
+        Backup {
             revision: encoding.header().revision,
-            bytes: encoding.backup_bytes()?,
+            bytes: encoding.backup_bytes(),
             read_bytes: 0,
             ready: Bytes::new(),
             file: None,
-            unwritten: Bytes::new(),
             encoding: Some(Box::new(encoding)),
             shared: self.shared.clone(),
-        })
+        }
     }
 }
 
@@ -53,17 +46,10 @@ pub struct Backup {
     read_bytes: u64,
     /// Taken from the file or the store, and not read yet.
     ready: Bytes,
-    file: Option<UnnamedFile>,
-    /// Taken from the store, and not written to the file because that failed. It follows what is in the file.
-    unwritten: Bytes,
-    /// The parts that the store still has to give, after all of that. Pins the state; None as soon as nothing is left.
-    encoding: Option<Box<Encoding<PinnedChunks>>>,
+    file: Option<Output>,
+    /// The parts that the store still has to give. Keeps its segments; None as soon as nothing is left.
+    encoding: Option<Box<Encoding>>,
     shared: Arc<Shared>,
-}
-
-struct UnnamedFile {
-    output: Output,
-    read_bytes: u64,
 }
 
 impl Backup {
@@ -81,8 +67,7 @@ impl Backup {
             bytes: output.written_bytes(),
             read_bytes: 0,
             ready: Bytes::new(),
-            file: Some(UnnamedFile { output, read_bytes: 0 }),
-            unwritten: Bytes::new(),
+            file: Some(output),
             encoding: None,
             shared: shared.clone(),
         })
@@ -98,8 +83,14 @@ impl Backup {
         self.bytes
     }
 
+    /// True if dropping the backup would free disk space: it has a file, or keeps segments from being freed.
+    pub fn takes_space(&self) -> bool {
+        let files = self.encoding.as_ref().and_then(|encoding| encoding.files());
+        self.file.is_some() || files.is_some_and(|files| self.shared.segments.is_in_the_way(files))
+    }
+
     /// Reads at most `bytes_max` bytes from `offset` on, which must be where the last read ended. Returns no bytes at the
-    /// end. After an error this backup must be dropped.
+    /// end. After an error the read can be repeated.
     pub fn read_at(&mut self, offset: u64, bytes_max: usize) -> Result<Bytes, CheckpointError> {
         if offset != self.read_bytes {
             let what = format!("a backup is read once and in order: {} is next", self.read_bytes);
@@ -117,59 +108,13 @@ impl Backup {
     }
 
     fn next_part(&mut self, bytes_max: usize) -> Result<Bytes, CheckpointError> {
-        if let Some(file) = &mut self.file {
-            let read = file.output.read_at(file.read_bytes, bytes_max)?;
-            file.read_bytes += read.len() as u64;
-            if !read.is_empty() {
-                return Ok(read);
-            }
+        if let Some(file) = &self.file {
+            return file.read_at(self.read_bytes, bytes_max);
         }
-        self.take_from_store()
-    }
-
-    /// Returns the next part that is neither in the file nor read. Empty after the last one, and after an error.
-    fn take_from_store(&mut self) -> Result<Bytes, CheckpointError> {
-        if !self.unwritten.is_empty() {
-            return Ok(std::mem::take(&mut self.unwritten));
-        }
-        let Some(mut encoding) = self.encoding.take() else { return Ok(Bytes::new()) };
+        let Some(encoding) = &mut self.encoding else { return Ok(Bytes::new()) };
         let part = encoding.next_part()?.unwrap_or_default();
-        self.encoding = Some(encoding).filter(|encoding| !encoding.is_done());
+        self.encoding.take_if(|encoding| encoding.is_done());
         Ok(part)
-    }
-
-    /// The bytes that the store still has to give. 0 once the state is not pinned any more.
-    pub fn store_bytes(&self) -> u64 {
-        let encoding = self.encoding.as_ref();
-        encoding.map_or(0, |encoding| self.bytes.saturating_sub(encoding.encoded_bytes()))
-    }
-
-    /// Moves the next part of what the store still has to give to a file. Returns false once the store is not needed any
-    /// more. After an error of the file the backup can still be read, and the move may be tried again. After an error of the
-    /// store it must be dropped.
-    pub fn leave_store(&mut self) -> Result<bool, CheckpointError> {
-        let part = self.take_from_store()?;
-        if part.is_empty() {
-            return Ok(false);
-        }
-        if let Err(error) = self.write(&part) {
-            self.unwritten = part;
-            return Err(error);
-        }
-        Ok(self.encoding.is_some())
-    }
-
-    fn write(&mut self, part: &[u8]) -> Result<(), CheckpointError> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            place => {
-                let path = self.shared.next_temporary("backup");
-                let output = Output::open(&*self.shared.disk, &path, OpenMode::Replace)?;
-                self.shared.disk.remove(&path).map_err(CheckpointError::io(&path))?;
-                place.insert(UnnamedFile { output, read_bytes: 0 })
-            }
-        };
-        file.output.write(part)
     }
 
     fn error(&self, source: io::Error) -> CheckpointError {
@@ -180,7 +125,7 @@ impl Backup {
 impl Drop for Backup {
     fn drop(&mut self) {
         if let Some(file) = self.file.take() {
-            self.shared.free(file.output.into_file());
+            self.shared.free(file.into_file());
         }
     }
 }

@@ -1,117 +1,134 @@
-//! Readers of checkpoints: the raw bytes for a transfer, and a verified state for an install.
+//! The sending side of a snapshot transfer: encodes a checkpoint on the fly, from its manifest and its segments.
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::collections::VecDeque;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use kvorum_disk::{Disk, DiskFile, OpenMode};
-use kvorum_types::Position;
+use bytes::{Buf, Bytes, BytesMut};
+use parking_lot::Mutex;
 
+use super::encoding::{Contents, Encoding};
+use super::files::Checkpoints;
 use super::format::CheckpointError;
-use super::scanner::Scanner;
+use super::manifest::CheckpointInfo;
+use super::metadata::{BackupMetadata, NamedBase};
 
-/// The bytes of a checkpoint, for a transfer.
-///
-/// The open file stays readable even if the checkpoint is deleted meanwhile.
+/// The distance between two points from which a transfer can resume, and the most points that a checkpoint keeps.
+const RESUME_BYTES: u64 = 16 << 20;
+const RESUME_POINTS_MAX: usize = 8;
+
+/// Recent positions of a checkpoint's readers, each with the revision that its snapshot continues. A transfer that
+/// resumes need not encode everything before them again.
+pub(super) type ResumePoints = Arc<Mutex<VecDeque<(Option<i64>, Encoding)>>>;
+
+impl Checkpoints {
+    /// Begins the snapshot of a checkpoint. With `since`, it has only the changes after that revision, if the checkpoint
+    /// knows all deletions since then.
+    pub fn read(
+        &self,
+        info: &CheckpointInfo,
+        since: Option<i64>,
+    ) -> Result<CheckpointReader, CheckpointError> {
+        let mut kept = self.shared.kept.lock();
+        let known = kept.get_mut(info).ok_or(CheckpointError::Replaced)?;
+        let sealed = known.sealed.clone().ok_or(CheckpointError::Replaced)?;
+        let resume_points = known.resume_points.clone();
+        drop(kept);
+        let (mut state, leases) = self.read_state(info)?;
+        let revisions = sealed.revisions();
+        let known_since = revisions.deletions_after.max(1)..=revisions.revision;
+        let since = since.filter(|since| known_since.contains(since));
+        let base = since.map(|revision| NamedBase { digest: Default::default(), revision });
+        let (position, auth, leases) = (info.position, state.auth.clone(), leases.view());
+        let contents = Contents { position, state: state.encode(), leases, auth };
+        let export = sealed.export_after(since.unwrap_or(0));
+        let disk_bytes = export.file_bytes() + info.bytes;
+        let metadata = BackupMetadata { base, ..BackupMetadata::default() };
+        let start = Encoding::of_state(contents, (revisions, export), metadata, None);
+        let (bytes, encoding) = (start.stream_bytes(), start.clone());
+        Ok(CheckpointReader {
+            start,
+            encoding,
+            ready: Bytes::new(),
+            bytes,
+            disk_bytes,
+            since,
+            resume_points,
+        })
+    }
+}
+
+/// The bytes of a snapshot. They are the same for every reader of the checkpoint, and stay readable even if the
+/// checkpoint is deleted meanwhile.
 pub struct CheckpointReader {
-    file: Box<dyn DiskFile>,
-    path: PathBuf,
+    start: Encoding,
+    encoding: Encoding,
+    /// The last bytes that were encoded, as far as they were not read.
+    ready: Bytes,
     bytes: u64,
-    /// Marks the file as in use; see `Shared::reading`.
-    _reading: Option<Arc<()>>,
+    disk_bytes: u64,
+    since: Option<i64>,
+    resume_points: ResumePoints,
 }
 
 impl CheckpointReader {
-    pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<CheckpointReader, CheckpointError> {
-        let file = disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
-        let bytes = file.len().map_err(CheckpointError::io(path))?;
-        Ok(CheckpointReader { file, path: path.to_owned(), bytes, _reading: None })
-    }
-
-    /// Marks the file as in use for as long as this reader lives.
-    pub(super) fn mark_in_use(self, reading: Arc<()>) -> CheckpointReader {
-        CheckpointReader { _reading: Some(reading), ..self }
-    }
-
-    /// The length of the checkpoint file.
+    /// The length of the snapshot.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Reads at most `bytes_max` bytes from `offset` on. Returns no bytes at the end. Any offset may be read at any
-    /// time, so an interrupted transfer can resume.
-    pub fn read_at(&self, offset: u64, bytes_max: usize) -> Result<Bytes, CheckpointError> {
-        let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let mut bytes = vec![0; bytes_max.min(left)];
-        let read_count =
-            self.file.read_at(offset, &mut bytes).map_err(CheckpointError::io(&self.path))?;
-        bytes.truncate(read_count);
-        Ok(bytes.into())
-    }
-}
-
-/// A checkpoint that was read completely and found intact.
-///
-/// The open file stays readable even if the checkpoint is deleted meanwhile. A received checkpoint is not deleted while
-/// this value lives, since it may still be installed.
-pub struct Checkpoint {
-    file: Box<dyn DiskFile>,
-    path: PathBuf,
-    position: Position,
-    membership: Option<(Position, Bytes)>,
-    life: Arc<()>,
-    /// Marks the file as in use; see `Shared::reading`.
-    _reading: Option<Arc<()>>,
-}
-
-impl std::fmt::Debug for Checkpoint {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Checkpoint").field("path", &self.path).finish_non_exhaustive()
-    }
-}
-
-impl Checkpoint {
-    pub(crate) fn verify(disk: &dyn Disk, path: &Path) -> Result<Checkpoint, CheckpointError> {
-        let file = disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
-        let (mut scanner, header, state) = Scanner::begin(&*file, path)?;
-        scanner.leases()?;
-        while scanner.next_chunk()?.is_some() {}
-        let (position, membership) = (header.position, state.membership);
-        let (path, life) = (path.to_owned(), Arc::default());
-        Ok(Checkpoint { file, path, position, membership, life, _reading: None })
+    /// The disk space that its content takes on this member.
+    pub fn disk_bytes(&self) -> u64 {
+        self.disk_bytes
     }
 
-    /// Marks the file as in use for as long as this checkpoint lives.
-    pub(super) fn mark_in_use(self, reading: Arc<()>) -> Checkpoint {
-        Checkpoint { _reading: Some(reading), ..self }
+    /// The revision after which the snapshot begins. None if it is whole.
+    pub fn since(&self) -> Option<i64> {
+        self.since
     }
 
-    /// A weak reference that is alive as long as this checkpoint.
-    pub(super) fn life(&self) -> Weak<()> {
-        Arc::downgrade(&self.life)
+    /// Reads `bytes_max` bytes from `offset` on, or as many as there are. Any offset may be read at any time, but
+    /// reading in order is cheapest.
+    pub fn read_at(&mut self, offset: u64, bytes_max: usize) -> Result<Bytes, CheckpointError> {
+        if offset != self.offset() {
+            self.seek(offset)?;
+        }
+        let mut read = BytesMut::new();
+        while read.len() < bytes_max && self.fill()? {
+            let count = self.ready.len().min(bytes_max - read.len());
+            read.extend_from_slice(&self.ready.split_to(count));
+        }
+        Ok(read.freeze())
     }
 
-    /// Returns this checkpoint with the new path of its file.
-    pub(super) fn renamed(self, path: PathBuf) -> Checkpoint {
-        Checkpoint { path, ..self }
+    fn offset(&self) -> u64 {
+        self.encoding.encoded_bytes() - self.ready.len() as u64
     }
 
-    /// The last log entry included in the checkpoint.
-    pub fn position(&self) -> Position {
-        self.position
+    fn seek(&mut self, offset: u64) -> Result<(), CheckpointError> {
+        let points = self.resume_points.lock();
+        let usable = points.iter().filter(|(since, _)| *since == self.since).map(|(_, at)| at);
+        let before = usable.filter(|point| point.encoded_bytes() <= offset);
+        let nearest = before.max_by_key(|point| point.encoded_bytes()).unwrap_or(&self.start);
+        (self.encoding, self.ready) = (nearest.clone(), Bytes::new());
+        drop(points);
+        while self.offset() < offset && self.fill()? {
+            let left = usize::try_from(offset - self.offset()).unwrap_or(usize::MAX);
+            self.ready.advance(left.min(self.ready.len()));
+        }
+        Ok(())
     }
 
-    /// The membership at that position: the position of the entry that set it, and the consensus engine's own encoding.
-    pub fn membership(&self) -> Option<(Position, Bytes)> {
-        self.membership.clone()
-    }
-
-    /// The path of the checkpoint file.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    pub(crate) fn file(&self) -> &dyn DiskFile {
-        &*self.file
+    /// Encodes more if nothing is ready. Returns false at the end.
+    fn fill(&mut self) -> Result<bool, CheckpointError> {
+        if self.ready.is_empty() {
+            let before = self.encoding.encoded_bytes();
+            self.ready = self.encoding.next_part()?.unwrap_or_default();
+            if before / RESUME_BYTES < self.encoding.encoded_bytes() / RESUME_BYTES {
+                let mut points = self.resume_points.lock();
+                points.truncate(RESUME_POINTS_MAX - 1);
+                points.push_front((self.since, self.encoding.clone()));
+            }
+        }
+        Ok(!self.ready.is_empty())
     }
 }

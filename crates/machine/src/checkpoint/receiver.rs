@@ -1,73 +1,214 @@
-//! The receiving side of a snapshot transfer: writes a checkpoint sent by another member.
+//! The receiving side of a snapshot transfer: writes segments while the bytes arrive, and a manifest at the end.
+//!
+//! The member's own state stays as it is. A snapshot that continues it shares its segments, so catching up takes disk
+//! space only for what the member has missed.
 
-use std::path::PathBuf;
+use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_disk::{DiskFile, OpenMode};
+use bytes::{Bytes, BytesMut};
+use kvorum_mvcc::{Restore, Revisions, Sealed};
+use kvorum_types::Position;
 
+use super::encoding::Contents;
 use super::files::{Checkpoints, Shared};
-use super::format::CheckpointError;
-use super::reader::Checkpoint;
+use super::format::{CheckpointError, Header, Kind};
+use super::loaded::Loaded;
+use super::manifest::{CheckpointInfo, Manifest, ManifestName};
+use super::metadata::BackupMetadata;
+use super::parser::{Parser, Part};
+use super::writer::ManifestWriter;
+use crate::state::State;
 
-/// The most bytes written between two syncs, so that no single sync takes long.
-const SYNC_BYTES: u64 = 8 * 1024 * 1024;
+/// The name of a snapshot in errors.
+const SNAPSHOT: &str = "snapshot";
 
-impl Checkpoints {
-    /// Starts to receive a checkpoint from another member.
-    pub fn receive(&self) -> Result<CheckpointReceiver, CheckpointError> {
-        CheckpointReceiver::new(self.shared.clone(), self.shared.next_temporary("received"))
+/// A checkpoint of this member that a snapshot may continue.
+#[derive(Clone, Debug)]
+pub struct SnapshotBase {
+    sealed: Sealed,
+    history: u64,
+}
+
+impl SnapshotBase {
+    /// The revision after which the snapshot must begin.
+    pub fn revision(&self) -> i64 {
+        self.sealed.revisions().revision
     }
 }
 
-/// A checkpoint being received. If dropped before [`CheckpointReceiver::finish`], its file is deleted.
+impl Checkpoints {
+    /// The newest own checkpoint. None if there is none, or if it is known to be damaged.
+    pub fn snapshot_base(&self) -> Option<SnapshotBase> {
+        let kept = self.shared.kept.lock();
+        let newest = kept.own().last()?;
+        let (sealed, path) = (newest.sealed.clone()?, newest.info.path.clone());
+        drop(kept);
+        let history = Manifest::read(&*self.shared.disk, &path).ok()?.state.history;
+        (!sealed.is_damaged()).then_some(SnapshotBase { sealed, history })
+    }
+
+    /// Starts to receive a snapshot from another member: a whole one, or one that continues `base`.
+    pub fn receive(&self, base: Option<SnapshotBase>) -> CheckpointReceiver {
+        self.receiver(Path::new(SNAPSHOT), base)
+    }
+
+    /// Starts to receive the bytes of a checkpoint file.
+    pub(crate) fn receive_file(&self, path: &Path) -> CheckpointReceiver {
+        self.receiver(path, None)
+    }
+
+    fn receiver(&self, path: &Path, base: Option<SnapshotBase>) -> CheckpointReceiver {
+        let restore = match &base {
+            Some(base) => Restore::after(&base.sealed),
+            None => Restore::new(self.segments()),
+        };
+        CheckpointReceiver {
+            shared: self.shared.clone(),
+            parser: Parser::new(path, Kind::Stream),
+            unparsed: BytesMut::new(),
+            base,
+            restore,
+            begun: None,
+        }
+    }
+}
+
+/// A checkpoint being received. If it is dropped before [`CheckpointReceiver::finish`], its segments are unused. After an
+/// error it must be dropped.
 pub struct CheckpointReceiver {
     shared: Arc<Shared>,
-    path: PathBuf,
-    file: Box<dyn DiskFile>,
-    received_bytes: u64,
-    synced_bytes: u64,
+    parser: Parser,
+    /// Fewer bytes than the parser needs next.
+    unparsed: BytesMut,
+    base: Option<SnapshotBase>,
+    restore: Restore,
+    /// None before the header.
+    begun: Option<(Position, Revisions, State)>,
 }
 
 impl CheckpointReceiver {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        path: PathBuf,
-    ) -> Result<CheckpointReceiver, CheckpointError> {
-        let file =
-            shared.disk.open(&path, OpenMode::Replace).map_err(CheckpointError::io(&path))?;
-        Ok(CheckpointReceiver { shared, path, file, received_bytes: 0, synced_bytes: 0 })
-    }
-
     /// The number of bytes received: the offset at which an interrupted transfer resumes.
     pub fn received_bytes(&self) -> u64 {
-        self.received_bytes
+        self.parser.offset() + self.unparsed.len() as u64
     }
 
-    /// Appends the next bytes.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), CheckpointError> {
-        let io = CheckpointError::io(&self.path);
-        self.file.write_all_at(self.received_bytes, &[bytes]).map_err(&io)?;
-        self.file.start_writing(self.received_bytes, bytes.len() as u64);
-        self.received_bytes += bytes.len() as u64;
-        if self.received_bytes - self.synced_bytes >= SYNC_BYTES {
-            self.file.sync_data().map_err(&io)?;
-            self.synced_bytes = self.received_bytes;
+    /// Verifies and stores the next bytes.
+    pub fn write(&mut self, mut bytes: &[u8]) -> Result<(), CheckpointError> {
+        while !bytes.is_empty() {
+            let Some(count) = self.parser.next_bytes() else {
+                return Err(self.parser.corrupt("unexpected bytes after the trailer"));
+            };
+            let taken = bytes.split_off(..bytes.len().min(count - self.unparsed.len()));
+            self.unparsed.extend_from_slice(taken.unwrap_or_default());
+            if self.unparsed.len() < count {
+                break;
+            }
+            match self.parser.feed(std::mem::take(&mut self.unparsed).freeze())? {
+                Some(Part::Header(begun)) => self.begin(&begun.0, begun.1)?,
+                Some(Part::Block(block)) => {
+                    self.restore
+                        .push(block)
+                        .map_err(CheckpointError::restore(self.parser.path()))?;
+                }
+                Some(Part::End(_)) | None => {}
+            }
         }
         Ok(())
     }
 
-    /// Verifies the received file and adds it to the member's checkpoints. Durable on return.
-    pub fn finish(self) -> Result<Checkpoint, CheckpointError> {
-        self.file.sync_data().map_err(CheckpointError::io(&self.path))?;
-        let reading = self.shared.reading();
-        let checkpoint = Checkpoint::verify(&*self.shared.disk, &self.path)?.mark_in_use(reading);
-        let info = self.shared.complete(&self.path, checkpoint.position(), checkpoint.life())?;
-        Ok(checkpoint.renamed(info.path))
+    fn begin(&mut self, header: &Header, state: State) -> Result<(), CheckpointError> {
+        let malformed = || self.parser.corrupt("the metadata is malformed");
+        let metadata = BackupMetadata::decode(&header.state).ok_or_else(malformed)?;
+        let since = metadata.base.filter(|_| header.is_increment).map(|base| base.revision);
+        match &self.base {
+            None if header.is_increment => {
+                return Err(CheckpointError::Increment { path: self.parser.path().to_owned() });
+            }
+            Some(base) if since != Some(base.revision()) || base.history != state.history => {
+                return Err(self.parser.corrupt("the snapshot does not continue this state"));
+            }
+            None | Some(_) => {}
+        }
+        let Header { position, revision, compact_revision, .. } = *header;
+        let deletions_after = metadata.deletions_after.unwrap_or(compact_revision);
+        self.restore.set_time_marks(metadata.time_marks);
+        self.begun =
+            Some((position, Revisions { revision, compact_revision, deletions_after }, state));
+        Ok(())
+    }
+
+    /// Builds the index, and adds the checkpoint to the member's. Durable on return.
+    pub fn finish(mut self) -> Result<Checkpoint, CheckpointError> {
+        let begun = self.begun.take().filter(|_| self.parser.next_bytes().is_none());
+        let (position, revisions, mut state) = begun.ok_or_else(|| self.parser.truncated())?;
+        let leases;
+        (state.auth, leases) = self.parser.take_leases();
+        let (shared, path) = (self.shared, self.parser.path());
+        let finished = self.restore.finish(revisions);
+        let (listing, _files) = finished.map_err(CheckpointError::restore(path))?;
+        let (encoded, auth) = (state.encode(), state.auth.clone());
+        let loaded = Loaded::open((&shared.segments, &listing), state, leases, path)?;
+        let contents = Contents { position, state: encoded, leases: loaded.leases.view(), auth };
+        let life = Arc::default();
+        let writer =
+            ManifestWriter::new(&shared, &contents, loaded.store.sealed.clone().into(), false)?;
+        let info = writer.finish(&Arc::downgrade(&life))?;
+        let installing = Installing { shared, index: position.index, _life: life };
+        Ok(Checkpoint { info, loaded: Box::new(loaded), installing })
     }
 }
 
-impl Drop for CheckpointReceiver {
-    fn drop(&mut self) {
-        self.shared.remove_if_there(&self.path);
+/// A checkpoint that was received, found intact and loaded. It is not deleted while this value lives, since it may still
+/// be installed.
+pub struct Checkpoint {
+    info: CheckpointInfo,
+    loaded: Box<Loaded>,
+    installing: Installing,
+}
+
+/// Keeps a received checkpoint from being deleted.
+pub(crate) struct Installing {
+    shared: Arc<Shared>,
+    index: u64,
+    _life: Arc<()>,
+}
+
+impl Installing {
+    /// Notes that the checkpoint is installed, so that all before it are useless.
+    pub(crate) fn done(self) {
+        self.shared.kept.lock().floor = ManifestName { index: self.index, number: 0 };
+    }
+}
+
+impl fmt::Debug for Checkpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Checkpoint").field("path", &self.info.path).finish_non_exhaustive()
+    }
+}
+
+impl Checkpoint {
+    /// The last log entry included in the checkpoint.
+    pub fn position(&self) -> Position {
+        self.info.position
+    }
+
+    /// The membership at that position: the position of the entry that set it, and the consensus engine's own encoding.
+    pub fn membership(&self) -> Option<(Position, Bytes)> {
+        self.info.membership.clone()
+    }
+
+    /// The path of its manifest.
+    pub fn path(&self) -> &Path {
+        &self.info.path
+    }
+
+    pub(crate) fn into_parts(self) -> (Loaded, Installing) {
+        (*self.loaded, self.installing)
+    }
+
+    pub(crate) fn into_loaded(self) -> Loaded {
+        *self.loaded
     }
 }

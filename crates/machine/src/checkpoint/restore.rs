@@ -5,22 +5,23 @@
 
 use std::iter;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use kvorum_auth::Rules;
 use kvorum_disk::Disk;
 use kvorum_lease::Table;
-use kvorum_lease::chunk::Encoder;
-use kvorum_mvcc::REVISION_MAX;
+use kvorum_mvcc::{Options, REVISION_MAX, Restore, Revisions, TimeMark};
 use kvorum_proto::entry::CommandKind;
 use kvorum_types::{LeaseId, Position};
 
 use super::backup::BackupFile;
-use super::encoding::Encoding;
-use super::files::{CheckpointInfo, Checkpoints};
-use super::format::{CheckpointError, Header};
-use super::writer::FileWriter;
+use super::encoding::Contents;
+use super::files::Checkpoints;
+use super::format::CheckpointError;
+use super::manifest::CheckpointInfo;
+use super::metadata::BackupMetadata;
+use super::writer::{ManifestWriter, Segments};
 use crate::alarm::Alarm;
 use crate::level;
 use crate::member::{MemberSeed, Members};
@@ -79,6 +80,11 @@ pub trait InitialState {
         Vec::new()
     }
 
+    /// The times of the revisions.
+    fn time_marks(&self) -> Vec<TimeMark> {
+        Vec::new()
+    }
+
     /// The history, as blocks of the store in order. Ends after the first error.
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError>;
 }
@@ -94,20 +100,27 @@ pub fn found(
     founding: Founding,
 ) -> Result<CheckpointInfo, CheckpointError> {
     let leases = table_of(&initial.leases());
-    let header = founding_header(initial, founding, &leases)?;
-    let shared = Checkpoints::find(disk, member_dir)?.into_shared();
-    let auth = header.auth_chunk(&initial.auth());
-    let mut encoder = Encoder::new(leases.view());
-    let leases = iter::from_fn(move || encoder.next_chunk());
-    let chunks = auth.into_iter().chain(leases).map(Ok).chain(initial.blocks()?);
-    FileWriter::new(shared, Encoding::new(header, chunks, None)).finish()
+    let (revisions, contents) = initial_contents(initial, founding, &leases)?;
+    let checkpoints = Checkpoints::find(disk, member_dir, Options::default())?;
+    let write = || {
+        let invalid = CheckpointError::restore(initial.path());
+        let mut restore = Restore::new(checkpoints.segments());
+        restore.set_time_marks(initial.time_marks());
+        for block in initial.blocks()? {
+            restore.push(block?).map_err(&invalid)?;
+        }
+        let (listing, files) = restore.finish(revisions).map_err(invalid)?;
+        let segments = Segments { listing, files, sealed: None };
+        ManifestWriter::new(&checkpoints.shared, &contents, segments, false)?.finish(&Weak::new())
+    };
+    write().inspect_err(|_| checkpoints.free_all_unused())
 }
 
-fn founding_header(
+fn initial_contents(
     initial: &dyn InitialState,
     founding: Founding,
     leases: &Table,
-) -> Result<Header, CheckpointError> {
+) -> Result<(Revisions, Contents), CheckpointError> {
     let Founding { membership, members: seeds, bump_revision, mark_compacted } = founding;
     let raised = initial.revision().checked_add_unsigned(bump_revision);
     let revision = raised.filter(|raised| *raised <= REVISION_MAX).ok_or_else(|| {
@@ -131,7 +144,9 @@ fn founding_header(
         state.level = level::of_command(CommandKind::Auth);
         state.first_version = level::first_version(state.level).into();
     }
-    Ok(Header::new(RESTORED_AT, revision, compact_revision, state.encode(), &auth))
+    let revisions = Revisions { revision, compact_revision, deletions_after: compact_revision };
+    let (state, leases) = (state.encode(), leases.view());
+    Ok((revisions, Contents { position: RESTORED_AT, state, leases, auth }))
 }
 
 /// The leases as granted at the start of the log: an index of the old cluster's log could occur again in the new one.
@@ -181,8 +196,12 @@ impl InitialState for BackupFile {
         self.auth.clone()
     }
 
+    fn time_marks(&self) -> Vec<TimeMark> {
+        BackupMetadata::decode(&self.header.state).unwrap_or_default().time_marks
+    }
+
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
         let mut scanner = self.scanner()?;
-        Ok(Box::new(iter::from_fn(move || scanner.next_chunk().transpose())))
+        Ok(Box::new(iter::from_fn(move || scanner.next_block().transpose())))
     }
 }

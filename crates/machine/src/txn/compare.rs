@@ -75,7 +75,7 @@ fn holds_for_nothing(compare: &Compare) -> bool {
 }
 
 /// True when the compare needs the stored record, because the index holds neither values nor leases.
-fn needs_record(compare: &Compare) -> bool {
+pub(super) fn needs_record(compare: &Compare) -> bool {
     compare.target == CompareTarget::Value as i32 || compare.target == CompareTarget::Lease as i32
 }
 

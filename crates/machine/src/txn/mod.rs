@@ -30,5 +30,6 @@ pub(crate) mod put;
 
 pub(crate) use execution::execute;
 pub use execution::read_only;
+pub use plan::records_read;
 
 pub use crate::operations::{has_put, is_read_only, is_serializable, may_put, operations};

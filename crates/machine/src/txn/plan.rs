@@ -4,6 +4,7 @@ use kvorum_mvcc as mvcc;
 use kvorum_mvcc::Read;
 use kvorum_proto::wire::request_op::Request;
 use kvorum_proto::wire::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use kvorum_types::KeyRange;
 
 use crate::txn::compare;
 
@@ -59,4 +60,25 @@ fn enter<'a>(
     let operations = if succeeded { &request.success } else { &request.failure };
     steps.push(Step::Enter { succeeded, operation_count: operations.len() });
     Ok(operations)
+}
+
+/// The keys whose current records the machine may read to apply a transaction, in either branch: for compares of values and
+/// leases, and for puts that keep one of these.
+pub fn records_read(request: &TxnRequest) -> Vec<KeyRange> {
+    let (mut keys, mut nested, mut next) = (Vec::new(), Vec::new(), Some(request));
+    while let Some(txn) = next {
+        let reading = txn.compare.iter().filter(|compare| compare::needs_record(compare));
+        keys.extend(reading.map(|it| KeyRange::from_wire(it.key.clone(), it.range_end.clone())));
+        for operation in txn.success.iter().chain(&txn.failure) {
+            match &operation.request {
+                Some(Request::RequestTxn(inner)) => nested.push(inner),
+                Some(Request::RequestPut(put)) if put.ignore_value || put.ignore_lease => {
+                    keys.push(KeyRange::point(put.key.clone()));
+                }
+                _ => {}
+            }
+        }
+        next = nested.pop();
+    }
+    keys
 }

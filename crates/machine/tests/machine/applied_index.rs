@@ -1,13 +1,11 @@
 //! Regression tests for etcd's data inconsistency of 2022 (postmortem 13967) and related bugs. There the stored applied
 //! index could differ from the actual state, so that entries were skipped or applied twice.
 //!
-//! Here the index is part of the state, whether that comes from the store, a checkpoint or a snapshot. Each test covers
+//! Here the index is part of the state, whether that comes from a checkpoint or a snapshot. Each test covers
 //! one of the ways in which etcd's bug occurred; the module `crash` tests crashes at every single operation.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use kvorum_machine::{BackendKind, KeptStores, Origin, Payload};
+use kvorum_machine::{Origin, Payload};
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
 use kvorum_proto::wire::{CompactionRequest, RequestOp, TxnRequest, request_op::Request};
@@ -45,10 +43,9 @@ fn state(fixture: &Fixture) -> (Option<u64>, i64, i64, u32) {
     (applied, view.revision(), view.compact_revision(), hash)
 }
 
-/// Kills the process and restarts it with its store, disk and log unchanged.
+/// Kills the process and restarts it with its disk and log unchanged.
 fn killed_and_restarted(fixture: Fixture) -> Fixture {
-    let Fixture { disk, stores, backend, log, purged, .. } = fixture;
-    Fixture::with(disk, stores, backend, log, purged).expect("what is left opens")
+    fixture.reopen().expect("what is left opens")
 }
 
 /// Commands that fail when they are applied, each for a different reason.
@@ -76,28 +73,22 @@ fn failing() -> Vec<(CommandKind, Bytes)> {
 /// restart.
 #[test]
 fn etcd_13937_an_entry_that_fails_moves_the_index_like_any_other() {
-    for from_checkpoint in [false, true] {
-        let mut fixture = Fixture::new();
-        fixture.put("a", "1").unwrap();
-        for (kind, request) in failing() {
-            assert!(fixture.command(kind, request).is_err(), "{kind:?}");
-            assert_eq!(next_index(&fixture.machine), fixture.log.len(), "{kind:?}");
-        }
-        fixture.maintain();
-        let info = fixture.checkpoint().unwrap();
-        assert_eq!(Some(info.position.index), last_index(&fixture.log));
-        fixture.purged = Some(info.position.index);
-        if from_checkpoint {
-            fixture.stores.numbers().into_iter().for_each(|number| fixture.stores.remove(number));
-        }
-        let wanted = state(&fixture);
-        let mut fixture = killed_and_restarted(fixture);
-        let origin =
-            if from_checkpoint { Origin::Checkpoint(info.position) } else { Origin::Store };
-        assert_eq!((fixture.origin, state(&fixture)), (origin, wanted));
-        fixture.put("a", "2").unwrap();
-        assert_eq!(fixture.view().revision(), 3);
+    let mut fixture = Fixture::new();
+    fixture.put("a", "1").unwrap();
+    for (kind, request) in failing() {
+        assert!(fixture.command(kind, request).is_err(), "{kind:?}");
+        assert_eq!(next_index(&fixture.machine), fixture.log.len(), "{kind:?}");
     }
+    fixture.maintain();
+    let info = fixture.checkpoint().unwrap();
+    assert_eq!(Some(info.position.index), last_index(&fixture.log));
+    fixture.purged = Some(info.position.index);
+    let wanted = state(&fixture);
+    let mut fixture = killed_and_restarted(fixture);
+    let origin = Origin::Checkpoint(info.position);
+    assert_eq!((fixture.origin, state(&fixture)), (origin, wanted));
+    fixture.put("a", "2").unwrap();
+    assert_eq!(fixture.view().revision(), 3);
 }
 
 /// In etcd the index of an installed snapshot was overwritten by the old index, which was saved once more. Entries that
@@ -112,9 +103,8 @@ fn etcd_13922_and_13933_the_index_of_a_snapshot_stays_whatever_the_old_store_sti
         for steps_after in 0..6 {
             let place = format!("{steps_before} steps before, {steps_after} after");
             let mut follower = applied(&log[..25]);
-            let durable = last_index(&follower.log);
             for _ in 0..steps_before {
-                follower.maintainer.step(durable, Duration::ZERO).unwrap();
+                follower.step();
             }
             let snapshot =
                 transfer(&leader.checkpoints, &info, &follower.checkpoints, 300).unwrap();
@@ -123,7 +113,7 @@ fn etcd_13922_and_13933_the_index_of_a_snapshot_stays_whatever_the_old_store_sti
             follower.log = log.clone();
             follower.purged = Some(info.position.index);
             for _ in 0..steps_after {
-                follower.maintainer.step(last_index(&log), Duration::ZERO).unwrap();
+                follower.step();
             }
             let follower = killed_and_restarted(follower);
             assert_eq!(state(&follower), wanted, "{place}");
@@ -140,17 +130,15 @@ fn etcd_13514_what_follows_a_restored_checkpoint_is_applied_once() {
     let wanted = state(&applied(&log));
     for died_at in 20..=40 {
         // Only the checkpoint is left.
-        let stores = KeptStores::default();
-        let backend = BackendKind::Kept(stores.clone());
         let log_then = log[..died_at].to_vec();
-        let restored = Fixture::with(leader.disk.fork(), stores, backend, log_then, Some(10));
+        let restored = Fixture::with(leader.disk.fork(), log_then, Some(10));
         let mut restored = restored.unwrap();
         assert_eq!(next_index(&restored.machine), 20);
         restored.replay();
-        restored.maintain();
+        let position = restored.checkpoint().unwrap().position;
         restored.log = log.clone();
         let mut restarted = killed_and_restarted(restored);
-        assert_eq!(restarted.origin, Origin::Store, "died at {died_at}");
+        assert_eq!(restarted.origin, Origin::Checkpoint(position), "died at {died_at}");
         assert_eq!(next_index(&restarted.machine), died_at);
         restarted.replay();
         assert_eq!(state(&restarted), wanted, "died at {died_at}");
@@ -194,10 +182,13 @@ fn etcd_14685_a_member_killed_while_its_store_is_rewritten_has_the_same_state() 
     let mut has_rested = false;
     for steps in 0.. {
         let mut fixture = applied(&log);
+        fixture.checkpoint().unwrap();
         for _ in 0..steps {
-            has_rested = fixture.maintainer.step(last_index(&log), Duration::ZERO).unwrap().idle;
+            has_rested = fixture.step();
         }
+        fixture.checkpoints.free_all_unused();
         let mut fixture = killed_and_restarted(fixture);
+        assert!(fixture.refused.is_empty(), "{:?}", fixture.refused);
         fixture.replay();
         assert_eq!(state(&fixture), wanted, "killed after {steps} steps");
         if has_rested {
@@ -217,11 +208,10 @@ fn etcd_20650_a_snapshot_taken_in_while_the_store_is_rewritten_is_the_state() {
     let mut has_rested = false;
     for steps in 0.. {
         let mut follower = applied(&log[..60]);
-        let durable = last_index(&follower.log);
         let held = follower.view();
         let before = held.hash(0).unwrap();
         for _ in 0..steps {
-            has_rested = follower.maintainer.step(durable, Duration::ZERO).unwrap().idle;
+            has_rested = follower.step();
         }
         let snapshot = transfer(&leader.checkpoints, &info, &follower.checkpoints, 300).unwrap();
         follower.machine.install(snapshot).unwrap();

@@ -7,21 +7,21 @@ use bytes::Bytes;
 use kvorum_disk::FaultyDisk;
 use kvorum_etcd_data::EtcdData;
 use kvorum_machine::{
-    Backup, BackupCheck, BackupError, BackupFile, CheckpointError, Founding, KeptStores,
-    MemberSeed, Origin, Payload, Progress, RESTORED_AT,
+    Backup, BackupCheck, BackupError, BackupFile, CheckpointError, Founding, MemberSeed, Origin,
+    Payload, Progress, RESTORED_AT,
 };
 use kvorum_mvcc::{RangeOptions, Read, ReadError};
 use kvorum_random::Random;
 use kvorum_types::{ClusterId, KeyRange, LeaseId, MemberId};
 
 use crate::checkpoint::{contents, populated};
-use crate::fixture::{Fixture, files, member_dir};
+use crate::fixture::{Fixture, files, member_dir, state_files, unnamed_files};
 
 const READ_BYTES: usize = 1000;
 
 fn back_up(fixture: &Fixture) -> Backup {
     let pin = fixture.machine.pin().unwrap();
-    fixture.checkpoints.backup(pin, ClusterId::default(), None).unwrap()
+    fixture.checkpoints.backup(pin, ClusterId::default(), None)
 }
 
 fn back_up_for_etcd(fixture: &Fixture) -> Backup {
@@ -77,9 +77,7 @@ fn restored(bytes: &[u8], founding: Founding) -> Fixture {
     file.found(Arc::new(disk.clone()), &member_dir(), founding).unwrap();
     // Everything that is not durable yet is lost.
     disk.power_loss_taking_all();
-    let stores = KeptStores::default();
-    let backend = kvorum_machine::BackendKind::Kept(stores.clone());
-    Fixture::with(disk, stores, backend, Vec::new(), Some(0)).unwrap()
+    Fixture::with(disk, Vec::new(), Some(0)).unwrap()
 }
 
 #[test]
@@ -113,8 +111,8 @@ fn a_backup_leaves_nothing_behind_whether_it_is_done_or_not() {
     fixture.checkpoint().unwrap();
     let before = files(&fixture.disk, &member_dir());
     let mut backup = back_up(&fixture);
-    backup.leave_store().unwrap();
-    assert_eq!(files(&fixture.disk, &member_dir()), before, "its file has no name");
+    backup.read_at(0, READ_BYTES).unwrap();
+    assert_eq!(files(&fixture.disk, &member_dir()), before, "it needs no file");
     drop(backup);
     let backup = back_up_for_etcd(&fixture);
     assert_eq!(files(&fixture.disk, &member_dir()), before, "a whole backup has no name");
@@ -139,50 +137,61 @@ fn large() -> Fixture {
 }
 
 #[test]
-fn the_space_of_a_backup_is_freed_piece_by_piece_after_it_was_sent() {
+fn the_space_of_a_backup_for_etcd_is_freed_piece_by_piece_after_it_was_sent() {
     let fixture = large();
-    let mut slow = back_up(&fixture);
-    while slow.leave_store().unwrap() {}
-    for mut backup in [slow, back_up_for_etcd(&fixture)] {
-        assert!(!fixture.checkpoints.free_piece(), "the backup is still being sent");
-        bytes_of(&mut backup);
-        drop(backup);
-        assert!(fixture.checkpoints.free_piece());
-        while fixture.checkpoints.free_piece() {}
-    }
+    let mut backup = back_up_for_etcd(&fixture);
+    assert!(backup.takes_space());
+    assert!(!fixture.checkpoints.free_piece(), "the backup is still being sent");
+    bytes_of(&mut backup);
+    drop(backup);
+    assert!(fixture.checkpoints.free_piece());
+    while fixture.checkpoints.free_piece() {}
 }
 
 #[test]
-fn a_backup_is_the_same_however_much_of_it_takes_the_way_over_a_file() {
+fn a_backup_keeps_its_segments_until_it_is_dropped() {
+    let mut fixture = large();
+    fixture.checkpoint().unwrap();
+    let (segments, wanted) = (state_files(&fixture.disk, "segment-"), saved_by(&fixture));
+    let mut backup = back_up(&fixture);
+    assert!(!backup.takes_space(), "the store needs the same segments");
+    fixture.delete("key", "kez").unwrap();
+    fixture.put("last", "1").unwrap();
+    fixture.compact(fixture.view().revision()).unwrap();
+    let reclaim = |fixture: &mut Fixture| {
+        for _ in 0..3 {
+            fixture.maintain();
+            fixture.checkpoint().unwrap();
+        }
+    };
+    reclaim(&mut fixture);
+    assert!(backup.takes_space());
+    assert!(bytes_of(&mut backup) == wanted);
+    drop(backup);
+    reclaim(&mut fixture);
+    assert!(state_files(&fixture.disk, "segment-").iter().all(|path| !segments.contains(path)));
+    assert_eq!(unnamed_files(&fixture.disk), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn a_backup_is_the_same_in_any_chunks_and_needs_no_free_space() {
     let mut compacted = populated(300);
     compacted.grant(7, 60).unwrap();
-    for fixture in [&compacted, &large()] {
-        let (wanted, mut failures) = (saved_by(fixture), 0);
-        for seed in 0..20 {
-            let (mut random, mut backup) = (Random::new(seed), back_up(fixture));
-            assert_eq!(backup.store_bytes(), wanted.len() as u64);
+    for mut fixture in [compacted, large()] {
+        fixture.maintain();
+        let wanted = saved_by(&fixture);
+        fixture.disk.set_capacity(Some(0));
+        for seed in 0..5 {
+            let (mut random, mut backup) = (Random::new(seed), back_up(&fixture));
+            assert_eq!(backup.bytes(), wanted.len() as u64);
             let mut bytes = Vec::new();
             while bytes.len() < wanted.len() {
-                match random.number() % 8 {
-                    0 | 1 => drop(backup.leave_store().unwrap()),
-                    2 => {
-                        fixture.disk.set_capacity(Some(0));
-                        failures += usize::from(backup.leave_store().is_err());
-                        fixture.disk.set_capacity(None);
-                    }
-                    _ => {}
-                }
-                let bytes_max = 1 + (random.number() % 1_000_000) as usize;
+                let bytes_max = 1 + random.number() as usize % (wanted.len() / 10);
                 bytes.extend(backup.read_at(bytes.len() as u64, bytes_max).unwrap());
             }
             assert!(bytes == wanted, "seed {seed}");
-            assert!(!backup.leave_store().unwrap());
-            assert_eq!(
-                (backup.store_bytes(), backup.read_at(bytes.len() as u64, 1).unwrap().len()),
-                (0, 0)
-            );
+            assert!(backup.read_at(bytes.len() as u64, 1).unwrap().is_empty());
         }
-        assert!(failures > 0, "the disk was full at times");
     }
 }
 
@@ -324,10 +333,10 @@ fn the_hash_of_a_backup_depends_on_its_content() {
 }
 
 #[test]
-fn a_checkpoint_out_of_a_data_directory_is_taken_only_without_a_digest() {
+fn a_checkpoint_file_is_taken_only_without_a_digest() {
     let mut fixture = populated(40);
-    let info = fixture.checkpoint().unwrap();
-    let bytes = fixture.disk.contents(&info.path).unwrap();
+    fixture.checkpoint().unwrap();
+    let bytes = fixture.snapshot();
     assert!(matches!(verify(&bytes, BackupCheck::Digest), Err(BackupError::NoDigest)));
     let bare = verify(&bytes, BackupCheck::NoDigest).unwrap().summary();
     let sealed = verify(&saved_by(&fixture), BackupCheck::NoDigest).unwrap().summary();
@@ -349,7 +358,7 @@ fn fuzz_a_revision_is_not_raised_beyond_what_a_store_may_have() {
         let founding = Founding { bump_revision, ..founding() };
         let refused = file.found(Arc::new(disk.clone()), &member_dir(), founding).unwrap_err();
         assert!(matches!(refused, CheckpointError::RevisionTooHigh { .. }), "{refused}");
-        assert!(files(&disk, &member_dir()).iter().all(|(name, _)| !name.ends_with("ckpt")));
+        assert_eq!(files(&disk, &member_dir()), []);
     }
     let founding = Founding { bump_revision: 1 << 61, ..founding() };
     let mut restored = restored(&saved_by(&fixture), founding);

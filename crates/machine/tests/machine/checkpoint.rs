@@ -1,19 +1,22 @@
 //! Tests of checkpoints: a checkpoint restores the same state, and a damaged one is refused.
 
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use kvorum_disk::{Disk, FaultyDisk, OpKind};
 use kvorum_machine::{
-    BackendKind, CheckpointError, CheckpointInfo, Checkpoints, FatalError, KeptStores, LogExtent,
-    MemberSeed, OpenError, Opened, Origin, Payload, Progress, StoreSetupError,
+    CheckpointError, CheckpointInfo, CheckpointStep, Checkpoints, LogEvidence, MemberSeed,
+    OpenError, Origin, Payload,
 };
 use kvorum_mvcc::{RangeOptions, Read, View};
-use kvorum_types::{KeyRange, LeaseId, MemberId};
+use kvorum_types::{KeyRange, MemberId};
 
-use crate::fixture::{Fixture, files, member_dir, options, transfer, write_checkpoint};
+use crate::fixture::{
+    Fixture, files, finish_checkpoint, header_end, manifest_indexes, member_dir, named_segments,
+    state_dir, state_files, transfer, unnamed_files, used_bytes,
+};
+use crate::scene::state;
 
 /// A history with several keys in several generations, a compaction and members.
 pub fn populated(keys: usize) -> Fixture {
@@ -49,10 +52,49 @@ pub fn contents(view: &View) -> Vec<String> {
     out
 }
 
-fn pinned_path(version: &str) -> std::path::PathBuf {
-    let name = format!("tests/checkpoint_v{version}.ckpt");
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
+pub fn pinned_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(name)
 }
+
+/// The state of the pinned files that have leases.
+pub fn pinned_state() -> Fixture {
+    let mut fixture = populated(12);
+    fixture.grant(7, 60).unwrap();
+    fixture.grant(-3, 3600).unwrap();
+    fixture.put_leased("key1", "leased", 7).unwrap();
+    fixture
+}
+
+/// A member with two checkpoints that share no segment: the newer one follows a rewrite.
+fn rewritten() -> (Fixture, [CheckpointInfo; 2]) {
+    let mut fixture = populated(40);
+    let older = fixture.checkpoint().unwrap();
+    fixture.put("later", "1").unwrap();
+    fixture.compact(fixture.view().revision()).unwrap();
+    fixture.maintain();
+    let newer = fixture.checkpoint().unwrap();
+    let [old, new] = [&older, &newer].map(|info| named_segments(&fixture.disk, &info.path));
+    assert!(!old.is_empty() && old.iter().all(|segment| !new.contains(segment)), "{old:?} {new:?}");
+    fixture.purged = Some(older.position.index);
+    (fixture, [older, newer])
+}
+
+/// A way to make a manifest unusable, or its first segment.
+type Damage = fn(&FaultyDisk, &CheckpointInfo);
+
+const DAMAGES: [(&str, Damage); 5] = [
+    ("header", |disk, info| disk.flip(&info.path, 20, 1).unwrap()),
+    ("trailer", |disk, info| disk.flip(&info.path, info.bytes - 1, 1).unwrap()),
+    ("missing segment", |disk, info| disk.remove(&named_segments(disk, &info.path)[0].0).unwrap()),
+    ("empty segment", |disk, info| {
+        disk.set_contents(&named_segments(disk, &info.path)[0].0, b"").unwrap()
+    }),
+    ("record and key table", |disk, info| {
+        let (path, table_offset) = &named_segments(disk, &info.path)[0];
+        disk.flip(path, table_offset - 1, 1).unwrap();
+        disk.flip(path, *table_offset, 1).unwrap();
+    }),
+];
 
 #[test]
 fn a_checkpoint_restores_the_state_it_was_written_from() {
@@ -64,7 +106,6 @@ fn a_checkpoint_restores_the_state_it_was_written_from() {
         let wanted = contents(&fixture.view());
         let members = fixture.machine.reader().members();
 
-        fixture.stores.numbers().into_iter().for_each(|number| fixture.stores.remove(number));
         let restored = fixture.restart().unwrap();
         assert_eq!(restored.origin, Origin::Checkpoint(info.position));
         assert_eq!(contents(&restored.view()), wanted);
@@ -74,18 +115,20 @@ fn a_checkpoint_restores_the_state_it_was_written_from() {
 }
 
 #[test]
-fn a_checkpoint_holds_the_state_it_was_pinned_at() {
+fn a_checkpoint_holds_the_state_that_was_published_when_it_began() {
     let mut fixture = populated(200);
-    let wanted = contents(&fixture.view());
-    let pin = fixture.machine.pin().unwrap();
-    let position = pin.position();
-    let mut writer = fixture.checkpoints.writer(pin);
+    let (wanted, position) = (contents(&fixture.view()), fixture.machine.applied());
+    let request = prost::Message::encode_to_vec(&crate::fixture::put("key1", "not published"));
+    let kind = kvorum_proto::entry::CommandKind::Put;
+    fixture.apply_unpublished(crate::fixture::commands([(kind, request.into())]));
+    let mut writer = fixture.begin_checkpoint();
     let info = loop {
-        match writer.step().unwrap() {
-            Progress::Done(info) => break info,
-            Progress::More { .. } => {
+        match writer.step(|_| true).unwrap() {
+            CheckpointStep::Done(info) => break info,
+            CheckpointStep::Abandoned => panic!("nothing has replaced the state"),
+            CheckpointStep::Sealing | CheckpointStep::More => {
                 fixture.put("key1", "written meanwhile").unwrap();
-                fixture.maintain();
+                fixture.step();
             }
         }
     };
@@ -93,12 +136,25 @@ fn a_checkpoint_holds_the_state_it_was_pinned_at() {
     let revision = fixture.view().revision();
     fixture.compact(revision).unwrap();
     fixture.maintain();
-    assert_eq!(info.position, position);
+    assert_eq!(Some(info.position), position);
 
     let mut other = Fixture::new();
     let checkpoint = transfer(&fixture.checkpoints, &info, &other.checkpoints, 100).unwrap();
     other.machine.install(checkpoint).unwrap();
     assert_eq!(contents(&other.view()), wanted);
+    assert_eq!(contents(&fixture.reopen().unwrap().view()), wanted);
+}
+
+#[test]
+fn a_checkpoint_writes_only_what_is_new() {
+    let mut fixture = populated(1000);
+    fixture.checkpoint().unwrap();
+    assert!(used_bytes(&fixture.disk) > 30_000);
+    fixture.put("one", "more").unwrap();
+    let before = fixture.disk.counts().written_bytes;
+    fixture.checkpoint().unwrap();
+    let written_bytes = fixture.disk.counts().written_bytes - before;
+    assert!(written_bytes < 1000, "{written_bytes} bytes");
 }
 
 /// Earlier, a compaction freed the blocks of a checkpoint in progress once they exceeded the limit for blocks held by
@@ -108,14 +164,14 @@ fn a_checkpoint_comes_to_its_end_however_much_is_compacted_meanwhile() {
     let mut fixture = populated(200);
     fixture.maintain();
     let wanted = contents(&fixture.view());
-    let pin = fixture.machine.pin().unwrap();
+    let writer = fixture.begin_checkpoint();
     for number in 0..300 {
         fixture.put(&format!("key{}", number % 7), &"x".repeat(40)).unwrap();
     }
     let revision = fixture.view().revision();
     fixture.compact(revision).unwrap();
     fixture.maintain();
-    let info = write_checkpoint(&fixture.checkpoints, pin).unwrap();
+    let info = finish_checkpoint(writer, &mut fixture.maintainer).unwrap();
 
     let mut other = Fixture::new();
     let checkpoint = transfer(&fixture.checkpoints, &info, &other.checkpoints, 100).unwrap();
@@ -123,211 +179,231 @@ fn a_checkpoint_comes_to_its_end_however_much_is_compacted_meanwhile() {
     assert_eq!(contents(&other.view()), wanted);
 }
 
+/// Calls `check` with every copy of `good` that has one byte changed, or another length.
+pub fn for_each_damage(good: &[u8], check: impl Fn(&[u8], &str)) {
+    for offset in 0..good.len() {
+        for mask in [0x01, 0x80] {
+            let mut bad = good.to_vec();
+            bad[offset] ^= mask;
+            check(&bad, &format!("byte {offset} ^ {mask:#x}"));
+        }
+        check(&good[..offset], &format!("cut to {offset}"));
+    }
+    check(&[good, b"\0"].concat(), "one byte more");
+    check(&[good, good].concat(), "twice");
+}
+
 #[test]
-fn a_checkpoint_with_any_byte_flipped_or_missing_is_refused() {
+fn a_manifest_with_any_byte_flipped_or_missing_is_refused() {
+    let mut fixture = pinned_state();
+    let info = fixture.checkpoint().unwrap();
+    for_each_damage(&fixture.disk.contents(&info.path).unwrap(), |bytes, what| {
+        fixture.disk.set_contents(&info.path, bytes).unwrap();
+        let before = files(&fixture.disk, &member_dir());
+        match Fixture::with(fixture.disk.clone(), Vec::new(), Some(3)).map(drop) {
+            Err(OpenError::NeedsSnapshot { purged: 3, refused }) => {
+                assert_eq!(refused.len(), 1, "{what}")
+            }
+            other => panic!("{what}: {other:?}"),
+        }
+        assert_eq!(files(&fixture.disk, &member_dir()), before, "{what}");
+    });
+}
+
+#[test]
+fn a_complete_log_stands_in_for_the_only_checkpoint() {
     let mut fixture = populated(9);
     let info = fixture.checkpoint().unwrap();
-    let good = fixture.disk.contents(&info.path).unwrap();
-    assert!(fixture.checkpoints.verify(&info).is_ok());
-    let refused = |bytes: &[u8], what: &str| {
-        fixture.disk.set_contents(&info.path, bytes).unwrap();
-        let found = Checkpoints::find(Arc::new(fixture.disk.clone()), &member_dir()).unwrap();
-        // The damage is found either in the header or when the whole file is read.
-        if let Some(info) = found.latest() {
-            let error = found.verify(&info).expect_err(what);
-            assert!(!matches!(error, CheckpointError::Io { .. }), "{what}: {error}");
-            assert!(found.latest().is_none(), "{what}");
-        }
-        let set_aside = info.path.with_extension("ckpt.refused");
-        assert_eq!(fixture.disk.contents(&set_aside).unwrap(), bytes, "{what}");
-    };
-    for place in 0..good.len() {
-        for mask in [0x01, 0x80] {
-            let mut bad = good.clone();
-            bad[place] ^= mask;
-            refused(&bad, &format!("byte {place} ^ {mask:#x}"));
-        }
-    }
-    for length in 0..good.len() {
-        refused(&good[..length], &format!("cut to {length}"));
-    }
-    refused(&[&good[..], b"\0"].concat(), "one byte more");
-    refused(&[&good[..], &good[..]].concat(), "twice");
-}
-
-#[test]
-fn a_damaged_checkpoint_is_not_used_to_rebuild_from() {
-    let fixture = {
-        let mut fixture = populated(9);
-        fixture.checkpoint().unwrap();
-        fixture
-    };
-    let info = fixture.checkpoints.latest().unwrap();
-    let good = fixture.disk.contents(&info.path).unwrap();
-    let wanted = contents(&fixture.view());
-    for place in (0..good.len()).step_by(7) {
+    for (what, damage) in DAMAGES {
         let disk = fixture.disk.fork();
-        disk.flip(&info.path, place as u64, 0x04).unwrap();
-        let stores = KeptStores::default();
-        let kept = BackendKind::Kept(stores.clone());
-        let log = fixture.log.clone();
-        let mut rebuilt = Fixture::with(disk.clone(), stores, kept, log, None).unwrap();
-        assert_eq!(rebuilt.origin, Origin::Nothing, "byte {place}");
+        damage(&disk, &info);
+        let mut rebuilt = Fixture::with(disk, fixture.log.clone(), None).unwrap();
+        assert_eq!((rebuilt.origin, rebuilt.refused.len()), (Origin::Nothing, 1), "{what}");
+        assert_eq!(files(&rebuilt.disk, &member_dir()), [], "{what}");
         rebuilt.replay();
-        assert_eq!(contents(&rebuilt.view()), wanted);
-
-        // Without the beginning of the log, the state cannot be rebuilt.
-        let opened = kvorum_machine::open(
-            Arc::new(disk),
-            &member_dir(),
-            BackendKind::Memory,
-            options(),
-            LogExtent { purged: Some(3), durable: Some(20) },
-        );
-        assert!(matches!(opened, Err(OpenError::NeedsSnapshot { purged: 3, .. })));
+        assert_eq!(state(&rebuilt.machine), state(&fixture.machine), "{what}");
     }
 }
 
 #[test]
-fn a_checkpoint_of_a_newer_version_is_neither_used_nor_set_aside() {
+fn a_start_falls_back_to_the_older_manifest() {
+    let (fixture, [older, newer]) = rewritten();
+    for (what, damage) in DAMAGES {
+        let disk = fixture.disk.fork();
+        damage(&disk, &newer);
+        let mut opened = Fixture::with(disk, fixture.log.clone(), fixture.purged).unwrap();
+        assert_eq!(
+            (opened.origin, opened.refused.len()),
+            (Origin::Checkpoint(older.position), 1),
+            "{what}"
+        );
+        assert_eq!(manifest_indexes(&opened.disk), [older.position.index], "{what}");
+        assert!(unnamed_files(&opened.disk).is_empty(), "{what}");
+        opened.replay();
+        opened.checkpoint().unwrap();
+        let again = opened.reopen().unwrap();
+        assert_eq!(state(&again.machine), state(&fixture.machine), "{what}");
+    }
+}
+
+#[test]
+fn damage_to_the_older_manifest_does_not_disturb_a_start() {
+    let (fixture, [older, newer]) = rewritten();
+    for (what, damage) in DAMAGES {
+        let disk = fixture.disk.fork();
+        damage(&disk, &older);
+        let opened = Fixture::with(disk, Vec::new(), fixture.purged).unwrap();
+        assert_eq!(opened.origin, Origin::Checkpoint(newer.position), "{what}");
+        assert_eq!(state(&opened.machine), state(&fixture.machine), "{what}");
+    }
+}
+
+#[test]
+fn nothing_is_deleted_when_no_state_opens() {
+    let (mut fixture, [older, newer]) = rewritten();
+    fixture.put("in a segment", "that no manifest names").unwrap();
+    fixture.maintain();
+    assert!(!unnamed_files(&fixture.disk).is_empty());
+    for (what, damage) in DAMAGES {
+        // The older manifest is either damaged too, or the log does not reach it.
+        for is_purged in [false, true] {
+            let disk = fixture.disk.fork();
+            damage(&disk, &newer);
+            if !is_purged {
+                damage(&disk, &older);
+            }
+            let before = files(&disk, &member_dir());
+            let purged = Some(older.position.index + u64::from(is_purged));
+            let opened = Fixture::with(disk.clone(), Vec::new(), purged).map(drop);
+            assert!(matches!(opened, Err(OpenError::NeedsSnapshot { .. })), "{what}: {opened:?}");
+            assert_eq!(files(&disk, &member_dir()), before, "{what}");
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_only_the_older_manifest_names_stays_until_that_manifest_is_gone() {
+    for restarts in [false, true] {
+        let (mut fixture, [older, _]) = rewritten();
+        let segments = named_segments(&fixture.disk, &older.path);
+        if restarts {
+            fixture = fixture.restart().unwrap();
+        }
+        fixture.maintain();
+        // No age of a replaced segment counts while a manifest names it.
+        fixture.checkpoints.remove_unused_segments(fixture.options.view_age_max * 10);
+        let disk = fixture.disk.clone();
+        let existing = || segments.iter().filter(|(path, _)| disk.exists(path).unwrap()).count();
+        assert_eq!(existing(), segments.len());
+        assert!(fixture.checkpoints.has_obsolete());
+
+        // A manifest that cannot be deleted keeps them too, until the next start.
+        fixture.put("a", "1").unwrap();
+        disk.fail_nth(Some(OpKind::Remove), 1, io::ErrorKind::Other);
+        fixture.checkpoint().unwrap();
+        assert_eq!((disk.exists(&older.path).unwrap(), existing()), (true, segments.len()));
+        assert!(!fixture.checkpoints.has_obsolete());
+        fixture.reopen().unwrap();
+        assert_eq!((disk.exists(&older.path).unwrap(), existing()), (false, 0));
+    }
+}
+
+#[test]
+fn a_manifest_that_cannot_be_read_is_not_taken_for_damaged() {
+    let (fixture, [older, newer]) = rewritten();
+    let fallback = || fixture.checkpoints.fallback().map(|info| info.position);
+    for kind in [OpKind::Open, OpKind::Read] {
+        fixture.disk.fail_nth(Some(kind), 1, io::ErrorKind::Other);
+        let errors = fixture.checkpoints.examine();
+        assert!(
+            matches!(&errors[..], [CheckpointError::Io { path, .. }] if *path == newer.path),
+            "{errors:?}"
+        );
+        fixture.disk.fail_nth(Some(kind), 1, io::ErrorKind::Other);
+        assert!(matches!(fixture.checkpoints.read(&newer, None), Err(CheckpointError::Io { .. })));
+        assert_eq!(fallback(), Some(older.position));
+
+        let disk = fixture.disk.fork();
+        disk.fail_nth(Some(kind), 1, io::ErrorKind::Other);
+        let opened = Fixture::with(disk.clone(), Vec::new(), None).map(drop);
+        assert!(
+            matches!(opened, Err(OpenError::Checkpoint(CheckpointError::Io { .. }))),
+            "{opened:?}"
+        );
+        assert_eq!(files(&disk, &member_dir()), files(&fixture.disk, &member_dir()));
+    }
+    assert!(fixture.checkpoints.examine().is_empty());
+}
+
+#[test]
+fn dropping_the_fallback_frees_the_segments_that_only_it_names() {
+    for restarts in [false, true] {
+        let (mut fixture, [_, newer]) = rewritten();
+        if restarts {
+            fixture = fixture.restart().unwrap();
+        }
+        let before = used_bytes(&fixture.disk);
+        fixture.checkpoints.drop_fallback();
+        fixture.checkpoints.free_all_unused();
+        assert!(used_bytes(&fixture.disk) < before / 2);
+        assert_eq!(manifest_indexes(&fixture.disk), [newer.position.index]);
+        assert!(unnamed_files(&fixture.disk).is_empty());
+        assert!(fixture.checkpoints.fallback().is_none(), "the log must not be purged further");
+
+        // The last manifest is never dropped, and becomes the next fallback.
+        fixture.checkpoints.drop_fallback();
+        fixture.put("a", "1").unwrap();
+        fixture.checkpoint().unwrap();
+        assert_eq!(fixture.checkpoints.fallback().unwrap().position, newer.position);
+    }
+}
+
+/// A member that starts on a full disk asks for this before its maintainer has run.
+#[test]
+fn the_fallback_stays_if_dropping_it_frees_no_segment() {
+    let mut fixture = populated(40);
+    let older = fixture.checkpoint().unwrap();
+    fixture.put("a", "1").unwrap();
+    fixture.checkpoint().unwrap();
+    let stays = |fixture: &Fixture| {
+        fixture.checkpoints.drop_fallback();
+        fixture.checkpoints.fallback().is_some_and(|fallback| fallback.path == older.path)
+    };
+    assert!(stays(&fixture));
+    let mut fixture = fixture.reopen().unwrap();
+    assert!(stays(&fixture), "after a start");
+    fixture.compact(fixture.view().revision()).unwrap();
+    fixture.maintain();
+    assert!(fixture.checkpoints.has_obsolete());
+    assert!(stays(&fixture), "both manifests name the replaced segment");
+}
+
+#[test]
+fn the_fallback_stays_if_the_newest_manifest_is_damaged() {
+    let (fixture, [older, newer]) = rewritten();
+    fixture.disk.flip(&newer.path, newer.bytes / 2, 1).unwrap();
+    assert_eq!(fixture.checkpoints.examine().len(), 1);
+    fixture.checkpoints.drop_fallback();
+    fixture.checkpoints.free_all_unused();
+    assert_eq!(fixture.restart().unwrap().origin, Origin::Checkpoint(older.position));
+}
+
+#[test]
+fn a_checkpoint_of_a_newer_version_is_neither_used_nor_deleted() {
     let mut fixture = populated(9);
     let info = fixture.checkpoint().unwrap();
     let mut bytes = fixture.disk.contents(&info.path).unwrap();
     // The version follows the magic. The header ends with its checksum, after the small state.
     bytes[8] = 99;
-    let state_bytes = u32::from_le_bytes(bytes[12..16].try_into().unwrap()) as usize;
-    let end = 48 + state_bytes;
+    let end = header_end(&bytes);
     let crc = crc32c::crc32c(&bytes[..end]);
     bytes[end..end + 4].copy_from_slice(&crc.to_le_bytes());
     fixture.disk.set_contents(&info.path, &bytes).unwrap();
+    let disk = fixture.disk.clone();
+    let before = files(&disk, &member_dir());
     let Err(OpenError::Checkpoint(error)) = fixture.restart().map(|_| ()) else { panic!("opens") };
     assert!(matches!(error, CheckpointError::UnknownFormatVersion { found: 99, .. }), "{error}");
-}
-
-#[test]
-fn a_lost_state_comes_back_from_another_member() {
-    let mut leader = populated(30);
-    let info = leader.checkpoint().unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(FaultyDisk::new());
-    let log = LogExtent { purged: Some(10), durable: Some(12) };
-    let open = || {
-        let kind = BackendKind::Memory;
-        kvorum_machine::open(disk.clone(), &member_dir(), kind, options(), log)
-    };
-    assert!(matches!(open(), Err(OpenError::NeedsSnapshot { purged: 10, .. })));
-    let checkpoints = Checkpoints::find(disk.clone(), &member_dir()).unwrap();
-    transfer(&leader.checkpoints, &info, &checkpoints, 64).unwrap();
-    let opened = open().unwrap();
-    assert_eq!(opened.origin, Origin::Checkpoint(info.position));
-    assert_eq!(contents(&opened.machine.reader().store().view()), contents(&leader.view()));
-}
-
-#[test]
-fn a_transfer_is_the_same_bytes_whatever_the_pieces() {
-    let mut from = populated(30);
-    let info = from.checkpoint().unwrap();
-    for piece_bytes in [1, 13, 4096, 1 << 20] {
-        let to = Fixture::new();
-        let checkpoint = transfer(&from.checkpoints, &info, &to.checkpoints, piece_bytes).unwrap();
-        assert_eq!(checkpoint.position(), info.position);
-        assert_eq!(checkpoint.membership(), info.membership);
-        let copied = to.checkpoints.latest().unwrap();
-        assert_eq!(
-            to.disk.contents(&copied.path).unwrap(),
-            from.disk.contents(&info.path).unwrap()
-        );
-    }
-}
-
-#[test]
-fn a_transfer_that_breaks_off_or_is_damaged_leaves_nothing() {
-    let mut from = populated(30);
-    let info = from.checkpoint().unwrap();
-    let bytes = from.disk.contents(&info.path).unwrap();
-    let to = Fixture::new();
-    let before = files(&to.disk, &member_dir());
-
-    let mut receiver = to.checkpoints.receive().unwrap();
-    receiver.write(&bytes[..100]).unwrap();
-    drop(receiver);
-    assert_eq!(files(&to.disk, &member_dir()), before);
-
-    for bad in [&bytes[..bytes.len() - 1], &[&bytes[..], b"x"].concat(), b""] {
-        let mut receiver = to.checkpoints.receive().unwrap();
-        receiver.write(bad).unwrap();
-        assert!(matches!(receiver.finish(), Err(CheckpointError::Corrupt { .. })));
-        assert_eq!(files(&to.disk, &member_dir()), before);
-        assert!(to.checkpoints.latest().is_none());
-    }
-}
-
-#[test]
-fn an_install_switches_readers_and_leaves_held_views_on_the_old_store() {
-    let mut leader = populated(60);
-    let info = leader.checkpoint().unwrap();
-    let mut follower = Fixture::new();
-    follower.put("mine", "1").unwrap();
-    follower.maintain();
-    let reader = follower.machine.reader();
-    let old_view = reader.store().view();
-
-    let checkpoint = transfer(&leader.checkpoints, &info, &follower.checkpoints, 500).unwrap();
-    follower.machine.install(checkpoint).unwrap();
-    assert_eq!(follower.machine.applied(), Some(info.position));
-    assert_eq!(reader.applied(), Some(info.position));
-    assert_eq!(reader.members(), leader.machine.reader().members());
-    assert_eq!(contents(&reader.store().view()), contents(&leader.view()));
-    assert!(old_view.get(b"mine", 0).unwrap().is_some());
-    assert!(follower.view().get(b"mine", 0).unwrap().is_none());
-    assert_eq!(follower.stores.numbers(), [1, 2], "the old store is still read");
-
-    // From here on both members apply the same entries.
-    drop(old_view);
-    follower.log.clone_from(&leader.log);
-    for fixture in [&mut leader, &mut follower] {
-        fixture.put("both", "2").unwrap();
-        fixture.maintain();
-    }
-    assert_eq!(contents(&follower.view()), contents(&leader.view()));
-    follower.put("more", "3").unwrap();
-    follower.machine.defragmenter().remove_unused();
-    assert_eq!(follower.stores.numbers(), [2], "nobody reads the old store any more");
-
-    // A restart opens the installed store.
-    leader.put("more", "3").unwrap();
-    let follower = follower.restart().unwrap();
-    assert_eq!(follower.origin, Origin::Store);
-    assert_eq!(contents(&follower.view()), contents(&leader.view()));
-}
-
-#[test]
-fn a_checkpoint_that_is_not_ahead_is_not_installed() {
-    let mut leader = populated(10);
-    let info = leader.checkpoint().unwrap();
-    let checkpoint = leader.checkpoints.verify(&info).unwrap();
-    assert!(matches!(leader.machine.install(checkpoint), Err(FatalError::OutOfOrder { .. })));
-    assert!(matches!(
-        leader.machine.apply(crate::fixture::position(99), Payload::Blank, None),
-        Err(FatalError::Stopped)
-    ));
-}
-
-#[test]
-fn damage_that_comes_between_verifying_and_installing_is_found() {
-    let mut leader = populated(60);
-    let info = leader.checkpoint().unwrap();
-    let length = info.bytes;
-    for place in (0..length).step_by(31) {
-        let mut follower = Fixture::new();
-        follower.put("mine", "1").unwrap();
-        let checkpoint = transfer(&leader.checkpoints, &info, &follower.checkpoints, 500).unwrap();
-        follower.disk.flip(checkpoint.path(), place, 0x08).unwrap();
-        let error = follower.machine.install(checkpoint).unwrap_err();
-        assert!(matches!(error, FatalError::Install(StoreSetupError::Checkpoint(_))), "{error}");
-        assert_eq!(follower.stores.numbers(), [1], "what was begun is removed");
-        let follower = follower.restart().unwrap();
-        assert!(follower.view().get(b"mine", 0).unwrap().is_some());
-    }
+    assert_eq!(files(&disk, &member_dir()), before);
 }
 
 #[test]
@@ -338,140 +414,45 @@ fn the_newest_two_are_kept() {
         fixture.put("a", &number.to_string()).unwrap();
         infos.push(fixture.checkpoint().unwrap());
     }
-    let dir = member_dir().join("checkpoint");
-    let names: Vec<String> = files(&fixture.disk, &dir).into_iter().map(|(name, _)| name).collect();
-    assert_eq!(names, ["00000000000000000003.ckpt", "00000000000000000004.ckpt"]);
+    assert_eq!(manifest_indexes(&fixture.disk), [3, 4]);
     assert_eq!(fixture.checkpoints.latest().unwrap().position, infos[4].position);
-
-    // A checkpoint that is being sent stays readable to its end.
-    let reader = fixture.checkpoints.open(&infos[3]).unwrap();
-    for number in 0..3 {
-        fixture.put("a", &number.to_string()).unwrap();
-        fixture.checkpoint().unwrap();
-    }
-    assert_eq!(reader.read_at(0, usize::MAX).unwrap().len() as u64, infos[3].bytes);
-    assert!(reader.read_at(infos[3].bytes, 10).unwrap().is_empty());
+    assert_eq!(fixture.checkpoints.fallback().unwrap().position, infos[3].position);
+    assert!(matches!(fixture.checkpoints.read(&infos[2], None), Err(CheckpointError::Replaced)));
 }
 
+/// An idle member frees replaced segments in this way.
 #[test]
-fn a_checkpoint_that_is_being_sent_stays_whole_though_it_is_removed() {
-    let mut fixture = Fixture::new();
-    for number in 0..3 {
-        fixture.put(&format!("large{number}"), &"x".repeat(9 << 20)).unwrap();
-    }
-    let info = fixture.checkpoint().unwrap();
-    let whole = fixture.disk.contents(&info.path).unwrap();
-    let reader = fixture.checkpoints.open(&info).unwrap();
-    for _ in 0..2 {
-        fixture.put("key", "value").unwrap();
-        fixture.checkpoint().unwrap();
-    }
-    assert!(!fixture.disk.exists(&info.path).unwrap());
-    assert!(reader.read_at(0, usize::MAX).unwrap() == whole);
-}
-
-/// The indexes of the existing checkpoints.
-fn kept(fixture: &Fixture) -> Vec<u64> {
-    let names = files(&fixture.disk, &member_dir().join("checkpoint")).into_iter();
-    let indexes = names.filter_map(|(name, _)| name.strip_suffix(".ckpt")?.parse().ok());
-    indexes.collect()
-}
-
-#[test]
-fn checkpoints_received_and_never_installed_do_not_push_out_this_members_own() {
-    let mut leader = Fixture::new();
-    let mut follower = Fixture::new();
-    let mut own = Vec::new();
-    for number in 0..3 {
-        leader.put("a", &number.to_string()).unwrap();
-        follower.put("a", &number.to_string()).unwrap();
-        own.push(follower.checkpoint().unwrap().position.index);
-    }
-    // The log begins after this checkpoint, so losing it could not be repaired.
-    follower.purged = Some(own[1]);
-    for number in 3..9 {
-        leader.put("a", &number.to_string()).unwrap();
-        let info = leader.checkpoint().unwrap();
-        drop(transfer(&leader.checkpoints, &info, &follower.checkpoints, 500).unwrap());
-        let kept = kept(&follower);
-        assert_eq!(kept[..2], own[1..], "its newest, and one to fall back on");
-        assert_eq!(kept[2..], [info.position.index], "and the last one received");
-    }
-
-    // Once the log has been applied past the received checkpoint, it counts as an own one.
-    follower.log.clone_from(&leader.log);
-    follower.replay();
-    follower.put("a", "9").unwrap();
-    let newest = follower.checkpoint().unwrap().position.index;
-    assert_eq!(kept(&follower), [newest - 1, newest]);
-}
-
-#[test]
-fn a_received_checkpoint_stays_while_it_may_still_be_installed() {
-    let mut leader = Fixture::new();
-    let mut follower = Fixture::new();
-    follower.put("mine", "1").unwrap();
-    let mine = follower.checkpoint().unwrap().position.index;
-    let mut received = Vec::new();
-    for number in 0..4 {
-        leader.put("a", &number.to_string()).unwrap();
-        leader.put("b", &number.to_string()).unwrap();
-        let info = leader.checkpoint().unwrap();
-        received.push(transfer(&leader.checkpoints, &info, &follower.checkpoints, 500).unwrap());
-    }
-    assert_eq!(kept(&follower), [mine, 1, 3, 5, 7]);
-    // Installing the oldest received checkpoint keeps it, so the state survives a loss of the store.
-    let first = received.remove(0);
-    let installed = first.position();
-    follower.machine.install(first).unwrap();
-    drop(received);
-    follower.checkpoints.remove_unneeded();
-    assert_eq!(kept(&follower), [mine, installed.index, 7]);
-}
-
-/// etcd issue 18055: a newer snapshot deleted the file of one that was waiting to be installed, and the member crashed.
-#[test]
-fn issue_18055_a_snapshot_that_waits_is_installed_though_newer_ones_have_come() {
-    let mut leader = Fixture::new();
-    let mut follower = Fixture::new();
-    let mut received = Vec::new();
-    for number in 0..4 {
-        leader.put("a", &number.to_string()).unwrap();
-        // The follower also writes its own checkpoints.
-        follower.put("a", &number.to_string()).unwrap();
-        follower.checkpoint().unwrap();
-        leader.put("b", &number.to_string()).unwrap();
-    }
-    for number in 0..3 {
-        leader.put("c", &number.to_string()).unwrap();
-        let info = leader.checkpoint().unwrap();
-        let waits = transfer(&leader.checkpoints, &info, &follower.checkpoints, 500).unwrap();
-        received.push((waits, leader.view().hash(0).unwrap()));
-        follower.checkpoints.remove_unneeded();
-    }
-    for (waits, hash) in received {
-        let installed = waits.position().index;
-        follower.machine.install(waits).unwrap();
-        assert_eq!(follower.view().hash(0).unwrap(), hash);
-        // The store is lost together with the member and the newer checkpoints are missing, so only this file remains.
-        let (disk, stores) = (follower.disk.fork(), KeptStores::default());
-        for newer in kept(&follower).into_iter().filter(|index| *index > installed) {
-            disk.remove(&member_dir().join(format!("checkpoint/{newer:020}.ckpt"))).unwrap();
-        }
-        let backend = BackendKind::Kept(stores.clone());
-        let log = leader.log[..=installed as usize].to_vec();
-        let restarted = Fixture::with(disk, stores, backend, log, Some(installed)).unwrap();
-        assert_eq!(restarted.view().hash(0).unwrap(), hash);
-    }
-}
-
-#[test]
-fn a_second_checkpoint_of_the_same_position_replaces_the_first() {
-    let mut fixture = populated(3);
+fn further_checkpoints_of_the_same_position_replace_the_first() {
+    let mut fixture = populated(100);
+    fixture.compact(fixture.view().revision()).unwrap();
     let first = fixture.checkpoint().unwrap();
-    let second = fixture.checkpoint().unwrap();
-    assert_eq!(first.path, second.path);
-    assert_eq!(files(&fixture.disk, &member_dir().join("checkpoint")).len(), 1);
+    fixture.maintain();
+    let before = used_bytes(&fixture.disk);
+    for _ in 0..2 {
+        assert!(fixture.checkpoints.has_obsolete());
+        fixture.checkpoint().unwrap();
+    }
+    assert!(!fixture.checkpoints.has_obsolete() && used_bytes(&fixture.disk) < before / 2);
+    assert_eq!(manifest_indexes(&fixture.disk), [first.position.index; 2]);
+    let latest = fixture.checkpoints.latest().unwrap();
+    assert_eq!(fixture.reopen().unwrap().checkpoints.latest().unwrap().path, latest.path);
+}
+
+#[test]
+fn a_manifest_proves_a_synced_entry_only_if_its_writer_was_told_so() {
+    let mut fixture = populated(3);
+    let evidence = |fixture: &Fixture| {
+        let evidence = LogEvidence::read(&fixture.disk, &member_dir()).unwrap();
+        (evidence.has_state(), evidence.synced_index())
+    };
+    assert_eq!(evidence(&fixture), (false, None));
+    let info = fixture.checkpoint().unwrap();
+    assert_eq!(evidence(&fixture), (true, Some(info.position.index)));
+    fixture.put("a", "1").unwrap();
+    let mut writer = fixture.begin_checkpoint();
+    fixture.maintain();
+    while !matches!(writer.step(|_| false).unwrap(), CheckpointStep::Done(_)) {}
+    assert_eq!(evidence(&fixture), (true, None));
 }
 
 /// The log may begin right after the damaged checkpoint, and the previous one can still be used to rebuild the state.
@@ -483,12 +464,12 @@ fn a_checkpoint_damaged_while_the_member_runs_stays_until_the_next_and_is_no_fal
     let second = fixture.checkpoint().unwrap();
     let checkpoints = fixture.checkpoints.clone();
     let fallback = || checkpoints.fallback().map(|info| info.position);
-    checkpoints.examine(&second).unwrap();
-    assert_eq!((fallback(), checkpoints.is_damaged(&second)), (Some(first.position), false));
+    assert!(checkpoints.examine().is_empty());
+    assert_eq!((fallback(), checkpoints.has_obsolete()), (Some(first.position), false));
 
     fixture.disk.flip(&second.path, second.bytes / 2, 0x10).unwrap();
-    assert!(matches!(checkpoints.examine(&second), Err(CheckpointError::Corrupt { .. })));
-    assert_eq!((fallback(), checkpoints.is_damaged(&second)), (None, true));
+    assert!(matches!(checkpoints.examine()[..], [CheckpointError::Corrupt { .. }]));
+    assert_eq!((fallback(), checkpoints.has_obsolete()), (None, true));
     assert_eq!(checkpoints.latest().unwrap().position, second.position);
 
     fixture.put("a", "2").unwrap();
@@ -498,41 +479,27 @@ fn a_checkpoint_damaged_while_the_member_runs_stays_until_the_next_and_is_no_fal
 }
 
 #[test]
-fn a_checkpoint_that_cannot_be_written_leaves_the_one_before() {
-    let mut fixture = populated(20);
-    let first = fixture.checkpoint().unwrap();
-    fixture.put("a", "1").unwrap();
-    let dir = member_dir().join("checkpoint");
-    for kind in [OpKind::Create, OpKind::Write, OpKind::Sync, OpKind::Rename] {
-        fixture.disk.fail_nth(Some(kind), 1, io::ErrorKind::Other);
-        let pin = fixture.machine.pin().unwrap();
-        let error = write_checkpoint(&fixture.checkpoints, pin).unwrap_err();
-        assert!(matches!(error, CheckpointError::Io { .. }), "{error}");
-        assert_eq!(files(&fixture.disk, &dir).len(), 1, "after a failed {kind:?}");
-        assert_eq!(fixture.checkpoints.latest().unwrap().position, first.position);
-        assert!(fixture.checkpoints.verify(&first).is_ok());
-    }
-    assert!(fixture.checkpoint().unwrap().position > first.position);
-}
-
-#[test]
 fn a_full_disk_ends_a_checkpoint_and_takes_nothing() {
-    let mut fixture = populated(20);
-    let first = fixture.checkpoint().unwrap();
-    fixture.put("a", &"large".repeat(1000)).unwrap();
-    fixture.disk.set_capacity(Some(3000));
-    let pin = fixture.machine.pin().unwrap();
-    let Err(CheckpointError::Io { source, .. }) = write_checkpoint(&fixture.checkpoints, pin)
-    else {
-        panic!("the disk is full");
-    };
-    assert_eq!(source.kind(), io::ErrorKind::StorageFull);
-    assert_eq!(files(&fixture.disk, &member_dir().join("checkpoint")).len(), 1);
-    assert_eq!(fixture.checkpoints.latest().unwrap().position, first.position);
+    let mut failure_count = 0;
+    for free_bytes in (0..).step_by(37) {
+        let mut fixture = populated(20);
+        let first = fixture.checkpoint().unwrap();
+        fixture.put("a", &"large".repeat(200)).unwrap();
+        fixture.disk.set_capacity(Some(used_bytes(&fixture.disk) + free_bytes));
+        let Err(error) = fixture.checkpoint() else { break };
+        failure_count += 1;
+        assert!(error.downcast_ref().is_none_or(CheckpointError::is_out_of_space), "{error}");
+        assert_eq!(fixture.checkpoints.latest().unwrap().position, first.position);
+        assert_eq!(state_files(&fixture.disk, "new-"), [] as [PathBuf; 0]);
 
-    fixture.put("b", "reads and writes go on").unwrap();
-    fixture.disk.set_capacity(None);
-    assert!(fixture.checkpoint().unwrap().position > first.position);
+        fixture.put("b", "reads and writes go on").unwrap();
+        fixture.disk.set_capacity(None);
+        assert!(fixture.checkpoint().unwrap().position > first.position);
+        let wanted = state(&fixture.machine);
+        fixture.disk.power_loss_taking_all();
+        assert_eq!(state(&fixture.reopen().unwrap().machine), wanted, "{free_bytes} bytes free");
+    }
+    assert!(failure_count > 30, "{failure_count}");
 }
 
 /// The parts of a machine are used by several threads.
@@ -551,50 +518,30 @@ fn parts_can_be_sent_between_threads() {
     is_shared::<Checkpoints>();
 }
 
-fn open_pinned(version: &str, index: u64) -> Opened {
-    let pinned = std::fs::read(pinned_path(version)).unwrap();
-    let (disk, dir) = (FaultyDisk::new(), member_dir().join("checkpoint"));
-    disk.create_dir_all(&dir).unwrap();
-    disk.set_contents(&dir.join(format!("{index:020}.ckpt")), &pinned).unwrap();
-    let (kind, extent) = (BackendKind::Memory, LogExtent::default());
-    kvorum_machine::open(Arc::new(disk), &member_dir(), kind, options(), extent).unwrap()
-}
-
-/// With `UPDATE_GOLDENFILES` set, this rewrites the example file. The format has then changed and needs a new version.
+/// With `UPDATE_GOLDENFILES` set, this rewrites the example files. The format has then changed and needs a new version.
 #[test]
-fn the_format_is_the_pinned_one() {
-    let mut fixture = populated(12);
-    fixture.grant(7, 60).unwrap();
-    fixture.grant(-3, 3600).unwrap();
-    fixture.put_leased("key1", "leased", 7).unwrap();
+fn the_format_of_a_manifest_is_the_pinned_one() {
+    let mut fixture = pinned_state();
     let info = fixture.checkpoint().unwrap();
-    let bytes = fixture.disk.contents(&info.path).unwrap();
+    let (segment, _) = named_segments(&fixture.disk, &info.path).remove(0);
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        std::fs::write(pinned_path("2_deletions"), &bytes).unwrap();
+        for (path, name) in [(&info.path, "manifest_v1.bin"), (&segment, "manifest_v1_segment.bin")]
+        {
+            std::fs::write(pinned_path(name), fixture.disk.contents(path).unwrap()).unwrap();
+        }
     }
-    let pinned = std::fs::read(pinned_path("2_deletions")).unwrap();
-    assert_eq!(bytes, pinned, "a checkpoint of this state is written otherwise than before");
+    let pinned = |name| std::fs::read(pinned_path(name)).unwrap();
+    assert_eq!(fixture.disk.contents(&info.path).unwrap(), pinned("manifest_v1.bin"));
 
-    // The first was written before checkpoints told which deletions are complete.
-    let compacted = fixture.view().compact_revision();
-    for (version, deletions_after) in [("2", compacted), ("2_deletions", -1)] {
-        let opened = open_pinned(version, info.position.index);
-        assert_eq!(opened.origin, Origin::Checkpoint(info.position));
-        let view = opened.machine.reader().store().view();
-        assert_eq!(contents(&view), contents(&fixture.view()));
-        assert_eq!(view.deletions_after(), deletions_after, "{version}");
-        let (found, wanted) = (opened.machine.reader().leases(), fixture.machine.reader().leases());
-        assert!(found.iter().eq(wanted.iter()));
-        assert!(found.keys(LeaseId(7)).eq([b"key1"]));
+    let disk = FaultyDisk::new();
+    disk.create_dir_all(&state_dir()).unwrap();
+    for (name, pinned_name) in [
+        ("manifest-00000000000000000018-000001", "manifest_v1.bin"),
+        ("segment-000000000001", "manifest_v1_segment.bin"),
+    ] {
+        disk.set_contents(&state_dir().join(name), &pinned(pinned_name)).unwrap();
     }
-}
-
-#[test]
-fn a_checkpoint_from_before_there_were_leases_is_read() {
-    let mut fixture = populated(12);
-    let info = fixture.checkpoint().unwrap();
-    let opened = open_pinned("1", info.position.index);
-    assert_eq!(opened.origin, Origin::Checkpoint(info.position));
-    assert_eq!(contents(&opened.machine.reader().store().view()), contents(&fixture.view()));
-    assert!(opened.machine.reader().leases().is_empty());
+    let opened = Fixture::with(disk, Vec::new(), Some(18)).unwrap();
+    assert_eq!(state(&opened.machine), state(&fixture.machine));
+    assert_eq!(opened.machine.reader().store().damaged_segment_count(), 0);
 }

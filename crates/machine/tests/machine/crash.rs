@@ -1,380 +1,212 @@
 //! Regression tests for etcd issues 13766, 13514, 13922 and similar ones: wherever a member crashes, its state and its
 //! applied index stay consistent.
 //!
-//! A member goes through writes, write-behind, checkpoints, purging and an install, and crashes at every single
-//! operation of its disk and of its store's backend. A member restarted from what is left applies the log from its
-//! applied index on, and must reach the same state as one that never crashed.
+//! A member goes through writes, write-behind, rewrites, checkpoints, purging and an install. It crashes at every single
+//! operation of its disk, or that operation fails. A member restarted from what is left applies the log from its applied
+//! index on, and must reach the same state as one that never crashed.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use kvorum_disk::{FaultyDisk, OpKind};
+use kvorum_machine::{CheckpointError, CheckpointInfo, Origin};
+use kvorum_mvcc::StoreError;
 
-use bytes::Bytes;
-use kvorum_disk::FaultyDisk;
-use kvorum_machine::{
-    BackendKind, Checkpoints, KeptStores, LogExtent, Machine, MemberSeed, Payload, Progress,
-};
-use kvorum_mvcc::{Backend, BackendError, BlockKey, MemBackend, RangeOptions, Read};
-use kvorum_proto::entry::{
-    CommandKind, LeaseCheckpoint, LeaseCheckpoints, LeaseExpire, LeaseRef, MemberAttributes,
-};
-use kvorum_proto::wire::{CompactionRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
-use kvorum_types::{KeyRange, MemberId};
-use prost::Message;
-
+use crate::faults::{crashes_during, for_each_fault};
 use crate::fixture::{
-    Fixture, ME, commands, member_dir, options, position, put, replay_leases, transfer,
+    Failure, Fixture, files, manifest_indexes, member_dir, position, state_files, transfer,
+    transfer_increment, unnamed_files,
 };
+use crate::scene::{Scene, purge};
 
-/// A backend that crashes together with its process: after a number of operations, all further ones fail.
-struct DyingBackend {
-    inner: MemBackend,
-    left: Arc<AtomicI64>,
-}
-
-impl DyingBackend {
-    fn tick(&self) -> Result<(), BackendError> {
-        match self.left.fetch_sub(1, Ordering::Relaxed) {
-            left if left > 0 => Ok(()),
-            _ => Err(BackendError::Panicked { doing: "live" }),
-        }
-    }
-}
-
-impl Backend for DyingBackend {
-    fn meta(&self) -> Result<Option<Bytes>, BackendError> {
-        self.tick().and_then(|()| self.inner.meta())
-    }
-    fn keys(&self) -> Result<Vec<BlockKey>, BackendError> {
-        self.tick().and_then(|()| self.inner.keys())
-    }
-    fn read(&self, key: BlockKey) -> Result<Option<Bytes>, BackendError> {
-        self.tick().and_then(|()| self.inner.read(key))
-    }
-    fn write(&self, blocks: &[(BlockKey, Bytes)]) -> Result<(), BackendError> {
-        // Blocks written before the crash are kept, the others are lost.
-        for block in blocks {
-            self.tick()?;
-            self.inner.write(std::slice::from_ref(block))?;
-        }
-        Ok(())
-    }
-    fn commit(&self, meta: &[u8], removed: &[BlockKey]) -> Result<(), BackendError> {
-        self.tick().and_then(|()| self.inner.commit(meta, removed))
-    }
-    fn clear(&self) -> Result<(), BackendError> {
-        self.tick().and_then(|()| self.inner.clear())
-    }
-    fn disk_bytes(&self) -> u64 {
-        self.inner.disk_bytes()
-    }
-}
-
-fn log(count: usize) -> Vec<Payload> {
-    let seeds = |ids: &[u64]| {
-        ids.iter().map(|id| MemberSeed { id: MemberId(*id), ..MemberSeed::default() }).collect()
-    };
-    (0..count)
-        .map(|index| match index % 12 {
-            0 => Payload::Membership {
-                encoded: Bytes::from(format!("membership {index}")),
-                members: seeds(&[1, 2, index as u64 + 3]),
-            },
-            5 => Payload::Blank,
-            9 => {
-                let request = CompactionRequest { revision: index as i64 / 2, physical: false };
-                commands([(CommandKind::Compaction, request.encode_to_vec().into())])
-            }
-            11 => {
-                let (member_id, name) = (2, format!("name {index}"));
-                let attributes =
-                    MemberAttributes { member_id, name, ..MemberAttributes::default() };
-                commands([(CommandKind::MemberAttributes, attributes.encode_to_vec().into())])
-            }
-            1 => commands([index, index + 1000].map(|id| {
-                let request = LeaseGrantRequest { id: id as i64, ttl: 60 };
-                (CommandKind::LeaseGrant, request.encode_to_vec().into())
-            })),
-            2 | 3 => {
-                let turn = index % 12;
-                let leased = [index, index + 1000].map(|id| PutRequest {
-                    lease: (id - turn + 1) as i64,
-                    ..put(&format!("leased{}", id % 5), &id.to_string())
-                });
-                commands(leased.map(|put| (CommandKind::Put, put.encode_to_vec().into())))
-            }
-            6 => {
-                let granted = index as u64 - 5;
-                let lease = LeaseCheckpoint { id: index as i64 - 5, granted, remaining: 30 };
-                let term = position(index as u64).term;
-                let request = LeaseCheckpoints { term, leases: vec![lease] };
-                commands([(CommandKind::LeaseCheckpoint, request.encode_to_vec().into())])
-            }
-            7 if index > 12 => {
-                let lease = LeaseRef { id: index as i64 - 18, granted: index as u64 - 18 };
-                let request = LeaseExpire {
-                    // Every second command has an outdated term.
-                    term: position(index as u64).term - (index as u64 / 12) % 2,
-                    leases: vec![lease],
-                };
-                commands([(CommandKind::LeaseExpire, request.encode_to_vec().into())])
-            }
-            8 if index > 12 => {
-                let request = LeaseRevokeRequest { id: index as i64 + 1000 - 19 };
-                commands([(CommandKind::LeaseRevoke, request.encode_to_vec().into())])
-            }
-            turn => {
-                let value = format!("{index}").repeat(turn * 3);
-                let puts = [put(&format!("key{turn}"), &value), put("count", &index.to_string())];
-                commands(puts.map(|put| (CommandKind::Put, put.encode_to_vec().into())))
-            }
-        })
-        .collect()
-}
-
-/// The state that must be equal, at whatever revision it is read.
-fn state(machine: &Machine) -> String {
-    let reader = machine.reader();
-    let view = reader.store().view();
-    let oldest = view.compact_revision().max(1);
-    let reads: Vec<String> = (oldest..=view.revision())
-        .map(|at| format!("{:?}", view.range(&KeyRange::all(), at, &RangeOptions::default())))
-        .collect();
-    let leases = reader.leases();
-    let attached: Vec<_> = leases
-        .iter()
-        .map(|(id, lease)| (id, lease, leases.keys(id).map(<[u8]>::to_vec).collect::<Vec<_>>()))
-        .collect();
-    format!(
-        "{:?} {:?} {:?} {:?} {attached:?} {reads:?}",
-        view.hash(0).expect("a readable history"),
-        reader.members(),
-        reader.removed(),
-        machine.membership()
-    )
-}
-
-/// The state after each entry of a log.
-fn states(log: &[Payload]) -> Vec<String> {
-    let mut machine = Fixture::new().machine;
-    let apply = |(index, payload): (usize, &Payload)| {
-        machine.apply(position(index as u64), payload.clone(), None).expect("the entry applies");
-        machine.publish();
-        state(&machine)
-    };
-    log.iter().enumerate().map(apply).collect()
-}
-
-/// Any error. The test only needs to know that the operation failed.
-type Died = Box<dyn std::error::Error>;
-
-/// Applies a part of the log. `purged` is raised as the consensus engine would do it.
-fn live(fixture: &mut Fixture, log: &[Payload], purged: &mut Option<u64>) -> Result<(), Died> {
-    for (index, payload) in
-        log.iter().enumerate().skip(crate::fixture::next_index(&fixture.machine))
-    {
-        let index = index as u64;
-        fixture.machine.apply(position(index), payload.clone(), Some(ME))?;
-        if index % 2 == 1 {
-            fixture.machine.publish();
-        }
-        if index % 3 == 2 {
-            // The log of this member is durable up to `index`.
-            while !fixture.maintainer.step(Some(index), Duration::ZERO)?.idle {}
-        }
-        if index % 7 == 6 {
-            fixture.maintainer.flush_all(Some(index))?;
-        }
-        if index % 10 == 9 {
-            let pin = fixture.machine.pin().ok_or("nothing is published")?;
-            let mut writer = fixture.checkpoints.writer(pin);
-            while matches!(writer.step()?, Progress::More { .. }) {}
-            let fallback = fixture.checkpoints.fallback();
-            *purged = fallback.map(|info| info.position.index).max(*purged);
-        }
-    }
-    fixture.machine.publish();
-    Ok(())
-}
-
-struct Scene {
-    log: Vec<Payload>,
-    /// The expected state after each entry.
-    wanted: Vec<String>,
-    left: Arc<AtomicI64>,
-}
-
-impl Scene {
-    fn new(count: usize) -> Scene {
-        let log = log(count);
-        let wanted = states(&log);
-        Scene { log, wanted, left: Arc::new(AtomicI64::new(i64::MAX)) }
-    }
-
-    fn stores(&self) -> KeptStores {
-        let left = self.left.clone();
-        KeptStores::new(move || {
-            Arc::new(DyingBackend { inner: MemBackend::new(), left: left.clone() })
-        })
-    }
-
-    fn open(
-        &self,
-        disk: &FaultyDisk,
-        stores: &KeptStores,
-        purged: Option<u64>,
-    ) -> Result<Fixture, Died> {
-        let kind = BackendKind::Kept(stores.clone());
-        let (disk, stores, log) = (disk.clone(), stores.clone(), self.log.clone());
-        Ok(Fixture::with(disk, stores, kind, log, purged)?)
-    }
-
-    /// Runs a member until it crashes or the log ends. Returns the purged index, and true if it did not crash.
-    fn until_death(&self, disk: &FaultyDisk, stores: &KeptStores) -> (Option<u64>, bool) {
-        let mut purged = None;
-        let lived = self
-            .open(disk, stores, None)
-            .and_then(|mut fixture| live(&mut fixture, &self.log, &mut purged));
-        (purged, lived.is_ok())
-    }
-
-    /// Does the same check as `check` with the store missing and the newest checkpoint damaged.
-    fn check_fallback(&self, disk: &FaultyDisk, purged: Option<u64>, place: &str) {
-        let disk = disk.fork();
-        let found = Checkpoints::find(Arc::new(disk.clone()), &member_dir());
-        let Some(newest) = found.expect("the checkpoints are found").latest() else { return };
-        disk.flip(&newest.path, newest.bytes / 2, 1).expect("the checkpoint is there");
-        self.check(&disk, &KeptStores::default(), purged, &format!("{place}, newest damaged"));
-    }
-
-    /// Restarts the member from what is left, applies the rest of the log, and compares the state.
-    fn check(&self, disk: &FaultyDisk, stores: &KeptStores, purged: Option<u64>, place: &str) {
-        self.left.store(i64::MAX, Ordering::Relaxed);
-        let mut fixture =
-            self.open(disk, stores, purged).unwrap_or_else(|e| panic!("{place}: {e}"));
-        let applied = fixture.machine.applied().map(|position| position.index);
-        assert!(applied >= purged, "{place}: at {applied:?}, the log begins after {purged:?}");
-        replay_leases(&mut fixture.machine, &self.log, purged);
-        self.check_state(&fixture.machine, place);
-        fixture.replay();
-        assert_eq!(crate::fixture::next_index(&fixture.machine), self.log.len(), "{place}");
-        self.check_state(&fixture.machine, place);
-    }
-
-    /// Checks that the state is the one expected at the machine's applied index.
-    fn check_state(&self, machine: &Machine, place: &str) {
-        if let Some(applied) = machine.applied() {
-            let wanted = &self.wanted[applied.index as usize];
-            assert_eq!(state(machine), *wanted, "{place}, at {applied}");
-        }
-    }
+/// Checks that a member starts although its newest manifest is damaged.
+fn check_fallback(scene: &Scene, disk: &FaultyDisk, place: &str) {
+    let (disk, place) = (disk.fork(), format!("{place}, newest damaged"));
+    let Some(newest) = state_files(&disk, "manifest-").pop() else { return };
+    disk.flip(&newest, disk.contents(&newest).unwrap().len() as u64 / 2, 1).unwrap();
+    let fixture = scene.open(&disk).unwrap_or_else(|error| panic!("{place}: {error}"));
+    assert_eq!(fixture.refused.len(), 1, "{place}");
+    scene.check_state(&fixture.machine, &place);
 }
 
 #[test]
-fn etcd_13766_a_member_killed_at_any_step_of_its_store_comes_back_to_the_same_state() {
-    let scene = Scene::new(45);
-    let mut deaths = 0;
-    for operations in 0.. {
-        let (disk, stores) = (FaultyDisk::new(), scene.stores());
-        scene.left.store(operations, Ordering::Relaxed);
-        let (purged, lived) = scene.until_death(&disk, &stores);
-        scene.check(&disk, &stores, purged, &format!("killed after {operations} store operations"));
-        if lived {
-            break;
-        }
-        deaths += 1;
+fn etcd_13766_a_member_that_crashes_at_any_step_of_its_disk_comes_back_to_the_same_state() {
+    let (scene, disk) = (Scene::new(45), FaultyDisk::new());
+    disk.list_ops();
+    let crashes = crashes_during(&disk, || scene.run(&mut scene.open(&disk).unwrap(), 45).unwrap());
+    let removed = disk.take_ops().into_iter().filter(|op| op.kind == OpKind::Remove);
+    let removed: Vec<String> = removed.map(|op| op.path.display().to_string()).collect();
+    for kind in ["segment-", "manifest-"] {
+        assert!(removed.iter().any(|path| path.contains(kind)), "no {kind} in {removed:?}");
     }
-    assert!(deaths > 30, "only {deaths} places to die at");
+    for (disk, place) in &crashes {
+        scene.check(disk, place);
+        check_fallback(&scene, disk, place);
+    }
+    assert!(crashes.len() > 200, "only {} crashes", crashes.len());
 }
 
 #[test]
-fn etcd_13766_a_member_that_loses_power_at_any_step_of_its_disk_comes_back_to_the_same_state() {
-    let scene = Scene::new(45);
-    let mut deaths = 0;
-    for operations in 0.. {
-        let (disk, stores) = (FaultyDisk::new(), scene.stores());
-        disk.halt_after(operations);
-        let (purged, lived) = scene.until_death(&disk, &stores);
-        for seed in 0..3 {
-            let disk = disk.fork();
-            disk.power_loss(seed);
-            // The log was purged only after the checkpoint was durable, so `purged` is valid after any loss.
-            let place = format!("power lost after {operations} disk operations, seed {seed}");
-            scene.check_fallback(&disk, purged, &place);
-            scene.check(&disk, &KeptStores::default(), purged, &place);
+fn a_failure_at_any_step_of_a_checkpoint_or_of_a_deletion_loses_nothing() {
+    let scene = Scene::new(50);
+    let before = scene.member(30).disk;
+    let mut removed = Vec::new();
+    let mut error_count = 0;
+    let operation_count = for_each_fault(|fault| {
+        let disk = before.fork();
+        let mut fixture = scene.open(&disk).unwrap();
+        let has_failed = fault.during(&disk, || scene.run(&mut fixture, 50)).is_err();
+        removed.extend(fault.failed_removal());
+        error_count += u64::from(has_failed);
+        let place = fault.to_string();
+        scene.check_manifests(&disk, &place);
+
+        // The member goes on, unless its store has failed for good.
+        match scene.run(&mut fixture, 50).and_then(|()| fixture.checkpoint()) {
+            Ok(_) => assert!(state_files(&disk, "new-").is_empty(), "{place}"),
+            Err(error) => {
+                assert!(error.is::<StoreError>() && !fault.is_lack_of_space(), "{place}: {error}");
+            }
         }
-        // After a kill without power loss, disk and store are unchanged.
-        scene.check(&disk.fork(), &stores, purged, &format!("killed after {operations}"));
-        if lived {
-            break;
-        }
-        deaths += 1;
+        let durable = fixture.checkpoints.latest().map(|info| info.position.index);
+        disk.power_loss_taking_all();
+        assert_eq!(scene.check(&disk, &place), durable, "{place}");
+    });
+    assert!(operation_count > 30 && error_count > 20, "{operation_count} and {error_count}");
+    for kind in ["segment-", "manifest-"] {
+        assert!(removed.iter().any(|path| path.contains(kind)), "no {kind} in {removed:?}");
     }
-    assert!(deaths > 15, "only {deaths} places to die at");
+}
+
+/// A disk on which a start has to delete a third manifest, a temporary file and segments.
+fn untidy(scene: &Scene) -> FaultyDisk {
+    let mut fixture = scene.member(30);
+    let disk = fixture.disk.clone();
+    let crashes = crashes_during(&disk, || scene.run(&mut fixture, 40).unwrap());
+    let mut disks = crashes.into_iter().map(|(disk, _)| disk);
+    let disk = disks.rfind(|disk| manifest_indexes(disk).len() == 3).unwrap();
+    for name in ["new-manifest-77.tmp", "segment-000000000077"] {
+        disk.set_contents(&member_dir().join("state").join(name), b"left over").unwrap();
+    }
+    disk
 }
 
 #[test]
-fn a_member_that_dies_at_any_step_of_an_install_has_the_old_state_or_the_new() {
+fn a_crash_at_any_step_of_a_start_loses_nothing() {
     let scene = Scene::new(40);
-    let mut leader = Fixture::new();
-    leader.log = scene.log[..32].to_vec();
-    leader.replay();
-    let info = leader.checkpoint().unwrap();
-
-    for by_power in [true, false] {
-        let mut deaths = 0;
-        for operations in 0.. {
-            let (disk, stores) = (FaultyDisk::new(), scene.stores());
-            scene.left.store(i64::MAX, Ordering::Relaxed);
-            let mut follower = scene.open(&disk, &stores, None).unwrap();
-            live(&mut follower, &scene.log[..12], &mut None).unwrap();
-            match by_power {
-                true => disk.halt_after(operations),
-                false => scene.left.store(operations as i64, Ordering::Relaxed),
-            }
-            let installed = transfer(&leader.checkpoints, &info, &follower.checkpoints, 200)
-                .map_err(Died::from)
-                .and_then(|checkpoint| Ok(follower.machine.install(checkpoint)?));
-            let lived = installed.is_ok();
-            drop(follower);
-            let place = format!("died after {operations}, by power {by_power}");
-            let disk = disk.fork();
-            if by_power {
-                scene.check(&disk.fork(), &stores, None, &place);
-                disk.power_loss(operations);
-            }
-            scene.check(&disk, &stores, None, &place);
-            if lived {
-                break;
-            }
-            deaths += 1;
+    for is_damaged in [false, true] {
+        let disk = untidy(&scene);
+        if is_damaged {
+            disk.flip(&state_files(&disk, "manifest-")[2], 20, 1).unwrap();
         }
-        assert!(deaths > 5, "only {deaths} places to die at");
+        let crashes = crashes_during(&disk, || drop(scene.open(&disk).unwrap()));
+        assert!(crashes.len() > 12, "only {} crashes", crashes.len());
+        for (disk, place) in crashes {
+            let opened = scene.open(&disk).unwrap();
+            let index = if is_damaged { 29 } else { 39 };
+            assert_eq!(opened.origin, Origin::Checkpoint(position(index)), "{place}");
+            scene.check_manifests(&disk, &place);
+        }
     }
 }
 
 #[test]
-fn the_store_never_gets_ahead_of_the_durable_log() {
-    let scene = Scene::new(30);
-    for durable in 0..30 {
-        let (disk, stores) = (FaultyDisk::new(), scene.stores());
-        let mut fixture = scene.open(&disk, &stores, None).unwrap();
-        for (index, payload) in scene.log.iter().enumerate() {
-            fixture.machine.apply(position(index as u64), payload.clone(), None).unwrap();
-            fixture.machine.publish();
-            let durable = durable.min(index as u64);
-            while !fixture.maintainer.step(Some(durable), Duration::ZERO).unwrap().idle {}
+fn a_failure_at_any_step_of_a_start_is_not_taken_for_damage() {
+    let scene = Scene::new(40);
+    let before = untidy(&scene);
+    let operation_count = for_each_fault(|fault| {
+        let disk = before.fork();
+        let opened = fault.during(&disk, || scene.open(&disk));
+        let place = fault.to_string();
+        match opened {
+            Ok(opened) => {
+                assert!(opened.refused.is_empty(), "{place}: {:?}", opened.refused);
+                scene.check_state(&opened.machine, &place);
+            }
+            Err(kvorum_machine::OpenError::Checkpoint(error)) if !error.is_damage() => {}
+            Err(error) => panic!("{place}: {error}"),
         }
-        fixture.maintainer.flush_all(Some(durable)).unwrap();
-        drop(fixture);
-        let extent = LogExtent { purged: None, durable: Some(durable) };
-        let kind = BackendKind::Kept(stores.clone());
-        let mut opened =
-            kvorum_machine::open(Arc::new(disk), &member_dir(), kind, options(), extent).unwrap();
-        replay_leases(&mut opened.machine, &scene.log, None);
-        assert!(opened.refused.is_empty(), "{:?}", opened.refused);
-        let applied = opened.machine.applied().map(|position| position.index);
-        assert!(applied <= Some(durable), "applied {applied:?}, durable {durable}");
-        scene.check_state(&opened.machine, &format!("durable {durable}"));
+        assert!(manifest_indexes(&disk).ends_with(&[29, 39]), "{place}");
+        scene.check_manifests(&disk, &place);
+    });
+    assert!(operation_count > 30, "{operation_count}");
+}
+
+/// A leader with a checkpoint at index 39.
+struct Leader {
+    fixture: Fixture,
+    info: CheckpointInfo,
+}
+
+impl Leader {
+    fn new(scene: &Scene) -> Leader {
+        let fixture = scene.member(40);
+        Leader { info: fixture.checkpoints.latest().unwrap(), fixture }
+    }
+
+    /// Sends a snapshot. The follower installs it, and deletes its old state.
+    fn catch_up(&self, follower: &mut Fixture, is_increment: bool) -> Result<(), Failure> {
+        let (from, to) = (&self.fixture.checkpoints, &follower.checkpoints);
+        // A follower that cannot read its manifest asks for a whole snapshot.
+        let received = match to.snapshot_base().filter(|_| is_increment) {
+            Some(base) => transfer_increment(from, &self.info, to, base, 200)?,
+            None => transfer(from, &self.info, to, 200)?,
+        };
+        follower.machine.install(received)?;
+        follower.checkpoints.remove_unneeded();
+        follower.checkpoints.free_all_unused();
+        purge(&follower.disk, self.info.position.index);
+        follower.try_maintain()
+    }
+}
+
+#[test]
+fn a_member_that_crashes_at_any_step_of_an_install_has_the_old_state_or_the_new() {
+    let scene = Scene::new(45);
+    let leader = Leader::new(&scene);
+    for is_increment in [false, true] {
+        let mut follower = scene.member(24);
+        let disk = follower.disk.clone();
+        let crashes =
+            crashes_during(&disk, || leader.catch_up(&mut follower, is_increment).unwrap());
+        let mut indexes = Vec::new();
+        for (disk, place) in &crashes {
+            indexes.push(scene.check(disk, place));
+            if manifest_indexes(disk).contains(&39) {
+                scene.check_manifests(disk, place);
+            }
+        }
+        indexes.dedup();
+        assert_eq!(indexes, [Some(19), Some(39)], "increment: {is_increment}");
+        assert!(crashes.len() > 50, "only {} crashes", crashes.len());
+        assert_eq!(manifest_indexes(&disk), [39]);
+    }
+}
+
+#[test]
+fn a_snapshot_that_fails_at_any_step_leaves_the_old_state_and_can_be_repeated() {
+    let scene = Scene::new(40);
+    let (leader, before) = (Leader::new(&scene), scene.member(20).disk);
+    for is_increment in [false, true] {
+        let mut error_count = 0;
+        for_each_fault(|fault| {
+            let disk = before.fork();
+            let mut follower = scene.open(&disk).unwrap();
+            let own = files(&disk, &member_dir());
+            let ended = fault.during(&disk, || leader.catch_up(&mut follower, is_increment));
+            let place = format!("{fault}, increment: {is_increment}");
+            if let Some(error) =
+                ended.err().and_then(|error| error.downcast::<CheckpointError>().ok())
+            {
+                error_count += 1;
+                assert!(!error.is_damage(), "{place}: {error}");
+                assert_eq!(follower.machine.applied(), Some(position(19)), "{place}");
+                follower.checkpoints.free_all_unused();
+                assert_eq!(files(&disk, &member_dir()), own, "{place}");
+                leader.catch_up(&mut follower, is_increment).unwrap();
+            }
+            disk.power_loss_taking_all();
+            scene.check_manifests(&disk, &place);
+            assert_eq!(scene.open(&disk).unwrap().machine.applied(), Some(position(39)), "{place}");
+            assert!(unnamed_files(&disk).is_empty(), "{place}");
+        });
+        assert!(error_count > 30, "{error_count}");
     }
 }

@@ -68,7 +68,7 @@ fn apply(
             fixture.machine.publish();
         }
         if random.one_in(4) {
-            fixture.maintain_up_to(Some(index));
+            fixture.maintain();
         }
     }
     fixture.machine.publish();

@@ -1,15 +1,17 @@
 //! The machine of one member on a simulated disk, with a log that the test holds.
 
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_disk::FaultyDisk;
+use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::{
-    BATCH_FORMAT_VERSION, BackendKind, BatchOutcome, COMMAND_FORMAT_VERSION, CheckpointError,
-    CheckpointInfo, Checkpoints, CommandError, KeptStores, LogExtent, Machine, OpenError, Opened,
-    Origin, Outcome, Payload, Pin, Progress, RejectedState,
+    BATCH_FORMAT_VERSION, BatchOutcome, COMMAND_FORMAT_VERSION, Checkpoint, CheckpointError,
+    CheckpointInfo, CheckpointReader, CheckpointReceiver, CheckpointStep, CheckpointWriter,
+    Checkpoints, CommandError, LogExtent, Machine, OpenError, Opened, Origin, Outcome, Payload,
+    RejectedState, SnapshotBase,
 };
 use kvorum_mvcc::{Maintainer, Options, View};
 use kvorum_proto::entry::{
@@ -24,8 +26,15 @@ use prost::Message;
 
 pub const ME: (MemberId, Incarnation) = (MemberId(0xa), Incarnation(1));
 
+/// An error of a checkpoint, of the store or of the machine.
+pub type Failure = Box<dyn Error>;
+
 pub fn member_dir() -> PathBuf {
     PathBuf::from("/data/member")
+}
+
+pub fn state_dir() -> PathBuf {
+    member_dir().join("state")
 }
 
 /// Small limits, so that few keys fill several blocks and little is kept for readers.
@@ -40,11 +49,15 @@ pub fn options() -> Options {
     }
 }
 
+/// Limits with which a segment is full at 1 KiB.
+pub fn tiny_options() -> Options {
+    Options { batch_bytes: 8, ..options() }
+}
+
 /// A machine and everything it needs. The log is held by the test, so it survives every restart.
 pub struct Fixture {
     pub disk: FaultyDisk,
-    pub stores: KeptStores,
-    pub backend: BackendKind,
+    pub options: Options,
     pub machine: Machine,
     pub maintainer: Maintainer,
     pub checkpoints: Checkpoints,
@@ -56,32 +69,31 @@ pub struct Fixture {
 
 impl Fixture {
     pub fn new() -> Fixture {
-        let (disk, stores) = (FaultyDisk::new(), KeptStores::default());
-        let backend = BackendKind::Kept(stores.clone());
-        Fixture::with(disk, stores, backend, Vec::new(), None).expect("an empty disk opens")
+        Fixture::with(FaultyDisk::new(), Vec::new(), None).expect("an empty disk opens")
     }
 
-    /// Opens a machine on an existing disk and store. The whole log is durable.
+    /// Opens a machine on an existing disk. The whole log is durable.
     pub fn with(
         disk: FaultyDisk,
-        stores: KeptStores,
-        backend: BackendKind,
         log: Vec<Payload>,
         purged: Option<u64>,
     ) -> Result<Fixture, OpenError> {
-        let durable = last_index(&log);
-        let opened = kvorum_machine::open(
-            Arc::new(disk.clone()),
-            &member_dir(),
-            backend.clone(),
-            options(),
-            LogExtent { purged, durable },
-        )?;
+        Fixture::with_options(disk, options(), log, purged)
+    }
+
+    pub fn with_options(
+        disk: FaultyDisk,
+        options: Options,
+        log: Vec<Payload>,
+        purged: Option<u64>,
+    ) -> Result<Fixture, OpenError> {
+        let extent = LogExtent { purged };
+        let opened =
+            kvorum_machine::open(Arc::new(disk.clone()), &member_dir(), options.clone(), extent)?;
         let Opened { machine, maintainer, checkpoints, origin, refused } = opened;
         Ok(Fixture {
             disk,
-            stores,
-            backend,
+            options,
             machine,
             maintainer,
             checkpoints,
@@ -92,17 +104,21 @@ impl Fixture {
         })
     }
 
+    /// Kills the process, and opens the machine again without applying the log.
+    pub fn reopen(self) -> Result<Fixture, OpenError> {
+        let Fixture { disk, options, log, purged, .. } = self;
+        Fixture::with_options(disk, options, log, purged)
+    }
+
     /// Restarts the machine and applies the entries that its state does not include.
     pub fn restart(self) -> Result<Fixture, OpenError> {
-        let Fixture { disk, stores, backend, log, purged, .. } = self;
-        let mut fixture = Fixture::with(disk, stores, backend, log, purged)?;
+        let mut fixture = self.reopen()?;
         fixture.replay();
         Ok(fixture)
     }
 
     /// Applies the log entries that the state does not include.
     pub fn replay(&mut self) {
-        replay_leases(&mut self.machine, &self.log, self.purged);
         let first = next_index(&self.machine);
         for index in first..self.log.len() {
             let payload = self.log[index].clone();
@@ -199,67 +215,110 @@ impl Fixture {
         self.machine.reader().store().view()
     }
 
-    /// Runs the store's maintainer until it is idle.
-    pub fn maintain(&mut self) {
-        self.maintain_up_to(last_index(&self.log));
+    /// Runs one step of the store's maintainer. Returns true if it is idle.
+    pub fn step(&mut self) -> bool {
+        self.maintainer.step(Duration::ZERO).expect("the store works").idle
     }
 
-    pub fn maintain_up_to(&mut self, durable: Option<u64>) {
-        for _ in 0..10_000 {
-            if self.maintainer.step(durable, Duration::ZERO).expect("the store works").idle {
+    /// Runs the store's maintainer until it is idle, and deletes unused segments.
+    pub fn maintain(&mut self) {
+        self.try_maintain().expect("the store works");
+    }
+
+    pub fn try_maintain(&mut self) -> Result<(), Failure> {
+        for _ in 0..100_000 {
+            if self.maintainer.step(Duration::ZERO)?.idle {
                 // Changes that do not fill a block would otherwise not be written.
-                self.maintainer.flush_all(durable).expect("the store works");
-                return;
+                self.maintainer.flush()?;
+                self.checkpoints.free_all_unused();
+                return Ok(());
             }
         }
         panic!("the maintainer never rests");
     }
 
-    /// Writes a checkpoint of the published state.
-    pub fn checkpoint(&mut self) -> Result<CheckpointInfo, CheckpointError> {
-        let pin = self.machine.pin().expect("something was applied");
-        write_checkpoint(&self.checkpoints, pin)
+    /// Begins a checkpoint of the published state.
+    pub fn begin_checkpoint(&mut self) -> CheckpointWriter {
+        let pending = self.machine.checkpoint(Arc::new(|| ())).expect("something was applied");
+        self.checkpoints.writer(pending)
+    }
+
+    /// Writes a checkpoint of the published state, and deletes unused segments.
+    pub fn checkpoint(&mut self) -> Result<CheckpointInfo, Failure> {
+        let writer = self.begin_checkpoint();
+        let info = finish_checkpoint(writer, &mut self.maintainer)?;
+        self.checkpoints.free_all_unused();
+        Ok(info)
+    }
+
+    /// The whole snapshot of the newest checkpoint.
+    pub fn snapshot(&self) -> Vec<u8> {
+        let info = self.checkpoints.latest().expect("there is a checkpoint");
+        let mut reader = self.checkpoints.read(&info, None).expect("the manifest is intact");
+        reader.read_at(0, usize::MAX).expect("the segments are intact").to_vec()
     }
 }
 
-/// Replays the lease commands that the opened machine asks for. None of them may have been purged.
-pub fn replay_leases(machine: &mut Machine, log: &[Payload], purged: Option<u64>) {
-    for index in machine.leases_to_replay().into_iter().flatten() {
-        assert!(purged < Some(index), "entry {index} is purged, up to {purged:?}");
-        let payload = log[index as usize].clone();
-        machine.replay_leases(position(index), payload).expect("the log applies");
-    }
-    assert_eq!(machine.leases_to_replay(), None);
-}
-
-pub fn write_checkpoint(
-    checkpoints: &Checkpoints,
-    pin: Pin,
-) -> Result<CheckpointInfo, CheckpointError> {
-    let mut writer = checkpoints.writer(pin);
+/// Runs a checkpoint to its end. The maintainer does nothing but seal.
+pub fn finish_checkpoint(
+    mut writer: CheckpointWriter,
+    maintainer: &mut Maintainer,
+) -> Result<CheckpointInfo, Failure> {
     loop {
-        if let Progress::Done(info) = writer.step()? {
-            return Ok(info);
+        match writer.step(|_| true)? {
+            CheckpointStep::Sealing if maintainer.flush()?.lacks_room => {
+                return Err("no space to seal".into());
+            }
+            CheckpointStep::Sealing | CheckpointStep::More => {}
+            CheckpointStep::Done(info) => return Ok(info),
+            CheckpointStep::Abandoned => return Err("abandoned".into()),
         }
     }
 }
 
-/// Copies a checkpoint from one member to another, piece by piece.
+/// Sends a whole snapshot from one member to another, chunk by chunk.
 pub fn transfer(
     from: &Checkpoints,
     info: &CheckpointInfo,
     to: &Checkpoints,
-    piece_bytes: usize,
-) -> Result<kvorum_machine::Checkpoint, CheckpointError> {
-    let reader = from.open(info)?;
-    let mut receiver = to.receive()?;
+    chunk_bytes: usize,
+) -> Result<Checkpoint, CheckpointError> {
+    send(from.read(info, None)?, to.receive(None), chunk_bytes)
+}
+
+/// Sends only what `base`, a checkpoint of `to`, lacks.
+pub fn transfer_increment(
+    from: &Checkpoints,
+    info: &CheckpointInfo,
+    to: &Checkpoints,
+    base: SnapshotBase,
+    chunk_bytes: usize,
+) -> Result<Checkpoint, CheckpointError> {
+    let reader = from.read(info, Some(base.revision()))?;
+    assert_eq!(reader.since(), Some(base.revision()), "the sender knows all deletions");
+    send(reader, to.receive(Some(base)), chunk_bytes)
+}
+
+fn send(
+    mut reader: CheckpointReader,
+    mut receiver: CheckpointReceiver,
+    chunk_bytes: usize,
+) -> Result<Checkpoint, CheckpointError> {
     loop {
-        let piece = reader.read_at(receiver.received_bytes(), piece_bytes)?;
-        if piece.is_empty() {
+        let chunk = reader.read_at(receiver.received_bytes(), chunk_bytes)?;
+        if chunk.is_empty() {
+            assert_eq!(receiver.received_bytes(), reader.bytes(), "the announced length");
             return receiver.finish();
         }
-        receiver.write(&piece)?;
+        receiver.write(&chunk)?;
     }
+}
+
+/// Receives these bytes as a whole snapshot.
+pub fn receive(to: &Checkpoints, bytes: &[u8]) -> Result<Checkpoint, CheckpointError> {
+    let mut receiver = to.receive(None);
+    receiver.write(bytes)?;
+    receiver.finish()
 }
 
 pub fn next_index(machine: &Machine) -> usize {
@@ -316,7 +375,6 @@ pub fn bytes(text: &str) -> Bytes {
 
 /// The files in a directory, with their lengths.
 pub fn files(disk: &FaultyDisk, dir: &Path) -> Vec<(String, usize)> {
-    use kvorum_disk::Disk;
     let mut files = Vec::new();
     for name in disk.list(dir).unwrap_or_default() {
         let path = dir.join(&name);
@@ -330,4 +388,48 @@ pub fn files(disk: &FaultyDisk, dir: &Path) -> Vec<(String, usize)> {
         }
     }
     files
+}
+
+/// The paths in the state directory whose name has this prefix, sorted.
+pub fn state_files(disk: &FaultyDisk, prefix: &str) -> Vec<PathBuf> {
+    let names = disk.list(&state_dir()).unwrap_or_default().into_iter();
+    names.filter(|name| name.starts_with(prefix)).map(|name| state_dir().join(name)).collect()
+}
+
+/// The log index in the name of each manifest, oldest first.
+pub fn manifest_indexes(disk: &FaultyDisk) -> Vec<u64> {
+    let index = |path: &PathBuf| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok();
+    state_files(disk, "manifest-").iter().map(|path| index(path).expect("a number")).collect()
+}
+
+/// The total length of the member's files.
+pub fn used_bytes(disk: &FaultyDisk) -> u64 {
+    files(disk, &member_dir()).iter().map(|(_, length)| *length as u64).sum()
+}
+
+/// The offset of the checksum that ends the header of a manifest or snapshot.
+pub fn header_end(bytes: &[u8]) -> usize {
+    48 + u32::from_le_bytes(bytes[12..16].try_into().unwrap()) as usize
+}
+
+/// The segments that a manifest names, each with the offset of its key table. Shares no code with the machine.
+pub fn named_segments(disk: &FaultyDisk, manifest: &Path) -> Vec<(PathBuf, u64)> {
+    #[derive(Message)]
+    struct Metadata {
+        #[prost(bytes = "vec", tag = "18")]
+        listing: Vec<u8>,
+    }
+    let bytes = disk.contents(manifest).unwrap();
+    let listing = Metadata::decode(&bytes[48..header_end(&bytes)]).unwrap().listing;
+    let number = |bytes: &[u8]| u64::from_le_bytes(*bytes.first_chunk().unwrap());
+    let path = |seal| state_dir().join(format!("segment-{:012}", number(seal)));
+    listing[32..].chunks(36).map(|seal| (path(seal), number(&seal[8..]))).collect()
+}
+
+/// The files in the state directory that are neither a manifest nor named by one.
+pub fn unnamed_files(disk: &FaultyDisk) -> Vec<PathBuf> {
+    let mut named = state_files(disk, "manifest-");
+    let segments = named.iter().flat_map(|manifest| named_segments(disk, manifest));
+    named.extend(segments.map(|(path, _)| path).collect::<Vec<_>>());
+    state_files(disk, "").into_iter().filter(|path| !named.contains(path)).collect()
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::{
     Backup, BackupBase, BackupChain, BackupCheck, BackupError, BackupFile, BackupLabel,
-    CheckpointError, Founding, IncrementError, InitialState, KeptStores, MemberSeed, found,
+    CheckpointError, Founding, IncrementError, InitialState, MemberSeed, found,
 };
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
@@ -20,7 +20,7 @@ use crate::random::Random;
 
 const CLUSTER: ClusterId = ClusterId(7);
 
-fn read(mut backup: Backup) -> Vec<u8> {
+pub fn read(mut backup: Backup) -> Vec<u8> {
     let mut bytes = Vec::new();
     while (bytes.len() as u64) < backup.bytes() {
         bytes.extend(backup.read_at(bytes.len() as u64, usize::MAX).unwrap());
@@ -28,9 +28,9 @@ fn read(mut backup: Backup) -> Vec<u8> {
     bytes
 }
 
-fn full(fixture: &Fixture) -> Vec<u8> {
+pub fn full(fixture: &Fixture) -> Vec<u8> {
     let pin = fixture.machine.pin().unwrap();
-    read(fixture.checkpoints.backup(pin, CLUSTER, None).unwrap())
+    read(fixture.checkpoints.backup(pin, CLUSTER, None))
 }
 
 /// The description of a backup that a client sends: the header and the digest of its file.
@@ -47,10 +47,10 @@ fn increment_of(
 ) -> Result<Vec<u8>, IncrementError> {
     let pin = fixture.machine.pin().unwrap();
     let base = base_of(base).check(&pin, cluster)?;
-    Ok(read(fixture.checkpoints.backup(pin, cluster, Some(base)).unwrap()))
+    Ok(read(fixture.checkpoints.backup(pin, cluster, Some(base))))
 }
 
-fn increment(fixture: &Fixture, base: &[u8]) -> Result<Vec<u8>, IncrementError> {
+pub fn increment(fixture: &Fixture, base: &[u8]) -> Result<Vec<u8>, IncrementError> {
     increment_of(CLUSTER, fixture, base)
 }
 
@@ -66,14 +66,14 @@ fn save(parts: &[Vec<u8>]) -> (FaultyDisk, Vec<PathBuf>) {
     (disk, paths)
 }
 
-fn verify(parts: &[Vec<u8>]) -> Result<BackupChain, BackupError> {
+pub fn verify(parts: &[Vec<u8>]) -> Result<BackupChain, BackupError> {
     let (disk, paths) = save(parts);
     let (last, earlier) = paths.split_last().unwrap();
     BackupChain::verify(&disk, earlier, last, BackupCheck::Digest)
 }
 
 /// The first machine of a cluster that was restored from these files.
-fn restored(chain: &BackupChain) -> Fixture {
+pub fn restored(chain: &BackupChain) -> Fixture {
     let members = vec![MemberSeed {
         id: MemberId(9),
         name: "new".to_owned(),
@@ -84,9 +84,7 @@ fn restored(chain: &BackupChain) -> Fixture {
     let founding = Founding { membership, members, bump_revision: 0, mark_compacted: false };
     let disk = FaultyDisk::new();
     found(chain, Arc::new(disk.clone()), &member_dir(), founding).unwrap();
-    let stores = KeptStores::default();
-    let backend = kvorum_machine::BackendKind::Kept(stores.clone());
-    Fixture::with(disk, stores, backend, Vec::new(), Some(0)).unwrap()
+    Fixture::with(disk, Vec::new(), Some(0)).unwrap()
 }
 
 fn announce(fixture: &mut Fixture, history_mark: u64) {
@@ -97,7 +95,7 @@ fn announce(fixture: &mut Fixture, history_mark: u64) {
 }
 
 /// A cluster whose members have announced themselves.
-fn announced(keys: usize, history_mark: u64) -> Fixture {
+pub fn announced(keys: usize, history_mark: u64) -> Fixture {
     let mut fixture = populated(keys);
     announce(&mut fixture, history_mark);
     fixture
@@ -130,11 +128,9 @@ fn random_histories_are_restored_from_a_chain_as_from_a_full_backup() {
                 fixture.maintain();
             }
             if random.one_in(40) {
-                // Every second member has lost its store, as after a reboot, and is rebuilt from a checkpoint.
+                // Every second member starts from a new checkpoint.
                 if random.one_in(2) {
                     fixture.checkpoint().unwrap();
-                    let numbers = fixture.stores.numbers();
-                    numbers.into_iter().for_each(|number| fixture.stores.remove(number));
                 }
                 fixture = fixture.restart().unwrap();
             }
@@ -175,7 +171,7 @@ fn an_increment_is_refused_where_it_would_not_continue_the_backup() {
     same_settings.put("key1", "x").unwrap();
     assert_eq!(refusal(increment(&same_settings, &backup)), IncrementError::OtherHistory);
     let unnamed = ours.checkpoints.backup(ours.machine.pin().unwrap(), ClusterId::default(), None);
-    let unnamed = read(unnamed.unwrap());
+    let unnamed = read(unnamed);
     assert_eq!(refusal(increment(&ours, &unnamed)), IncrementError::Unnamed);
 
     // A member that lacks the last writes.
@@ -244,6 +240,9 @@ fn files_that_do_not_belong_together_are_refused() {
     let (disk, paths) = save(&parts(&[&second]));
     assert!(is_alone(BackupFile::verify(&disk, &paths[0], BackupCheck::Digest).unwrap_err()));
     let member = announced(3, 1);
+    let refused = crate::fixture::receive(&member.checkpoints, &second);
+    assert!(matches!(refused, Err(CheckpointError::Increment { .. })), "{refused:?}");
+    member.disk.create_dir_all(&member_dir().join("checkpoint")).unwrap();
     let place = member_dir().join("checkpoint/00000000000000009999.ckpt");
     member.disk.set_contents(&place, &second).unwrap();
     assert!(member.restart().is_err());
@@ -283,9 +282,12 @@ fn an_increment_that_is_given_up_leaves_nothing_behind() {
     let before = files(&fixture.disk, &member_dir());
     let pin = fixture.machine.pin().unwrap();
     let base = base_of(&first).check(&pin, CLUSTER).unwrap();
-    let mut backup = fixture.checkpoints.backup(pin, CLUSTER, Some(base)).unwrap();
-    assert!(backup.leave_store().unwrap(), "there is more");
-    assert_eq!(files(&fixture.disk, &member_dir()), before, "its file has no name");
+    let mut backup = fixture.checkpoints.backup(pin, CLUSTER, Some(base));
+    assert!(
+        (backup.read_at(0, usize::MAX).unwrap().len() as u64) < backup.bytes(),
+        "there is more"
+    );
+    assert_eq!(files(&fixture.disk, &member_dir()), before, "it needs no file");
     drop(backup);
     assert_eq!(files(&fixture.disk, &member_dir()), before);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kvorum_lease::{Event, Lease};
-use kvorum_machine::{CommandError, FatalError, OpenError, Origin, RejectedState, Reply, validate};
+use kvorum_machine::{CommandError, OpenError, Origin, Reply, validate};
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{CommandKind, LeaseCheckpoint};
 use kvorum_proto::wire::{PutRequest, RequestOp, TxnRequest, request_op::Request};
@@ -11,9 +11,7 @@ use kvorum_types::{LeaseId, Revision};
 use parking_lot::Mutex;
 use prost::Message;
 
-use crate::fixture::{
-    Fixture, commands, delete, next_index, position, put, replay_leases, transfer,
-};
+use crate::fixture::{Fixture, commands, delete, header_end, put, transfer};
 
 fn leased(key: &str, lease: i64) -> RequestOp {
     let request = PutRequest { lease, ..put(key, "leased") };
@@ -280,47 +278,29 @@ fn more(fixture: &mut Fixture, round: i64) {
     fixture.revoke(100 * round + 1).unwrap();
 }
 
-/// A restarted machine that has recovered the leases, but applied no further entries.
-fn reopened(fixture: Fixture) -> Fixture {
-    let mut fixture = reopen(fixture);
-    replay_leases(&mut fixture.machine, &fixture.log, fixture.purged);
-    fixture
-}
-
-fn reopen(fixture: Fixture) -> Fixture {
-    let Fixture { disk, stores, backend, log, purged, .. } = fixture;
-    Fixture::with(disk, stores, backend, log, purged).expect("what is left opens")
-}
-
 #[test]
 fn leases_come_back_from_the_log_alone() {
     let mut fixture = populated();
     fixture.maintain();
     let wanted = all(&fixture);
     assert_eq!(wanted.len(), 2);
-    let mut fixture = reopen(fixture);
-    assert_eq!((fixture.origin, fixture.machine.leases_to_replay()), (Origin::Store, Some(0..14)));
-    assert!(fixture.machine.pin().is_none(), "they are not whole yet");
-    let next = next_index(&fixture.machine) as u64;
-    assert!(matches!(
-        fixture.machine.apply(position(next), fixture.log[0].clone(), None),
-        Err(FatalError::OutOfOrder { expected: 0, .. })
-    ));
-    assert_eq!(all(&reopened(fixture)), wanted);
+    let fixture = fixture.restart().unwrap();
+    assert_eq!((fixture.origin, all(&fixture)), (Origin::Nothing, wanted));
 }
 
 #[test]
 fn leases_come_back_from_a_checkpoint_and_the_log_behind_it() {
     let mut fixture = populated();
-    fixture.checkpoint().unwrap();
+    let info = fixture.checkpoint().unwrap();
+    let at_checkpoint = all(&fixture);
     more(&mut fixture, 2);
     fixture.put("later", "1").unwrap();
     fixture.maintain();
-    fixture.purged = Some(13);
+    fixture.purged = Some(info.position.index);
     let wanted = all(&fixture);
-    let fixture = reopen(fixture);
-    assert_eq!((fixture.origin, fixture.machine.leases_to_replay()), (Origin::Store, Some(14..28)));
-    let mut fixture = reopened(fixture);
+    let mut fixture = fixture.reopen().unwrap();
+    assert_eq!((fixture.origin, all(&fixture)), (Origin::Checkpoint(info.position), at_checkpoint));
+    fixture.replay();
     assert_eq!(all(&fixture), wanted);
     // The recovered leases can be changed as usual.
     more(&mut fixture, 3);
@@ -328,74 +308,22 @@ fn leases_come_back_from_a_checkpoint_and_the_log_behind_it() {
 }
 
 #[test]
-fn the_log_is_not_read_where_no_lease_has_changed() {
+fn a_checkpoint_has_the_leases_of_the_moment_at_which_it_began() {
     let mut fixture = populated();
-    fixture.checkpoint().unwrap();
-    fixture.put("later", "1").unwrap();
-    // Failed commands do not count as changes.
-    fixture.revoke(77).unwrap_err();
-    fixture.expire(fixture.term(), &[(77, 1)]).unwrap();
-    fixture.maintain();
-    fixture.purged = Some(15);
     let wanted = all(&fixture);
-    let fixture = reopen(fixture);
-    assert_eq!((fixture.origin, fixture.machine.leases_to_replay()), (Origin::Store, None));
-    assert_eq!(all(&fixture), wanted);
-}
-
-#[test]
-fn a_checkpoint_ahead_of_the_store_is_not_taken_for_its_leases() {
-    let mut fixture = populated();
-    fixture.maintain();
-    let wanted = all(&fixture);
-    // The following changes are in a checkpoint, but not yet in the store.
+    let writer = fixture.begin_checkpoint();
     more(&mut fixture, 2);
+    fixture.revoke(102).unwrap();
     let later = all(&fixture);
-    fixture.checkpoint().unwrap();
-    let fixture = reopen(fixture);
-    assert_eq!((fixture.origin, fixture.machine.leases_to_replay()), (Origin::Store, Some(0..14)));
-    let mut fixture = reopened(fixture);
+    crate::fixture::finish_checkpoint(writer, &mut fixture.maintainer).unwrap();
+    let mut fixture = fixture.reopen().unwrap();
     assert_eq!(all(&fixture), wanted);
     fixture.replay();
     assert_eq!(all(&fixture), later);
 }
 
 #[test]
-fn a_store_whose_leases_are_lost_is_rebuilt() {
-    for is_gone in [false, true] {
-        let mut fixture = populated();
-        fixture.maintain();
-        more(&mut fixture, 2);
-        let ahead = fixture.checkpoint().unwrap();
-        let wanted = all(&fixture);
-        // The log no longer reaches back to the entries that the store needs.
-        fixture.purged = Some(5);
-        if is_gone {
-            fixture.disk.flip(&ahead.path, ahead.bytes / 2, 1).unwrap();
-        }
-        let Fixture { disk, stores, backend, log, purged, .. } = fixture;
-        match Fixture::with(disk, stores, backend, log, purged) {
-            Ok(mut fixture) => {
-                assert!(!is_gone);
-                assert_eq!(fixture.origin, Origin::Checkpoint(ahead.position));
-                assert!(matches!(fixture.refused[..], [RejectedState::LeasesLost]));
-                fixture.replay();
-                assert_eq!(all(&fixture), wanted);
-            }
-            Err(OpenError::NeedsSnapshot { refused, .. }) => {
-                assert!(is_gone);
-                assert!(matches!(
-                    refused[..],
-                    [RejectedState::LeasesLost, RejectedState::Checkpoint(_)]
-                ));
-            }
-            Err(error) => panic!("{error}"),
-        }
-    }
-}
-
-#[test]
-fn a_checkpoint_whose_leases_are_damaged_is_set_aside_and_the_one_before_it_serves() {
+fn a_checkpoint_with_damaged_leases_is_rejected_and_the_one_before_it_serves() {
     let mut fixture = populated();
     let first = fixture.checkpoint().unwrap();
     more(&mut fixture, 2);
@@ -404,19 +332,19 @@ fn a_checkpoint_whose_leases_are_damaged_is_set_aside_and_the_one_before_it_serv
     fixture.maintain();
     fixture.purged = Some(first.position.index);
     let wanted = all(&fixture);
-    // The leases follow the header directly, and the small state in it is short.
-    let lease_offset = 48 + 4 + 12 + 10 + fixture_state_bytes(&fixture, &second.path);
+    // The leases are the last chunk, before a trailer of 20 bytes.
+    let lease_offset = second.bytes - 25;
+    assert!(lease_offset as usize > header_end(&fixture.disk.contents(&second.path).unwrap()));
     fixture.disk.flip(&second.path, lease_offset, 1).unwrap();
-    let fixture = reopen(fixture);
-    assert_eq!((fixture.origin, fixture.machine.leases_to_replay()), (Origin::Store, Some(14..42)));
-    assert!(matches!(fixture.refused[..], [RejectedState::Checkpoint(_)]), "{:?}", fixture.refused);
-    assert_eq!(fixture.checkpoints.latest().unwrap().position, first.position);
-    assert_eq!(all(&reopened(fixture)), wanted);
-}
 
-fn fixture_state_bytes(fixture: &Fixture, path: &std::path::Path) -> u64 {
-    let bytes = fixture.disk.contents(path).unwrap();
-    u64::from(u32::from_le_bytes(bytes[12..16].try_into().unwrap()))
+    let too_short = Some(first.position.index + 1);
+    let refused = Fixture::with(fixture.disk.fork(), Vec::new(), too_short).map(drop);
+    assert!(matches!(refused, Err(OpenError::NeedsSnapshot { refused, .. }) if refused.len() == 1));
+
+    let fixture = fixture.restart().unwrap();
+    assert_eq!((fixture.origin, fixture.refused.len()), (Origin::Checkpoint(first.position), 1));
+    assert_eq!(fixture.checkpoints.latest().unwrap().position, first.position);
+    assert_eq!(all(&fixture), wanted);
 }
 
 #[test]
@@ -446,7 +374,5 @@ fn an_install_replaces_all_leases() {
     assert_eq!(told.lock().len(), 1);
     follower.maintain();
     let wanted = all(&follower);
-    let follower = reopen(follower);
-    assert_eq!(follower.machine.leases_to_replay(), Some(28..29));
-    assert_eq!(all(&reopened(follower)), wanted);
+    assert_eq!(all(&follower.restart().unwrap()), wanted);
 }

@@ -1,11 +1,11 @@
 //! Tests of the cluster's feature level: raising it, storing it, and the error of a version that is too old for it.
 
 use kvorum_machine::level::{LEVEL, first_version};
-use kvorum_machine::{BackendKind, KeptStores, Outcome, Reply};
+use kvorum_machine::{Outcome, Reply};
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use prost::Message;
 
-use crate::fixture::{Fixture, commands, member_dir, position, transfer};
+use crate::fixture::{Fixture, commands, member_dir, position, receive, transfer};
 
 /// The offsets of a checkpoint's small state and of its length.
 const STATE_OFFSET: usize = 48;
@@ -21,8 +21,8 @@ fn request(level: u32) -> RaiseLevel {
 }
 
 fn checkpoint_bytes(fixture: &mut Fixture) -> Vec<u8> {
-    let info = fixture.checkpoint().unwrap();
-    fixture.disk.contents(&info.path).unwrap()
+    fixture.checkpoint().unwrap();
+    fixture.snapshot()
 }
 
 #[test]
@@ -72,18 +72,19 @@ fn a_checkpoint_of_a_later_level_is_refused_and_names_the_version_it_needs() {
     let mut fixture = Fixture::new();
     raise(&mut fixture, LEVEL).unwrap();
     let info = fixture.checkpoint().unwrap();
-    let mut bytes = fixture.disk.contents(&info.path).unwrap();
+    let (mut snapshot, mut bytes) =
+        (fixture.snapshot(), fixture.disk.contents(&info.path).unwrap());
+    set_level(&mut snapshot, LEVEL + 1);
     set_level(&mut bytes, LEVEL + 1);
     fixture.disk.set_contents(&info.path, &bytes).unwrap();
 
     let other = Fixture::new();
-    let sent = transfer(&fixture.checkpoints, &info, &other.checkpoints, 1000);
+    let sent = receive(&other.checkpoints, &snapshot);
     let refused = sent.map(drop).unwrap_err().to_string();
     assert!(refused.contains("needs kvorum 9.8.7 or newer"), "{refused}");
 
     let Fixture { disk, log, .. } = fixture;
-    let backend = BackendKind::Kept(KeptStores::default());
-    let started = Fixture::with(disk.clone(), KeptStores::default(), backend, log, None);
+    let started = Fixture::with(disk.clone(), log, None);
     let refused = started.map(drop).unwrap_err().to_string();
     assert!(refused.contains("needs kvorum 9.8.7 or newer"), "{refused}");
     let name = info.path.strip_prefix(member_dir()).unwrap();

@@ -20,7 +20,7 @@ use kvorum_proto::wire::{
 use kvorum_types::{KeyRange, LeaseId, Position};
 use prost::Message;
 
-use crate::fixture::{Fixture, bytes, position, write_checkpoint};
+use crate::fixture::{Fixture, bytes, position};
 pub use crate::random::Random;
 
 type Map = BTreeMap<Vec<u8>, mvccpb::KeyValue>;
@@ -418,10 +418,7 @@ fn drive(seed: u64, steps: usize) {
         }
         match random.below(60) {
             0..=5 => fixture.maintain(),
-            6 => {
-                let pin = fixture.machine.pin().unwrap();
-                write_checkpoint(&fixture.checkpoints, pin).unwrap();
-            }
+            6 => drop(fixture.checkpoint().unwrap()),
             7 => fixture = fixture.restart().unwrap(),
             8 => {
                 fixture.disk.power_loss(seed);

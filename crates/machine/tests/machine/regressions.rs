@@ -93,7 +93,6 @@ fn etcd_18667_a_compacted_read_within_a_txn_has_one_outcome_on_every_member() {
         }
         if kind == 3 {
             fixture.checkpoint().unwrap();
-            fixture.stores.numbers().into_iter().for_each(|number| fixture.stores.remove(number));
             fixture = fixture.restart().unwrap();
         }
         let payload = commands([(CommandKind::Txn, request.clone())]);
@@ -213,7 +212,6 @@ fn etcd_17780_a_crash_after_a_compaction_does_not_take_the_revision_back() {
         let wanted = everything(&fixture);
         if from_checkpoint {
             fixture.checkpoint().unwrap();
-            fixture.stores.numbers().into_iter().for_each(|number| fixture.stores.remove(number));
         }
         let mut fixture = fixture.restart().unwrap();
         assert_eq!(everything(&fixture), wanted);
@@ -237,7 +235,6 @@ fn etcd_18089_and_19179_a_delete_at_the_compaction_revision_is_still_sent() {
         assert_eq!(told, [(3, true, &b"a"[..]), (4, false, &b"b"[..])]);
         fixture.maintain();
         fixture.checkpoint().unwrap();
-        fixture.stores.numbers().into_iter().for_each(|number| fixture.stores.remove(number));
         fixture = fixture.restart().unwrap();
     }
 }

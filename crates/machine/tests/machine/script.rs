@@ -8,10 +8,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use goldenscript::{Context, Runner};
+use kvorum_disk::Disk;
 use kvorum_machine::stream::Chunks;
-use kvorum_machine::{
-    BackendKind, MemberSeed, Origin, Outcome, Payload, RequestError, range, txn, validate,
-};
+use kvorum_machine::{MemberSeed, Outcome, Payload, RequestError, range, txn, validate};
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
 use kvorum_proto::wire::{
@@ -114,11 +113,8 @@ enum Command {
         name: String,
     },
     Members,
-    /// Runs the store's background work, up to the durable end of the log.
-    Maintain {
-        #[arg(key)]
-        durable: Option<u64>,
-    },
+    /// Runs the store's background work, and deletes unused segments.
+    Maintain,
     Checkpoint,
     /// Purges the log up to an index.
     Purge(u64),
@@ -132,10 +128,8 @@ enum Command {
         path: String,
         offset: u64,
     },
-    /// Deletes the stores without telling the member.
-    RemoveStores,
-    /// Runs the member with a store that is lost when it stops.
-    InMemory,
+    /// Deletes a file of the member.
+    Remove(String),
     /// Lists the member's files.
     Files,
     /// Starts to record the disk operations, or shows them.
@@ -295,10 +289,7 @@ impl Script {
                 return Ok(self.submit(CommandKind::MemberAttributes, Ok(()), request, false));
             }
             Command::Members => return Ok(self.members()),
-            Command::Maintain { durable } => {
-                let durable = durable.or(fixture::last_index(&self.fixture().log));
-                self.fixture().maintain_up_to(durable);
-            }
+            Command::Maintain => self.fixture().maintain(),
             Command::Checkpoint => return Ok(self.checkpoint()),
             Command::Purge(index) => self.fixture().purged = Some(*index),
             _ => return self.damage(command),
@@ -317,14 +308,7 @@ impl Script {
                 self.fixture().disk.power_loss_taking_all();
                 return self.restart();
             }
-            Command::InMemory => {
-                self.fixture().backend = BackendKind::Memory;
-                return self.restart();
-            }
-            Command::RemoveStores => {
-                let stores = self.fixture().stores.clone();
-                stores.numbers().into_iter().for_each(|number| stores.remove(number));
-            }
+            Command::Remove(path) => self.fixture().disk.remove(&member_dir().join(path))?,
             Command::Flip { path, offset } => {
                 self.fixture().disk.flip(&member_dir().join(path), *offset, 0x10)?;
             }
@@ -334,7 +318,6 @@ impl Script {
                 for (name, length) in fixture::files(&fixture.disk, &member_dir()) {
                     writeln!(out, "{name} ({length} bytes)")?;
                 }
-                writeln!(out, "stores in memory: {:?}", fixture.stores.numbers())?;
                 return Ok(out);
             }
             Command::Ops => {
@@ -350,8 +333,7 @@ impl Script {
 
     fn restart(&mut self) -> Result<String, Box<dyn Error>> {
         let fixture = self.fixture.take().expect("the machine did not open");
-        let Fixture { disk, stores, backend, log, purged, .. } = fixture;
-        match Fixture::with(disk, stores, backend, log, purged) {
+        match fixture.reopen() {
             Ok(mut fixture) => {
                 let mut out = String::new();
                 for refusal in &fixture.refused {
@@ -361,11 +343,7 @@ impl Script {
                     Some(position) => position.to_string(),
                     None => "nothing".to_owned(),
                 };
-                let origin = match fixture.origin {
-                    Origin::Store => "the store".to_owned(),
-                    Origin::Checkpoint(position) => format!("the checkpoint at {position}"),
-                    Origin::Nothing => "nothing".to_owned(),
-                };
+                let origin = fixture.origin;
                 writeln!(out, "from {origin}, applied {}", shown(fixture.machine.applied()))?;
                 fixture.replay();
                 let (revision, applied) = (fixture.view().revision(), fixture.machine.applied());

@@ -1,17 +1,11 @@
-//! Finds the data that a compaction made superfluous.
+//! Finds the changes that a compaction made superfluous.
 
-use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::Ordering;
-
-use bytes::Bytes;
 use kvorum_types::Revision;
 
-use crate::block::{BlockInfo, ENTRY_BYTES};
-use crate::error::BackendError;
-use crate::loader::{DeadRecords, Loaded};
-use crate::maintainer::{Core, damage};
+use crate::error::{FileError, ReadError};
+use crate::maintainer::Core;
 use crate::record::Record;
-use crate::state::{Resolver, State};
+use crate::state::State;
 use crate::writer::Writer;
 
 /// The most deleted keys removed from the index in one step, since a batch of writes may have to wait for it.
@@ -23,115 +17,109 @@ const KEYS_PRUNED_MAX: usize = 128;
 /// made the version it replaced superfluous. Second, each tombstone below that revision is superfluous itself, and its
 /// key is removed from the index. A tombstone exactly at the revision is kept, for a watcher that starts there.
 #[derive(Debug)]
-pub(crate) struct Sweep {
+pub(super) struct Sweep {
     /// The next change to check for a replaced version, and the next one to check for being a tombstone.
     next_replacing: u64,
     next_tombstone: u64,
-    /// The ends of both scans for the compaction revision in `ends_at`.
+    /// The ends of both scans for the compaction at `revision`.
     replacing_end: u64,
     tombstone_end: u64,
-    ends_at: i64,
-    /// The number of superfluous records in each block, by serial.
-    dead: HashMap<u64, DeadRecords>,
-    /// The span starts of the blocks that are less than half full.
-    sparse: BTreeSet<u64>,
-    /// Tombstones below this change can be dropped, because no older version of their keys is stored any more.
-    pub(super) clean_end: u64,
+    revision: i64,
+    /// The first later compaction that had to wait for write-behind.
+    awaited: Option<i64>,
 }
 
 impl Sweep {
-    pub fn new(loaded: &Loaded) -> Sweep {
+    /// The sweep of a state that was just opened, and whose superfluous changes are all marked.
+    pub fn new(state: &State) -> Sweep {
+        let (tombstone_end, replacing_end) = ends(state, state.compact_revision);
         Sweep {
-            next_replacing: loaded.replacing_start,
-            next_tombstone: loaded.tombstone_start,
-            replacing_end: loaded.replacing_start,
-            tombstone_end: loaded.tombstone_start,
-            ends_at: loaded.meta.compact_revision,
-            dead: loaded.dead.clone(),
-            sparse: BTreeSet::new(),
-            clean_end: 0,
+            next_replacing: replacing_end,
+            next_tombstone: tombstone_end,
+            replacing_end,
+            tombstone_end,
+            revision: state.compact_revision,
+            awaited: None,
         }
     }
 
-    /// The compaction revision up to which everything is counted. None while a sweep is in progress.
-    pub fn swept_revision(&self) -> Option<i64> {
-        let is_done =
-            self.next_replacing >= self.replacing_end && self.next_tombstone >= self.tombstone_end;
-        is_done.then_some(self.ends_at)
+    /// The compaction revision of the last sweep that has begun.
+    pub fn revision(&self) -> i64 {
+        self.revision
     }
 
-    pub fn dead_of(&self, info: &BlockInfo) -> DeadRecords {
-        self.dead.get(&info.serial).copied().unwrap_or_default()
+    /// True when everything up to that revision is marked.
+    pub fn is_done(&self) -> bool {
+        self.next_replacing >= self.replacing_end && self.next_tombstone >= self.tombstone_end
     }
 
-    pub fn set_dead(&mut self, info: &BlockInfo, dead: DeadRecords) {
-        self.dead.insert(info.serial, dead);
-    }
-
-    pub fn next_tombstone(&self) -> u64 {
-        self.next_tombstone
-    }
-
-    /// The span start of the first block to consider for rewriting.
-    pub fn first_sparse(&self) -> Option<u64> {
-        self.sparse.first().copied()
-    }
-
-    pub fn forget_sparse(&mut self, span_start: u64) {
-        self.sparse.remove(&span_start);
+    /// The first change at that revision.
+    pub fn tombstone_end(&self) -> u64 {
+        self.tombstone_end
     }
 }
 
+/// The first change at a compaction revision, and the first one above it.
+fn ends(state: &State, revision: i64) -> (u64, u64) {
+    let change_at = |main| state.content.change_at(Revision::new(main, 0));
+    (change_at(revision), change_at(revision + 1))
+}
+
 impl Core {
-    /// Checks the next changes.
-    pub(super) fn sweep(&mut self) -> Result<bool, BackendError> {
-        let state = self.engine.state();
-        self.find_ends(&state)?;
-        if self.sweep.swept_revision().is_some() {
+    /// Checks the next changes. Returns false if there are none, or if the sweep has to wait.
+    pub(super) fn sweep(&mut self, state: &State) -> Result<bool, FileError> {
+        // A sweep follows a newer compaction only after a rewrite has had its turn.
+        let is_behind = state.compact_revision > self.sweep.revision;
+        if is_behind && self.sweep.is_done() && !self.planner.is_next {
+            // Under a steady load the newest compaction may always be in the tail.
+            let awaited = *self.sweep.awaited.get_or_insert(state.compact_revision);
+            let is_written =
+                |revision: &i64| ends(state, *revision).1 <= state.content.tail.start();
+            let Some(revision) = [state.compact_revision, awaited].into_iter().find(is_written)
+            else {
+                return Ok(false);
+            };
+            let (tombstone_end, replacing_end) = ends(state, revision);
+            self.sweep =
+                Sweep { replacing_end, tombstone_end, revision, awaited: None, ..self.sweep };
+            self.planner.set_changed();
+            self.planner.is_next = true;
+        }
+        if self.sweep.is_done() {
             return Ok(false);
         }
         let changes = self.engine.options.compaction_step_changes as u64;
-        let was_busy = self.sweep_replacing(&state, changes)?;
-        Ok(self.sweep_tombstones(&state, changes)? || was_busy)
-    }
-
-    /// Sets new ends for the scans once a new compaction is committed to the backend.
-    fn find_ends(&mut self, state: &State) -> Result<(), BackendError> {
-        let compacted = self.ledger.compact_revision();
-        if compacted > self.sweep.ends_at {
-            let at = state.change_at(Revision::new(compacted, 0)).map_err(damage)?;
-            let above = state.change_at(Revision::new(compacted + 1, 0)).map_err(damage)?;
-            (self.sweep.tombstone_end, self.sweep.replacing_end) = (at, above);
-            self.sweep.ends_at = compacted;
+        let was_busy = self.sweep_replacing(state, changes)?;
+        let was_busy = self.sweep_tombstones(state, changes)? || was_busy;
+        let dead_bytes = self.garbage.dead_bytes();
+        self.engine.update(|state| State { dead_bytes, ..state.clone() });
+        if self.sweep.is_done() {
+            // A missing record may be superfluous now.
+            state.content.source.damage.set_changed();
         }
-        Ok(())
+        Ok(was_busy)
     }
 
-    /// Counts the versions that were replaced by the next changes.
-    fn sweep_replacing(&mut self, state: &State, changes: u64) -> Result<bool, BackendError> {
-        let end = self.sweep.replacing_end.min(self.sweep.next_replacing + changes);
+    /// Marks the versions that were replaced by the next changes.
+    fn sweep_replacing(&mut self, state: &State, changes: u64) -> Result<bool, FileError> {
+        let end = self.sweep.replacing_end.min(self.sweep.next_replacing.saturating_add(changes));
         let is_busy = self.sweep.next_replacing < end;
-        let mut touched = BTreeSet::new();
         while self.sweep.next_replacing < end {
             let link = state.history.link(self.sweep.next_replacing);
             self.sweep.next_replacing += 1;
-            let Some(replaced) = link.and_then(|link| link.replaced) else { continue };
-            if replaced.is_tombstone() {
-                continue;
+            let replaced = link.and_then(|link| link.replaced);
+            if let Some(replaced) = replaced.filter(|replaced| !replaced.is_tombstone()) {
+                self.mark_dead(state, replaced.change())?;
             }
-            let place = place_of(state, replaced.change())?;
-            self.count(state, place, |dead| dead.versions += 1);
-            touched.insert(place);
         }
-        self.note_places(state, &touched);
         Ok(is_busy)
     }
 
-    /// Counts the next tombstones and removes their keys from the index. This needs the writer. While a batch has it
+    /// Marks the next tombstones and removes their keys from the index. This needs the writer. While a batch has it
     /// nothing is done, and the end of the batch wakes the maintainer.
-    fn sweep_tombstones(&mut self, state: &State, changes: u64) -> Result<bool, BackendError> {
-        let end = self.sweep.tombstone_end.min(self.sweep.next_tombstone + changes);
+    fn sweep_tombstones(&mut self, state: &State, changes: u64) -> Result<bool, FileError> {
         let mut next = self.sweep.next_tombstone;
+        let end = self.sweep.tombstone_end.min(next.saturating_add(changes));
         if next >= end {
             return Ok(false);
         }
@@ -142,13 +130,14 @@ impl Core {
             }
             next += 1;
         }
-        let mut resolver = Resolver::new(state);
-        let mut dead_keys = Vec::with_capacity(found.len());
-        for change in &found {
-            dead_keys.push((*change, resolver.record(*change).map_err(damage)?.into_bytes()));
+        let mut deleted = Vec::with_capacity(found.len());
+        let read = state.content.read_each(&found, |dead| deleted.push((dead.change, dead.record)));
+        // The key of a damaged tombstone stays in the index, as a deleted one, until the next start.
+        if let Err(ReadError::File(error)) = read {
+            return Err(error);
         }
         let Some(mut writer) = self.engine.writer.try_take() else { return Ok(false) };
-        prune(&mut writer, &dead_keys);
+        prune(&mut writer, &deleted);
         writer.history.cut_off_before(next.min(self.sweep.next_replacing));
         self.engine.update(|state| State {
             tree: writer.tree.clone(),
@@ -156,94 +145,26 @@ impl Core {
             ..state.clone()
         });
         self.engine.writer.put_back(writer);
-        let mut touched = BTreeSet::new();
-        for (change, record) in &dead_keys {
-            let place = place_of(state, *change)?;
-            self.count(state, place, |dead| {
-                dead.tombstones += 1;
-                dead.tombstone_bytes += (record.len() + ENTRY_BYTES) as u32;
-            });
-            touched.insert(place);
-        }
         self.sweep.next_tombstone = next;
-        self.note_places(state, &touched);
+        found.into_iter().try_for_each(|change| self.mark_dead(state, change))?;
         Ok(true)
     }
 
-    fn count(&mut self, state: &State, place: usize, change: impl FnOnce(&mut DeadRecords)) {
-        if let Some(info) = state.blocks.blocks().get(place) {
-            let dead = self.sweep.dead.entry(info.serial).or_default();
-            change(dead);
-            debug_assert!(
-                dead.versions + dead.tombstones <= info.record_count,
-                "{info:?} {dead:?}"
-            );
-        }
-    }
-
-    fn note_places(&mut self, state: &State, places: &BTreeSet<usize>) {
-        for place in places {
-            if let Some(info) = state.blocks.blocks().get(*place) {
-                self.note_block(info);
-            }
-        }
-    }
-
-    /// The number of records in a block that can be dropped.
-    pub(super) fn droppable(&self, info: &BlockInfo) -> u32 {
-        let dead = self.sweep.dead_of(info);
-        let are_tombstones_clean = info.span_end <= self.sweep.clean_end;
-        dead.versions + if are_tombstones_clean { dead.tombstones } else { 0 }
-    }
-
-    /// The estimated size in bytes of the records in a block that cannot be dropped.
-    pub(super) fn live_bytes(&self, info: &BlockInfo) -> u64 {
-        let live = u64::from(info.record_count.saturating_sub(self.droppable(info)));
-        u64::from(info.bytes) * live / u64::from(info.record_count.max(1))
-    }
-
-    pub(super) fn is_sparse(&self, info: &BlockInfo) -> bool {
-        self.live_bytes(info) * 2 < self.engine.options.block_bytes as u64
-    }
-
-    /// Records a block that is new or whose counts have changed.
-    pub(super) fn note_block(&mut self, info: &BlockInfo) {
-        if self.is_sparse(info) {
-            self.sweep.sparse.insert(info.span_start);
-        }
-    }
-
-    /// Drops the data about a block that was replaced.
-    pub(super) fn forget_block(&mut self, info: &BlockInfo) {
-        self.sweep.dead.remove(&info.serial);
-        self.sweep.sparse.remove(&info.span_start);
-    }
-
-    /// Publishes that the last compaction is complete, if no superfluous data is left.
-    pub(super) fn note_scrubbed(&self) {
-        if let Some(swept) = self.sweep.swept_revision()
-            && self.sweep.sparse.is_empty()
-        {
-            self.engine.figures.scrubbed_revision.store(swept, Ordering::Release);
-        }
+    fn mark_dead(&mut self, state: &State, change: u64) -> Result<(), FileError> {
+        let lost = || FileError::corrupt(format!("no segment holds swept change {change}"));
+        let (segment, slot) = state.content.segments.locate(change).ok_or_else(lost)?;
+        self.garbage.mark(segment, &slot);
+        Ok(())
     }
 }
 
 /// Removes deleted keys from the index, unless they were written again after the tombstone.
-fn prune(writer: &mut Writer, dead_keys: &[(u64, Bytes)]) {
+fn prune(writer: &mut Writer, deleted: &[(u64, Record)]) {
     debug_assert_eq!(writer.pending_count(), 0, "a parked writer has published everything");
-    for (change, record) in dead_keys {
-        let record = Record::from_checked(record.clone());
+    for (change, record) in deleted {
         let head = writer.tree.get(record.key()).copied();
         if let Some(head) = head.filter(|head| head.change() == *change) {
             writer.tree.remove(record.key(), &head);
         }
     }
-}
-
-fn place_of(state: &State, change: u64) -> Result<usize, BackendError> {
-    state
-        .blocks
-        .place_of_change(change)
-        .ok_or_else(|| BackendError::corrupt(format!("no block for swept change {change}")))
 }

@@ -1,117 +1,112 @@
-//! Writes published changes into blocks in the background.
+//! Writes published changes to the open segment, and seals it.
 
 use std::time::Duration;
 
-use crate::block::BlockInfo;
-use crate::engine::PublishMark;
-use crate::error::BackendError;
+use kvorum_types::Revision;
+
+use crate::change::StoredChange;
+use crate::content::up_to_bytes;
+use crate::error::FileError;
 use crate::maintainer::{Core, Maintained};
-use crate::pack::{PackLimits, Packer};
+use crate::sealed::Sealed;
+use crate::segment::{Revisions, SegmentWriter};
+use crate::state::State;
 
-/// The number of publishes after which they are committed even if they contain few or no changes. After a restart the
-/// log must be replayed from the last committed publish.
-const PUBLISHES_UNCOMMITTED: u64 = 4096;
-
-/// The time that changes wait for more if they fill a block but not a batch. Every batch costs the backend two flushes,
-/// whatever its size.
+/// The time that changes wait for more if they fill a block but not a batch.
 const LULL: Duration = Duration::from_secs(1);
 
-/// Blocks longer than this have a multiple of it as their size limit, because they take whole blocks of the disk.
-const DISK_BLOCK_BYTES: usize = 4096;
-
-/// A publish that is written behind in several steps.
-#[derive(Debug)]
-pub(crate) struct StagedPublish {
-    mark: PublishMark,
-    /// The blocks written so far. They become valid once the last one is written.
-    blocks: Vec<BlockInfo>,
-    next_change: u64,
-}
-
 impl Core {
-    /// Writes one batch of blocks if enough was published, and commits the publish once it is complete.
+    /// Writes one batch if one is due, or seals. Returns false if there is nothing to do.
     pub(super) fn write_behind(
         &mut self,
-        durable_index: Option<u64>,
+        state: &State,
         is_forced: bool,
         done: &mut Maintained,
-    ) -> Result<bool, BackendError> {
-        let staged = self.staged.take().or_else(|| self.stage(durable_index?, is_forced));
-        let Some(mut staged) = staged else { return Ok(false) };
-        let written = self.write_batch(&mut staged)?;
-        done.blocks_written += written;
-        if staged.next_change < staged.mark.end {
-            self.staged = Some(staged);
-            return Ok(true);
+    ) -> Result<bool, FileError> {
+        let tail = &state.content.tail;
+        let end = self.seal_request.as_ref().map_or(tail.end(), |request| request.end);
+        assert!((tail.start()..=tail.end()).contains(&end), "a seal at {end} is not in the tail");
+        let segment_bytes = self.engine.options.segment_bytes();
+        if self.open.as_ref().is_some_and(|open| open.bytes() >= segment_bytes) {
+            self.seal_open()?;
+        } else if tail.start() < end && (is_forced || self.is_due(state)) {
+            done.written_count += self.write_batch(state, end)?;
+        } else if self.seal_request.is_some() {
+            self.complete_seal()?;
+        } else {
+            return Ok(false);
         }
-        let bytes = staged.mark.bytes_end - self.ledger.bytes_end();
-        self.ledger.commit_publish(&staged.mark)?;
-        self.committed_at = self.now;
-        self.engine.forget_marks(staged.mark.number);
-        let end = self.engine.state().blocks.blocks().len();
-        let next_change = staged.next_change;
-        self.replace_blocks(end..end, &staged.blocks, |tail| {
-            tail.cut_off_before(next_change, bytes);
-        });
+        (self.has_written, self.written_at) = (true, self.now);
         Ok(true)
     }
 
-    /// Writes behind everything that is durable in the log.
-    pub(super) fn flush_all(&mut self, durable_index: Option<u64>) -> Result<(), BackendError> {
-        let mut done = Maintained::default();
-        while self.write_behind(durable_index, true, &mut done)? {}
-        self.measure();
+    /// Seals the open segment, if there is one.
+    pub(super) fn seal_open(&mut self) -> Result<(), FileError> {
+        let sealed = self.open.as_mut().map(SegmentWriter::seal).transpose()?.flatten();
+        self.open = None;
+        if let Some(sealed) = sealed {
+            self.publish_segments(self.engine.state().content.segments.with_sealed(sealed));
+        }
         Ok(())
     }
 
-    /// Selects the publish to write up to. None if it is too early to write.
-    fn stage(&self, durable_index: u64, is_forced: bool) -> Option<StagedPublish> {
-        let options = &self.engine.options;
-        let bytes_start = self.ledger.bytes_end();
-        let (mark, last) =
-            self.engine.choose_mark(durable_index, bytes_start, options.batch_bytes as u64)?;
-        let bytes = last.bytes_end - bytes_start;
-        let is_lull = self.now.saturating_sub(self.committed_at) >= LULL;
-        let is_due = bytes >= options.batch_bytes as u64
-            || (is_lull && bytes >= options.block_bytes as u64)
-            || last.compact_revision > self.ledger.compact_revision()
-            || last.number - self.ledger.publish_number() >= PUBLISHES_UNCOMMITTED;
-        let next_change = self.ledger.next_change();
-        (is_due || is_forced).then_some(StagedPublish { mark, blocks: Vec::new(), next_change })
+    fn is_due(&self, state: &State) -> bool {
+        let (options, tail) = (&self.engine.options, &state.content.tail);
+        let is_lull = self.now.saturating_sub(self.written_at) >= LULL;
+        // A sweep finds changes only in segments.
+        let is_compacted =
+            tail.change_at(Revision::new(state.compact_revision + 1, 0)) > tail.start();
+        self.seal_request.is_some()
+            || is_compacted
+            || tail.bytes() >= options.due_bytes()
+            || (is_lull && tail.bytes() >= options.block_bytes as u64)
     }
 
-    /// Writes blocks up to the size of one batch.
-    fn write_batch(&mut self, staged: &mut StagedPublish) -> Result<usize, BackendError> {
-        let state = self.engine.state();
-        let batch_bytes = self.engine.options.batch_bytes;
-        let limits = self.even_limits(staged);
-        let mut packer = Packer::new(limits, staged.next_change, self.ledger.next_serial());
-        for stored in state.tail.changes(staged.next_change) {
-            let finished = packer.finished_bytes();
-            let is_batch = finished > 0 && finished + limits.block_bytes > batch_bytes;
-            if stored.change >= staged.mark.end || is_batch {
-                break;
-            }
-            packer.push(&stored);
-            staged.next_change = stored.change + 1;
+    /// Writes the first changes of the tail, below `end`. Returns their number.
+    fn write_batch(&mut self, state: &State, end: u64) -> Result<usize, FileError> {
+        let tail = &state.content.tail;
+        let slots = tail.slots_from(tail.start()).take_while(|slot| slot.change < end);
+        let slots = slots.take_while(up_to_bytes(self.engine.options.batch_bytes));
+        let changes: Vec<StoredChange> =
+            slots.filter_map(|slot| tail.stored(slot.change)).collect();
+        let writer = match &mut self.open {
+            Some(writer) => writer,
+            empty => empty.insert(SegmentWriter::create(&self.directory)?),
+        };
+        writer.append(&changes, &mut self.compressor)?;
+        let segment = writer.segment().expect("a batch has a change").clone();
+        let before = &state.content.segments;
+        let segments = before.with_open(segment);
+        if before.open().is_none() {
+            self.directory.set_current(segments.files(), self.now);
         }
-        let blocks = packer.finish(staged.next_change);
-        self.ledger.write(&blocks)?;
-        staged.blocks.extend(blocks.iter().map(|(info, _)| *info));
-        Ok(blocks.len())
+        let bytes = segments.logical_bytes() - before.logical_bytes();
+        let start = tail.start() + changes.len() as u64;
+        self.engine.update(|state| {
+            let mut state = state.clone();
+            state.content.segments = segments;
+            state.content.tail.cut_off_before(start, bytes);
+            state
+        });
+        Ok(changes.len())
     }
 
-    /// Computes a block size that divides the staged changes evenly, instead of full blocks and a small last one.
-    fn even_limits(&self, staged: &StagedPublish) -> PackLimits {
-        let limits = self.engine.options.pack_limits();
-        let bytes = staged.mark.bytes_end - self.ledger.bytes_end();
-        let count = bytes.div_ceil(limits.block_bytes as u64).max(1);
-        let even = usize::try_from(bytes / count).unwrap_or(usize::MAX);
-        // Allow a sixteenth more, since records do not fill a block exactly.
-        let even = even.saturating_add(even / 16 + 64);
-        let unit = if even > DISK_BLOCK_BYTES { DISK_BLOCK_BYTES } else { 1 };
-        let block_bytes =
-            limits.block_bytes.min(even.checked_next_multiple_of(unit).unwrap_or(even));
-        PackLimits { block_bytes, ..limits }
+    /// Makes the segments durable, which hold exactly the requested state.
+    fn complete_seal(&mut self) -> Result<(), FileError> {
+        self.seal_open()?;
+        self.directory.sync()?;
+        let (state, request) = (self.engine.state(), self.seal_request.take());
+        let request = request.expect("a seal was requested");
+        let (revision, compact_revision) = (request.revision, request.compact_revision);
+        assert!(
+            self.sweep.revision() <= compact_revision,
+            "a state compacted at {compact_revision} is sealed after a sweep to {}",
+            self.sweep.revision()
+        );
+        let revisions = Revisions { revision, compact_revision, ..state.revisions() };
+        let (source, segments) = (state.content.source.clone(), state.content.segments.clone());
+        let sealed = Sealed::new(source, segments, revisions, request.end);
+        request.complete(sealed);
+        Ok(())
     }
 }

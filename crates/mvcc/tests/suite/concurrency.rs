@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::support::{Kept, Random};
+use crate::support::{Random, fresh};
 use bytes::Bytes;
 use kvorum_mvcc::{Changes, Opened, Options, RangeOptions, Read, ReadError, StoreReader};
 use kvorum_types::{KeyRange, Revision};
@@ -69,7 +69,7 @@ struct Counts {
     answered: u64,
     /// Reads at a revision that was compacted before the view was taken.
     refused: u64,
-    /// Reads at a revision that the view still had, but whose blocks a compaction freed meanwhile.
+    /// Reads at a revision that the view still had, but whose segments a compaction freed meanwhile.
     overtaken: u64,
     /// Reads of change sequences that failed for the same reason as `overtaken`.
     cut_off: u64,
@@ -97,11 +97,9 @@ fn read(reader: &StoreReader, stop: &AtomicBool, answered: &AtomicBool, seed: u6
         newest = view.revision();
         rounds += 1;
         if seed == 1 && rounds % SLOW_EVERY == 10 {
-            // This reader is slow now and then: meanwhile the store is compacted, and blocks are freed if the view may
+            // This reader is slow now and then: meanwhile the store is compacted, and segments are freed if the view may
             // not keep them.
-            while !stop.load(Ordering::Relaxed)
-                && (reader.compact_revision() == view.compact_revision() || !reader.is_scrubbed())
-            {
+            while !stop.load(Ordering::Relaxed) && !reader.is_reclaimed_up_to(newest) {
                 std::thread::yield_now();
             }
         }
@@ -147,7 +145,7 @@ fn read(reader: &StoreReader, stop: &AtomicBool, answered: &AtomicBool, seed: u6
 }
 
 /// Runs all threads and returns the summed counts of all readers.
-fn run(kept: &Kept, view_age_max: Duration) -> Counts {
+fn run(view_age_max: Duration) -> Counts {
     let options = Options {
         block_bytes: 2000,
         batch_bytes: 8000,
@@ -157,10 +155,9 @@ fn run(kept: &Kept, view_age_max: Duration) -> Counts {
         view_age_max,
         ..Options::default()
     };
-    let Opened { mut store, mut maintainer, .. } = kept.create(options);
-    let (stop, answered, durable) =
-        (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
-    let (stop, answered, durable) = (&stop, &answered, &durable);
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
+    let (stop, answered) = (AtomicBool::new(false), AtomicBool::new(false));
+    let (stop, answered, files) = (&stop, &answered, &files);
     let begun = Instant::now();
     std::thread::scope(|scope| {
         let readers: Vec<_> = (0..READERS)
@@ -171,15 +168,15 @@ fn run(kept: &Kept, view_age_max: Duration) -> Counts {
             .collect();
         let maintaining = scope.spawn(move || {
             while !stop.load(Ordering::Relaxed) {
-                let durable_index = durable.load(Ordering::Acquire);
-                let done = maintainer.step(Some(durable_index), begun.elapsed()).unwrap();
+                let done = maintainer.step(begun.elapsed()).unwrap();
+                files.remove_unused(begun.elapsed());
                 if done.idle {
                     std::thread::yield_now();
                 }
             }
             maintainer
         });
-        write(&mut store, steps(), durable);
+        write(&mut store, steps());
         // A busy machine may not have let the readers run yet.
         while !answered.load(Ordering::Relaxed)
             && !readers.iter().any(|reader| reader.is_finished())
@@ -191,14 +188,16 @@ fn run(kept: &Kept, view_age_max: Duration) -> Counts {
         let counts = counts.fold(Counts::default(), Counts::add);
         assert!(counts.answered > 0, "{counts:?}");
         let mut maintainer = maintaining.join().unwrap();
-        maintainer.flush_all(Some(u64::MAX)).unwrap();
+        assert_eq!(
+            files.reopened(&mut store, &mut maintainer).store.revision(),
+            steps() as i64 + 1
+        );
         counts
     })
 }
 
-fn write(store: &mut kvorum_mvcc::Store, steps: u64, durable: &AtomicU64) {
+fn write(store: &mut kvorum_mvcc::Store, steps: u64) {
     let mut random = Random::new(99);
-    let mut index = 0;
     for _ in 0..steps {
         let main = store.revision() + 1;
         let (number, is_delete) = change_at(main);
@@ -211,37 +210,34 @@ fn write(store: &mut kvorum_mvcc::Store, steps: u64, durable: &AtomicU64) {
             let _ = store.compact(main - random.below(300) as i64);
         }
         if random.chance(30) {
-            index += 1;
-            store.publish(index, Bytes::new());
-            durable.store(index, Ordering::Release);
+            store.publish();
+        }
+        if random.below(500) == 0 {
+            store.seal(Arc::new(|| {}));
         }
     }
-    store.publish(index + 1, Bytes::new());
-    durable.store(index + 1, Ordering::Release);
+    store.publish();
 }
 
 #[test]
 fn readers_see_whole_revisions_while_the_store_is_written_and_compacted() {
-    let kept = Kept::memory();
-    // This is longer than the test takes, so no view loses its blocks.
-    let counts = run(&kept, Duration::from_secs(24 * 3600));
+    // This is longer than the test takes, so no view loses its segments.
+    let counts = run(Duration::from_secs(24 * 3600));
     assert_eq!((counts.overtaken, counts.cut_off), (0, 0), "{counts:?}");
-    let Opened { store, .. } = kept.open(Options::default());
-    assert_eq!(store.revision(), steps() as i64 + 1);
 }
 
 #[test]
 fn a_range_at_a_revision_compacted_while_it_runs_is_whole_or_compacted() {
-    // Views expire at once, so blocks are freed while range reads are using them. The scheduler decides which reads
+    // Views expire at once, so segments are freed while range reads are using them. The scheduler decides which reads
     // that affects, so the test repeats until it has happened.
     let mut seen = Counts::default();
     for _ in 0..ATTEMPTS_MAX {
-        seen = seen.add(run(&Kept::memory(), Duration::ZERO));
+        seen = seen.add(run(Duration::ZERO));
         if seen.overtaken > 0 {
             return;
         }
     }
-    panic!("no range lost its blocks in {ATTEMPTS_MAX} runs: {seen:?}");
+    panic!("no range lost its segments in {ATTEMPTS_MAX} runs: {seen:?}");
 }
 
 #[test]
@@ -253,6 +249,6 @@ fn a_pinned_store_is_shared_between_threads() {
     is_sent::<kvorum_mvcc::Store>();
     is_sent::<kvorum_mvcc::Maintainer>();
     is_sent::<kvorum_mvcc::Export>();
-    is_sent::<Arc<kvorum_mvcc::FileBackend>>();
-    is_sent::<Arc<kvorum_mvcc::SledBackend>>();
+    is_sent::<kvorum_mvcc::Sealed>();
+    is_sent::<kvorum_mvcc::Restore>();
 }

@@ -3,15 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::support::{Kept, Random, settle, small_options};
+use crate::support::{Files, Random, blocks, fresh, settle, small_options};
 use bytes::Bytes;
-use kvorum_mvcc::{
-    Follower, Maintainer, MemBackend, Opened, Read, ReadError, Restore, Store, View,
-};
+use kvorum_mvcc::{Follower, Maintainer, Opened, Read, ReadError, Store, View};
 use kvorum_types::{KeyRange, Revision};
 
 fn opened() -> (Store, Maintainer) {
-    let Opened { store, maintainer, .. } = Kept::memory().create(small_options());
+    let (_, Opened { store, maintainer, .. }) = fresh(small_options());
     (store, maintainer)
 }
 
@@ -19,10 +17,6 @@ fn put(store: &mut Store, key: &str) -> i64 {
     let mut txn = store.begin();
     txn.put(key.as_bytes(), &[b'v'; 50], 0);
     txn.commit().revision
-}
-
-fn publish(store: &mut Store) {
-    store.publish(1, Bytes::new());
 }
 
 fn silent() -> Arc<dyn Fn() + Send + Sync> {
@@ -53,13 +47,13 @@ fn changes_published_with_their_compaction_are_still_read() {
     let (mut store, mut maintainer) = opened();
     let follower = store.reader().follow(silent());
     put(&mut store, "a");
-    publish(&mut store);
+    store.publish();
     put(&mut store, "a");
     put(&mut store, "a");
     store.compact(4).unwrap();
     put(&mut store, "a");
     store.compact(5).unwrap();
-    publish(&mut store);
+    store.publish();
     settle(&mut maintainer);
     let newest = store.reader().view();
     assert!(matches!(newest.changes(Revision::new(2, 0), 1), Err(ReadError::Compacted)));
@@ -81,7 +75,7 @@ fn a_change_that_is_replaced_in_its_own_transaction_is_read_at_the_compaction_re
     txn.put(b"a", b"2", 0);
     txn.commit();
     store.compact(2).unwrap();
-    publish(&mut store);
+    store.publish();
     settle(&mut maintainer);
     let all = [0, 1, 2].map(|sub| Revision::new(2, sub));
     assert_eq!(revisions(&store.reader().view(), 2), all[2..]);
@@ -95,20 +89,25 @@ fn a_follower_is_rung_by_every_publish_unless_it_rests() {
     let counted = rung.clone();
     let count = Arc::new(move || _ = counted.fetch_add(1, Ordering::SeqCst));
     let follower = store.reader().follow(count);
-    publish(&mut store);
-    publish(&mut store);
-    assert_eq!(rung.load(Ordering::SeqCst), 2);
+    for _ in 0..2 {
+        put(&mut store, "a");
+        store.publish();
+    }
+    store.publish();
+    assert_eq!(rung.load(Ordering::SeqCst), 2, "a publish of nothing wakes nobody");
     follower.pause();
     put(&mut store, "a");
-    store.compact(2).unwrap();
-    publish(&mut store);
+    store.compact(4).unwrap();
+    store.publish();
     assert_eq!(rung.load(Ordering::SeqCst), 2);
-    assert_eq!(follower.view_from(2).compact_revision(), 2, "nothing is kept for who rests");
+    assert_eq!(follower.view_from(4).compact_revision(), 4, "nothing is kept for who rests");
     follower.resume();
-    publish(&mut store);
+    put(&mut store, "a");
+    store.publish();
     assert_eq!(rung.load(Ordering::SeqCst), 3);
     drop(follower);
-    publish(&mut store);
+    put(&mut store, "a");
+    store.publish();
     assert_eq!(rung.load(Ordering::SeqCst), 3);
 }
 
@@ -119,7 +118,7 @@ fn a_follower_too_far_behind_sees_that_history_is_compacted() {
     for _ in 0..20 {
         let revision = put(&mut store, "a");
         store.compact(revision).unwrap();
-        publish(&mut store);
+        store.publish();
     }
     settle(&mut maintainer);
     let view = follower.view_from(2);
@@ -135,12 +134,12 @@ fn changes_before_a_snapshot_was_installed_are_read_from_the_old_store() {
     let follower = store.reader().follow(silent());
     put(&mut store, "a");
     put(&mut store, "b");
-    publish(&mut store);
+    store.publish();
     let mut ahead = copy(&store.reader().view());
     put(&mut ahead.store, "c");
     put(&mut ahead.store, "d");
     ahead.store.compact(4).unwrap();
-    publish(&mut ahead.store);
+    ahead.store.publish();
     store.adopt(ahead);
     let mut last = 1;
     let found = follow(&follower, &mut last);
@@ -149,12 +148,7 @@ fn changes_before_a_snapshot_was_installed_are_read_from_the_old_store() {
 }
 
 fn copy(view: &View) -> Opened {
-    let mut restore = Restore::new(Arc::new(MemBackend::new()), small_options()).unwrap();
-    let mut export = view.export();
-    while let Some(block) = export.next_block().unwrap() {
-        restore.push(block).unwrap();
-    }
-    restore.finish(view.revision(), view.compact_revision(), 1, Bytes::new()).unwrap()
+    Files::new(small_options()).restore(&blocks(view.export()), view.revisions()).unwrap()
 }
 
 #[test]
@@ -176,13 +170,13 @@ fn every_change_is_read_once_whatever_happens_meanwhile() {
                     let main = txn.commit().revision;
                     made.extend((0..count as i64).map(|sub| Revision::new(main, sub)));
                 }
-                4..6 => publish(&mut store),
+                4..6 => store.publish(),
                 6 if compactions_unread < 8 => {
                     let back = random.below(4) as i64;
                     let revision = store.revision() - back;
                     if revision > store.compact_revision() {
                         store.compact(revision).unwrap();
-                        publish(&mut store);
+                        store.publish();
                         compactions_unread += 1;
                     }
                 }
@@ -193,7 +187,7 @@ fn every_change_is_read_once_whatever_happens_meanwhile() {
                 }
             }
         }
-        publish(&mut store);
+        store.publish();
         found.extend(follow(&follower, &mut last));
         assert_eq!(found, made, "seed {seed}");
     }
@@ -206,7 +200,7 @@ fn a_follower_that_resumes_during_a_compaction_reads_the_changes_published_with_
         let follower = store.reader().follow(silent());
         follower.pause();
         put(&mut store, "a");
-        publish(&mut store);
+        store.publish();
         let reader = store.reader();
         (0..5).for_each(|_| _ = put(&mut store, "a"));
         store.compact(store.revision()).unwrap();
@@ -214,7 +208,7 @@ fn a_follower_that_resumes_during_a_compaction_reads_the_changes_published_with_
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 start.wait();
-                publish(&mut store);
+                store.publish();
             });
             start.wait();
             follower.resume();

@@ -1,67 +1,43 @@
-//! Pins the encoding of a block and of a meta value: each release must be able to read what earlier ones wrote.
+//! Pins the encoding of a block, a segment and a listing: each release must be able to read what earlier ones wrote.
 //!
 //! `KVORUM_WRITE_EXAMPLES=1` rewrites the example files, for a new format version.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use crate::support::driver::fresh;
+use crate::support::{Files, Random, Rig, blocks, object, small_options};
 use bytes::Bytes;
-use kvorum_mvcc::{Backend, BlockKey, MemBackend, Meta, Opened, Options, Read, View, open};
+use kvorum_mvcc::{Listing, Options, Read, Revisions, View};
 use kvorum_types::{KeyRange, Revision};
 
-fn example(name: &str) -> PathBuf {
+const REVISIONS: Revisions = Revisions { revision: 4, compact_revision: 2, deletions_after: -1 };
+const SECOND: u64 = 1_800_000_000;
+
+fn path(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests").join(name)
 }
 
-fn check(name: &str, bytes: &[u8]) {
+fn example(name: &str) -> Vec<u8> {
+    std::fs::read(path(name)).unwrap()
+}
+
+/// Returns the pinned bytes.
+fn pin(name: &str, bytes: &[u8]) -> Vec<u8> {
     if std::env::var_os("KVORUM_WRITE_EXAMPLES").is_some() {
-        std::fs::write(example(name), bytes).unwrap();
+        std::fs::write(path(name), bytes).unwrap();
     }
-    let pinned = std::fs::read(example(name)).unwrap();
-    assert_eq!(bytes, pinned, "{name} has changed: a new format version?");
+    example(name)
 }
 
-#[test]
-fn a_block_and_the_meta_are_written_as_they_were_pinned() {
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(Options::default());
-    let mut txn = store.begin();
-    txn.put(b"a", b"one", 0);
-    txn.put(b"b", b"", 0x7f);
-    txn.commit();
-    let mut txn = store.begin();
-    txn.delete_range(&KeyRange::all());
-    txn.commit();
-    let mut txn = store.begin();
-    txn.put(b"a", b"two", -1);
-    txn.commit();
-    store.compact(2).unwrap();
-    store.publish(41, Bytes::from_static(b"the caller's own"));
-    maintainer.flush_all(Some(41)).unwrap();
-    let keys = backend.keys().unwrap();
-    assert_eq!(keys, [BlockKey { first_change: 0, serial: 1 }]);
-    check("block_v1.bin", &backend.read(keys[0]).unwrap().unwrap());
-    check("meta_v1_deletions.bin", &backend.meta().unwrap().unwrap());
+fn open_pinned(segment: &str, listing: &str) -> Rig {
+    let files = Files::new(Options::default());
+    files.disk.set_contents(&Files::path(1), &example(segment)).unwrap();
+    let rig = Rig::open(files, &Listing::decode(&example(listing)).unwrap());
+    assert_eq!((rig.scrub(), rig.reader().damaged_segment_count()), (0, 0));
+    rig
 }
 
-#[test]
-fn the_pinned_block_and_meta_are_a_store() {
-    // The first was written before the meta told which deletions are complete.
-    for (meta, deletions_after) in [("meta_v1.bin", 2), ("meta_v1_deletions.bin", -1)] {
-        let view = open_pinned(meta);
-        assert_eq!(view.deletions_after(), deletions_after, "{meta}");
-    }
-}
-
-fn open_pinned(name: &str) -> View {
-    let backend = Arc::new(MemBackend::new());
-    let block = Bytes::from(std::fs::read(example("block_v1.bin")).unwrap());
-    backend.write(&[(BlockKey { first_change: 0, serial: 1 }, block)]).unwrap();
-    backend.commit(&std::fs::read(example(name)).unwrap(), &[]).unwrap();
-    let Opened { store, meta, .. } = open(backend, Options::default()).unwrap();
-    assert_eq!(meta, Some(Meta { index: 41, bytes: Bytes::from_static(b"the caller's own") }));
-    let view = store.reader().view();
-    assert_eq!((view.revision(), view.compact_revision()), (4, 2));
+fn check_history(view: &View) {
+    assert_eq!(view.revisions(), REVISIONS);
     let record = view.get(b"a", 0).unwrap().unwrap();
     assert_eq!((record.value(), record.lease(), record.version()), (b"two".as_slice(), -1, 1));
     assert_eq!(view.get(b"b", 2).unwrap().unwrap().lease(), 0x7f);
@@ -69,25 +45,69 @@ fn open_pinned(name: &str) -> View {
     let found: Vec<_> = changes.iter().map(|c| (c.revision.to_string(), c.is_tombstone)).collect();
     let wanted = [("2.0", false), ("2.1", false), ("3.0", true), ("3.1", true), ("4.0", false)];
     assert_eq!(found, wanted.map(|(revision, dead)| (revision.to_owned(), dead)));
-    view
 }
 
 #[test]
-fn a_block_with_any_byte_changed_or_cut_is_refused() {
-    let block = std::fs::read(example("block_v1.bin")).unwrap();
-    let meta = std::fs::read(example("meta_v1.bin")).unwrap();
-    let opens = |block: &[u8]| {
-        let backend = Arc::new(MemBackend::new());
-        let key = BlockKey { first_change: 0, serial: 1 };
-        backend.write(&[(key, Bytes::copy_from_slice(block))]).unwrap();
-        backend.commit(&meta, &[]).unwrap();
-        open(backend, Options::default()).is_ok()
+fn a_block_a_segment_and_a_listing_are_written_as_they_were_pinned() {
+    let mut rig = Rig::new(Options::default());
+    let mut txn = rig.store.begin();
+    txn.put(b"a", b"one", 0);
+    txn.put(b"b", b"", 0x7f);
+    txn.commit();
+    rig.store.set_second(SECOND);
+    let mut txn = rig.store.begin();
+    txn.delete_range(&KeyRange::all());
+    txn.commit();
+    let mut txn = rig.store.begin();
+    txn.put(b"a", b"two", -1);
+    txn.commit();
+    rig.store.compact(2).unwrap();
+    rig.store.publish();
+    let sealed = rig.seal();
+    for (name, bytes) in [
+        ("block_v1.bin", blocks(sealed.export_after(0)).concat()),
+        ("segment_v1.bin", rig.files.disk.contents(&Files::path(1)).unwrap()),
+        ("listing_v1.bin", sealed.listing().encode()),
+    ] {
+        assert_eq!(bytes, pin(name, &bytes), "{name} has changed: a new format version?");
+    }
+}
+
+#[test]
+fn the_pinned_segment_and_listing_are_a_store() {
+    let view = open_pinned("segment_v1.bin", "listing_v1.bin").view();
+    check_history(&view);
+    assert_eq!([2, 3, 4].map(|main| view.time_of(main)), [None, Some(SECOND), Some(SECOND)]);
+}
+
+/// The bytes that zstd writes may change with its version, so this example is only read.
+#[test]
+fn the_pinned_segment_with_a_dictionary_is_a_store() {
+    let mut random = Random::new(1);
+    let values: Vec<Vec<u8>> = (0..24).map(|_| object(&mut random, 800)).collect();
+    let mut rig = Rig::new(small_options());
+    values.iter().for_each(|value| _ = rig.put("a", value));
+    pin("listing_v1_compressed.bin", &rig.seal().listing().encode());
+    let segment =
+        pin("segment_v1_compressed.bin", &rig.files.disk.contents(&Files::path(1)).unwrap());
+    assert!(!segment.windows(800).any(|window| window == values[23]), "it is compressed");
+    let view = open_pinned("segment_v1_compressed.bin", "listing_v1_compressed.bin").view();
+    for (value, main) in values.iter().zip(2..) {
+        assert_eq!(view.get(b"a", main).unwrap().unwrap().value(), value);
+    }
+}
+
+#[test]
+fn the_pinned_block_is_restored_and_refused_with_any_byte_changed_or_cut() {
+    let block = example("block_v1.bin");
+    let restore = |block: &[u8]| {
+        Files::new(Options::default()).restore(&[Bytes::copy_from_slice(block)], REVISIONS)
     };
-    assert!(opens(&block));
-    for place in 0..block.len() {
+    check_history(&restore(&block).unwrap().store.reader().view());
+    for offset in 0..block.len() {
         let mut damaged = block.clone();
-        damaged[place] ^= 0x40;
-        assert!(!opens(&damaged), "byte {place}");
-        assert!(!opens(&block[..place]), "cut at {place}");
+        damaged[offset] ^= 0x40;
+        assert!(restore(&damaged).is_err(), "byte {offset}");
+        assert!(restore(&block[..offset]).is_err(), "cut at {offset}");
     }
 }

@@ -1,23 +1,20 @@
-//! Tests of a store on a full disk: on a full filesystem, and during a move to another backend.
+//! Tests of a store on a full disk.
 
 use std::io::{Write, stderr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::mpsc;
 use std::time::Duration;
 
-use crate::support::driver::{after_crash, fresh};
-use crate::support::{settle, small_options};
-use bytes::Bytes;
+use crate::support::{Random, Rig, random_value, seal, settle, small_options};
 use kvorum_disk::RealDisk;
 use kvorum_mvcc::{
-    Backend, FileBackend, Maintainer, MemBackend, Opened, Options, RangeOptions, Read, Relocation,
-    SledBackend, Store, View,
+    DefragmentationStatus, Maintainer, Opened, Options, RangeOptions, Read, SealStatus,
+    SegmentDirectory, Store, View,
 };
 use kvorum_types::KeyRange;
 
-/// More data than the caches hold, so that blocks must be read back.
+/// More data than the caches hold, so that records must be read back.
 const VALUES: usize = 900;
 const VALUE_BYTES: usize = 60_000;
 
@@ -60,18 +57,18 @@ impl Drop for Filesystem {
 }
 
 fn value(number: usize) -> Vec<u8> {
-    (0..VALUE_BYTES).map(|place| (place * 7 + number * 131) as u8).collect()
+    random_value(&mut Random::new(number as u64), VALUE_BYTES)
 }
 
 fn put(store: &mut Store, number: usize) {
     let mut txn = store.begin();
     txn.put(format!("key{number:05}").as_bytes(), &value(number), 0);
-    let revision = txn.commit().revision;
-    store.publish(revision as u64, Bytes::new());
+    txn.commit();
+    store.publish();
 }
 
 fn lacks_room(maintainer: &mut Maintainer) -> bool {
-    maintainer.step(Some(u64::MAX), Duration::ZERO).unwrap().lacks_room
+    maintainer.step(Duration::ZERO).unwrap().lacks_room
 }
 
 /// Checks that all values are still readable.
@@ -86,22 +83,13 @@ fn check(view: &View, count: usize) {
 
 #[test]
 fn a_store_on_a_full_disk_can_be_read_and_goes_on_when_there_is_room() {
-    let disk = Arc::new(RealDisk::new());
-    survives_a_full_disk(|dir| Arc::new(FileBackend::open(disk.clone(), dir).unwrap()));
-}
-
-#[test]
-fn a_store_in_sled_on_a_full_disk_can_be_read_and_goes_on_when_there_is_room() {
-    survives_a_full_disk(|dir| Arc::new(SledBackend::open(dir).unwrap()));
-}
-
-fn survives_a_full_disk(open: impl Fn(&Path) -> Arc<dyn Backend>) {
     let Some(filesystem) = Filesystem::mount() else { return };
-    let dir = filesystem.folder.path().join("store");
-    let backend = open(&dir);
-    let options = Options { block_cache_bytes: 1 << 20, ..Options::default() };
-    let Opened { mut store, mut maintainer, .. } =
-        kvorum_mvcc::create(backend, options.clone()).unwrap();
+    let directory = || {
+        let options = Options { block_cache_bytes: 1 << 20, ..Options::default() };
+        SegmentDirectory::open(Arc::new(RealDisk::new()), filesystem.folder.path(), options)
+            .unwrap()
+    };
+    let Opened { mut store, mut maintainer, .. } = kvorum_mvcc::create(&directory());
     for number in 0..VALUES {
         put(&mut store, number);
         settle(&mut maintainer);
@@ -124,41 +112,70 @@ fn survives_a_full_disk(open: impl Fn(&Path) -> Arc<dyn Backend>) {
         assert!(!store.reader().lacks_room());
         check(&store.reader().view(), count);
     }
-    maintainer.flush_all(Some(u64::MAX)).unwrap();
+    let listing = seal(&mut store, &mut maintainer).listing();
     drop((store, maintainer));
-    check(&kvorum_mvcc::open(open(&dir), options).unwrap().store.reader().view(), count);
+    check(&kvorum_mvcc::open(&directory(), &listing).unwrap().store.reader().view(), count);
 }
 
-/// Earlier, a move stopped on a full disk but kept its copied blocks, which took up the missing space.
+/// A store of one segment with 20 values, of which one is superfluous.
+fn fragmented() -> Rig {
+    let mut rig = Rig::new(Options { batch_bytes: 100_000, ..small_options() });
+    (0..20).chain([0]).for_each(|number| put(&mut rig.store, number));
+    rig.compact();
+    rig.seal();
+    rig.settle();
+    rig
+}
+
 #[test]
-fn a_move_for_which_there_is_no_room_any_more_is_given_up() {
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
-    for number in 0..20 {
-        put(&mut store, number);
-    }
-    settle(&mut maintainer);
-    let reader = store.reader();
-    assert_eq!(reader.moved_bytes().0, 0);
-    let (told, ended) = mpsc::channel();
-    let order = || {
-        let (target, told) = (Arc::new(MemBackend::new()) as Arc<dyn Backend>, told.clone());
-        let switch = |_: &Arc<dyn Backend>| panic!("it is not to end so");
-        reader.relocate(Relocation::new(target, switch, move |result| told.send(result).unwrap()));
+fn a_store_is_opened_on_a_full_disk_and_a_seal_waits_for_space() {
+    let mut rig = fragmented();
+    let (listing, files) = (rig.seal().listing(), rig.files.after_power_loss());
+    files.disk.set_capacity(Some(files.bytes()));
+    let mut rig = Rig::open(files, &listing);
+    put(&mut rig.store, 20);
+    let sealing = rig.store.seal(Arc::new(|| {}));
+    assert!(rig.maintainer.flush().unwrap().lacks_room);
+    assert!(matches!(sealing.status(), SealStatus::Pending));
+    check(&rig.view(), 21);
+    rig.files.disk.set_capacity(None);
+    rig.settle();
+    let SealStatus::Done(sealed) = sealing.status() else { panic!("{sealing:?}") };
+    check(&Rig::open(rig.files.after_power_loss(), &sealed.listing()).view(), 21);
+}
+
+#[test]
+fn a_defragmentation_is_refused_if_it_would_take_the_reserve() {
+    let mut rig = fragmented();
+    let bytes = rig.files.bytes();
+    rig.files.disk.set_capacity(Some(2 * bytes));
+    rig.maintainer.set_reserve_bytes(bytes / 2);
+    let refused = rig.reader().defragment();
+    rig.settle();
+    let DefragmentationStatus::NoSpace { needed_bytes, available_bytes } = refused.status() else {
+        panic!("{refused:?}");
     };
-    order();
-    maintainer.step(Some(u64::MAX), Duration::from_secs(1)).unwrap();
-    let (moved, all) = reader.moved_bytes();
-    assert!(0 < moved && moved < all, "{moved} of {all}");
-    maintainer.give_up_move();
-    let why = ended.try_recv().unwrap().unwrap_err().to_string();
-    assert!(why.contains("no storage space"), "{why}");
-    assert_eq!(reader.moved_bytes().0, 0);
-    // A move that has not started yet is also ended with an error.
-    order();
-    maintainer.give_up_move();
-    assert!(ended.try_recv().unwrap().is_err());
-    put(&mut store, 20);
-    settle(&mut maintainer);
-    maintainer.flush_all(Some(u64::MAX)).unwrap();
-    check(&after_crash(&backend, small_options()).store.reader().view(), 21);
+    assert!(available_bytes == bytes && needed_bytes > bytes, "{refused:?}");
+    rig.maintainer.set_reserve_bytes(0);
+    let repeated = rig.reader().defragment();
+    rig.settle();
+    assert_eq!(repeated.status(), DefragmentationStatus::Done);
+    assert!(rig.files.bytes() < bytes);
+}
+
+#[test]
+fn a_rewrite_gives_up_its_file_when_the_disk_gets_full() {
+    let mut rig = fragmented();
+    let (bytes, defragmentation) = (rig.files.bytes(), rig.reader().defragment());
+    while rig.files.bytes() == bytes {
+        assert!(!rig.maintainer.step(Duration::ZERO).unwrap().idle);
+    }
+    rig.files.disk.set_capacity(Some(rig.files.bytes()));
+    assert!(lacks_room(&mut rig.maintainer));
+    rig.files.remove_unused(Duration::ZERO);
+    assert_eq!(rig.files.bytes(), bytes);
+    rig.files.disk.set_capacity(None);
+    rig.settle();
+    assert_eq!(defragmentation.status(), DefragmentationStatus::Done);
+    check(&rig.reopened().view(), 20);
 }

@@ -1,15 +1,12 @@
 //! Tests that a first export and later ones, each with only the changes since the one before, are the whole store.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_mvcc::{
-    Export, MemBackend, Opened, Options, RangeOptions, Read, Restore, Splice, Store, View,
-};
+use kvorum_mvcc::{Opened, Options, RangeOptions, Read, Splice, Store, View};
 use kvorum_types::{KeyRange, RangeEnd};
 
-use crate::support::{Kept, Random, settle, small_options};
+use crate::support::{Files, Random, blocks, fresh, seal, settle, small_options};
 
 const KEYS: u64 = 40;
 
@@ -19,18 +16,9 @@ struct Part {
     revision: i64,
 }
 
-fn blocks(mut export: Export) -> Vec<Bytes> {
-    std::iter::from_fn(|| export.next_block().unwrap()).collect()
-}
-
 /// Opens a store with these blocks, and lets it remove everything superfluous.
 fn restored(blocks: Vec<Bytes>, view: &View) -> Opened {
-    let backend = Arc::new(MemBackend::new());
-    let mut restore = Restore::new(backend, small_options()).unwrap();
-    restore.set_deletions_after(view.deletions_after());
-    blocks.into_iter().for_each(|block| restore.push(block).unwrap());
-    let mut opened =
-        restore.finish(view.revision(), view.compact_revision(), 1, Bytes::new()).unwrap();
+    let mut opened = Files::new(small_options()).restore(&blocks, view.revisions()).unwrap();
     settle(&mut opened.maintainer);
     opened
 }
@@ -80,26 +68,26 @@ fn write(store: &mut Store, random: &mut Random) {
 
 /// Returns the number of increments, and of those that were impossible.
 fn run(seed: u64) -> (usize, usize) {
-    let (kept, mut random) = (Kept::memory(), Random::new(seed));
+    let mut random = Random::new(seed);
     let options = Options { tombstone_bytes_min: 300 + random.below(3000), ..small_options() };
-    let Opened { mut store, mut maintainer, .. } = kept.create(options.clone());
+    let (mut files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     let (mut parts, mut made, mut impossible): (Vec<Part>, _, _) = (Vec::new(), 0, 0);
-    for index in 1..400 {
+    for _ in 1..400 {
         for _ in 0..random.below(4) {
             write(&mut store, &mut random);
         }
         if random.chance(15) {
             let _ = store.compact(store.revision() - random.below(30) as i64);
         }
-        store.publish(index, Bytes::from_static(b"state"));
+        store.publish();
         for _ in 0..random.below(30) {
-            maintainer.step(Some(index), Duration::ZERO).unwrap();
+            maintainer.step(Duration::ZERO).unwrap();
         }
+        files.remove_unused(Duration::ZERO);
         if random.chance(3) {
-            maintainer.flush_all(Some(index)).unwrap();
-            drop((store, maintainer));
-            let opened = kept.open(options.clone());
-            assert_eq!(opened.meta.unwrap().bytes, b"state"[..]);
+            let listing = seal(&mut store, &mut maintainer).listing();
+            files = files.after_power_loss();
+            let opened = files.open(&listing);
             (store, maintainer) = (opened.store, opened.maintainer);
         }
         if !random.chance(8) {
@@ -140,25 +128,25 @@ fn a_first_export_and_all_increments_are_the_store_they_were_made_of() {
 
 #[test]
 fn an_increment_of_a_large_store_has_only_what_changed() {
-    let Opened { mut store, mut maintainer, .. } = Kept::memory().create(Options::default());
+    let (_, Opened { mut store, mut maintainer, .. }) = fresh(Options::default());
     for number in 0..5000 {
         let mut txn = store.begin();
         txn.put(format!("key{number}").as_bytes(), &[7; 1000], 0);
         txn.commit();
     }
-    store.publish(1, Bytes::new());
+    store.publish();
     settle(&mut maintainer);
     let before = store.revision();
     let mut txn = store.begin();
     txn.put(b"key7", b"new", 0);
     txn.commit();
-    store.publish(2, Bytes::new());
+    store.publish();
     store.compact(store.revision()).unwrap();
-    store.publish(3, Bytes::new());
+    store.publish();
     settle(&mut maintainer);
     let view = store.reader().view();
     let export = view.export_after(before);
-    let (count, bytes) = export.size().unwrap();
+    let (count, bytes) = export.size();
     assert!(bytes < 3 * 65_536, "{bytes} bytes");
     let blocks_after = blocks(export);
     let found_bytes: usize = blocks_after.iter().map(Bytes::len).sum();
@@ -168,10 +156,10 @@ fn an_increment_of_a_large_store_has_only_what_changed() {
 
 #[test]
 fn changes_in_the_wrong_order_are_refused() {
-    let Opened { mut store, .. } = Kept::memory().create(Options::default());
+    let (_, Opened { mut store, .. }) = fresh(Options::default());
     let mut random = Random::new(1);
     (0..20).for_each(|_| write(&mut store, &mut random));
-    store.publish(1, Bytes::new());
+    store.publish();
     let all = blocks(store.reader().view().export());
     let mut splice = Splice::default();
     splice.keep(all[0].clone()).unwrap();

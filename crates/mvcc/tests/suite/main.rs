@@ -1,9 +1,10 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
-mod backends;
 mod churn;
 mod concurrency;
-mod files;
+mod crashes;
+mod damage;
+mod disk_reads;
 mod follow;
 mod format;
 mod full_disk;
@@ -12,4 +13,5 @@ mod increments;
 mod model;
 mod regressions;
 mod scripts;
+mod starvation;
 mod support;

@@ -2,15 +2,14 @@
 
 use std::error::Error;
 use std::fmt::Write as _;
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::small_options;
+use crate::support::{Files, blocks, fresh, seal, small_options};
 use bytes::Bytes;
 use goldenscript::Runner;
 use kvorum_mvcc::{
-    Backend, Maintainer, MemBackend, Opened, Options, RangeOptions, RangeResult, Read, ReadError,
-    Restore, Store, View, WriteTxn, create, open,
+    Maintainer, Opened, Options, RangeOptions, RangeResult, Read, ReadError, Sealed, Store, View,
+    WriteTxn,
 };
 use kvorum_types::{KeyRange, Revision};
 
@@ -59,36 +58,35 @@ enum Step {
     /// Pins a view under a name, or drops it.
     Pin(String),
     Unpin(String),
-    /// Runs the maintainer until it is idle, at `seconds` after the start. The log is durable up to `durable`.
+    /// Runs the maintainer until it is idle, at `seconds` after the start, and deletes unused files.
     Maintain {
-        #[arg(key)]
-        durable: Option<u64>,
         #[arg(key, optional)]
         seconds: u64,
         #[arg(key, optional)]
         flush: bool,
     },
-    /// Shows the content of the backend.
+    /// Seals the published state, and keeps it in place of the one before.
+    Seal,
+    /// Shows the files.
     Stored,
-    /// Reopens the store as a crash would leave it.
+    /// Cuts the power, and opens the last sealed state.
     Crash,
     /// Replaces the store with a copy restored from exported blocks.
     Restore,
 }
 
 struct Script {
-    backend: Arc<MemBackend>,
+    files: Files,
+    sealed: Sealed,
     store: Store,
     maintainer: Maintainer,
     views: Vec<(String, View)>,
-    index: u64,
 }
 
 impl Script {
     fn new() -> Script {
-        let backend = Arc::new(MemBackend::new());
-        let Opened { store, maintainer, .. } = create(backend.clone(), options()).unwrap();
-        Script { backend, store, maintainer, views: Vec::new(), index: 0 }
+        let (files, Opened { store, maintainer, sealed, .. }) = fresh(options());
+        Script { files, sealed, store, maintainer, views: Vec::new() }
     }
 
     fn view(&self, name: Option<&String>) -> Result<View, Box<dyn Error>> {
@@ -126,70 +124,54 @@ impl Script {
         Ok(output)
     }
 
-    fn maintain(&mut self, durable: Option<u64>, seconds: u64, flush: bool) -> String {
-        let durable = durable.or(Some(u64::MAX));
-        let (mut written, mut freed) = (0, 0);
-        if flush {
-            self.maintainer.flush_all(durable).unwrap();
-        }
+    fn maintain(&mut self, seconds: u64, flush: bool) -> String {
+        let now = Duration::from_secs(seconds);
+        let mut written = if flush { self.maintainer.flush().unwrap().written_count } else { 0 };
         loop {
-            let done = self.maintainer.step(durable, Duration::from_secs(seconds)).unwrap();
-            written += done.blocks_written;
-            freed += done.blocks_freed;
+            let done = self.maintainer.step(now).unwrap();
+            written += done.written_count;
             if done.idle {
-                return format!("{written} blocks written, {freed} freed\n");
+                let before = self.files.paths().len();
+                self.files.remove_unused(now);
+                let deleted = before - self.files.paths().len();
+                return format!("{written} changes written, {deleted} files deleted\n");
             }
         }
     }
 
     fn stored(&self) -> Result<String, Box<dyn Error>> {
         let mut output = String::new();
-        for key in self.backend.keys()? {
-            let bytes = self.backend.read(key)?.ok_or("gone")?;
-            writeln!(
-                output,
-                "block {} from change {}: {} B",
-                key.serial,
-                key.first_change,
-                bytes.len()
-            )?;
+        for path in self.files.paths() {
+            writeln!(output, "{}: {} B", path.display(), self.files.disk.contents(&path)?.len())?;
         }
         let reader = self.store.reader();
-        let (sizes, is_scrubbed) = (reader.sizes(), reader.is_scrubbed());
+        let (sizes, is_reclaimed) =
+            (reader.sizes(), reader.is_reclaimed_up_to(reader.compact_revision()));
         writeln!(
             output,
-            "tail {} B, {} keys, scrubbed {is_scrubbed}",
+            "tail {} B, {} keys, reclaimed {is_reclaimed}",
             sizes.tail_bytes, sizes.key_count
         )?;
         Ok(output)
     }
 
-    fn reopen(&mut self, backend: Arc<MemBackend>) -> Result<String, Box<dyn Error>> {
-        let Opened { store, maintainer, meta, .. } = open(backend.clone(), options())?;
-        (self.backend, self.store, self.maintainer) = (backend, store, maintainer);
+    fn switch_to(&mut self, Opened { store, maintainer, sealed, .. }: Opened) -> String {
+        (self.store, self.maintainer, self.sealed) = (store, maintainer, sealed);
         self.views.clear();
-        self.index = meta.map_or(0, |meta| meta.index);
-        let (revision, compacted) = (self.store.revision(), self.store.compact_revision());
-        Ok(format!("at index {}, revision {revision}, compacted {compacted}\n", self.index))
+        format!("revision {}, compacted {}\n", self.store.revision(), self.store.compact_revision())
     }
 
     fn restore(&mut self) -> Result<String, Box<dyn Error>> {
         let view = self.store.reader().view();
-        let backend = Arc::new(MemBackend::new());
-        let mut restore = Restore::new(backend.clone(), options())?;
-        let (mut export, mut count) = (view.export(), 0);
-        while let Some(block) = export.next_block()? {
-            restore.push(block)?;
-            count += 1;
-        }
-        let (revision, compacted) = (view.revision(), view.compact_revision());
-        restore.finish(revision, compacted, self.index, Bytes::new())?;
-        Ok(format!("{count} blocks, {}", self.reopen(backend)?))
+        let blocks = blocks(view.export());
+        self.files = Files::new(options());
+        let opened = self.files.restore(&blocks, view.revisions())?;
+        Ok(format!("{} blocks, {}", blocks.len(), self.switch_to(opened)))
     }
 }
 
 fn options() -> Options {
-    Options { view_age_max: Duration::from_secs(60), ..small_options() }
+    Options { view_age_max: Duration::from_secs(60), block_cache_bytes: 0, ..small_options() }
 }
 
 fn range(key: Option<&str>, end: Option<&str>) -> KeyRange {
@@ -248,9 +230,8 @@ impl Runner for Script {
             }
             Step::Txn(operations) => self.txn(operations),
             Step::Publish => {
-                self.index += 1;
-                self.store.publish(self.index, Bytes::new());
-                Ok(format!("index {}\n", self.index))
+                self.store.publish();
+                Ok(format!("published {}\n", self.store.reader().revision()))
             }
             Step::Compact(revision) => Ok(match self.store.compact(*revision) {
                 Ok(()) => format!("compacted {}\n", self.store.compact_revision()),
@@ -281,11 +262,18 @@ impl Runner for Script {
                 self.views.retain(|(known, _)| known != name);
                 Ok(String::new())
             }
-            Step::Maintain { durable, seconds, flush } => {
-                Ok(self.maintain(*durable, *seconds, *flush))
+            Step::Maintain { seconds, flush } => Ok(self.maintain(*seconds, *flush)),
+            Step::Seal => {
+                self.sealed = seal(&mut self.store, &mut self.maintainer);
+                Ok(format!("sealed {}\n", self.sealed.revisions().revision))
             }
             Step::Stored => self.stored(),
-            Step::Crash => self.reopen(Arc::new(self.backend.fork())),
+            Step::Crash => {
+                self.files = self.files.after_power_loss();
+                let opened = self.files.open(&self.sealed.listing());
+                self.files.directory.remove_unknown()?;
+                Ok(self.switch_to(opened))
+            }
             Step::Restore => self.restore(),
         }
     }

@@ -40,7 +40,7 @@ pub struct Message {
     pub id: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -100,6 +100,10 @@ pub mod message {
         ReverseOffer(super::ReverseOffer),
         #[prost(message, tag = "27")]
         ReverseOpen(super::ReverseOpen),
+        #[prost(message, tag = "28")]
+        RecordsRequest(super::RecordsRequest),
+        #[prost(message, tag = "29")]
+        RecordsReply(super::RecordsReply),
     }
 }
 /// The first message on a connection of the control lane, by which the caller offers the connection to a callee that cannot
@@ -274,6 +278,15 @@ pub struct SnapshotHeader {
     /// The total size of all chunks.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    /// The receiver may ask for only the changes after a revision, with SnapshotAck.since_revision.
+    #[prost(bool, tag = "7")]
+    pub offers_increment: bool,
+    /// The snapshot has only the changes after this revision; 0 if it is whole.
+    #[prost(int64, tag = "8")]
+    pub since_revision: i64,
+    /// The disk space that the content takes on the sender; 0 if it is not known.
+    #[prost(uint64, tag = "9")]
+    pub disk_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotChunk {
@@ -309,6 +322,9 @@ pub struct SnapshotAck {
     /// The reason why the transfer was refused or aborted, for the log; empty while it continues.
     #[prost(string, tag = "4")]
     pub refusal: ::prost::alloc::string::String,
+    /// In the reply to a header that offers an increment: the revision of the receiver's state. A second header follows.
+    #[prost(int64, tag = "5")]
+    pub since_revision: i64,
 }
 /// Requests a snapshot, for a member that has lost its state. The reply is a SnapshotHeader followed by chunks, or a
 /// SnapshotAck with a refusal.
@@ -721,6 +737,39 @@ pub struct HashReply {
     /// The replying member's newest revision.
     #[prost(sint64, tag = "4")]
     pub revision: i64,
+}
+/// The revision of one change.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Revision {
+    #[prost(int64, tag = "1")]
+    pub main: i64,
+    #[prost(int64, tag = "2")]
+    pub sub: i64,
+}
+/// Asks for copies of records that are damaged on the requesting member. Sent on the forward lane, to any member.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordsRequest {
+    /// At most 256; further ones are ignored.
+    #[prost(message, repeated, tag = "1")]
+    pub revisions: ::prost::alloc::vec::Vec<Revision>,
+}
+/// A requested revision that is in neither list may be asked for again: the reply was full, or the replying member has not
+/// reached it, or does not know yet whether its own copy is damaged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordsReply {
+    #[prost(message, repeated, tag = "1")]
+    pub copies: ::prost::alloc::vec::Vec<RecordCopy>,
+    /// The records that the replying member has compacted, or that are damaged there too.
+    #[prost(message, repeated, tag = "2")]
+    pub absent: ::prost::alloc::vec::Vec<Revision>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordCopy {
+    #[prost(message, optional, tag = "1")]
+    pub revision: ::core::option::Option<Revision>,
+    /// An encoded mvccpb.KeyValue, as the store holds it.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub record: ::prost::bytes::Bytes,
 }
 /// The purpose of a connection, chosen in its handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use crate::harness::{CLUSTER, DIR, Harness, MEMBER, entries, entry};
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_types::{MemberId, Position};
-use kvorum_wal::{Options, Vote, inspect};
+use kvorum_wal::{IdentityFormat, OpenError, Options, Vote, inspect, set_identity_format};
 
 const FILES: [&str; 3] = ["identity", "0000000000000001.wal", "0000000000000002.wal"];
+const IDENTITY_V2: &str = "../identity_v2";
 
 fn example_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/example").join(name)
@@ -56,6 +57,8 @@ fn the_example_is_written_byte_for_byte() {
     let disk = write_example();
     for name in FILES {
         let bytes = written_part(&disk, name);
+        // The identity of the example stays in format 1, as released versions wrote it.
+        let name = if name == "identity" { IDENTITY_V2 } else { name };
         if std::env::var_os("UPDATE_EXAMPLE").is_some() {
             std::fs::create_dir_all(example_path("")).expect("the directory can be made");
             std::fs::write(example_path(name), &bytes).expect("the example can be written");
@@ -66,14 +69,73 @@ fn the_example_is_written_byte_for_byte() {
     assert_eq!(disk.list(Path::new(DIR)).expect("it is there").len(), FILES.len());
 }
 
-#[test]
-fn the_example_is_read() {
+fn example_disk() -> FaultyDisk {
     let disk = FaultyDisk::new();
     disk.create_dir_all(Path::new(DIR)).expect("the disk works");
     for name in FILES {
         let bytes = std::fs::read(example_path(name)).expect("the example is there");
         disk.set_contents(&Path::new(DIR).join(name), &bytes).expect("the disk works");
     }
+    disk
+}
+
+fn identity_bytes(disk: &FaultyDisk) -> Vec<u8> {
+    disk.contents(&Path::new(DIR).join("identity")).expect("it is there")
+}
+
+#[test]
+fn the_example_is_read_with_either_identity() {
+    for identity in ["identity", IDENTITY_V2] {
+        let (disk, bytes) =
+            (example_disk(), std::fs::read(example_path(identity)).expect("it is there"));
+        disk.set_contents(&Path::new(DIR).join("identity"), &bytes).expect("the disk works");
+        read_example(disk.clone());
+        assert_eq!(identity_bytes(&disk)[..12], bytes[..12], "an open keeps the format version");
+    }
+}
+
+#[test]
+fn the_identity_changes_its_format_and_nothing_else_whenever_the_power_fails() {
+    let [v1, v2] = ["identity", IDENTITY_V2]
+        .map(|name| std::fs::read(example_path(name)).expect("it is there"));
+    assert_eq!((&v1[8..12], &v2[8..12]), (&[1, 0, 0, 0][..], &[2, 0, 0, 0][..]));
+    for (from, to, format) in [(&v1, &v2, IdentityFormat::V2), (&v2, &v1, IdentityFormat::V1)] {
+        for changes in 0.. {
+            let disk = example_disk();
+            disk.set_contents(&Path::new(DIR).join("identity"), from).expect("the disk works");
+            disk.halt_after(changes);
+            let is_done = set_identity_format(&disk, Path::new(DIR), format).is_ok();
+            disk.power_loss(changes);
+            let found = identity_bytes(&disk);
+            assert!(
+                found == *to || (found == *from && !is_done),
+                "{format:?} after {changes} changes"
+            );
+            set_identity_format(&disk, Path::new(DIR), format).expect("the disk works");
+            assert_eq!(identity_bytes(&disk), *to);
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn an_identity_of_a_later_format_is_refused_and_left_as_it_is() {
+    let disk = example_disk();
+    let mut bytes = identity_bytes(&disk);
+    bytes[8] = 3;
+    let crc = crc32c::crc32c(&bytes[..40]);
+    bytes[40..].copy_from_slice(&crc.to_le_bytes());
+    disk.set_contents(&Path::new(DIR).join("identity"), &bytes).expect("the disk works");
+    let opened = crate::harness::open_on(&disk, options()).map(drop);
+    for refused in [opened, set_identity_format(&disk, Path::new(DIR), IdentityFormat::V1)] {
+        assert!(matches!(refused, Err(OpenError::UnknownFormat { version: 3, .. })), "{refused:?}");
+    }
+    assert_eq!(identity_bytes(&disk), bytes);
+}
+
+fn read_example(disk: FaultyDisk) {
     let summary = inspect::verify(&disk, Path::new(DIR)).expect("it is sound");
     assert_eq!((summary.identity.cluster, summary.identity.member), (CLUSTER, MEMBER));
     assert_eq!((summary.records, summary.entries, summary.segments), (13, 7, (1, 2)));

@@ -179,7 +179,7 @@ fn run_operations(harness: &mut Harness, life: &mut Life, random: &mut Random, w
         if harness.log().stats().has_failed {
             return;
         }
-        if random.below(10) == 0 && harness.disk.boot_id().is_ok() {
+        if random.below(10) == 0 && harness.disk.exists("/".as_ref()).is_ok() {
             life.now().check(&harness.wal.log, random, what);
         }
     }

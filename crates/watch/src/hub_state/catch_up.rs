@@ -6,15 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_mvcc::{BackendError, Read};
+use kvorum_mvcc::{FileError, MissingRecord, Read, ReadError};
 
 use crate::hub_state::deliver::Match;
-use crate::hub_state::{HubState, damage};
+use crate::hub_state::{HubState, fatal};
 use crate::run::Run;
 
 impl HubState {
     /// Sends the next run to some of the watchers that have reached it. Returns true if there may be more to do.
-    pub(super) fn catch_up(&mut self) -> Result<bool, BackendError> {
+    pub(super) fn catch_up(&mut self) -> Result<bool, FileError> {
         let view = self.shared.reader.view();
         let Some(start) = self.catch_up_start(view.revision()) else { return Ok(false) };
         debug_assert!(start.0 <= self.revision, "{start:?} catches up with {}", self.revision);
@@ -22,10 +22,14 @@ impl HubState {
             self.cancel_all_before(view.compact_revision());
             return Ok(true);
         }
-        let mut run = match Run::read(&view, start.0, self.options().step_bytes_max) {
-            Ok(run) => run,
+        let read = match Run::read(&view, start.0, self.options().step_bytes_max) {
+            Err(ReadError::Damaged { .. }) => Run::read_around(&view, start.0, &self.shared.reader),
+            read => read.map(|run| (run, Vec::new())),
+        };
+        let (mut run, missing) = match read {
+            Ok(read) => read,
             Err(error) => {
-                damage(error)?;
+                fatal(error)?;
                 return Ok(true);
             }
         };
@@ -35,6 +39,7 @@ impl HubState {
             .take(self.options().catch_up_watchers_max)
             .map(|(_, number)| *number)
             .collect();
+        group.retain(|number| !self.park_if_affected(*number, &missing));
         let mut by_range: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
         for &number in &group {
             by_range.entry(self.watcher(number).range).or_default().push(number);
@@ -52,7 +57,7 @@ impl HubState {
         for number in group {
             self.leave(number);
             match refused.get(&number) {
-                Some(&next_revision) => self.block(number, next_revision),
+                Some(&refusal) => self.hold_back(number, refusal),
                 None => {
                     let watcher = self.watcher_mut(number);
                     watcher.next_revision = run.last + 1;
@@ -66,6 +71,17 @@ impl HubState {
         let left = self.catching_up.range(start..=(run.last, u32::MAX)).next();
         self.catch_up_from = left.copied().unwrap_or((run.last + 1, 0));
         Ok(true)
+    }
+
+    /// Parks a watcher whose range may hold the key of one of these records. Returns true if it did.
+    fn park_if_affected(&mut self, number: u32, missing: &[MissingRecord]) -> bool {
+        let range = self.ranges.range(self.watcher(number).range);
+        let affects =
+            |record: &&MissingRecord| record.key.is_empty() || range.contains(&record.key);
+        let Some(record) = missing.iter().find(affects) else { return false };
+        self.leave(number);
+        self.park(number, record.revision);
+        true
     }
 
     /// The watcher to continue with: the next one of this round, or the first one of a new round.

@@ -6,7 +6,8 @@
 
 use std::sync::Arc;
 
-use kvorum_mvcc::{BackendError, View};
+use kvorum_mvcc::{FileError, View};
+use kvorum_types::Revision;
 
 use crate::channel::PushResult;
 use crate::encoder::Encoder;
@@ -35,8 +36,17 @@ pub(super) struct Match {
     pub previous_bytes: u64,
 }
 
-/// A watcher whose queue was full, and the first revision that was not sent to it.
-pub(super) type Refused = (u32, i64);
+/// A watcher that was not sent its events.
+pub(super) type Refused = (u32, Refusal);
+
+/// The reason why a watcher was not sent its events.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Refusal {
+    /// The first revision that was not sent.
+    next_revision: i64,
+    /// The damaged record that it needs. `None` if its queue was full.
+    damaged: Option<Revision>,
+}
 
 /// The chunk of each variant: `None` if not built yet, `Some(None)` if it has no events.
 type Chunks = [Option<Option<Arc<Chunk>>>; Variant::COUNT];
@@ -129,7 +139,7 @@ impl HubState {
         view: &View,
         matches: &[Match],
         revision: i64,
-    ) -> Result<Vec<Refused>, BackendError> {
+    ) -> Result<Vec<Refused>, FileError> {
         let mut encoder = Encoder::new(run, view);
         let (mut refused, mut chunks) = (Vec::new(), Chunks::default());
         let mut last: Option<&Match> = None;
@@ -145,13 +155,19 @@ impl HubState {
                     && variant.prev_kv
                     && !self.admits_previous_values(number, matched)
                 {
-                    self.oversized.push(number);
+                    self.to_cancel.push((number, TOO_LARGE_REVISION.into()));
                 } else if slot.is_none() {
                     *slot = Some(encoder.chunk(&matched.changes, variant)?.map(Arc::new));
                 }
-                if let Some(Some(chunk)) = slot {
-                    refused.extend(self.send_events(number, chunk, revision));
-                }
+                let Some(Some(chunk)) = slot else { continue };
+                let from = self.watcher(number).next_revision;
+                refused.extend(match encoder.first_damaged(&matched.changes, variant, from) {
+                    None => self.send_events(number, chunk, revision),
+                    damaged => chunk
+                        .revision_ends
+                        .get(chunk.place_of(from))
+                        .map(|first| (number, Refusal { next_revision: first.revision, damaged })),
+                });
             }
         }
         Ok(refused)
@@ -163,13 +179,22 @@ impl HubState {
             || self.stream_mut(self.watcher(number).stream).end.admits_previous_values(bytes)
     }
 
-    /// Cancels the watchers that have missed a revision because its previous values were refused.
-    pub(super) fn cancel_oversized(&mut self) {
-        for number in std::mem::take(&mut self.oversized) {
+    /// Blocks or parks a watcher, which must have left its old state.
+    pub(super) fn hold_back(&mut self, number: u32, refusal: Refusal) {
+        let Some(damaged) = refusal.damaged else {
+            return self.block(number, refusal.next_revision);
+        };
+        self.watcher_mut(number).next_revision = refusal.next_revision;
+        self.park(number, damaged);
+    }
+
+    /// Cancels the watchers that cannot get a revision: its previous values were refused, or a record is lost.
+    pub(super) fn cancel_noted(&mut self) {
+        for (number, cancel_reason) in std::mem::take(&mut self.to_cancel) {
             let &Watcher { stream, watch_id, .. } = self.watcher(number);
             self.remove(number);
             self.keep_id(stream, watch_id);
-            let (revision, cancel_reason) = (self.revision, TOO_LARGE_REVISION.into());
+            let revision = self.revision;
             self.reply(
                 stream,
                 Reply { watch_id, revision, canceled: true, cancel_reason, ..Reply::default() },
@@ -200,7 +225,7 @@ impl HubState {
         };
         let pushed = self.streams.get(stream)?.end.push_events(queued, queue_bytes_max);
         if pushed == PushResult::Full {
-            return Some((number, first));
+            return Some((number, Refusal { next_revision: first, damaged: None }));
         }
         watcher.had_events = true;
         self.handle_pushed(stream, pushed);

@@ -7,11 +7,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_mvcc::{BackendError, RangeOptions, Read, ReadError, View};
+use kvorum_mvcc::{FileError, RangeOptions, Read, ReadError, View};
 use kvorum_types::{KeyRange, key_after};
 
 use crate::encoder::encode_state;
-use crate::hub_state::{HubState, damage};
+use crate::hub_state::{HubState, fatal};
 use crate::reply::Reply;
 use crate::run::Chunk;
 use crate::watcher::{Listing, Watcher};
@@ -32,7 +32,7 @@ struct Page {
 
 impl HubState {
     /// Sends one watcher its next page. Returns true if there is more.
-    pub(super) fn send_initial_keys(&mut self) -> Result<bool, BackendError> {
+    pub(super) fn send_initial_keys(&mut self) -> Result<bool, FileError> {
         let after = (Bound::Excluded(self.listed_last), Bound::Unbounded);
         let next = self.listing.range(after).next().or_else(|| self.listing.first());
         let Some(&number) = next else { return Ok(false) };
@@ -41,7 +41,7 @@ impl HubState {
         Ok(!self.listing.is_empty())
     }
 
-    fn send_page(&mut self, number: u32) -> Result<(), BackendError> {
+    fn send_page(&mut self, number: u32) -> Result<(), FileError> {
         let &Watcher { stream, next_revision, .. } = self.watcher(number);
         if !self.has_queue_room(stream) {
             self.leave(number);
@@ -63,7 +63,12 @@ impl HubState {
                 }
                 return Ok(());
             }
-            Err(error) => return damage(error),
+            Err(ReadError::Damaged { revision }) => {
+                self.leave(number);
+                self.park(number, revision);
+                return Ok(());
+            }
+            Err(error) => return fatal(error),
         };
         if page.count > 0 {
             let chunk = Arc::new(Chunk::of_one(revision, page.bytes, page.count));

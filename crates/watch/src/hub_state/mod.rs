@@ -18,15 +18,19 @@ mod catch_up;
 mod deliver;
 mod listing;
 mod newest;
+mod parking;
 mod progress;
 mod requests;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_mvcc::{BackendError, Follower, ReadError};
+use kvorum_mvcc::{FileError, Follower, ReadError};
 
+use self::parking::Parking;
+pub use self::parking::RepairCheck;
 use crate::channel::{PushResult, StreamShared};
 use crate::hub_shared::{HubFigures, Shared};
 use crate::options::Options;
@@ -43,7 +47,7 @@ pub enum Step {
     /// Nothing to do until the hub's wake callback is called or this much time has passed.
     Wait(Option<Duration>),
     /// The store cannot be read or is inconsistent: stop the member. All streams have ended.
-    Failed(BackendError),
+    Failed(FileError),
 }
 
 /// The state that steps work on.
@@ -68,9 +72,11 @@ pub(crate) struct HubState {
     /// Streams whose watchers are being removed.
     closing: VecDeque<u32>,
     watchers_bytes: usize,
-    /// The number of watchers that want previous values, and those for which they were refused in this step.
+    /// The number of watchers that want previous values.
     prev_kv_count: usize,
-    oversized: Vec<u32>,
+    /// The watchers that this step cancels, with the reasons.
+    to_cancel: Vec<(u32, Cow<'static, str>)>,
+    parking: Parking,
     synced_count: usize,
     blocked_count: usize,
     /// Watchers that are catching up, by their next revision, and the place to continue from.
@@ -108,7 +114,8 @@ impl HubState {
             closing: VecDeque::new(),
             watchers_bytes: 0,
             prev_kv_count: 0,
-            oversized: Vec::new(),
+            to_cancel: Vec::new(),
+            parking: Parking::default(),
             synced_count: 0,
             blocked_count: 0,
             catching_up: BTreeSet::new(),
@@ -126,16 +133,18 @@ impl HubState {
     }
 
     /// See [`Hub::step`](crate::Hub::step).
-    pub fn step(&mut self, now: Duration) -> Result<Step, BackendError> {
+    pub fn step(&mut self, now: Duration) -> Result<Step, FileError> {
         self.now = self.now.max(now);
         let revision_before = self.revision;
         let mut is_busy = self.take_requests();
         is_busy |= self.close_streams();
+        self.unpark();
         is_busy |= self.send_newest()?;
-        self.cancel_oversized();
+        self.cancel_noted();
         is_busy |= self.catch_up()?;
-        self.cancel_oversized();
+        self.cancel_noted();
         is_busy |= self.send_initial_keys()?;
+        self.cancel_noted();
         self.answer_progress_requests();
         is_busy |= self.notify_due_watchers();
         self.check_invariants(revision_before);
@@ -148,16 +157,22 @@ impl HubState {
             self.is_resting = true;
             self.follower.pause();
         }
-        let due = self.progress_due.first().map(|(due, _)| due.saturating_sub(self.now));
-        Ok(Step::Wait(due))
+        let progress_due = self.progress_due.first().map(|(due, _)| *due);
+        let due = progress_due.into_iter().chain(self.parking.due()).min();
+        Ok(Step::Wait(due.map(|due| due.saturating_sub(self.now))))
     }
 
     /// Checks the invariants of this type at the end of a step.
     fn check_invariants(&self, revision_before: i64) {
         let (revision, count, bytes) = (self.revision, self.watchers.len(), self.watchers_bytes);
         debug_assert!(revision >= revision_before, "revision {revision} after {revision_before}");
-        let by_state =
-            [self.synced_count, self.catching_up.len(), self.listing.len(), self.blocked_count];
+        let by_state = [
+            self.synced_count,
+            self.catching_up.len(),
+            self.listing.len(),
+            self.blocked_count,
+            self.parking.watchers.len(),
+        ];
         debug_assert_eq!(by_state.iter().sum::<usize>(), count, "watchers by state: {by_state:?}");
         debug_assert!(
             (count == 0) == (bytes == 0) && bytes <= self.options().watchers_bytes_max,
@@ -228,6 +243,7 @@ impl HubState {
                 self.blocked_count -= 1;
                 self.stream_mut(stream).blocked.remove(&number);
             }
+            State::Parked => _ = self.parking.watchers.remove(&number),
         }
     }
 
@@ -249,6 +265,7 @@ impl HubState {
                 self.blocked_count += 1;
                 self.stream_mut(stream).blocked.insert(number);
             }
+            State::Parked => self.parking.add(number, self.now),
         }
         self.watcher_mut(number).state = state;
     }
@@ -257,6 +274,16 @@ impl HubState {
     fn resume_watcher(&mut self, number: u32) {
         let is_synced = self.watcher(number).next_revision > self.revision;
         self.enter(number, if is_synced { State::Synced { place: 0 } } else { State::CatchingUp });
+    }
+
+    /// Continues a watcher that was blocked or parked.
+    fn continue_watcher(&mut self, number: u32) {
+        self.leave(number);
+        if self.listings.contains_key(&number) {
+            self.enter(number, State::Listing);
+        } else {
+            self.resume_watcher(number);
+        }
     }
 
     /// Blocks a watcher, which must have left its old state, until its stream has room.
@@ -333,7 +360,8 @@ impl HubState {
         *self.shared.figures.lock() = HubFigures {
             watchers: self.watchers.len() as u64,
             synced: self.synced_count as u64,
-            catching_up: (self.catching_up.len() + self.listing.len()) as u64,
+            catching_up: (self.catching_up.len() + self.listing.len() + self.parking.watchers.len())
+                as u64,
             blocked: self.blocked_count as u64,
             watchers_bytes: self.watchers_bytes as u64,
             events_delivered: self.events_delivered,
@@ -343,11 +371,15 @@ impl HubState {
     }
 }
 
-/// Returns the error only if a failed read means damaged data, which stops the member. Other errors mean that the view
-/// was compacted meanwhile, so the read is retried on a newer one.
-fn damage(error: ReadError) -> Result<(), BackendError> {
+/// Returns the error only if a failed read means an inconsistent store, which stops the member. After other errors the read
+/// is retried on a newer view.
+fn fatal(error: ReadError) -> Result<(), FileError> {
     match error {
-        ReadError::Backend(error) => Err(error),
-        ReadError::Compacted | ReadError::Future { .. } | ReadError::MemoryLimit => Ok(()),
+        ReadError::File(error) => Err(error),
+        ReadError::Compacted
+        | ReadError::Damaged { .. }
+        | ReadError::Future { .. }
+        | ReadError::MemoryLimit
+        | ReadError::WouldBlock => Ok(()),
     }
 }

@@ -1,14 +1,14 @@
 //! Sends newly published changes to synced watchers.
 
-use kvorum_mvcc::{BackendError, Read, ReadError, View};
+use kvorum_mvcc::{FileError, Read, ReadError, View};
 
-use crate::hub_state::{HubState, damage};
+use crate::hub_state::{HubState, fatal};
 use crate::run::Run;
 use crate::watcher::{State, Watcher};
 
 impl HubState {
     /// Sends the next run of published changes. Returns true if there is more.
-    pub(super) fn send_newest(&mut self) -> Result<bool, BackendError> {
+    pub(super) fn send_newest(&mut self) -> Result<bool, FileError> {
         if self.is_resting {
             return Ok(false);
         }
@@ -31,8 +31,8 @@ impl HubState {
         match read {
             Ok(run) => self.send_run(run, &view)?,
             Err(error) => {
-                damage(error)?;
-                self.skip_compacted_changes(from);
+                fatal(error)?;
+                self.skip_unreadable_changes(from);
             }
         }
         Ok(self.revision < self.shared.reader.revision())
@@ -42,7 +42,7 @@ impl HubState {
         Run::read(view, from, self.options().step_bytes_max)
     }
 
-    fn send_run(&mut self, mut run: Run, view: &View) -> Result<(), BackendError> {
+    fn send_run(&mut self, mut run: Run, view: &View) -> Result<(), FileError> {
         let mut matches = self.match_synced(&mut run, view);
         let delivered = self.deliver(&run, view, &matches, 0);
         for matched in &mut matches {
@@ -51,16 +51,16 @@ impl HubState {
         }
         let refused = delivered?;
         self.revision = self.revision.max(run.last);
-        for (number, next_revision) in refused {
+        for (number, refusal) in refused {
             self.leave(number);
-            self.block(number, next_revision);
+            self.hold_back(number, refusal);
         }
         Ok(())
     }
 
-    /// Handles changes after `from` that can no longer be read because of too many compactions. Every synced watcher
-    /// that still needs them catches up with what is left, or is cancelled as compacted.
-    fn skip_compacted_changes(&mut self, from: i64) {
+    /// Handles changes after `from` that cannot be read, because of too many compactions or because of damage. Every
+    /// synced watcher that still needs them catches up, which cancels or parks it if it has to.
+    fn skip_unreadable_changes(&mut self, from: i64) {
         self.revision = self.revision.max(self.shared.reader.revision());
         let numbers: Vec<u32> = self.watchers.numbers().collect();
         for number in numbers {

@@ -109,12 +109,7 @@ impl HubState {
     fn unblock(&mut self, slot: u32) {
         let blocked = std::mem::take(&mut self.stream_mut(slot).blocked);
         for number in blocked {
-            self.leave(number);
-            if self.listings.contains_key(&number) {
-                self.enter(number, State::Listing);
-            } else {
-                self.resume_watcher(number);
-            }
+            self.continue_watcher(number);
         }
     }
 

@@ -1,6 +1,6 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
-mod failures;
+mod damage;
 mod limits;
 mod model;
 mod regressions;

@@ -87,7 +87,7 @@ fn issue_15271_no_event_is_repeated_after_a_snapshot_was_installed() {
     let mut txn = ahead.store.begin();
     txn.put(b"a", b"ahead", 0);
     txn.commit();
-    ahead.store.publish(9, "".into());
+    ahead.store.publish();
     bench.adopt(ahead);
     let mut told = bench.told(&client);
     told.sort();
@@ -137,7 +137,7 @@ fn issue_15271_changes_of_the_old_store_are_read_from_it() {
         txn.commit();
     }
     ahead.store.compact(5).unwrap();
-    ahead.store.publish(9, "".into());
+    ahead.store.publish();
     bench.adopt(ahead);
     assert_eq!(bench.told(&client), ["0 at 6 +a=2@2 +a=3@3 +a=4@4 +a=5@5 +a=6@6"]);
 }
@@ -153,7 +153,7 @@ fn a_watcher_that_was_told_less_than_the_snapshot_compacted_is_cancelled() {
     txn.put(b"a", b"ahead", 0);
     txn.commit();
     ahead.store.compact(5).unwrap();
-    ahead.store.publish(9, "".into());
+    ahead.store.publish();
     bench.adopt(ahead);
     assert_eq!(bench.told(&client), ["0 created at 5", "0 canceled at 0 compacted 5"]);
 }
@@ -287,7 +287,7 @@ fn compacted_at_a_delete(stage: usize) -> (Bench, i64) {
     history(&mut bench, "b", 30);
     bench.compact(deleted);
     for _ in 0..stage {
-        bench.maintainer.step(Some(u64::MAX), bench.now).unwrap();
+        bench.maintainer.step(bench.now).unwrap();
     }
     (bench, deleted)
 }

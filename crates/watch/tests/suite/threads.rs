@@ -6,9 +6,8 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{events, from, small_blocks, watch_all};
-use bytes::Bytes;
-use kvorum_mvcc::{MemBackend, Opened, Store, create};
+use crate::support::{directory, events, from, watch_all};
+use kvorum_mvcc::{Opened, Store, create};
 use kvorum_watch::{Create, Hub, Options, Reply, Step, Stream};
 
 /// A wake signal that a thread can wait for.
@@ -53,7 +52,7 @@ fn put_many(store: &mut Store, is_compacting: bool, is_over: &AtomicBool) {
         if is_compacting && revision % 50 == 0 {
             store.compact(revision - 1).unwrap();
         }
-        store.publish(1, Bytes::new());
+        store.publish();
         thread::yield_now();
     }
 }
@@ -106,8 +105,8 @@ fn check(replies: &[Reply]) {
 
 /// Runs clients on threads of their own while others run the hub, write and compact. Returns the clients' results.
 fn with_writers<T: Send>(is_compacting: bool, client: impl Fn(&Hub) -> T + Sync) -> Vec<T> {
-    let opened = create(Arc::new(MemBackend::new()), small_blocks()).unwrap();
-    let Opened { mut store, mut maintainer, .. } = opened;
+    let directory = directory();
+    let Opened { mut store, mut maintainer, .. } = create(&directory);
     let hub = Hub::new(store.reader(), Options::default());
     let bell = Arc::new(Bell::default());
     hub.set_wake(ringing(&bell));
@@ -124,7 +123,8 @@ fn with_writers<T: Send>(is_compacting: bool, client: impl Fn(&Hub) -> T + Sync)
         });
         scope.spawn(|| {
             while !is_over.load(Ordering::SeqCst) {
-                maintainer.step(Some(u64::MAX), Duration::ZERO).unwrap();
+                maintainer.step(Duration::ZERO).unwrap();
+                directory.remove_unused(Duration::ZERO);
                 thread::yield_now();
             }
         });

@@ -2,7 +2,8 @@
 
 use kvorum_auth::AuthError;
 use kvorum_consensus::{
-    BackupError, LeaseError, MemberChangeError, ProposeError, ReadBarrierError, TransferError,
+    BackupError, LeaseError, MemberChangeError, ProposeError, ReadBarrierError, RepairError,
+    TransferError,
 };
 use kvorum_machine::{CommandError, RequestError};
 use kvorum_proto::errors::EtcdError;
@@ -109,6 +110,16 @@ impl From<LeaseError> for CallError {
     }
 }
 
+impl From<RepairError> for CallError {
+    fn from(error: RepairError) -> CallError {
+        match error {
+            RepairError::Lost(_) => CallError::DataLoss(error.to_string()),
+            RepairError::Timeout { .. } => CallError::Unmended(error.to_string()),
+            RepairError::Stopped => EtcdError::Stopped.into(),
+        }
+    }
+}
+
 impl From<BackupError> for CallError {
     fn from(error: BackupError) -> CallError {
         CallError::Etcd(match error {
@@ -118,6 +129,8 @@ impl From<BackupError> for CallError {
                 return CallError::NoBackup { error: error.to_string(), is_too_slow };
             }
             BackupError::NoIncrement(error) => return CallError::NoIncrement(error.to_string()),
+            BackupError::Damaged(error) => return error.into(),
+            BackupError::Rewriting => return CallError::Unmended(error.to_string()),
             BackupError::Stopped => EtcdError::Stopped,
             BackupError::Failed(error) => {
                 tracing::error!(

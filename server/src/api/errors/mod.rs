@@ -8,7 +8,6 @@
 
 mod conversions;
 
-use kvorum_machine::DefragmentError;
 use kvorum_proto::errors::EtcdError;
 use tonic::{Code, Status};
 
@@ -55,9 +54,11 @@ pub(crate) enum CallError {
     /// The other member did not become leader in time. etcd's servers send it as `Unknown`.
     #[error("etcdserver: request timed out, leader transfer took too long")]
     LeaderTransferTimedOut,
-    /// Defragmentation failed.
-    #[error("etcdserver: not defragmented: {error}")]
-    NotDefragmented { error: String, is_out_of_space: bool },
+    /// The disk has too little free space to rewrite the next segment.
+    #[error(
+        "etcdserver: not defragmented: the next segment needs {needed_bytes} bytes of free space, the disk has {available_bytes}"
+    )]
+    NotDefragmented { needed_bytes: u64, available_bytes: u64 },
     /// A backup was refused or aborted to protect the member and its other clients.
     #[error("etcdserver: {error}")]
     NoBackup { error: String, is_too_slow: bool },
@@ -134,6 +135,12 @@ pub(crate) enum CallError {
     /// An order of `kvorum migrate back` was not carried out.
     #[error(transparent)]
     Migration(#[from] Refusal),
+    /// The call needs a damaged record of which no member has a copy.
+    #[error("etcdserver: data loss: {0}")]
+    DataLoss(String),
+    /// The call needs a damaged record that is not mended yet. Another member, or a later call, may succeed.
+    #[error("etcdserver: {0}")]
+    Unmended(String),
     /// A bug: a handler panicked, or got a reply of the wrong type.
     #[error("etcdserver: internal error")]
     Internal,
@@ -200,13 +207,6 @@ pub(crate) enum MethodError {
 }
 
 impl CallError {
-    pub(crate) fn defragment(error: &DefragmentError) -> CallError {
-        CallError::NotDefragmented {
-            error: error.to_string(),
-            is_out_of_space: error.is_out_of_space(),
-        }
-    }
-
     pub(crate) fn bad_setting(error: &dyn std::error::Error) -> CallError {
         CallError::BadSetting(error.to_string())
     }
@@ -230,6 +230,9 @@ impl CallError {
         match self {
             CallError::Etcd(EtcdError::Stopped) | CallError::Internal | CallError::Message(_) => {
                 self
+            }
+            CallError::DataLoss(what) => {
+                CallError::DataLoss(format!("the write was applied, but {what}"))
             }
             _ => EtcdError::Timeout.into(),
         }
@@ -262,15 +265,17 @@ impl CallError {
             | CallError::MemberTooOld(_) => Code::FailedPrecondition,
             CallError::BadSetting(_) => Code::InvalidArgument,
             CallError::HealthUnknown => Code::NotFound,
-            CallError::NoUpstream | CallError::RulesChanged => Code::Unavailable,
+            CallError::NoUpstream | CallError::RulesChanged | CallError::Unmended(_) => {
+                Code::Unavailable
+            }
+            CallError::DataLoss(_) => Code::DataLoss,
             CallError::Upstream { code, .. } => *code,
             CallError::Migration(Refusal::Unsupported) => Code::Unimplemented,
             CallError::Migration(Refusal::NotLeader | Refusal::Busy) => Code::Aborted,
             CallError::Migration(Refusal::Failed(_)) => Code::FailedPrecondition,
             CallError::DeadlineExceeded => Code::DeadlineExceeded,
-            CallError::NotDefragmented { is_out_of_space: false, .. } => Code::Unknown,
             CallError::NoBackup { is_too_slow: true, .. } => Code::Aborted,
-            CallError::NotDefragmented { is_out_of_space: true, .. }
+            CallError::NotDefragmented { .. }
             | CallError::NoBackup { is_too_slow: false, .. }
             | CallError::TooManyAlarms
             | CallError::RulesTooLarge

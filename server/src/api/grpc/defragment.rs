@@ -4,16 +4,14 @@
 //! calls that arrive during a defragmentation share the next one.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_machine::AlarmKind;
-use kvorum_mvcc::Relocated;
+use kvorum_mvcc::DefragmentationStatus;
 use kvorum_proto::admin::{DefragmentationRequest, DefragmentationResponse};
 use kvorum_proto::api::etcdserverpb::{DefragmentRequest, DefragmentResponse};
 use kvorum_proto::errors::EtcdError;
-use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use tracing::info;
 
 use super::call::Call;
@@ -21,11 +19,17 @@ use super::context::{Context, Permit};
 use super::reply::frame;
 use crate::api::errors::CallError;
 
-/// Moves the store to a new file, and answers once that is in use.
+/// The interval at which a defragmentation is checked for its end.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The longest wait for the replaced segments to be deleted. Old views, and rewrites for later compactions, can put it off.
+const FREE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Rewrites each segment that has superfluous changes, and answers when their space is free.
 pub(super) async fn defragment(call: Call<'_>) -> Result<Bytes, CallError> {
     let DefragmentRequest {} = call.accept()?;
     let context = call.context;
-    let run = context.defragmentations.join(count_move(context.clone(), call.permit.clone()));
+    let run = context.defragmentations.join(measured(context.clone(), call.permit.clone()));
     run.await.unwrap_or(Err(EtcdError::Stopped.into()))?;
     // As in etcd, the response has no header.
     frame(&DefragmentResponse::default())
@@ -34,36 +38,48 @@ pub(super) async fn defragment(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Progress of the running defragmentation.
 pub(super) async fn progress(call: Call<'_>) -> Result<Bytes, CallError> {
     let DefragmentationRequest {} = call.accept()?;
-    let (moved_bytes, total_bytes) = call.context.reader().store().moved_bytes();
+    let (moved_bytes, total_bytes) = match call.context.reader().store().defragmentation() {
+        Some(DefragmentationStatus::Running { done_bytes, total_bytes }) => {
+            (done_bytes, total_bytes)
+        }
+        _ => (0, call.context.reader().sizes().disk_bytes),
+    };
     frame(&DefragmentationResponse { moved_bytes, total_bytes })
 }
 
-/// Moves the store, with metrics for the duration and for a move in progress.
-async fn count_move(context: Arc<Context>, permit: Permit) -> Result<(), CallError> {
+/// Defragments, with metrics for the duration and for a run in progress.
+async fn measured(context: Arc<Context>, permit: Permit) -> Result<(), CallError> {
     let (operations, since) = (&context.components.metrics.operations, Instant::now());
     operations.defragmenting.set(true);
-    let moved = move_store(context.clone(), &permit).await;
+    let ended = run(&context, &permit).await;
     operations.defragmenting.set(false);
-    if moved.is_ok() {
+    if ended.is_ok() {
         operations.defragment.observe(since.elapsed());
     }
-    moved
+    ended
 }
 
-async fn move_store(context: Arc<Context>, permit: &Permit) -> Result<(), CallError> {
-    let defragmenter = context.components.member.defragmenter(permit).clone();
-    // While the NOSPACE alarm is raised or the disk is full, the move may be what ends that, so it may use all space.
-    let is_alarmed = context.reader().alarms().iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
-    let is_full = context.components.member.full_disks().contains(&context.member_id);
-    let left_bytes = if is_alarmed || is_full { 0 } else { context.left_bytes().await? };
-    let (sender, ended) = oneshot::channel();
-    // The call may have been cancelled by then.
-    let begin = move || defragmenter.begin(left_bytes, move |moved| drop(sender.send(moved)));
-    let begun = spawn_blocking(begin).await.map_err(|_| EtcdError::Stopped)?;
-    begun.map_err(|error| CallError::defragment(&error))?;
-    let moved = ended.await.map_err(|_| EtcdError::Stopped)?;
-    let Relocated { bytes_before, bytes_after } =
-        moved.map_err(|error| CallError::defragment(&error))?;
-    info!(bytes_before, bytes_after, "defragmentation done");
+async fn run(context: &Context, permit: &Permit) -> Result<(), CallError> {
+    let member = &context.components.member;
+    let bytes_before = context.reader().sizes().disk_bytes;
+    let defragmentation = member.defragment(permit);
+    loop {
+        match defragmentation.status() {
+            DefragmentationStatus::Done => break,
+            DefragmentationStatus::NoSpace { needed_bytes, available_bytes } => {
+                return Err(CallError::NotDefragmented { needed_bytes, available_bytes });
+            }
+            DefragmentationStatus::Running { .. } if member.is_stopped() => {
+                return Err(EtcdError::Stopped.into());
+            }
+            DefragmentationStatus::Running { .. } => sleep(POLL_INTERVAL).await,
+        }
+    }
+    let (store, since) = (context.reader().store(), Instant::now());
+    let _unpaused = store.hurry();
+    while store.retired_bytes() > 0 && since.elapsed() < FREE_TIMEOUT && !member.is_stopped() {
+        sleep(POLL_INTERVAL).await;
+    }
+    info!(bytes_before, bytes_after = context.reader().sizes().disk_bytes, "defragmentation done");
     Ok(())
 }

@@ -11,6 +11,7 @@ use kvorum_proto::wire::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
     request_op::Request,
 };
+use kvorum_types::KeyRange;
 use prost::Message;
 use tokio::time::sleep;
 
@@ -70,6 +71,10 @@ pub(super) async fn put(call: Call<'_>) -> Result<Answered, CallError> {
     let (context, account, encoded) = (call.context, call.account(), call.encoded);
     validate::put(&request)?;
     context.components.memory_limit.admit_put()?;
+    if request.ignore_value || request.ignore_lease {
+        let key = vec![KeyRange::point(request.key.clone())];
+        Box::pin(context.admit_applier_reads(&call.permit, key)).await?;
+    }
     let kept_bytes =
         reads::kept_bytes(context.components.member.store(&call.permit), [&request].into_iter());
     let _kept = reserve(account, kept_bytes).await?;
@@ -102,6 +107,10 @@ pub(super) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
         let answer = read_only_txn(context, (&call.permit, account), request).await;
         context.components.metrics.operations.requests.count_read_only_txn(since, answer.is_ok());
         return answer.map(Answered::One);
+    }
+    let keys = txn::records_read(&request);
+    if !keys.is_empty() {
+        Box::pin(context.admit_applier_reads(&call.permit, keys)).await?;
     }
     let puts = txn::operations(&request).filter_map(|operation| match operation {
         Request::RequestPut(put) => Some(put),
@@ -187,7 +196,7 @@ pub(super) async fn compact(call: Call<'_>) -> Result<Bytes, CallError> {
     if request.physical {
         let store = context.reader().store();
         let _hurry = store.hurry();
-        while !store.is_scrubbed_up_to(request.revision) {
+        while !store.is_reclaimed_up_to(request.revision) {
             sleep(SCRUB_INTERVAL).await;
         }
     }

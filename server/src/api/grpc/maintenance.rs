@@ -15,7 +15,6 @@ use kvorum_types::MemberId;
 use super::alarm;
 use super::call::Call;
 use super::context::{Context, Permit};
-use super::reads::{self, Size};
 use super::reply::frame;
 use crate::api::errors::CallError;
 use crate::config::version::{self, VERSIONS};
@@ -29,9 +28,9 @@ pub(super) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let store = context.reader().store();
     let sizes = context.reader().sizes();
     let in_use_bytes = i64::try_from(sizes.in_use_bytes).unwrap_or(i64::MAX);
-    let disk_bytes = i64::try_from(sizes.disk_bytes).unwrap_or(i64::MAX);
-    // Never 0, because tools divide by it. Data that is still in memory counts as used.
-    let db_size = disk_bytes.max(in_use_bytes).max(1);
+    // Never 0, because tools divide by it. Both sizes are without compression, so their difference is what a
+    // defragmentation frees.
+    let db_size = i64::try_from(sizes.stored_bytes).unwrap_or(i64::MAX).max(1);
     let no_leader = status.leader.is_none().then(|| EtcdError::NoLeader.message().to_owned());
     let alarms = context.reader().alarms();
     let full_disks = context.components.member.full_disks();
@@ -107,13 +106,10 @@ pub(super) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     context.admit_read(true).await?;
     let view = context.view(&call.permit)?;
-    reads::answer((context, call.account()), Size::of(true), move |context| {
-        let since = Instant::now();
-        let found = hashed(context, &view, 0)?;
-        context.components.metrics.operations.hash.observe(since.elapsed());
-        Ok(HashResponse { header: context.header(view.revision()), hash: found.hash })
-    })
-    .await
+    let (header, since) = (context.header(view.revision()), Instant::now());
+    let found = hashed(context, view, 0).await?;
+    context.components.metrics.operations.hash.observe(since.elapsed());
+    frame(&HashResponse { header, hash: found.hash })
 }
 
 /// Compares the data of all members.
@@ -159,13 +155,10 @@ pub(super) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
         return frame(&hash_kv_response(context, context.reader().store().revision(), found));
     }
     let view = context.view(&call.permit)?;
-    reads::answer((context, call.account()), Size::of(true), move |context| {
-        let since = Instant::now();
-        let found = hashed(context, &view, revision)?;
-        context.components.metrics.operations.hash_of_revision.observe(since.elapsed());
-        Ok(hash_kv_response(context, view.revision(), found))
-    })
-    .await
+    let (newest_revision, since) = (view.revision(), Instant::now());
+    let found = hashed(context, view, revision).await?;
+    context.components.metrics.operations.hash_of_revision.observe(since.elapsed());
+    frame(&hash_kv_response(context, newest_revision, found))
 }
 
 fn hash_kv_response(context: &Context, revision: i64, found: HashResult) -> HashKvResponse {
@@ -178,7 +171,8 @@ fn hash_kv_response(context: &Context, revision: i64, found: HashResult) -> Hash
 }
 
 /// The hash of history up to `revision`. Aborted when the member stops.
-fn hashed(context: &Context, view: &View, revision: i64) -> Result<HashResult, CallError> {
-    let hashed = view.hash_while(revision, || !context.components.member.is_stopped());
-    hashed.map_err(|error| context.read_error(error))?.ok_or(EtcdError::Stopped.into())
+async fn hashed(context: &Context, view: View, revision: i64) -> Result<HashResult, CallError> {
+    let member = context.components.member.clone();
+    let hash = move |view: &View| Ok(view.hash_while(revision, || !member.is_stopped())?);
+    context.read(view, true, hash).await?.ok_or(EtcdError::Stopped.into())
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::api::errors::CallError;
 use crate::limits::memory::Charge;
 
-/// Number of copies of data read from the store: the storage backend caches it as well.
+/// Number of copies of data read from the store: the store caches it as well.
 pub(super) const READ_COPIES: usize = 2;
 
 /// Time limit for a read that has begun to wait for more memory: it holds a thread and its data.
@@ -33,9 +33,13 @@ impl Meter for Allowance {
         let take = |left: usize| left.checked_sub(bytes);
         self.left_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
+
+    fn may_wait(&self) -> bool {
+        false
+    }
 }
 
-/// Charges memory before each block is read. For a thread that may block.
+/// Charges memory before records are read. For a thread that may block.
 pub(super) struct MeteredCharge {
     runtime: Handle,
     state: Mutex<ChargeState>,

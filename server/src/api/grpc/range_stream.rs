@@ -53,7 +53,7 @@ struct Streaming {
 
 impl Streaming {
     async fn next(&mut self) -> Option<Result<Bytes, CallError>> {
-        let mut chunks = self.chunks.take()?;
+        let chunks = self.chunks.take()?;
         self.account.wait_for_reader().await;
         self.context.components.traffic.note();
         if self.leader.take_lost() {
@@ -67,29 +67,19 @@ impl Streaming {
             Ok(charge) => charge,
             Err(shortage) => return Some(Err(shortage.into())),
         };
-        let read = reads::run(&self.context, self.is_large, move |context| {
-            let Some(mut chunk) =
-                chunks.next_chunk().map_err(|error| context.range_error(error))?
-            else {
-                return Ok(None);
-            };
-            // Only the last chunk has a header.
-            if let Some(range) =
-                chunk.range_response.as_mut().filter(|range| range.header.is_some())
-            {
-                context.fill(&mut range.header);
-            }
-            Ok(Some((chunk, chunks)))
-        });
-        let (chunk, chunks) = match read.await {
-            Ok(read) => read?,
+        let read = self.context.read_blocking(self.is_large, chunks, Chunks::next_chunk);
+        let (mut chunk, chunks) = match read.await {
+            Ok((chunk, chunks)) => (chunk?, chunks),
             Err(error) => return Some(Err(error)),
         };
+        // Only the last chunk has a header.
+        let last = chunk.range_response.as_mut().filter(|range| range.header.is_some());
+        let is_last = last.map(|range| self.context.fill(&mut range.header)).is_some();
         // A chunk has at most twice as many keys as the one before it.
         self.is_large = key_count(&chunk) > FEW_KEYS / 2;
         let framed = reads::encode(&self.context, charge, chunk).await;
         // After an error there is nothing more to send.
-        self.chunks = framed.is_ok().then_some(chunks);
+        self.chunks = (framed.is_ok() && !is_last).then_some(chunks);
         Some(framed)
     }
 }

@@ -1,5 +1,6 @@
 //! Placement of reads: a small read runs in the call's own task, a large one on a blocking thread, so that other calls
-//! do not wait. Encoding a long response is placed the same way.
+//! do not wait. Encoding a long response is placed the same way. A small read that needs the disk moves to a blocking
+//! thread too, with slots of its own.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -7,16 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_machine::{RangeError, range, txn, validate};
 use kvorum_mvcc::{Read, ReadError, StoreReader, View};
-use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{
     DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, request_op::Request,
 };
 use kvorum_types::KeyRange;
 use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::spawn_blocking;
 
-use super::context::Context;
+use super::context::{Context, must_wait};
 use super::meters::{Allowance, MeteredCharge, READ_COPIES};
 use super::prefix::PREFIX_BYTES;
 use super::reply::frame_pooled;
@@ -200,22 +199,25 @@ pub(super) async fn answer_from<M: Message + 'static>(
     size: Size,
     work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
-    let bytes = match size {
+    let size = match size {
         Size::Small => {
             view = view.metered(Arc::new(Allowance::of(FEW_BYTES)));
             match answer_inline(context, account, work(context, &view))? {
                 InlineRead::Framed(framed) => return Ok(framed),
-                InlineRead::Large { bytes } => bytes,
+                InlineRead::Waits => Size::Small,
+                InlineRead::Large { bytes } => Size::Large { bytes },
             }
         }
-        Size::Large { bytes } => bytes,
+        large => large,
     };
-    Box::pin(answer_metered((context, account), view, bytes, work)).await
+    Box::pin(answer_metered((context, account), view, size, work)).await
 }
 
 /// Result of a read in the call's own task.
 enum InlineRead {
     Framed(Bytes),
+    /// The read needs the disk, or a repair.
+    Waits,
     /// The read needs at least this many bytes, which must be requested first.
     Large {
         bytes: usize,
@@ -232,6 +234,7 @@ fn answer_inline<M: Message>(
         Err(error) if is_over_allowance(&error) => {
             return Ok(InlineRead::Large { bytes: FEW_BYTES });
         }
+        Err(error) if must_wait(&error) => return Ok(InlineRead::Waits),
         Err(error) => return Err(context.range_error(error)),
     };
     let bytes = message.encoded_len();
@@ -246,18 +249,18 @@ fn answer_inline<M: Message>(
     Ok(InlineRead::Framed(charge.attach(frame_pooled(&context.components.pool, &message)?)))
 }
 
-/// Reads and encodes a response of about this many bytes, on a blocking thread.
+/// Reads and encodes a response on a blocking thread.
 async fn answer_metered<M: Message + 'static>(
     (context, account): (&Arc<Context>, &Account),
     view: View,
-    bytes: usize,
+    size: Size,
     work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
     let encode = |context: &Context, message: M, metered: &MeteredCharge| {
         let charge = metered.end(message.encoded_len())?;
         Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
     };
-    with_metered((context, account), view, bytes, work, encode).await
+    with_metered((context, account), view, size, work, encode).await
 }
 
 /// Reads about this many bytes on a blocking thread. Returns the result with the reservation for it.
@@ -267,47 +270,63 @@ pub(super) async fn read_metered<T: Send + 'static>(
     bytes: usize,
     work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
 ) -> Result<(T, Charge), CallError> {
-    with_metered((context, account), view, bytes, work, |_, read, metered| {
+    with_metered((context, account), view, Size::Large { bytes }, work, |_, read, metered| {
         Ok((read, metered.end(0)?))
     })
     .await
 }
 
-/// Runs `work` on a blocking thread, charging each block before it is read, and then `finish`.
-async fn with_metered<T, R: Send + 'static>(
+/// Runs `work` on a blocking thread, charging records before they are read, and then `finish`. A read that meets a damaged
+/// record begins again after the repair, and holds neither its slot nor its memory meanwhile.
+async fn with_metered<T: 'static, R: Send + 'static>(
     (context, account): (&Arc<Context>, &Account),
     view: View,
-    bytes: usize,
-    work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
-    finish: impl FnOnce(&Context, T, &MeteredCharge) -> Result<R, CallError> + Send + 'static,
+    size: Size,
+    mut work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
+    finish: fn(&Context, T, &MeteredCharge) -> Result<R, CallError>,
 ) -> Result<R, CallError> {
-    let (slot, charge) = enter(context, account, bytes.saturating_mul(READ_COPIES + 1)).await?;
-    run_with_slot(context, slot, move |context| {
-        let metered = Arc::new(MeteredCharge::new(charge));
-        match work(context, &view.metered(metered.clone())) {
-            Ok(read) => finish(context, read, &metered),
-            Err(error) if is_over_allowance(&error) => Err(metered.refusal()),
-            Err(error) => Err(context.range_error(error)),
+    let (is_large, bytes) = match size {
+        Size::Small => (false, 0),
+        Size::Large { bytes } => (true, bytes.saturating_mul(READ_COPIES + 1)),
+    };
+    let mut waiter = context.repair_waiter();
+    loop {
+        let (slot, charge) = enter(context, account, is_large, bytes).await?;
+        let (shared, view) = (context.clone(), view.clone());
+        let read = move || {
+            let metered = Arc::new(MeteredCharge::new(charge));
+            let outcome = match work(&shared, &view.metered(metered.clone())) {
+                Ok(read) => Ok(finish(&shared, read, &metered)),
+                Err(error) if is_over_allowance(&error) => Ok(Err(metered.refusal())),
+                Err(error) => Err(error),
+            };
+            (outcome, work)
+        };
+        let outcome;
+        (outcome, work) = context.run_with_slot(slot, read).await?;
+        match outcome {
+            Ok(finished) => return finished,
+            Err(error) => context.wait_for_repair(&mut waiter, error).await?,
         }
-    })
-    .await
+    }
 }
 
-/// Takes a slot for a large read, and reserves its memory. A read that waits for memory holds no slot, and one that waits
-/// for a slot holds memory only if it had to wait for that before.
+/// Takes a slot for a read, and reserves its memory. A read that waits for memory holds no slot, and one that waits for a
+/// slot holds memory only if it had to wait for that before.
 async fn enter(
     context: &Context,
     account: &Account,
+    is_large: bool,
     bytes: usize,
 ) -> Result<(OwnedSemaphorePermit, Charge), CallError> {
-    let slot = context.enter_large_read().await?;
+    let slot = context.enter_read(is_large).await?;
     let mut charge = account.empty(Use::Reserved);
     if charge.try_grow(bytes).is_ok() {
         return Ok((slot, charge));
     }
     drop(slot);
     charge.grow_to(bytes).await?;
-    Ok((context.enter_large_read().await?, charge))
+    Ok((context.enter_read(is_large).await?, charge))
 }
 
 fn is_over_allowance(error: &RangeError) -> bool {
@@ -333,7 +352,7 @@ async fn answer_blocking<M: Message + 'static>(
     bytes: usize,
     work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
-    let (slot, mut charge) = enter(context, account, answer_bytes(bytes)).await?;
+    let (slot, mut charge) = enter(context, account, true, answer_bytes(bytes)).await?;
     run_with_slot(context, slot, move |context| {
         let message = work(context)?;
         charge.grow_now(answer_bytes(message.encoded_len()))?;
@@ -390,7 +409,7 @@ pub(super) fn answer_bytes(encoded_bytes: usize) -> usize {
 }
 
 /// Runs `work` in the call's own task or, if it `is_large`, on a blocking thread.
-pub(super) async fn run<T: Send + 'static>(
+async fn run<T: Send + 'static>(
     context: &Arc<Context>,
     is_large: bool,
     work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
@@ -403,7 +422,7 @@ async fn run_blocking<T: Send + 'static>(
     context: &Arc<Context>,
     work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
 ) -> Result<T, CallError> {
-    let slot = context.enter_large_read().await?;
+    let slot = context.enter_read(true).await?;
     run_with_slot(context, slot, work).await
 }
 
@@ -413,14 +432,5 @@ async fn run_with_slot<T: Send + 'static>(
     work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
 ) -> Result<T, CallError> {
     let shared = context.clone();
-    // The slot moves into the closure: work continues, and keeps its slot, after its call was cancelled.
-    let running = spawn_blocking(move || {
-        let _slot = slot;
-        work(&shared)
-    });
-    match running.await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => Err(context.note_panic()),
-        Err(_) => Err(EtcdError::Stopped.into()),
-    }
+    context.run_with_slot(slot, move || work(&shared)).await?
 }

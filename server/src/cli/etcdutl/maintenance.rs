@@ -5,15 +5,17 @@ use std::path::Path;
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::database_in;
 
-/// A file that every data directory of a kvorum has.
-const OWN_FILE: &str = "member/CURRENT";
+/// Every data directory of a kvorum has one of these; those of versions 0.1.0 and 0.2.0 have the last.
+const OWN_FILES: [&str; 2] = ["member/state", "member/checkpoint"];
 
 /// Checks that the directory holds the data of a kvorum.
 pub(super) fn check(data_dir: &Path) -> Result<(), String> {
     let (disk, dir) = (RealDisk::new(), data_dir.display());
     let failed = |error: std::io::Error| format!("{dir}: {error}");
-    if disk.exists(&data_dir.join(OWN_FILE)).map_err(failed)? {
-        return Ok(());
+    for file in OWN_FILES {
+        if disk.exists(&data_dir.join(file)).map_err(failed)? {
+            return Ok(());
+        }
     }
     match database_in(&disk, data_dir).map_err(failed)? {
         Some(_) => Err(format!(
@@ -37,7 +39,8 @@ mod tests {
             std::fs::write(path, "").unwrap();
             check(&dir.path().join(name))
         };
-        assert_eq!(make("kvorum", OWN_FILE), Ok(()));
+        assert_eq!(make("kvorum", OWN_FILES[0]), Ok(()));
+        assert_eq!(make("released", OWN_FILES[1]), Ok(()));
         assert!(make("etcd", "member/snap/db").unwrap_err().contains("data of an etcd"));
         assert!(make("other", "file").unwrap_err().ends_with("is no data directory"));
         assert!(check(&dir.path().join("missing")).is_err());

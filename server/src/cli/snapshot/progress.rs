@@ -97,10 +97,6 @@ impl Disk for Progress {
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError> {
         self.disk.lock(path)
     }
-
-    fn boot_id(&self) -> io::Result<String> {
-        self.disk.boot_id()
-    }
 }
 
 /// A file that moves the progress bar when it is read.

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use kvorum_disk::{Disk, DiskLock, LockError, OpenMode, RealDisk};
-use kvorum_machine::salvage::{REGRANTED_TTL, SalvageError, Salvaged};
+use kvorum_machine::salvage::{Losses, REGRANTED_TTL, SalvageError, Salvaged};
 use kvorum_machine::{Backup, RejectedState};
 use kvorum_wal::{Remains, inspect};
 use tempfile::TempDir;
@@ -128,7 +128,8 @@ fn report(path: &Path, salvaged: &Salvaged, log: &Remains, log_damage: Option<St
 
 /// The parts of the member's data that the backup lacks, or may lack.
 fn missing(salvaged: &Salvaged, log: &Remains, is_log_damaged: bool) -> Vec<String> {
-    let Salvaged { position, skipped_count, regranted_count, .. } = *salvaged;
+    let Salvaged { position, losses, .. } = salvaged;
+    let Losses { changes, has_lost_leases_and_users, regranted_count } = losses;
     let mut missing = Vec::new();
     let last = log.last_index().unwrap_or_default();
     if last > position.index {
@@ -138,13 +139,20 @@ fn missing(salvaged: &Salvaged, log: &Remains, is_log_damaged: bool) -> Vec<Stri
         let last = last.max(position.index);
         missing.push(format!("any writes after log entry {last}: the log's end is not known"));
     }
-    if skipped_count > 0 {
+    for lost in &changes.emptied {
+        let (key, revision) = (lost.key.escape_ascii(), lost.revision.main);
+        missing.push(format!("the value of key \"{key}\" at revision {revision}: it is empty"));
+    }
+    if changes.dropped_count > 0 {
         missing.push(format!(
-            "any changes to leases, users and roles in unreadable log entries ({skipped_count}): check them, and \
-             `auth status`, after the restore"
+            "changes of unknown keys ({}): these keys are as before them, and deleted ones may be back",
+            changes.dropped_count
         ));
     }
-    if regranted_count > 0 {
+    if *has_lost_leases_and_users {
+        missing.push("the leases, users and roles of the checkpoint: check them, and `auth status`, after the restore".into());
+    }
+    if *regranted_count > 0 {
         missing.push(format!(
             "the grants of leases that have keys ({regranted_count}): they get a TTL of {REGRANTED_TTL} s"
         ));

@@ -1,6 +1,7 @@
 //! The command line of `kvorum`: its subcommands, and the arguments of each.
 
 pub(super) mod dev;
+pub(super) mod downgrade_layout;
 pub(super) mod follow;
 pub(super) mod migrate;
 pub(super) mod parse;

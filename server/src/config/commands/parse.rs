@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use super::dev::{self, DevArguments};
+use super::downgrade_layout::{self, DowngradeLayoutSettings};
 use super::follow::{self, BackSettings, FollowArguments, FollowRequest, Migration};
 use super::migrate::{self, ConvertArguments};
 use super::serve::{self, Serve};
@@ -26,6 +27,8 @@ pub(crate) enum Action {
     Wal(WalCommand),
     /// Work with a backup.
     Snapshot(SnapshotAction),
+    /// Rewrite a data directory for older versions.
+    DowngradeLayout(DowngradeLayoutSettings),
     /// Convert the data of an etcd.
     Convert(ConvertArguments),
     /// Start a member that follows a running etcd, and takes over from it.
@@ -69,6 +72,7 @@ pub(crate) fn parse_action(
                 Serve::Print(text) => Action::Print(text),
             },
         },
+        Some("downgrade-layout") => Action::DowngradeLayout(downgrade_layout::parse(&arguments)?),
         Some("wal") => Action::Wal(wal::parse(&arguments)?),
         Some("version") if arguments.len() == 1 => Action::Print(Program::of_process().version()),
         Some(command @ ("gateway" | "grpc-proxy")) => {
@@ -88,6 +92,7 @@ fn requested_usage(arguments: &[String]) -> Option<&'static str> {
         "dev" => dev::USAGE,
         "snapshot" => snapshot::USAGE,
         "migrate" => migrate::USAGE,
+        "downgrade-layout" => downgrade_layout::USAGE,
         "wal" => wal::USAGE,
         _ => return None,
     };

@@ -3,6 +3,7 @@
 //! They are views of [`MemberConfig`](super::MemberConfig) and [`Action`](super::Action), made only at the crate's border.
 //! No other code uses them.
 
+pub(super) mod backend;
 pub(super) mod config;
 pub(super) mod invocation;
 pub(super) mod request;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::config::{Config, MemberOptions};
 use crate::config::commands::dev::DevArguments;
+use crate::config::commands::downgrade_layout::DowngradeLayoutSettings;
 use crate::config::commands::follow::{
     BackSettings, FollowArguments, FollowRequest, SourceSettings,
 };
@@ -58,6 +59,8 @@ pub enum Command {
     Print(String),
     /// Write a backup of what is left in a data directory.
     Salvage(SalvageSettings),
+    /// Rewrite a data directory in the layout of versions 0.1.0 and 0.2.0.
+    DowngradeLayout(DowngradeLayoutSettings),
 }
 
 /// Arguments of `kvorum migrate` with the URLs of a running etcd.
@@ -163,6 +166,7 @@ pub fn read(
         }
         Action::Wal(command) => plain(Command::Wal(command)),
         Action::Snapshot(action) => plain(snapshot(action)),
+        Action::DowngradeLayout(settings) => plain(Command::DowngradeLayout(settings)),
         Action::Convert(arguments) => plain(migrate(arguments)),
         Action::Follower(request) => plain(Command::Follower(request)),
         Action::MigrateBack(settings) => plain(Command::MigrateBack(settings)),

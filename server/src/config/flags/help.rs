@@ -25,6 +25,9 @@ Usage:
   kvorum snapshot salvage DATA_DIR FILE
     Write a backup of what is left of a member that does not start.
 
+  kvorum downgrade-layout DATA_DIR [--wal-dir DIR]
+    Rewrite the data directory of a stopped member, so that kvorum 0.1.0 and 0.2.0 start on it.
+
   kvorum migrate --from DIR|FILE|URL --data-dir NEW
     Convert the data of an etcd: a data directory, or a backup. Or follow an etcd that runs, and take over from it:
     see kvorum migrate --help.

@@ -3,9 +3,9 @@
 //! | | `standard` | `small` |
 //! |---|---|---|
 //! | for | a server | a board with 512 MB of memory and an SD card |
-//! | log segments; there are at least two | 64 MiB | 4 MiB, or space for two of the largest requests |
-//! | log between two checkpoints, and kept for lagging followers | 256 and 512 MiB | 32 MiB each |
-//! | cache for blocks of the store | 32 MiB | 8 MiB |
+//! | log segments, at least two; longer if two of the largest requests need it | 32 MiB | 4 MiB |
+//! | log between two checkpoints, and kept for lagging followers | 32 and 512 MiB | 32 MiB each |
+//! | cache for records of the store | 32 MiB | 8 MiB |
 //! | changes that wait to be written to the store | 64 MiB | 8 MiB |
 //! | requests that wait for their outcome | 64 MiB | 8 MiB |
 //! | idle buffers | 64 MiB | 2 MiB |
@@ -64,11 +64,13 @@ pub(crate) struct Sizes {
     pub(crate) checkpoint_bytes: u64,
     /// Log that is kept for followers that fell behind, at most.
     pub(crate) catchup_bytes: u64,
-    /// Cache for blocks of the store. That of a store of version 0.1.0 has half as much again.
+    /// Cache for records of the store.
     pub(crate) block_cache_bytes: usize,
+    /// Changes that are written to the store at once. A segment holds 128 times as much.
+    pub(crate) store_batch_bytes: usize,
     /// Changes that wait to be written to the store, at most.
     pub(crate) store_tail_bytes: usize,
-    /// Old blocks that are kept on the disk for readers, at most.
+    /// Replaced segments that are kept on the disk for readers, at most.
     pub(crate) held_bytes: u64,
     /// Requests that wait for their outcome, at most.
     pub(crate) request_bytes: usize,
@@ -82,7 +84,7 @@ impl Profile {
     /// The sizes for a member that takes requests of up to `request_bytes_max` bytes.
     pub(crate) fn sizes(self, request_bytes_max: usize) -> Sizes {
         match self {
-            Profile::Standard => standard(),
+            Profile::Standard => standard(request_bytes_max),
             Profile::Small => small(request_bytes_max),
         }
     }
@@ -118,6 +120,7 @@ impl Sizes {
     pub(crate) fn store(&self, config: &MaintenanceConfig) -> kvorum_mvcc::Options {
         kvorum_mvcc::Options {
             block_cache_bytes: self.block_cache_bytes,
+            batch_bytes: self.store_batch_bytes,
             tail_bytes_max: self.store_tail_bytes,
             held_bytes_max: self.held_bytes,
             compaction_step_changes: config.compaction_batch_limit,
@@ -127,17 +130,18 @@ impl Sizes {
     }
 }
 
-fn standard() -> Sizes {
+fn standard(request_bytes_max: usize) -> Sizes {
     let (wal, mvcc) = (kvorum_wal::Options::default(), kvorum_mvcc::Options::default());
     let consensus = kvorum_consensus::Limits::default();
     Sizes {
-        segment_bytes: wal.segment_bytes,
+        segment_bytes: request_bytes_max.saturating_mul(2).max(32 * MIB) as u64,
         log_tail_bytes: wal.tail_bytes,
         log_idle_tail_bytes: wal.idle_tail_bytes,
         left_bytes: 96 * MIB as u64,
-        checkpoint_bytes: 256 * MIB as u64,
+        checkpoint_bytes: 32 * MIB as u64,
         catchup_bytes: 512 * MIB as u64,
         block_cache_bytes: mvcc.block_cache_bytes,
+        store_batch_bytes: mvcc.batch_bytes,
         store_tail_bytes: mvcc.tail_bytes_max,
         held_bytes: mvcc.held_bytes_max,
         request_bytes: consensus.bytes,
@@ -157,6 +161,7 @@ fn small(request_bytes_max: usize) -> Sizes {
         checkpoint_bytes: 32 * MIB as u64,
         catchup_bytes: 32 * MIB as u64,
         block_cache_bytes: 8 * MIB,
+        store_batch_bytes: MIB / 16,
         store_tail_bytes: 8 * MIB,
         held_bytes: 64 * MIB as u64,
         request_bytes: 8 * MIB,
@@ -215,9 +220,11 @@ mod tests {
     fn the_small_sizes_are_smaller_and_fit_the_largest_request() {
         let (small, standard) =
             (Profile::Small.sizes(1536 << 10), Profile::Standard.sizes(1536 << 10));
-        assert_eq!((small.segment_bytes, standard.segment_bytes), (4 << 20, 64 << 20));
+        assert_eq!((small.segment_bytes, standard.segment_bytes), (4 << 20, 32 << 20));
         assert!(small.store_tail_bytes as u64 <= small.left_bytes, "the store can be written");
         assert!(small.block_cache_bytes < standard.block_cache_bytes);
-        assert_eq!(Profile::Small.sizes(32 << 20).segment_bytes, standard.segment_bytes);
+        for profile in [Profile::Small, Profile::Standard] {
+            assert_eq!(profile.sizes(32 << 20).segment_bytes, 64 << 20, "{profile:?}");
+        }
     }
 }

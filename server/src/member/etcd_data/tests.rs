@@ -81,7 +81,10 @@ fn import_with_log(disk: &FaultyDisk, config: &MemberConfig, log: &str) -> Resul
 /// Panics unless the converted data is whole and the original is what it was.
 fn assert_converted(disk: &FaultyDisk, at: &str) {
     let member = PathBuf::from("/data/member");
-    let found = Checkpoints::find(Arc::new(disk.clone()), &member).unwrap().latest().unwrap();
+    let found = Checkpoints::find(Arc::new(disk.clone()), &member, Default::default())
+        .unwrap()
+        .latest()
+        .unwrap();
     assert_eq!((found.revision, found.compact_revision), (REVISION, 30), "{at}");
     let identity = kvorum_wal::identity(disk, &member.join("wal")).unwrap();
     assert_eq!(identity.unwrap().member.0, found_member(), "{at}");
@@ -201,7 +204,11 @@ fn a_restored_directory_needs_no_flag_wherever_its_log_is_and_its_conversion_is_
             disk.clear_faults();
             disk.power_loss(interrupted);
             import_with_log(&disk, &without_flag(), log).expect(&at);
-            let found = Checkpoints::find(Arc::new(disk.clone()), Path::new("/data/member"));
+            let found = Checkpoints::find(
+                Arc::new(disk.clone()),
+                Path::new("/data/member"),
+                Default::default(),
+            );
             assert_eq!(found.unwrap().latest().unwrap().revision, 8, "{at}");
             assert!(!kvorum_wal::is_unused(&disk, Path::new(log)).unwrap(), "{at}");
             assert_eq!(disk.list(Path::new(kept_log)).unwrap(), [LOG], "{at}");

@@ -181,7 +181,7 @@ mod tests {
     use std::sync::Arc;
 
     use kvorum_disk::FaultyDisk;
-    use kvorum_machine::{BackendKind, LogExtent, Machine, MachineReader, Payload, open};
+    use kvorum_machine::{LogExtent, Machine, MachineReader, Payload, open};
     use kvorum_types::Position;
 
     use super::*;
@@ -196,9 +196,8 @@ mod tests {
     impl Cluster {
         /// One that follows an etcd.
         fn held() -> Cluster {
-            let (disk, backend) = (Arc::new(FaultyDisk::new()), BackendKind::Memory);
-            let opened =
-                open(disk, Path::new("/data"), backend, Default::default(), LogExtent::default());
+            let disk = Arc::new(FaultyDisk::new());
+            let opened = open(disk, Path::new("/data"), Default::default(), LogExtent::default());
             let mut cluster = Cluster { machine: opened.unwrap().machine, index: 0 };
             cluster.apply(entry(Vec::new(), FOLLOWS));
             cluster

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_client::EtcdError;
+use kvorum_consensus::RepairError;
 use kvorum_mvcc::ReadError;
 
 use super::progress::Progress;
@@ -55,6 +56,8 @@ pub(crate) enum MigrateError {
     CompactedTooOften,
     #[error("cannot read the data of the new member: {0}")]
     Read(#[from] ReadError),
+    #[error("cannot read the data of the new member: {0}")]
+    Damaged(RepairError),
     #[error("the new member has stopped")]
     Stopped,
     #[error(

@@ -56,7 +56,7 @@ impl Source {
         let revision = own_revision.min(etcd.revision(true).await?);
         let is_behind =
             revision < own_revision && Phase::of(&member.reader().alarms()).is_following;
-        let ours = read_page(member.reader(), revision, EVERY_KEY).await?;
+        let ours = read_page(member, revision, EVERY_KEY).await?;
         let differs = etcd.sample(revision).await?.zip(ours).is_some_and(|((_, theirs), ours)| {
             let head = |kv: &KeyValue| (kv.key.clone(), kv.create_revision, kv.mod_revision);
             let is_shorter = ours.is_last && ours.keys.len() < theirs.len();

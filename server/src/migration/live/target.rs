@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{Leadership, ProposeError};
+use kvorum_consensus::{Leadership, ProposeError, RepairError};
 use kvorum_machine::{Alarm, AlarmKind, MachineReader};
 use kvorum_mvcc::{RangeOptions, Read, ReadError, View};
 use kvorum_peer::CoreMember;
@@ -13,13 +13,13 @@ use kvorum_proto::api::mvccpb::KeyValue;
 use kvorum_proto::entry::{Command, CommandKind};
 use kvorum_types::{ClusterId, KeyRange, RangeEnd, key_after};
 use prost::Message;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::commands::{change_alarm, command, entry, no_change};
 use super::compare::{Page, Replica};
 use super::error::{MigrateError, Result};
 use crate::api::relay::{Phase, is_migration_alarm};
+use crate::tasks::mended_read::read_mended;
 
 /// Pause before an entry is appended again that did not reach the log.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -159,24 +159,24 @@ impl Replica for Target {
     }
 
     async fn hash(&self, revision: i64) -> Result<Option<(u32, i64)>> {
-        let hashed = read(self.reader(), revision, move |view| view.hash(revision)).await?;
+        let hashed = read(&self.member, revision, move |view| view.hash(revision)).await?;
         Ok(hashed.map(|hashed| (hashed.hash, hashed.compact_revision)))
     }
 
     async fn page(&self, revision: i64, start: Bytes) -> Result<Option<Page>> {
-        read_page(self.reader(), revision, start).await
+        read_page(&self.member, revision, start).await
     }
 }
 
 /// Some keys of this member at a revision, from `start` on. None if that revision was compacted.
 pub(super) async fn read_page(
-    reader: &MachineReader,
+    member: &CoreMember,
     revision: i64,
-    mut start: Bytes,
+    start: Bytes,
 ) -> Result<Option<Page>> {
     let options = RangeOptions { limit: READ_KEYS, count: false, ..RangeOptions::default() };
     let reading = move |view: &View| {
-        let (mut page, mut bytes) = (Page::default(), 0);
+        let (mut page, mut bytes, mut start) = (Page::default(), 0, start.clone());
         while bytes < PAGE_BYTES && !page.is_last {
             let range = KeyRange { start, end: RangeEnd::Unbounded };
             let found = view.range(&range, revision, &options)?.records;
@@ -188,19 +188,24 @@ pub(super) async fn read_page(
         }
         Ok(page)
     };
-    read(reader, revision, reading).await
+    read(member, revision, reading).await
 }
 
 /// Reads on a thread that may block. None if `revision` was compacted.
 async fn read<T: Send + 'static>(
-    reader: &MachineReader,
+    member: &CoreMember,
     revision: i64,
-    work: impl FnOnce(&View) -> Result<T, ReadError> + Send + 'static,
+    work: impl Fn(&View) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<Option<T>> {
-    let view = reader.store().view().kept();
-    match spawn_blocking(move || work(&view)).await.map_err(|_| MigrateError::Stopped)? {
+    let store = member.reader().store();
+    let view = store.view().kept();
+    let read = read_mended(member, move || work(&view)).await.map_err(|error| match error {
+        RepairError::Stopped => MigrateError::Stopped,
+        other => MigrateError::Damaged(other),
+    });
+    match read? {
         Ok(read) => Ok(Some(read)),
-        Err(_) if revision <= reader.store().compact_revision() => Ok(None),
+        Err(_) if revision <= store.compact_revision() => Ok(None),
         Err(error) => Err(error.into()),
     }
 }

@@ -81,10 +81,6 @@ impl Disk for ObservedDisk {
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError> {
         self.disk.lock(path)
     }
-
-    fn boot_id(&self) -> io::Result<String> {
-        self.disk.boot_id()
-    }
 }
 
 struct ObservedFile {
@@ -100,6 +96,14 @@ impl DiskFile for ObservedFile {
         let read = self.file.read_at(offset, into)?;
         self.progress.count(read);
         Ok(read)
+    }
+
+    fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
+        self.file.read_cached_at(offset, into)
+    }
+
+    fn drop_cached(&self, offset: u64, bytes: u64) {
+        self.file.drop_cached(offset, bytes);
     }
 
     fn write_all_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {

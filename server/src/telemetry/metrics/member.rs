@@ -148,6 +148,7 @@ pub(super) struct Store {
     keys: Gauge,
     tail_bytes: Gauge,
     blocks: Gauge,
+    disk_bytes: Gauge,
     auth_revision: Gauge,
 }
 
@@ -156,7 +157,7 @@ impl Store {
         Store {
             bytes: registry.gauge(
                 "etcd_mvcc_db_total_size_in_bytes",
-                "Size of the store in bytes: on the disk or in use, whichever is more",
+                "Size of the store in bytes, with the compacted history that a defragmentation drops",
             ),
             in_use_bytes: registry.gauge(
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
@@ -171,7 +172,8 @@ impl Store {
                 "kvorum_store_tail_bytes",
                 "Bytes of changes that are not written to the store's files yet",
             ),
-            blocks: registry.gauge("kvorum_store_blocks", "Blocks of revisions in the store"),
+            blocks: registry.gauge("kvorum_store_blocks", "Segment files of the store"),
+            disk_bytes: registry.gauge("kvorum_store_disk_bytes", "Size of the store's current segment files in bytes"),
             auth_revision: registry.gauge(
                 "etcd_debugging_auth_revision",
                 "The revision of users, roles and permissions",
@@ -182,13 +184,14 @@ impl Store {
     pub(super) fn update(&self, member: &CoreMember) {
         let store = member.reader().store();
         let sizes = member.reader().sizes();
-        self.bytes.set(sizes.disk_bytes.max(sizes.in_use_bytes));
+        self.bytes.set(sizes.stored_bytes);
         self.in_use_bytes.set(sizes.in_use_bytes);
         self.revision.set(store.revision());
         self.compact_revision.set(store.compact_revision());
         self.keys.set(sizes.key_count);
         self.tail_bytes.set(sizes.tail_bytes);
-        self.blocks.set(sizes.block_count);
+        self.blocks.set(sizes.segment_count);
+        self.disk_bytes.set(sizes.disk_bytes);
         self.auth_revision.set(member.reader().auth().rules().revision());
     }
 }

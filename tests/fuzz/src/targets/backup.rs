@@ -10,9 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_disk::{Disk, FaultyDisk};
-use kvorum_machine::{
-    BackupCheck, BackupFile, Founding, KeptStores, LogExtent, MemberSeed, RESTORED_AT,
-};
+use kvorum_machine::{BackupCheck, BackupFile, Founding, LogExtent, MemberSeed, RESTORED_AT};
 use kvorum_types::MemberId;
 
 use crate::input::{Input, Writer, raw_and_sealed};
@@ -52,9 +50,8 @@ pub fn backup(bytes: &[u8]) {
     if founded.is_err() {
         return;
     }
-    let index = Some(RESTORED_AT.index);
-    let log = LogExtent { purged: index, durable: index };
-    if let Ok(mut rig) = Rig::open(disk, KeptStores::default(), log) {
+    let log = LogExtent { purged: Some(RESTORED_AT.index) };
+    if let Ok(mut rig) = Rig::open(disk, log) {
         examine::machine(&mut rig);
     }
 }

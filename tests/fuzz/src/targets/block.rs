@@ -5,14 +5,11 @@
 //! - A block is refused, or holds no more changes than fit into its bytes.
 //! - Blocks and revisions are refused as a store, or make a store that can be read, exported and written.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use kvorum_mvcc::{MemBackend, Restore, check_block};
+use kvorum_mvcc::{Restore, Revisions, check_block, open};
 
 use crate::input::{Input, Writer, raw_and_sealed};
-use crate::rig::options;
-use crate::samples::{kept, sample};
+use crate::samples::{sample, stores};
 use crate::{examine, seal};
 
 const BLOCKS_MAX: usize = 8;
@@ -23,8 +20,8 @@ const ENTRY_BYTES: u64 = 16;
 pub fn block(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let (is_sealed, revision, compact_revision) = (input.flag(), input.i64(), input.i64());
-    let backend = Arc::new(MemBackend::new());
-    let mut restore = Restore::new(backend.clone(), options()).expect("memory does not fail");
+    let (_, directory) = examine::new_directory(&[]);
+    let mut restore = Restore::new(&directory);
     for block in input.sections(BLOCKS_MAX) {
         let mut block = block.to_vec();
         if is_sealed {
@@ -39,8 +36,9 @@ pub fn block(bytes: &[u8]) {
         }
         assert!(changes > 0, "a block was taken that the check refuses");
     }
-    if let Ok(opened) = restore.finish(revision, compact_revision, 1, Bytes::new()) {
-        examine::store(opened, backend);
+    let revisions = Revisions { revision, compact_revision, deletions_after: compact_revision };
+    if let Ok((listing, _files)) = restore.finish(revisions) {
+        examine::store(open(&directory, &listing).expect("what was restored opens"), &directory);
     }
 }
 
@@ -52,10 +50,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
         blocks.iter().fold(begin, |writer, block| writer.section(block))
     };
     let pinned = include_bytes!("../../pinned/block_v1.bin");
-    let kept: Vec<Bytes> = kept().blocks.iter().map(|(_, block)| block.clone()).collect();
     let all = [
         of(sample.revision, sample.compact_revision, &sample.blocks),
-        of(41, 20, &kept),
+        of(41, 20, &stores()[0].blocks),
         of(4, 2, &[Bytes::from_static(pinned)]),
     ];
     all.iter().flat_map(raw_and_sealed).collect()

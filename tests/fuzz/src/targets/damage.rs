@@ -4,6 +4,7 @@
 //! content.
 //!
 //! - A damaged log is refused, or yields only entries and votes that were written, in order.
+//! - A damaged segment is refused, or each read fails or returns what was written.
 //! - Any other file is accepted exactly if the edits left it unchanged.
 
 use std::path::{Path, PathBuf};
@@ -11,23 +12,24 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use kvorum_disk::{Disk, FaultyDisk};
-use kvorum_machine::{BackupCheck, BackupFile};
-use kvorum_mvcc::check_block;
+use kvorum_machine::{BackupCheck, BackupFile, LogExtent};
+use kvorum_mvcc::{RangeOptions, Read, check_block};
+use kvorum_types::KeyRange;
 use kvorum_wal::{LogEntry, Vote, inspect};
 
-use super::wal;
+use super::{member_dir, wal};
 use crate::input::{Input, Writer};
 use crate::rig::Rig;
 use crate::samples::{Sample, sample};
 
 const EDITS_MAX: usize = 16;
-const KINDS: u8 = 5;
+const KINDS: u8 = 7;
 
 /// Runs the target.
 pub fn damage(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let kind = input.byte() % KINDS;
-    let Sample { checkpoint, backup, blocks, .. } = sample();
+    let Sample { checkpoint, backup, blocks, manifest, .. } = sample();
     match kind {
         0 => damage_log(&mut input),
         1 => damage_file(&mut input, checkpoint, checkpoint_is_whole),
@@ -35,6 +37,8 @@ pub fn damage(bytes: &[u8]) {
         3 => damage_file(&mut input, &blocks[0], |bytes| {
             check_block(Bytes::copy_from_slice(bytes)).is_ok()
         }),
+        5 => damage_file(&mut input, manifest, manifest_is_whole),
+        6 => damage_segment(&mut input),
         _ => {
             let identity = written().disk.contents(&wal::identity_path()).expect("it is there");
             damage_file(&mut input, &identity, identity_is_whole);
@@ -49,10 +53,37 @@ fn damage_file(input: &mut Input<'_>, original: &[u8], is_whole: impl Fn(&[u8]) 
 }
 
 fn checkpoint_is_whole(bytes: &[u8]) -> bool {
-    let rig = Rig::new();
-    let mut receiver = rig.checkpoints.receive().expect("the disk works");
-    receiver.write(bytes).expect("the disk works");
-    receiver.finish().is_ok()
+    Rig::new().receive(bytes).is_ok()
+}
+
+/// A disk with the manifest and the segments of the sample.
+fn member_disk(manifest: &[u8]) -> FaultyDisk {
+    let disk = member_dir::disk_with_segments();
+    disk.set_contents(&member_dir::manifest_path(sample().index, 1), manifest)
+        .expect("the disk works");
+    disk
+}
+
+fn manifest_is_whole(bytes: &[u8]) -> bool {
+    Rig::open(member_disk(bytes), LogExtent { purged: Some(0) }).is_ok()
+}
+
+fn damage_segment(input: &mut Input<'_>) {
+    let Sample { manifest, segments, .. } = sample();
+    let history = |disk| {
+        let rig = Rig::open(disk, LogExtent { purged: Some(0) }).ok()?;
+        let view = rig.machine.reader().store().view();
+        let keys = view.range(&KeyRange::all(), 0, &RangeOptions::default());
+        Some((keys.ok().map(|read| read.records), view.hash(0).ok()))
+    };
+    let (path, original) = &segments[usize::from(input.byte()) % segments.len()];
+    let (disk, mut bytes) = (member_disk(manifest), original.clone());
+    let (wanted_keys, wanted_hash) = history(disk.fork()).expect("the sample is sound");
+    edit(input, &mut bytes);
+    disk.set_contents(path, &bytes).expect("the disk works");
+    let Some((keys, hash)) = history(disk) else { return };
+    assert!(keys.is_none() || keys == wanted_keys, "{keys:?} were never written");
+    assert!(hash.is_none() || hash == wanted_hash, "another history");
 }
 
 fn backup_is_whole(bytes: &[u8]) -> bool {

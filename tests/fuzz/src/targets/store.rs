@@ -1,62 +1,108 @@
-//! The contents of a store's backend: the meta, and blocks by key.
+//! A store on disk: its listing and its segments.
 //!
-//! Input: flag for correct checksums; the meta, which is missing if empty; up to eight blocks, each after the two
-//! numbers of its key.
+//! Input: flag for correct checksums; the listing; for each of its first four segments the frames and the key table. With
+//! the flag the key table is given without compression, and the listing gets its length and checksum.
 //!
-//! - The backend is refused, or opens as a store that can be read, exported and written.
+//! - The listing or its segments are refused, or open as a store that can be read, exported and written.
+//! - If a segment is not one that a store has written, reads may fail. The records that can be read make a sound store.
+//! - A salvage of the same files is refused, or makes a sound store.
 
-use std::sync::Arc;
+use kvorum_mvcc::{Listing, Restore, SegmentDirectory, open};
 
-use bytes::Bytes;
-use kvorum_mvcc::{Backend, BlockKey, MemBackend, open};
-
-use crate::input::{Input, Writer, raw_and_sealed};
-use crate::rig::options;
-use crate::samples::kept;
+use crate::input::{Input, Writer};
+use crate::samples::{SampleStore, stores};
+use crate::seal::{LISTING_HEAD_BYTES, SEAL_BYTES};
 use crate::{examine, seal};
 
-const BLOCKS_MAX: usize = 8;
+const SEGMENTS_MAX: usize = 4;
 
 /// Runs the target.
 pub fn store(bytes: &[u8]) {
     let mut input = Input::new(bytes);
-    let is_sealed = input.flag();
-    let backend = Arc::new(MemBackend::new());
-    let mut meta = input.section().to_vec();
-    for _ in 0..BLOCKS_MAX {
-        if input.is_at_end() {
-            break;
-        }
-        let key = BlockKey { first_change: input.u64(), serial: input.u64() };
-        let mut block = input.section().to_vec();
+    let (is_sealed, mut listing, mut segments) =
+        (input.flag(), input.section().to_vec(), Vec::new());
+    let seals = listing.get_mut(LISTING_HEAD_BYTES..).unwrap_or_default();
+    for seal in seals.chunks_exact_mut(SEAL_BYTES).take(SEGMENTS_MAX) {
+        let serial = Input::new(seal).u64();
+        let (mut frames, mut table) = (input.section().to_vec(), input.section().to_vec());
         if is_sealed {
-            seal::block(&mut block);
+            seal::frames(&mut frames, serial);
+            table = seal::key_table(seal, frames.len(), &table);
         }
-        backend.write(&[(key, Bytes::from(block))]).expect("memory does not fail");
+        segments.push((serial, [frames, table].concat()));
     }
-    if is_sealed {
-        seal::block(&mut meta);
+    let Ok(listing) = Listing::decode(&listing) else { return };
+    let (_, directory) = examine::new_directory(&segments);
+    salvage(&directory, &listing);
+    let Ok(opened) = open(&directory, &listing) else { return };
+    let is_written = |(serial, bytes): &(u64, Vec<u8>)| {
+        stores()
+            .iter()
+            .any(|store| (1..).zip(&store.segments).any(|written| written == (*serial, bytes)))
+    };
+    if segments.iter().all(is_written) {
+        examine::store(opened, &directory);
+    } else {
+        examine::damaged_store(opened);
     }
-    if !meta.is_empty() {
-        backend.commit(&meta, &[]).expect("memory does not fail");
-    }
-    if let Ok(opened) = open(backend.clone(), options()) {
-        examine::store(opened, backend);
+}
+
+fn salvage(from: &SegmentDirectory, listing: &Listing) {
+    let (_, to) = examine::new_directory(&[]);
+    let mut restore = Restore::new(&to);
+    if restore.salvage(from, listing).is_ok()
+        && let Ok((listing, _files)) = restore.finish(listing.revisions())
+    {
+        let opened = open(&to, &listing).expect("what was salvaged opens");
+        examine::view(&opened.store.reader().view());
     }
 }
 
 /// The initial inputs.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let kept = kept();
-    let of = |meta: &[u8], blocks: &[(BlockKey, Bytes)]| {
-        let put = |writer: Writer, (key, block): &(BlockKey, Bytes)| {
-            writer.u64(key.first_change).u64(key.serial).section(block)
-        };
-        blocks.iter().fold(Writer::new().section(meta), put)
-    };
-    let pinned = Bytes::from_static(include_bytes!("../../pinned/block_v1.bin"));
-    let pinned_meta = include_bytes!("../../pinned/meta_v1.bin");
-    let key = BlockKey { first_change: 0, serial: 1 };
-    let all = [of(&kept.meta, &kept.blocks), of(pinned_meta, &[(key, pinned)])];
-    all.iter().flat_map(raw_and_sealed).collect()
+    stores().iter().flat_map(|store| [seed(store, false), seed(store, true)]).collect()
+}
+
+fn seed(store: &SampleStore, is_sealed: bool) -> Vec<u8> {
+    let mut writer = Writer::new().byte(is_sealed.into()).section(&store.listing);
+    for (seal, segment) in
+        store.listing[LISTING_HEAD_BYTES..].chunks(SEAL_BYTES).zip(&store.segments)
+    {
+        let (frames, stored) = segment.split_at(Input::new(&seal[8..]).u64() as usize);
+        let table = zstd::decode_all(stored).expect("a store has compressed it");
+        writer = writer.section(frames).section(if is_sealed { &table } else { stored });
+    }
+    writer.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_seal_puts_the_checksums_of_a_segment_where_a_store_puts_them() {
+        for store in stores() {
+            let seals = store.listing[LISTING_HEAD_BYTES..].chunks(SEAL_BYTES);
+            for ((serial, wanted), segment) in (1..).zip(seals).zip(&store.segments) {
+                let (frames, stored) = segment.split_at(Input::new(&wanted[8..]).u64() as usize);
+                let mut sealed = frames.to_vec();
+                seal::frames(&mut sealed, serial + 1);
+                assert!(
+                    !sealed.ends_with(&frames[frames.len() - 600..]),
+                    "the last frames are sealed too"
+                );
+                seal::frames(&mut sealed, serial);
+                assert_eq!(sealed, frames);
+                let mut found = wanted.to_vec();
+                found[8..24].fill(0);
+                found[28..].fill(0);
+                let table = zstd::decode_all(stored).unwrap();
+                assert_eq!(seal::key_table(&mut found, frames.len(), &table), stored);
+                assert_eq!(found, wanted);
+            }
+        }
+        let compressed = &stores()[1];
+        let exported_bytes: usize = compressed.blocks.iter().map(|block| block.len()).sum();
+        assert!(compressed.segments.concat().len() < exported_bytes * 3 / 4);
+    }
 }

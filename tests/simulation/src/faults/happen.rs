@@ -1,13 +1,18 @@
 //! Carries out each fault and schedules its repair.
 
+use std::time::Duration;
+
 use futures_util::FutureExt;
 use kvorum_consensus::Reconfiguration;
+use kvorum_mvcc::DefragmentationStatus;
 use kvorum_types::MemberId;
+use openraft_rt::AsyncRuntime;
 
 use super::drawn::{Draws, Fault};
 use super::repair::{later, restart_after};
 use super::{disks, links};
 use crate::fault_kind::Kind;
+use crate::runtime::SimRuntime;
 use crate::workload::connection::ClientWorld;
 use crate::world::{MACHINES_MAX, World};
 
@@ -71,6 +76,7 @@ pub fn happen(world: &World, fault: Fault) {
         | Kind::MemberRemoved
         | Kind::MachineLost
         | Kind::LogRot
+        | Kind::StateDamage
         | Kind::Wiped
         | Kind::DiskReverted
         | Kind::DiskPutBack => change_members(world, fault.kind, id, &mut draws),
@@ -99,12 +105,11 @@ fn lose_power(
     });
 }
 
-/// Damages the checkpoint of a stopped member, the store of a stopped member, or the checkpoint of a running one.
+/// Damages the newest manifest of a stopped member, or of a running one.
 fn checkpoint_rot(world: &World, id: MemberId, draws: &mut Draws) {
     let (time, kind) = (draws.millis(10, 5_000), Kind::CheckpointRot.name());
-    match draws.below(3) {
+    match draws.below(2) {
         0 => restart_after(world, id, time, kind, World::rot_checkpoint),
-        1 => restart_after(world, id, time, "bit rot in a store", World::rot_store),
         _ => {
             world.note_fault(kind, format_args!("{id}, while it runs"));
             world.flip_in_checkpoint(id);
@@ -127,20 +132,29 @@ fn maintain(world: &World, kind: Kind, id: MemberId) {
         let then = world.clone();
         return world.spawn(async move { then.restore(id).await }.boxed());
     }
-    let moving = async move { drop(member.defragmenter().begin(0, |_| ())) };
+    let moving = async move {
+        // Dropping the request would cancel it.
+        let request = member.reader().store().defragment();
+        while matches!(request.status(), DefragmentationStatus::Running { .. }) {
+            SimRuntime::sleep(Duration::from_millis(100)).await;
+        }
+    };
     world.spawn_on(id, moving.boxed());
 }
 
-/// Makes one membership change, as an operator does, with or without etcd's health rules.
+/// Makes one membership change, as an operator does, with or without etcd's health rules. Or starts a fault
+/// during which the members must stay the same.
 fn change_members(world: &World, kind: Kind, id: MemberId, draws: &mut Draws) {
     let Some(operator) = world.try_operate() else { return };
     let machines = world.members().len();
     let is_possible = match kind {
         Kind::LearnerPromoted => world.roster().iter().any(|member| member.is_learner),
         Kind::MemberRemoved => world.has_started_voter_besides(id),
-        Kind::MachineLost | Kind::LogRot | Kind::DiskPutBack | Kind::DiskReverted => {
-            world.can_spare_one()
-        }
+        Kind::MachineLost
+        | Kind::LogRot
+        | Kind::StateDamage
+        | Kind::DiskPutBack
+        | Kind::DiskReverted => world.can_spare_one(),
         Kind::Wiped => world.can_spare_one() && world.is_known_to_all(id),
         _ => machines < MACHINES_MAX,
     };
@@ -158,6 +172,7 @@ fn change_members(world: &World, kind: Kind, id: MemberId, draws: &mut Draws) {
             Kind::DiskReverted => then.revert_disk(id, rules).await,
             Kind::MachineLost => then.replace(id, rules).await,
             Kind::LogRot => then.rot_log(id, rules).await,
+            Kind::StateDamage => then.damage_state(id, rules).await,
             Kind::DiskPutBack => then.put_disk_back(id, rules).await,
             _ => then.grow(kind == Kind::LearnerAdded, rules).await,
         }

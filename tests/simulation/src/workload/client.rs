@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use kvorum_consensus::ProposeError;
 use kvorum_machine::{CommandError, RangeError, Reply, range, txn, validate};
+use kvorum_mvcc::ReadError;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
@@ -357,7 +358,10 @@ impl<S: ClientWorld> Client<S> {
         let rejected = match error {
             RangeError::Compacted => CommandError::Compacted,
             RangeError::FutureRevision => CommandError::FutureRevision,
-            RangeError::Invalid(_) => return Failed::Refused,
+            // The world reports damage that no fault has caused.
+            RangeError::Invalid(_) | RangeError::Store(ReadError::Damaged { .. }) => {
+                return Failed::Refused;
+            }
             RangeError::Store(error) => {
                 // The server would stop the member for this error.
                 self.recorder.doubt(format!("a view could not be read: {error}"));

@@ -1,18 +1,29 @@
 //! The files of a member on its disk.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kvorum_disk::{Disk, FaultyDisk};
 
 pub(super) const DATA_DIR: &str = "/data/member";
 pub(super) const WAL_DIR: &str = "/data/member/wal";
-pub(super) const CHECKPOINT_DIR: &str = "/data/member/checkpoint";
+pub(super) const STATE_DIR: &str = "/data/member/state";
 
-/// The indices of the checkpoints on a member's disk, the newest last.
+/// The beginnings of the names of segments, of manifests that are being written, and of complete ones.
+pub(super) const SEGMENT: &str = "segment-";
+pub(super) const NEW_MANIFEST: &str = "new-manifest";
+pub(super) const MANIFEST: &str = "manifest-";
+
+/// The files of a member's state whose names have this prefix, the newest last.
+pub(super) fn state_files(disk: &FaultyDisk, prefix: &str) -> Vec<PathBuf> {
+    let dir = Path::new(STATE_DIR);
+    let mut names = disk.list(dir).unwrap_or_default();
+    names.retain(|name| name.starts_with(prefix));
+    names.sort_unstable();
+    names.iter().map(|name| dir.join(name)).collect()
+}
+
+/// The log indices of the manifests on a member's disk, the newest last.
 pub(super) fn checkpoints(disk: &FaultyDisk) -> Vec<u64> {
-    let names = disk.list(Path::new(CHECKPOINT_DIR)).unwrap_or_default();
-    let indices = names.iter().filter_map(|name| name.strip_suffix(".ckpt")?.parse().ok());
-    let mut indices: Vec<u64> = indices.collect();
-    indices.sort_unstable();
-    indices
+    let index = |path: &PathBuf| path.file_name()?.to_str()?.split('-').nth(1)?.parse().ok();
+    state_files(disk, MANIFEST).iter().filter_map(index).collect()
 }

@@ -7,22 +7,23 @@ use std::io;
 
 use kvorum_consensus::{FatalError, StartError};
 use kvorum_machine as machine;
-use kvorum_machine::{CheckpointError, RangeError, StoreSetupError};
-use kvorum_mvcc::{BackendError, ReadError, RestoreError};
+use kvorum_machine::{CheckpointError, RangeError};
+use kvorum_mvcc::{FileError, ReadError};
 use kvorum_wal::OpenError;
 
 /// True if a failing disk can be the reason why a member does not start.
 pub(super) fn explains_start(error: &StartError) -> bool {
     match error {
         StartError::Log(OpenError::Io { source, .. }) => is_of_disk(source),
-        StartError::Machine(machine::OpenError::Setup(error)) => explains_setup(error),
         StartError::Machine(machine::OpenError::Checkpoint(error)) => explains_checkpoint(error),
         StartError::Fatal(error) => explains_stop(error),
         // A snapshot may have arrived that could not be written.
         StartError::NoSnapshot(_) => true,
         StartError::Log(_)
         | StartError::Machine(
-            machine::OpenError::NeedsSnapshot { .. } | machine::OpenError::Newer(_),
+            machine::OpenError::NeedsSnapshot { .. }
+            | machine::OpenError::NoSpaceToConvert { .. }
+            | machine::OpenError::NoSpaceForOldLayout { .. },
         )
         | StartError::Settings(_)
         | StartError::Engine(_)
@@ -35,7 +36,7 @@ pub(super) fn explains_stop(error: &FatalError) -> bool {
     match error {
         FatalError::Log(error) => is_of_disk(error),
         FatalError::Machine(error) => explains_machine(error),
-        FatalError::Store(error) => explains_backend(&error.0),
+        FatalError::Store(error) => explains_file(&error.0),
         FatalError::Checkpoint(error) => explains_checkpoint(error),
         FatalError::Engine(_)
         | FatalError::Panicked { .. }
@@ -51,36 +52,25 @@ fn explains_machine(error: &machine::FatalError) -> bool {
     match error {
         machine::FatalError::Store(error) => explains_read(error),
         machine::FatalError::Range(RangeError::Store(error)) => explains_read(error),
-        machine::FatalError::Install(error) => explains_setup(error),
         _ => false,
-    }
-}
-
-fn explains_setup(error: &StoreSetupError) -> bool {
-    match error {
-        StoreSetupError::Io { source, .. } => is_of_disk(source),
-        StoreSetupError::Backend(error)
-        | StoreSetupError::Restore(RestoreError::Backend(error)) => explains_backend(error),
-        StoreSetupError::Checkpoint(error) => explains_checkpoint(error),
-        StoreSetupError::Restore(RestoreError::Invalid { .. })
-        | StoreSetupError::UnknownLease { .. } => false,
     }
 }
 
 fn explains_checkpoint(error: &CheckpointError) -> bool {
     match error {
         CheckpointError::Io { source, .. } => is_of_disk(source),
+        CheckpointError::Store { source, .. } => explains_file(source),
         CheckpointError::View(error) => explains_read(error),
         _ => false,
     }
 }
 
 fn explains_read(error: &ReadError) -> bool {
-    matches!(error, ReadError::Backend(error) if explains_backend(error))
+    matches!(error, ReadError::File(error) if explains_file(error))
 }
 
-fn explains_backend(error: &BackendError) -> bool {
-    matches!(error, BackendError::Failed { .. } | BackendError::NoRoom { .. })
+fn explains_file(error: &FileError) -> bool {
+    matches!(error, FileError::Failed { .. } | FileError::NoSpace { .. })
 }
 
 /// True for the errors that simulated disks return. Data that was read and is invalid gives another error.

@@ -3,7 +3,7 @@
 //! ```text
 //! run of a member        engine and tasks of one Member (crates/consensus), its workers (log, state, store,
 //!                        checkpoints, leases) a task each, its watch hub: one group, which ends as one
-//! machine                FaultyDisk, outlives its runs; stores in memory outlive a process, and not a machine
+//! machine                FaultyDisk with the log, the segments and the manifests; outlives its runs
 //! ```
 //!
 //! Everything runs in one thread, on [`SimRuntime`]. A run of a member ends between two turns of its tasks: data that
@@ -21,6 +21,7 @@ mod put_back;
 mod restore;
 mod rot;
 mod sightings;
+mod state_damage;
 mod wipe;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -188,7 +189,7 @@ impl World {
         self.note(format_args!("{kind}: {what}"));
     }
 
-    /// Counts a fault that is too common to be recorded.
+    /// Counts a fault, or a sign of what members have done, that is too common to be recorded.
     fn count_fault(&self, kind: &'static str) {
         *self.state().faults.entry(kind).or_default() += 1;
     }

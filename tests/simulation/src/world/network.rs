@@ -358,12 +358,17 @@ impl PipeTx for Tx {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
         let message = Bytes::from(parts.concat());
-        if let Some(Body::VoteReply(peer::VoteReply { vote: Some(vote), granted: true, .. })) =
-            body(&message)
+        match body(&message) {
             // A refusal names the vote that the member gave last.
-            && vote.candidate == self.way.1.0
-        {
-            self.world.check_vote(self.way.0, &vote);
+            Some(Body::VoteReply(peer::VoteReply { vote: Some(vote), granted: true, .. }))
+                if vote.candidate == self.way.1.0 =>
+            {
+                self.world.check_vote(self.way.0, &vote);
+            }
+            Some(Body::SnapshotHeader(header)) if header.since_revision != 0 => {
+                self.world.count_fault("seen: increments");
+            }
+            _ => {}
         }
         self.transmit(message.clone()).await?;
         self.repeat(message).await

@@ -15,8 +15,6 @@ use kvorum_consensus::{
 use kvorum_disk::{Disk, FaultyDisk, Op};
 use kvorum_judges::cluster::Observation;
 use kvorum_judges::history::ClockJump;
-use kvorum_machine::{BackendKind, KeptStores};
-use kvorum_mvcc::Backend;
 use kvorum_pool::BufferPool;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
 use kvorum_types::MemberId;
@@ -46,8 +44,8 @@ const STARTED_AGAIN: Duration = Duration::from_millis(50);
 /// The retry interval of a member that could not announce its client URLs.
 const TOLD_AGAIN: Duration = Duration::from_millis(100);
 
-/// One loss of power in this many leaves the store as it was.
-const STORES_KEPT: u64 = 3;
+/// The name of the worker that writes manifests.
+const CHECKPOINT_WORKER: &str = "kv-checkpoint";
 
 /// A machine.
 pub(super) struct Node {
@@ -62,8 +60,6 @@ pub(super) struct Node {
     /// The group of the current or last run.
     pub group: GroupId,
     pub disk: FaultyDisk,
-    /// The stores in memory, which outlive a process but not its machine.
-    stores: KeptStores,
     /// True if the member runs or is about to.
     is_up: bool,
     pub member: Option<SimMember>,
@@ -73,6 +69,10 @@ pub(super) struct Node {
     pub may_fail: bool,
     /// Damage in the middle of the log.
     pub rot: Option<Rot>,
+    /// Segments or manifests are damaged, or are about to be.
+    pub is_damaged: bool,
+    /// The member has stopped for a damaged record that its peers have compacted.
+    pub has_lost_record: bool,
     /// The disk was replaced by an older copy, so the member has to stop once its peers have told it.
     is_put_back: bool,
     /// The time by which the clock jumped ahead, in nanoseconds.
@@ -94,13 +94,14 @@ impl Node {
             is_halted: false,
             group: scheduler::new_group(),
             disk: FaultyDisk::new(),
-            stores: KeptStores::default(),
             is_up: false,
             member: None,
             connection: None,
             closed: watch::Sender::new(false),
             may_fail: false,
             rot: None,
+            is_damaged: false,
+            has_lost_record: false,
             is_put_back: false,
             leapt: Arc::default(),
             rate: 1000,
@@ -122,7 +123,8 @@ impl Node {
     /// True if nothing on the machine keeps the member from working.
     pub fn is_healthy(&self) -> bool {
         let is_slow = self.slow.load(Ordering::Relaxed) > 0;
-        !(self.may_fail || self.rot.is_some() || self.has_wrong_flags || is_slow)
+        let has_damage = self.rot.is_some() || self.is_damaged;
+        !(self.may_fail || has_damage || self.has_wrong_flags || is_slow)
     }
 
     fn settings(&self, identity: Identity, profile: &Profile) -> Settings {
@@ -154,7 +156,6 @@ impl Node {
             disk: Arc::new(self.disk.clone()),
             data_dir: PathBuf::from(DATA_DIR),
             wal_dir: PathBuf::from(WAL_DIR),
-            backend: BackendKind::Kept(self.stores.clone()),
             mvcc: profile.mvcc.clone(),
             wal: profile.wal.clone(),
             transport: Arc::new(Endpoint { me: self.id, cluster, world: world.clone() }),
@@ -218,6 +219,8 @@ impl World {
         }
         let reader = member.reader().clone();
         let hub = Hub::new(reader.store().clone(), self.profile().hub.clone());
+        let repairs = member.repairs().clone();
+        hub.set_repair_check(Box::new(move |revision| repairs.outcome(revision)));
         drop(SimRuntime::spawn(run_hub(self.clone(), id, hub.clone())));
         self.note(format_args!("{id} runs"));
         self.record_observation(id, Observation::Started);
@@ -245,6 +248,8 @@ impl World {
         let is_excused = match error {
             StartError::Removed => self.is_removal(id),
             StartError::Log(OpenError::Corrupt { .. }) => self.found(id),
+            StartError::NoSnapshot(_) if self.is_damaged(id) => true,
+            StartError::Fatal(error) if self.damage_explains(id, error) => true,
             _ => self.may_fail(id) && excuse::explains_start(error),
         };
         self.refused(id, error.to_string(), is_excused, is_removed);
@@ -267,6 +272,7 @@ impl World {
             FatalError::Log(_) if is_rotten() => true,
             FatalError::Outdated { .. } => self.is_put_back(id) || self.is_wiped(id),
             FatalError::LogLost { .. } => self.is_wiped(id),
+            _ if self.damage_explains(id, failure) => true,
             _ => self.may_fail(id) && excuse::explains_stop(failure),
         };
         self.note_end(id, is_excused, format_args!("stops: {failure}"));
@@ -336,8 +342,7 @@ impl World {
         drop((member, connection));
     }
 
-    /// Ends the run of a member as a loss of power does: unsynced data is lost, torn or kept. The store may have been
-    /// written to its disk completely, or not at all.
+    /// Ends the run of a member as a loss of power does: unsynced data is lost, torn or kept.
     pub fn cut_power(&self, id: MemberId) {
         self.kill(id);
         let seed = self.random(u64::MAX);
@@ -345,16 +350,6 @@ impl World {
         let Some(node) = state.nodes.get_mut(&id) else { return };
         node.disk.power_loss(seed);
         node.is_rebooted = true;
-        if !seed.is_multiple_of(STORES_KEPT) {
-            node.stores = KeptStores::default();
-        }
-    }
-
-    /// Deletes the store of a stopped member.
-    pub(super) fn lose_store(&self, id: MemberId) {
-        if let Some(node) = self.state().nodes.get_mut(&id) {
-            node.stores = KeptStores::default();
-        }
     }
 
     /// Replaces the disk of a stopped member by an older copy.
@@ -377,10 +372,6 @@ impl World {
 
     fn is_put_back(&self, id: MemberId) -> bool {
         self.state().nodes.get(&id).is_some_and(|node| node.is_put_back)
-    }
-
-    pub(super) fn newest_store(&self, id: MemberId) -> Option<Arc<dyn Backend>> {
-        self.state().nodes.get(&id)?.stores.newest()
     }
 
     /// True if a member runs, or is about to.
@@ -485,6 +476,9 @@ pub(super) async fn run_worker(
         worker.bell().take();
         let step = worker.step();
         world.after_step(id);
+        if worker.name == CHECKPOINT_WORKER {
+            world.check_manifest(id);
+        }
         match step {
             Step::Again => {
                 let time = least + world.random((most - least).max(1));

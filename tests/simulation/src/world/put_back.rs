@@ -34,7 +34,6 @@ impl World {
         let (least, more) = AGE_MILLIS;
         self.sleep(Duration::from_millis(least + self.random(more))).await;
         self.cut_power(id);
-        self.lose_store(id);
         self.give_old_disk(id, copy);
         self.note(format_args!("{id}: its disk is an older copy"));
         self.start(id);
@@ -69,7 +68,6 @@ impl World {
         }
         let is_reverted = self.supersede(id).await;
         if is_reverted {
-            self.lose_store(id);
             self.give_old_disk(id, copy);
             self.note(format_args!("{id}: its disk is an older copy"));
         }

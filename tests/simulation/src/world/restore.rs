@@ -128,7 +128,8 @@ impl World {
         if here.revision() != revision {
             return Err(format!("its revision is {}, not {revision}", here.revision()));
         }
-        if here.compact_revision() == there.compact_revision() {
+        let is_readable = !self.is_damaged(source.status().id) || there.hash(revision).is_ok();
+        if here.compact_revision() == there.compact_revision() && is_readable {
             let hashes = (here.hash(revision), there.hash(revision));
             let (Ok(here), Ok(there)) = hashes else { return Err(format!("{hashes:?}")) };
             if here.hash != there.hash {

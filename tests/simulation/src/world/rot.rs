@@ -1,26 +1,24 @@
-//! Damage to synced data: flipped bits in logs, checkpoints and stores, and log records that were never written or were
+//! Damage to synced data: flipped bits in logs and manifests, and log records that were never written or were
 //! overwritten.
 //!
-//! A damaged checkpoint is not used. The log reaches back to the previous checkpoint, or to the log's beginning if
-//! there is none, so a member that has lost its store as well still recovers everything. A damaged store is rebuilt
-//! from a checkpoint.
+//! A damaged manifest is not used. The log reaches back to the previous checkpoint, or to the log's beginning if
+//! there is none, so the member recovers everything without its peers. For damage that needs them, see `state_damage`.
 //!
 //! A damaged log cannot be repaired. The member has to notice the damage when it opens the log or reads there, and must
 //! stop: later entries may have been acknowledged. Its machine is then as good as lost. If the damaged file was purged
 //! before it was read, nothing has happened.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_consensus::Reconfiguration;
 use kvorum_disk::FaultyDisk;
-use kvorum_machine::Checkpoints;
 use kvorum_types::MemberId;
 use kvorum_wal::inspect::{self, Shown};
 
 use super::World;
-use super::disk_layout::{CHECKPOINT_DIR, DATA_DIR, WAL_DIR, checkpoints};
+use super::disk_layout::{MANIFEST, WAL_DIR, checkpoints, state_files};
+use super::state_damage::are_manifests_intact;
 use crate::workload::connection::ClientWorld;
 
 /// The longest time that a member runs on before it is started on the damaged log, in milliseconds.
@@ -91,17 +89,17 @@ impl World {
         self.replace(id, rules).await;
     }
 
-    /// Cuts a machine's power, drops its store, and damages the newest checkpoint. The checkpoint stays whole if the
+    /// Cuts a machine's power, and damages the newest checkpoint. The checkpoint stays whole if the
     /// state could not be recovered without it.
     pub fn rot_checkpoint(&self, id: MemberId) {
         self.cut_power(id);
-        self.lose_store(id);
         self.flip_in_checkpoint(id);
     }
 
     /// Flips a bit in a member's newest checkpoint, if its state could be recovered without it.
     pub fn flip_in_checkpoint(&self, id: MemberId) {
-        let Some(disk) = self.on_disk(id, FaultyDisk::clone) else { return };
+        let disk = self.on_disk(id, FaultyDisk::clone).filter(|_| !self.is_damaged(id));
+        let Some(disk) = disk else { return };
         let Ok(log) = inspect::verify(&disk.fork(), Path::new(WAL_DIR)) else { return };
         let purged = log.purged.map(|purged| purged.index);
         // A checkpoint that waits to be installed is all that the member has: the member stops if it is damaged.
@@ -118,32 +116,14 @@ impl World {
             return;
         }
         // The previous checkpoint may be damaged too without anybody having noticed.
-        let Ok(known) = Checkpoints::find(Arc::new(disk.fork()), Path::new(DATA_DIR)) else {
-            return;
-        };
-        let are_whole = known.newest_first().iter().all(|info| known.verify(info).is_ok());
-        if !are_whole {
+        if !are_manifests_intact(&disk) || checkpoints(&disk).last() != Some(&newest) {
             return;
         }
-        let path = Path::new(CHECKPOINT_DIR).join(format!("{newest:020}.ckpt"));
+        let Some(path) = state_files(&disk, MANIFEST).pop() else { return };
         let bytes = disk.contents(&path).map_or(0, |bytes| bytes.len() as u64);
         let (offset, bit) = (self.random(bytes.max(1)), self.random(8));
         self.note(format_args!("{id}: bit {bit} flips at {offset} of the checkpoint at {newest}"));
         let _ = disk.flip(&path, offset, 1 << bit);
-    }
-
-    /// Kills a member and flips a bit in the store that it left behind.
-    pub fn rot_store(&self, id: MemberId) {
-        self.kill(id);
-        let Some(store) = self.newest_store(id) else { return };
-        let keys = store.keys().unwrap_or_default();
-        let Some(key) = keys.get(self.random(keys.len().max(1) as u64) as usize) else { return };
-        let Ok(Some(block)) = store.read(*key) else { return };
-        let (offset, bit) = (self.random(block.len() as u64), self.random(8));
-        self.note(format_args!("{id}: bit {bit} flips at {offset} of {key:?}"));
-        let mut bytes = block.to_vec();
-        bytes.iter_mut().skip(offset as usize).take(1).for_each(|byte| *byte ^= 1 << bit);
-        let _ = store.write(&[(*key, bytes.into())]);
     }
 
     fn rot_of(&self, id: MemberId) -> RotSeen {

@@ -1,7 +1,6 @@
 //! Observes members from outside, between two turns of their tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +9,13 @@ use futures_util::FutureExt;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::Moment;
-use kvorum_mvcc::{Backend, Read};
+use kvorum_machine::{CheckpointError, LogEvidence, LogExtent, RejectedState};
+use kvorum_mvcc::{Read, StoreReader};
 use kvorum_proto::peer;
 use kvorum_types::MemberId;
 use kvorum_wal::Recovered;
 
-use super::disk_layout::{WAL_DIR, checkpoints};
+use super::disk_layout::{DATA_DIR, WAL_DIR, checkpoints};
 use super::node::Node;
 use super::{CLUSTER, SimMember, World};
 use crate::workload::connection::{ClientWorld, MemberConnection};
@@ -25,10 +25,6 @@ const LOOK: Duration = Duration::from_millis(250);
 
 /// One observation in this many hashes a member's whole state.
 const LOOKS_A_HASH: u64 = 8;
-
-/// The places in a store's meta value of the published flag and of the last applied index (`docs/formats/block.md`).
-const META_FLAGS: usize = 12;
-const META_INDEX: Range<usize> = 64..72;
 
 /// The last observations of all logs.
 #[derive(Debug, Default)]
@@ -41,19 +37,10 @@ pub(super) struct Logs {
     voters: BTreeMap<MemberId, Vec<BTreeSet<MemberId>>>,
 }
 
-/// The index of the last entry in a store, from its meta value.
-fn stored_index(store: &dyn Backend) -> Option<u64> {
-    let meta = store.meta().ok()??;
-    let number = |range: Range<usize>| meta.get(range)?.try_into().ok().map(u64::from_le_bytes);
-    let has_published = meta.get(META_FLAGS).is_some_and(|flag| *flag & 1 == 1);
-    number(META_INDEX).filter(|_| has_published)
-}
-
 impl World {
     /// Called after each step of a member's worker. An entry that is applied for the first time anywhere must be
     /// durable on a quorum by now.
     pub(super) fn after_step(&self, id: MemberId) {
-        self.check_store(id);
         let Some((index, revision)) = self.newly_applied(id) else { return };
         for other in self.members() {
             self.see_log(other);
@@ -124,21 +111,54 @@ impl World {
         }
     }
 
-    /// Checks that entries in a member's store are durable in its log or in a checkpoint, because a start compares the
-    /// store with the log.
-    fn check_store(&self, id: MemberId) {
-        let stored = self.newest_store(id).and_then(|store| stored_index(&*store));
-        let Some(member) = self.member(id).filter(|member| stored > member.durable_index()) else {
+    /// Checks that a manifest calls its entry synced only if it is: a start refuses a log that ends before that entry.
+    pub(super) fn check_manifest(&self, id: MemberId) {
+        let Some(member) = self.member(id) else { return };
+        let durable = member.durable_index();
+        if member.reader().applied().map(|applied| applied.index) <= durable {
             return;
-        };
+        }
         // A halted disk returns errors, but its copy does not.
-        let newest = |disk: &FaultyDisk| checkpoints(&disk.fork()).last().copied();
-        if stored > self.on_disk(id, newest).flatten() {
-            let durable = member.durable_index();
+        let read = |disk: &FaultyDisk| LogEvidence::read(&disk.fork(), Path::new(DATA_DIR)).ok();
+        let synced = self.on_disk(id, read).flatten().and_then(|evidence| evidence.synced_index());
+        if synced > durable {
             self.note_wrong(format_args!(
-                "{id} has entries in its store that its log may lose: up to {stored:?}, durable up to {durable:?}"
+                "{id} has a manifest that is ahead of its log: at {synced:?}, durable up to {durable:?}"
             ));
         }
+    }
+
+    /// Checks that the segments of a member's newest manifest would survive a loss of power at this moment.
+    fn check_segments(&self, id: MemberId) {
+        let Some(disk) = self.on_disk(id, FaultyDisk::fork) else { return };
+        disk.power_loss_taking_all();
+        let (dir, options) = (Path::new(DATA_DIR), self.profile().mvcc.clone());
+        let opened = kvorum_machine::open(Arc::new(disk), dir, options, LogExtent::default());
+        let is_of_segment = |why: &RejectedState| !matches!(why.0, CheckpointError::Corrupt { .. });
+        let found = opened.map(|opened| {
+            let damaged_count = opened.machine.reader().store().damaged_segment_count();
+            (damaged_count, opened.refused.into_iter().find(is_of_segment))
+        });
+        if !matches!(found, Ok((0, None))) {
+            self.note_wrong(format_args!("{id} would not open its segments: {found:?}"));
+        }
+    }
+
+    /// Checks that only faults damage segments, and counts the signs of the store's background work.
+    fn look_at_store(&self, id: MemberId, store: &StoreReader) {
+        if store.damaged_segment_count() > 0 && !self.is_damaged(id) {
+            self.note_wrong(format_args!("{id} has a damaged segment without a fault"));
+        }
+        let sizes = store.sizes();
+        let signs = [
+            ("seen: replaced segments", store.retired_bytes() > 0),
+            ("seen: dropped tombstones", store.view().deletions_after() > 0),
+            (
+                "seen: compressed segments",
+                2 * (sizes.disk_bytes + sizes.tail_bytes) < sizes.stored_bytes,
+            ),
+        ];
+        signs.iter().filter(|(_, is_seen)| *is_seen).for_each(|(sign, _)| self.count_fault(sign));
     }
 
     /// Checks that a vote which a member gives would survive a loss of power at this moment; otherwise the member could
@@ -213,6 +233,9 @@ impl World {
     fn look_at_disk(&self, id: MemberId) {
         if let Some(member) = self.member(id).filter(|_| !self.may_lose(id)) {
             self.check_durable(id, &member);
+            if !self.is_damaged(id) {
+                self.check_segments(id);
+            }
         }
     }
 
@@ -225,6 +248,7 @@ impl World {
         if !with_hash {
             return;
         }
+        self.look_at_store(id, store);
         let view = store.view();
         if let Ok(found) = view.hash(0) {
             let (revision, compact_revision) = (view.revision(), view.compact_revision());

@@ -30,7 +30,6 @@ impl World {
     /// Wipes a member's directory, starts the member a few times, and replaces it.
     pub async fn wipe(&self, id: MemberId, rules: Reconfiguration) {
         self.cut_power(id);
-        self.lose_store(id);
         self.change_node(id, |node| (node.disk, node.is_wiped) = (FaultyDisk::new(), true));
         // With its own flags, the only first member begins a cluster of its own, and serves clients until a peer calls.
         let began_alone = self.profile().member_count == 1 && id == MemberId(1);

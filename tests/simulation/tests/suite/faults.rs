@@ -1,7 +1,7 @@
 //! Tests that each fault has its intended effect.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -207,7 +207,55 @@ async fn write(world: &World, id: MemberId, number: u64) {
     let (key, value) = (format!("{}", number % 10).into(), vec![b'x'; 500].into());
     let request = PutRequest { key, value, ..PutRequest::default() };
     let connection = world.connection(id).expect("it runs");
-    let _ = connection.served.propose(CommandKind::Put, request.encode_to_vec().into()).await;
+    let putting = connection.served.propose(CommandKind::Put, request.encode_to_vec().into());
+    // A member that is killed meanwhile never answers.
+    drop(futures_util::future::select(putting, world.sleep(Duration::from_secs(10))).await);
+}
+
+/// The manifests of a member, the newest last.
+fn manifests(world: &World, id: MemberId) -> Vec<PathBuf> {
+    let dir = Path::new("/data/member/state");
+    let names = world.on_disk(id, |disk| disk.list(dir)).and_then(Result::ok).unwrap_or_default();
+    names.iter().filter(|name| name.starts_with("manifest-")).map(|name| dir.join(name)).collect()
+}
+
+/// Flips a bit in the middle of a file.
+fn damage(world: &World, id: MemberId, path: &Path) {
+    world.on_disk(id, |disk| {
+        let bytes = disk.contents(path).expect("it is there").len() as u64;
+        disk.flip(path, bytes / 2, 0x10).expect("it is there");
+    });
+}
+
+async fn until_all_hold_the_same(world: &World) {
+    let agree = || {
+        let held = held(world);
+        (held.len() == 3 && held.values().all(|one| Some(one) == held.values().next()))
+            .then_some(())
+    };
+    until(world, "all hold the same", agree).await;
+}
+
+#[test]
+fn damaged_segments_and_manifests_are_mended() {
+    let with_small_checkpoints = |profile: &mut Profile| profile.checkpoint_bytes = 8 << 10;
+    in_a_world(3, with_small_checkpoints, async |world| {
+        until(world, "one can be spared", || world.can_spare_one().then_some(())).await;
+        // The time for a repair runs once clients have ended.
+        world.end();
+        for seed in 1..=4 {
+            for number in 0..60 {
+                if number == 30 {
+                    happen(world, fault(Kind::StateDamage, seed));
+                }
+                let serving =
+                    world.members().into_iter().find(|id| world.connection(*id).is_some());
+                write(world, serving.expect("two others serve"), number).await;
+            }
+            world.settle().await.expect("the damage is gone");
+            until_all_hold_the_same(world).await;
+        }
+    });
 }
 
 #[test]
@@ -215,13 +263,8 @@ fn a_member_recovers_everything_without_its_damaged_checkpoint() {
     let with_small_checkpoints = |profile: &mut Profile| profile.checkpoint_bytes = 8 << 10;
     in_a_world(3, with_small_checkpoints, async |world| {
         let id = until(world, "a leader", || world.leader()).await;
-        let checkpoints = || {
-            let names = world.on_disk(id, |disk| disk.list(Path::new("/data/member/checkpoint")));
-            let names = names.and_then(Result::ok).unwrap_or_default();
-            names.iter().filter(|name| name.ends_with(".ckpt")).count()
-        };
         let mut written = 0;
-        while checkpoints() < 2 {
+        while manifests(world, id).len() < 2 {
             assert!(written < 1_000, "no second checkpoint after {written} writes");
             write(world, id, written).await;
             written += 1;
@@ -229,12 +272,7 @@ fn a_member_recovers_everything_without_its_damaged_checkpoint() {
         world.rot_checkpoint(id);
         world.start(id);
         world.settle().await.expect("it works again");
-        let agree = || {
-            let held = held(world);
-            (held.len() == 3 && held.values().all(|one| Some(one) == held.values().next()))
-                .then_some(())
-        };
-        until(world, "all hold the same", agree).await;
+        until_all_hold_the_same(world).await;
     });
 }
 
@@ -271,16 +309,8 @@ fn a_joined_member_that_lost_its_state_is_sent_it_again() {
         }
         until_it_is_done(world, Kind::MemberAdded, || world.members().len() == 4).await;
         let id = MemberId(4);
-        let dir = Path::new("/data/member/checkpoint");
-        world.rot_checkpoint(id);
-        world.on_disk(id, |disk| {
-            let names = disk.list(dir).expect("they can be listed");
-            for name in names.iter().filter(|name| name.ends_with(".ckpt")) {
-                let path = dir.join(name);
-                let bytes = disk.contents(&path).expect("it is there").len() as u64;
-                disk.flip(&path, bytes / 2, 0x10).expect("it is there");
-            }
-        });
+        world.cut_power(id);
+        manifests(world, id).iter().for_each(|path| damage(world, id, path));
         world.start(id);
         until(world, "it runs", || world.connection(id)).await;
         world.settle().await.expect("it works again");
@@ -306,15 +336,8 @@ fn a_leader_whose_newest_checkpoint_is_damaged_brings_others_up_to_date() {
             write(world, leader, written).await;
             written += 1;
         }
-        let dir = Path::new("/data/member/checkpoint");
-        let newest = world.on_disk(leader, |disk| {
-            let names = disk.list(dir).expect("they can be listed");
-            let newest = names.iter().filter(|name| name.ends_with(".ckpt")).max().expect("one");
-            let path = dir.join(newest);
-            let bytes = disk.contents(&path).expect("it is there").len() as u64;
-            disk.flip(&path, bytes / 2, 0x10).expect("it is there");
-            path
-        });
+        let newest = manifests(world, leader).pop().expect("one");
+        damage(world, leader, &newest);
         world.start(away);
         let revision =
             |id| world.connection(id).map(|connection| connection.reader.store().revision());

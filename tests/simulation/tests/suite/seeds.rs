@@ -54,6 +54,24 @@ fn nothing_is_wrong_in_any_seed() {
 }
 
 #[test]
+fn the_seeds_make_the_store_do_all_of_its_work() {
+    let mut unseen = vec![
+        "seen: replaced segments",
+        "seen: dropped tombstones",
+        "seen: compressed segments",
+        "seen: increments",
+    ];
+    for seed in 1..=SEEDS {
+        let counts = Plan::draw(seed).run().faults;
+        unseen.retain(|sign| !counts.contains_key(sign));
+        if unseen.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed shows these: {unseen:?}");
+}
+
+#[test]
 fn the_program_ends_at_the_bound_that_comes_first() {
     let runs = |bounds: [&str; 4]| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_kvorum-sim"));

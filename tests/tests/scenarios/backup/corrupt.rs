@@ -61,7 +61,8 @@ async fn with_a_bad_member(dir: &TempDir, bad: usize, checks: CorruptionChecks) 
 /// Replaces the data that a member was restored from with another backup.
 fn corrupt(cluster: &Cluster, member: usize, backup: &Path) {
     let (disk, member_dir) = (Arc::new(RealDisk::new()), cluster.data_dir(member).join("member"));
-    let restored = Checkpoints::find(disk.clone(), &member_dir).unwrap().latest().unwrap();
+    let restored =
+        Checkpoints::find(disk.clone(), &member_dir, Default::default()).unwrap().latest().unwrap();
     let token = token(cluster);
     let seeds = (0..cluster.len()).map(|member| {
         let url = cluster.peer_url(member);

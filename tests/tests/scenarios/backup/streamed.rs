@@ -10,6 +10,9 @@ use tonic::{Code, Status, Streaming};
 
 use crate::backup::saved::{save, snapshot_tool, stream, stream_for_etcd, write};
 
+/// The length of a log segment in the standard profile.
+const LOG_SEGMENT_BYTES: u64 = 32 << 20;
+
 async fn fill(endpoint: &Endpoint, keys: usize) {
     for number in 0..keys {
         endpoint.put(format!("key{number:04}"), "x".repeat(20_000)).await.unwrap();
@@ -120,22 +123,27 @@ async fn clients_that_do_not_read_lose_their_places() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_is_read_slowly_moves_to_a_file() {
-    let cluster = start_with_window(Duration::from_secs(2), 600).await;
+async fn a_backup_that_is_read_late_needs_no_file_and_has_the_state_of_its_start() {
+    let cluster = Cluster::of(1).start().await;
     let endpoint = cluster.endpoint(0);
+    fill(&endpoint, 300).await;
     let mut stream = stream(&endpoint).await.unwrap();
-    let data_dir = cluster.data_dir(0);
-    assert_eq!(open_backups(data_dir), 0, "it comes from the store");
-    let mut bytes = Vec::new();
-    let mut moved = false;
+    let mut bytes = stream.message().await.unwrap().unwrap().blob.to_vec();
+    // All that the backup still has to read becomes garbage.
+    let (key, range_end) = ("key".into(), "kez".into());
+    let delete = pb::DeleteRangeRequest { key, range_end, ..Default::default() };
+    let deleted = endpoint.kv().delete_range(delete).await.unwrap().into_inner();
+    endpoint.compact(deleted.header.unwrap().revision).await.unwrap();
+    eventually("the compaction to drop the keys", async || {
+        let in_use_bytes = endpoint.status().await.unwrap().db_size_in_use;
+        if in_use_bytes < 200_000 { Ok(()) } else { Err(in_use_bytes) }
+    })
+    .await;
+    assert_eq!(open_backups(cluster.data_dir(0)), 0, "it comes from the store");
     while let Some(message) = stream.message().await.unwrap() {
         bytes.extend_from_slice(&message.blob);
-        moved = moved || open_backups(data_dir) == 1;
-        if !moved {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
     }
-    assert!(moved);
+    assert!(bytes.len() > 300 * 20_000, "{} bytes", bytes.len());
     let dir = tempfile::tempdir().unwrap();
     let path = write(dir.path(), &bytes);
     assert!(snapshot_tool(&["status", &path.display().to_string()]));
@@ -144,11 +152,10 @@ async fn a_backup_that_is_read_slowly_moves_to_a_file() {
 /// Fills the disk so that this many bytes are free above the level at which it counts as full.
 fn leave(cluster: &Cluster, free_bytes: u64) {
     let (disk, dir) = (cluster.disk(0), cluster.data_dir(0));
-    let segments_bytes = 2 * kvorum_wal::Options::default().segment_bytes;
     disk.set_capacity(None);
     let used_bytes = disk.total_bytes(dir).unwrap() - disk.available_bytes(dir).unwrap();
     // That level includes a twentieth of the disk.
-    disk.set_capacity(Some((used_bytes + segments_bytes + free_bytes) / 19 * 20));
+    disk.set_capacity(Some((used_bytes + 2 * LOG_SEGMENT_BYTES + free_bytes) / 19 * 20));
 }
 
 async fn is_called_full(endpoint: &Endpoint) -> bool {
@@ -167,8 +174,7 @@ async fn only_a_backup_that_needs_no_file_is_taken_on_a_nearly_full_disk() {
     assert_eq!(refused.code(), Code::ResourceExhausted);
     let text = "etcdserver: not enough free disk space for a backup: it takes up to 15";
     assert!(refused.message().starts_with(text), "{}", refused.message());
-    let checkpoints = cluster.data_dir(0).join("member/checkpoint");
-    let files = cluster.disk(0).list(&checkpoints).unwrap();
+    let files = cluster.disk(0).list(&cluster.data_dir(0).join("member/state")).unwrap();
     assert!(!files.iter().any(|file| file.contains("backup")), "{files:?}");
     assert!(save(&endpoint).await.bytes.len() > 300 * 20_000);
     assert!(!is_called_full(&endpoint).await);

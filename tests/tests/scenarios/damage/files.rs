@@ -9,11 +9,7 @@ use kvorum_disk::RealDisk;
 use kvorum_server::Builder;
 use kvorum_wal::inspect::{self, Record};
 
-/// The offset of the machine's boot id in `CURRENT`.
-const BOOT_ID_OFFSET: usize = 24;
-const CRC_BYTES: usize = 4;
-
-/// Makes segments short, so that a test can read all files of a member.
+/// Makes log segments short, so that a test can read all files of a member.
 pub fn short_segments(builder: Builder) -> Builder {
     builder.wal_options(kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() })
 }
@@ -25,11 +21,20 @@ pub fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files.map(|file| (file.path().to_owned(), fs::read(file.path()).unwrap())).collect()
 }
 
-/// The content of the files of a member's stores.
-pub fn store_contents(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut files = contents(data_dir);
-    files.retain(|path, _| path.to_string_lossy().contains("/store-"));
-    assert!(!files.is_empty(), "there is no store");
+/// The content of a member's segments and manifests.
+pub fn state_contents(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let files = contents(&data_dir.join("member/state"));
+    assert!(!files.is_empty(), "there is no state");
+    files
+}
+
+/// The files of a member's state whose names begin with `prefix`, the newest last.
+pub fn state_files(data_dir: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(data_dir.join("member/state")).unwrap().map(Result::unwrap);
+    let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    let mut files: Vec<_> = named.map(|entry| entry.path()).collect();
+    files.retain(|path| path.extension().is_none());
+    files.sort();
     files
 }
 
@@ -60,22 +65,14 @@ pub fn zero_from(path: &Path, offset: u64) {
     fs::write(path, bytes).unwrap();
 }
 
-/// Flips a bit near the end of each checkpoint, or in its header.
-pub fn damage_checkpoints(data_dir: &Path, in_header: bool) {
-    let checkpoints = contents(&data_dir.join("member/checkpoint"));
-    assert!(!checkpoints.is_empty(), "there is no checkpoint");
-    for (path, bytes) in checkpoints {
-        flip(&path, if in_header { 20 } else { bytes.len() as u64 - 40 });
-    }
+/// Flips a bit in the header of a manifest, or in its last byte.
+pub fn damage_manifest(path: &Path, in_header: bool) {
+    flip(path, if in_header { 20 } else { fs::metadata(path).unwrap().len() - 1 });
 }
 
-/// Makes the store one of an earlier boot of the host.
-pub fn reboot(data_dir: &Path) {
-    let path = data_dir.join("member/CURRENT");
-    let mut bytes = fs::read(&path).unwrap();
-    let end = bytes.len() - CRC_BYTES;
-    bytes[BOOT_ID_OFFSET..end].fill(b'0');
-    let crc = crc32c::crc32c(&bytes[..end]);
-    bytes[end..].copy_from_slice(&crc.to_le_bytes());
-    fs::write(path, bytes).unwrap();
+/// Applies [`damage_manifest`] to all manifests of a member.
+pub fn damage_manifests(data_dir: &Path, in_header: bool) {
+    let manifests = state_files(data_dir, "manifest-");
+    assert!(!manifests.is_empty(), "there is no manifest");
+    manifests.iter().for_each(|path| damage_manifest(path, in_header));
 }

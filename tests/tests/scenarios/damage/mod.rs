@@ -2,4 +2,4 @@
 
 pub mod files;
 mod salvage;
-mod starts;
+pub mod starts;

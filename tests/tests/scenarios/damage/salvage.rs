@@ -7,8 +7,7 @@ use std::process::{Command, Output};
 use kvorum_testkit::{Cluster, executable};
 
 use super::files::{
-    contents, damage_checkpoints, entry_with, flip, reboot, short_segments, store_contents,
-    zero_from,
+    contents, damage_manifests, entry_with, flip, short_segments, state_contents, zero_from,
 };
 use super::starts::member_with_purged_log;
 
@@ -65,11 +64,10 @@ async fn hash_and_ttl(cluster: &Cluster) -> (u32, i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_intact_store_makes_up_for_the_end_of_the_log_also_after_a_reboot() {
+async fn an_intact_checkpoint_makes_up_for_the_end_of_the_log() {
     let (damaged, hash) = stopped_member().await;
     let (segment, offset) = entry_with(damaged.data_dir(0), "value 7");
     zero_from(&segment, offset);
-    reboot(damaged.data_dir(0));
     let (report, restored) = salvage(&damaged).await;
     assert!(report.contains(&format!("is damaged at offset {offset}")), "{report}");
     assert!(report.ends_with("missing    nothing that this member had\n"), "{report}");
@@ -77,31 +75,42 @@ async fn an_intact_store_makes_up_for_the_end_of_the_log_also_after_a_reboot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_are_replayed_from_the_entries_behind_the_damage() {
+async fn damage_to_the_log_before_the_checkpoint_costs_nothing() {
     let (damaged, hash) = stopped_member().await;
     let (segment, offset) = entry_with(damaged.data_dir(0), "value 1");
     flip(&segment, offset + 50);
     let (report, restored) = salvage(&damaged).await;
-    assert!(report.contains("users and roles in unreadable log entries (1)"), "{report}");
+    assert!(report.ends_with("missing    nothing that this member had\n"), "{report}");
     assert_eq!(hash_and_ttl(&restored).await, (hash, 10_000));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_keys_of_a_store_are_salvaged_without_any_log() {
+async fn keys_and_leases_are_salvaged_without_any_log() {
     let (damaged, hash) = stopped_member().await;
     fs::remove_dir_all(damaged.data_dir(0).join("member/wal")).unwrap();
     let (report, restored) = salvage(&damaged).await;
     assert!(report.contains("the log's end is not known"), "{report}");
+    assert_eq!(hash_and_ttl(&restored).await, (hash, 10_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_keep_their_lease_if_its_grant_is_damaged() {
+    let (damaged, hash) = stopped_member().await;
+    fs::remove_dir_all(damaged.data_dir(0).join("member/wal")).unwrap();
+    damage_manifests(damaged.data_dir(0), false);
+    let (report, restored) = salvage(&damaged).await;
+    assert!(report.contains("a checkpoint cannot be used"), "{report}");
+    assert!(report.contains("the leases, users and roles of the checkpoint"), "{report}");
     assert!(report.contains("the grants of leases that have keys (1)"), "{report}");
     assert_eq!(hash_and_ttl(&restored).await, (hash, 3600));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_store_the_log_counts_up_to_its_damage() {
+async fn without_a_checkpoint_the_log_counts_up_to_its_damage() {
     let (damaged, _) = stopped_member().await;
     let (segment, offset) = entry_with(damaged.data_dir(0), "value 7");
     flip(&segment, offset + 50);
-    store_contents(damaged.data_dir(0)).keys().for_each(|path| flip(path, 100));
+    damage_manifests(damaged.data_dir(0), true);
     let (report, restored) = salvage(&damaged).await;
     assert!(report.contains("missing    the writes in log entries "), "{report}");
     assert!(restored.endpoint(0).get("key6").await.unwrap().is_some());
@@ -109,19 +118,26 @@ async fn without_a_store_the_log_counts_up_to_its_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_come_from_a_checkpoint_whose_blocks_are_damaged() {
-    let damaged = member_with_purged_log(true).await;
-    damage_checkpoints(damaged.data_dir(0), false);
+async fn a_damaged_record_costs_only_its_value() {
+    let (damaged, _) = stopped_member().await;
+    fs::remove_dir_all(damaged.data_dir(0).join("member/wal")).unwrap();
+    let offset_in = |bytes: &[u8]| bytes.windows(7).position(|window| window == b"value 7");
+    let mut files = state_contents(damaged.data_dir(0)).into_iter();
+    let (segment, offset) =
+        files.find_map(|(path, bytes)| Some((path, offset_in(&bytes)?))).unwrap();
+    flip(&segment, offset as u64);
     let (report, restored) = salvage(&damaged).await;
-    assert!(report.contains("a checkpoint cannot be used"), "{report}");
-    assert!(report.ends_with("missing    nothing that this member had\n"), "{report}");
+    assert!(report.contains("the value of key \"key7\" at revision 10: it is empty"), "{report}");
     assert_eq!(hash_and_ttl(&restored).await.1, 10_000);
-    assert!(restored.endpoint(0).get("key149").await.unwrap().is_some());
+    for number in 0..10 {
+        let expected = if number == 7 { String::new() } else { format!("value {number}") };
+        assert_eq!(restored.endpoint(0).get(format!("key{number}")).await.unwrap(), Some(expected));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_member_an_existing_file_and_a_directory_without_a_state_are_refused() {
-    let mut cluster = member_with_purged_log(false).await;
+    let mut cluster = member_with_purged_log().await;
     let (dir, data_dir) = (tempfile::tempdir().unwrap(), cluster.data_dir(0).to_owned());
     let refusal = |data_dir: &Path, backup: &Path| {
         let output = run_salvage(data_dir, backup);
@@ -135,7 +151,6 @@ async fn a_running_member_an_existing_file_and_a_directory_without_a_state_are_r
     cluster.restart(0).await;
     assert!(refusal(&data_dir, &backup).contains("is locked"));
     cluster.stop(0).await;
-    damage_checkpoints(&data_dir, true);
-    store_contents(&data_dir).keys().for_each(|path| flip(path, 0));
-    assert!(refusal(&data_dir, &backup).contains("no store or checkpoint verifies"));
+    damage_manifests(&data_dir, true);
+    assert!(refusal(&data_dir, &backup).contains("no checkpoint can be read"));
 }

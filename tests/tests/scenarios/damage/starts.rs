@@ -1,12 +1,11 @@
-//! A start drops no acknowledged write, and deletes no store that nothing replaces.
+//! A start drops no acknowledged write, and deletes no state that nothing replaces.
 
 use std::fs;
 
 use kvorum_testkit::{Cluster, eventually};
 
 use super::files::{
-    contents, damage_checkpoints, entry_with, flip, reboot, short_segments, store_contents,
-    zero_from,
+    contents, damage_manifests, entry_with, flip, short_segments, state_contents, zero_from,
 };
 
 /// A cluster of one that was stopped cleanly after its write of `last value`.
@@ -18,18 +17,14 @@ async fn stopped_member() -> Cluster {
     cluster
 }
 
-/// A stopped cluster of one with a purged log and the keys `key0` to `key149`. `key0` has a lease, if `is_leased`.
-pub async fn member_with_purged_log(is_leased: bool) -> Cluster {
+/// A stopped cluster of one with a purged log and the keys `key0` to `key149`.
+pub async fn member_with_purged_log() -> Cluster {
     let small =
         |builder| short_segments(builder).checkpoint_bytes(64 << 10).snapshot_catchup_entries(10);
     let mut cluster = Cluster::of(1).configure(small).start().await;
     let (endpoint, value) = (cluster.endpoint(0), "x".repeat(1000));
     for number in 0..150 {
         endpoint.put(format!("key{number}"), value.clone()).await.unwrap();
-    }
-    if is_leased {
-        endpoint.grant(7, 10_000).await.unwrap();
-        endpoint.put_leased("key0", "leased", 7).await.unwrap();
     }
     let first_segment = cluster.data_dir(0).join("member/wal/0000000000000001.wal");
     eventually("a purged log", async || {
@@ -52,7 +47,7 @@ async fn assert_refused(cluster: &mut Cluster, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_to_the_last_write_is_refused_after_a_clean_stop_without_the_store() {
+async fn damage_to_the_last_write_is_refused_after_a_clean_stop_without_the_state() {
     for is_zeroed in [false, true] {
         let mut cluster = stopped_member().await;
         let (segment, offset) = entry_with(cluster.data_dir(0), "last value");
@@ -61,7 +56,7 @@ async fn damage_to_the_last_write_is_refused_after_a_clean_stop_without_the_stor
         } else {
             flip(&segment, offset + 50)
         }
-        for path in store_contents(cluster.data_dir(0)).keys() {
+        for path in state_contents(cluster.data_dir(0)).keys() {
             fs::remove_file(path).unwrap();
         }
         assert_refused(&mut cluster, "is damaged at offset").await;
@@ -69,18 +64,13 @@ async fn damage_to_the_last_write_is_refused_after_a_clean_stop_without_the_stor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_proves_that_the_end_of_the_log_was_synced_even_after_a_reboot() {
-    for is_rebooted in [false, true] {
-        let mut cluster = stopped_member().await;
-        // A member that is killed leaves no stop mark.
-        fs::remove_file(cluster.data_dir(0).join("member/wal/stopped")).unwrap();
-        let (segment, offset) = entry_with(cluster.data_dir(0), "last value");
-        zero_from(&segment, offset);
-        if is_rebooted {
-            reboot(cluster.data_dir(0));
-        }
-        assert_refused(&mut cluster, "was synced").await;
-    }
+async fn a_manifest_proves_that_the_end_of_the_log_was_synced() {
+    let mut cluster = stopped_member().await;
+    // A member that is killed leaves no stop mark.
+    fs::remove_file(cluster.data_dir(0).join("member/wal/stopped")).unwrap();
+    let (segment, offset) = entry_with(cluster.data_dir(0), "last value");
+    zero_from(&segment, offset);
+    assert_refused(&mut cluster, "was synced").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,24 +81,13 @@ async fn a_state_without_its_log_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_verifies_is_used_after_a_reboot_if_no_checkpoint_does() {
-    let mut cluster = member_with_purged_log(false).await;
-    damage_checkpoints(cluster.data_dir(0), false);
-    for _ in 0..2 {
-        reboot(cluster.data_dir(0));
-        cluster.restart(0).await;
-        assert!(cluster.endpoint(0).get("key149").await.unwrap().is_some());
-        cluster.stop(0).await;
+async fn a_state_that_cannot_be_used_or_replaced_is_kept() {
+    for in_header in [false, true] {
+        let mut cluster = member_with_purged_log().await;
+        damage_manifests(cluster.data_dir(0), in_header);
+        let before = state_contents(cluster.data_dir(0));
+        let refusal = cluster.try_launch(0).await.expect_err("no manifest verifies").to_string();
+        assert!(refusal.contains("snapshot salvage"), "{refusal}");
+        assert!(state_contents(cluster.data_dir(0)) == before, "the refused start changed a file");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_cannot_be_used_or_replaced_is_kept() {
-    let mut cluster = member_with_purged_log(true).await;
-    damage_checkpoints(cluster.data_dir(0), true);
-    reboot(cluster.data_dir(0));
-    let before = store_contents(cluster.data_dir(0));
-    let refusal = cluster.try_launch(0).await.expect_err("the leases are lost").to_string();
-    assert!(refusal.contains("snapshot salvage"), "{refusal}");
-    assert!(store_contents(cluster.data_dir(0)).keys().eq(before.keys()));
 }

@@ -5,73 +5,37 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kvorum_disk::OpKind;
-use kvorum_machine::{BackendKind, KeptStores};
-use kvorum_mvcc::{Backend, BackendError, BlockKey, MemBackend};
 use kvorum_server::StartError;
 use kvorum_testkit::{Cluster, Gate, eventually};
 
 use crate::first_light::api::*;
 
-/// A store in memory whose writes block while the gate is closed.
-#[derive(Clone, Default)]
-struct Gated {
-    kept: Arc<MemBackend>,
-    gate: Arc<Gate>,
-}
-
-impl Backend for Gated {
-    fn meta(&self) -> Result<Option<Bytes>, BackendError> {
-        self.kept.meta()
-    }
-
-    fn keys(&self) -> Result<Vec<BlockKey>, BackendError> {
-        self.kept.keys()
-    }
-
-    fn read(&self, key: BlockKey) -> Result<Option<Bytes>, BackendError> {
-        self.kept.read(key)
-    }
-
-    fn write(&self, blocks: &[(BlockKey, Bytes)]) -> Result<(), BackendError> {
-        self.gate.pass();
-        self.kept.write(blocks)
-    }
-
-    fn commit(&self, meta: &[u8], removed: &[BlockKey]) -> Result<(), BackendError> {
-        self.kept.commit(meta, removed)
-    }
-
-    fn clear(&self) -> Result<(), BackendError> {
-        self.kept.clear()
-    }
-
-    fn disk_bytes(&self) -> u64 {
-        self.kept.disk_bytes()
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_hangs_ends_the_member_though_its_thread_does_not_end() {
-    let (backend, begun, jumped) = (Gated::default(), Instant::now(), Arc::new(AtomicU64::new(0)));
-    let (kept, seconds) = (backend.clone(), jumped.clone());
+    let (begun, jumped) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+    let seconds = jumped.clone();
     let mut cluster = Cluster::of(1)
         .on_faulty_disks()
         .configure(move |builder| {
-            let (kept, seconds) = (kept.clone(), seconds.clone());
-            let kept = KeptStores::new(move || Arc::new(kept.clone()) as Arc<dyn Backend>);
+            let seconds = seconds.clone();
             let now = move || begun.elapsed() + Duration::from_secs(seconds.load(Ordering::SeqCst));
-            builder.backend(BackendKind::Kept(kept)).clock(now)
+            builder.clock(now)
         })
         .start()
         .await;
     let endpoint = cluster.endpoint(0);
-    let closed = backend.gate.close();
+    let gate = Arc::new(Gate::default());
+    let (closed, hook_gate) = (gate.close(), gate.clone());
+    cluster.disk(0).set_hook(move |op| {
+        if op.kind == OpKind::Write && op.path.to_string_lossy().contains("/segment-") {
+            hook_gate.pass();
+        }
+    });
     for number in 0..100 {
         endpoint.put(format!("key{number}"), "x".repeat(20_000)).await.unwrap();
     }
-    eventually("a write that hangs", async || match backend.gate.held() {
+    eventually("a write that hangs", async || match gate.held() {
         0 => Err(()),
         _ => Ok(()),
     })

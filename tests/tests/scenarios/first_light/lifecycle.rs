@@ -4,7 +4,6 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use kvorum_machine::BackendKind;
 use kvorum_server::{Server, StartError};
 use kvorum_testkit::{Cluster, Endpoint, Port, Process, WAIT_MAX, eventually};
 
@@ -68,27 +67,15 @@ fn traces(dir: &Path) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_member_leaves_no_thread_and_no_file() {
-    // The store on disk keeps files of its own open; the one in memory has none.
-    for backend in [BackendKind::Memory, BackendKind::Files] {
-        assert_leaves_no_trace(backend).await;
-    }
-}
-
-async fn assert_leaves_no_trace(backend: BackendKind) {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::builder()
-        .data_dir(dir.path())
-        .thread_name_prefix("embed-")
-        .backend(backend.clone())
-        .start()
-        .await
-        .unwrap();
+    let server =
+        Server::builder().data_dir(dir.path()).thread_name_prefix("embed-").start().await.unwrap();
     server.ready().await.unwrap();
     let endpoint = Endpoint::new(&server.endpoints()[0]);
     endpoint.put("a", "1").await.unwrap();
     assert!(traces(dir.path()).len() > 4, "{:?}", traces(dir.path()));
     drop(server);
-    assert_eq!(traces(dir.path()), Vec::<String>::new(), "{backend:?}");
+    assert_eq!(traces(dir.path()), Vec::<String>::new());
     let status = endpoint.put("a", "2").await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
 }

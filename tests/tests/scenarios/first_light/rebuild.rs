@@ -1,42 +1,42 @@
 //! Lost or damaged state is rebuilt from a checkpoint and the log.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use kvorum_testkit::Cluster;
+use kvorum_testkit::{Cluster, Endpoint, eventually};
 
-/// The files below a directory, in a fixed order.
-fn files_below(dir: &Path) -> Vec<PathBuf> {
-    let entries = walkdir::WalkDir::new(dir).sort_by_file_name();
-    let files =
-        entries.into_iter().filter_map(Result::ok).filter(|entry| entry.file_type().is_file());
-    files.map(walkdir::DirEntry::into_path).collect()
-}
-
-/// The directories of a member's store.
-fn stores(data_dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(data_dir.join("member")).unwrap().map(|entry| entry.unwrap().path());
-    let is_store = |path: &PathBuf| {
-        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("store"))
-    };
-    entries.filter(is_store).collect()
-}
-
-fn checkpoints(data_dir: &Path) -> Vec<PathBuf> {
-    let files = files_below(&data_dir.join("member"));
-    files.into_iter().filter(|file| file.extension().is_some_and(|end| end == "ckpt")).collect()
-}
+use crate::damage::files::{
+    damage_manifest, damage_manifests, short_segments, state_contents, state_files,
+};
 
 /// True if the beginning of a member's log was purged.
 fn is_purged(data_dir: &Path) -> bool {
     !data_dir.join("member/wal/0000000000000001.wal").exists()
 }
 
-fn flip_a_byte(file: &Path) {
+fn cut_in_half(file: &Path) {
+    let length = fs::metadata(file).unwrap().len();
+    fs::OpenOptions::new().write(true).open(file).unwrap().set_len(length / 2).unwrap();
+}
+
+fn flip_many_bytes(file: &Path) {
     let mut bytes = fs::read(file).unwrap();
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
+    bytes.iter_mut().step_by(97).for_each(|byte| *byte ^= 0x55);
     fs::write(file, bytes).unwrap();
+}
+
+fn remove(file: &Path) {
+    fs::remove_file(file).unwrap();
+}
+
+async fn write_history(endpoint: &Endpoint) {
+    for number in 0..400 {
+        let value = format!("{number}-{}", "x".repeat(1000));
+        endpoint.put(format!("key{:03}", number % 150), value).await.unwrap();
+    }
+    endpoint.delete("key000").await.unwrap();
+    endpoint.compact(100).await.unwrap();
+    endpoint.put("last", "of all").await.unwrap();
 }
 
 /// A killed cluster of one, and the hash of its state. It has two checkpoints, entries after them, and little of the
@@ -48,18 +48,12 @@ async fn killed_member() -> (Cluster, u32) {
     };
     let mut cluster = Cluster::of(1).configure(small).start().await;
     let endpoint = cluster.endpoint(0);
-    for number in 0..400 {
-        let value = format!("{number}-{}", "x".repeat(1000));
-        endpoint.put(format!("key{:03}", number % 150), value).await.unwrap();
-    }
-    endpoint.delete("key000").await.unwrap();
-    endpoint.compact(100).await.unwrap();
-    endpoint.put("last", "of all").await.unwrap();
+    write_history(&endpoint).await;
     let data_dir = cluster.data_dir(0).to_owned();
-    kvorum_testkit::eventually("two checkpoints and a purged log", async || {
+    eventually("two checkpoints and a purged log", async || {
         // Each put makes the log longer, until the next checkpoint is due.
         endpoint.put("filler", "x".repeat(1000)).await.unwrap();
-        let found = checkpoints(&data_dir);
+        let found = state_files(&data_dir, "manifest-");
         if found.len() < 2 || !is_purged(&data_dir) { Err(found) } else { Ok(()) }
     })
     .await;
@@ -68,7 +62,7 @@ async fn killed_member() -> (Cluster, u32) {
     (cluster, hash)
 }
 
-async fn assert_comes_back(mut cluster: Cluster, hash: u32) {
+async fn assert_comes_back(cluster: &mut Cluster, hash: u32) {
     cluster.restart(0).await;
     let endpoint = cluster.endpoint(0);
     assert_eq!(endpoint.get("last").await.unwrap().as_deref(), Some("of all"));
@@ -78,89 +72,68 @@ async fn assert_comes_back(mut cluster: Cluster, hash: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_was_deleted() {
-    let (cluster, hash) = killed_member().await;
-    for store in stores(cluster.data_dir(0)) {
-        fs::remove_dir_all(store).unwrap();
+async fn a_whole_log_replaces_segments_or_manifests_that_are_lost() {
+    let mut cluster = Cluster::of(1).configure(short_segments).start().await;
+    write_history(&cluster.endpoint(0)).await;
+    let damages: [(&str, fn(&Path)); 4] = [
+        ("segment-", remove),
+        ("segment-", cut_in_half),
+        ("segment-", flip_many_bytes),
+        ("manifest-", remove),
+    ];
+    for (prefix, damage) in damages {
+        let hash = cluster.endpoint(0).hash_kv(0).await.unwrap().hash;
+        cluster.stop(0).await;
+        let files = state_files(cluster.data_dir(0), prefix);
+        assert!(!files.is_empty(), "there is no {prefix}*");
+        files.iter().for_each(|file| damage(file));
+        assert_comes_back(&mut cluster, hash).await;
     }
-    assert_comes_back(cluster, hash).await;
+}
+
+/// Checks that the older checkpoint and the log after it give the same state as the newest one.
+async fn assert_falls_back(damage: impl Fn(&Path)) {
+    let (mut cluster, hash) = killed_member().await;
+    let found = state_files(cluster.data_dir(0), "manifest-");
+    assert!(found.len() >= 2, "one to damage and one to fall back on: {found:?}");
+    damage(found.last().unwrap());
+    assert_comes_back(&mut cluster, hash).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_was_truncated() {
-    let (cluster, hash) = killed_member().await;
-    for store in stores(cluster.data_dir(0)) {
-        for file in files_below(&store) {
-            let length = fs::metadata(&file).unwrap().len();
-            fs::OpenOptions::new().write(true).open(&file).unwrap().set_len(length / 2).unwrap();
-        }
+async fn a_manifest_with_a_flipped_bit_is_not_used() {
+    for in_header in [false, true] {
+        assert_falls_back(|manifest| damage_manifest(manifest, in_header)).await;
     }
-    assert_comes_back(cluster, hash).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_with_flipped_bytes() {
-    let (cluster, hash) = killed_member().await;
-    for store in stores(cluster.data_dir(0)) {
-        for file in files_below(&store) {
-            let mut bytes = fs::read(&file).unwrap();
-            for byte in bytes.iter_mut().step_by(97) {
-                *byte ^= 0x55;
-            }
-            fs::write(&file, bytes).unwrap();
-        }
-    }
-    assert_comes_back(cluster, hash).await;
+async fn a_manifest_that_is_truncated_or_gone_is_not_missed() {
+    assert_falls_back(cut_in_half).await;
+    assert_falls_back(remove).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_with_a_flipped_byte_is_not_used() {
-    let (cluster, hash) = killed_member().await;
-    let found = checkpoints(cluster.data_dir(0));
-    assert_eq!(found.len(), 2, "one to damage and one to fall back on: {found:?}");
-    flip_a_byte(found.last().unwrap());
-    for store in stores(cluster.data_dir(0)) {
-        fs::remove_dir_all(store).unwrap();
-    }
-    // The older checkpoint and the log after it give the same state.
-    assert_comes_back(cluster, hash).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_state_of_which_nothing_is_left_is_not_made_up() {
+/// Checks that a single member does not start after this damage to its data directory, and keeps its files.
+async fn assert_lost(damage: impl Fn(&Path)) {
     let (mut cluster, _) = killed_member().await;
-    for checkpoint in checkpoints(cluster.data_dir(0)) {
-        flip_a_byte(&checkpoint);
-    }
-    for store in stores(cluster.data_dir(0)) {
-        fs::remove_dir_all(store).unwrap();
-    }
+    damage(cluster.data_dir(0));
+    let before = state_contents(cluster.data_dir(0));
     let error = cluster.try_launch(0).await.expect_err("the beginning of the log is gone");
     let text = error.to_string();
     assert!(text.contains("the state is lost and no peer gave a snapshot of it"), "{text}");
     assert!(text.contains("there is no other member"), "{text}");
+    assert!(state_contents(cluster.data_dir(0)) == before, "the refused start changed a file");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checkpoints_that_are_gone_are_made_good_from_the_store() {
-    let (cluster, hash) = killed_member().await;
-    let data_dir = cluster.data_dir(0).to_owned();
-    for checkpoint in checkpoints(&data_dir) {
-        fs::remove_file(checkpoint).unwrap();
-    }
-    assert_comes_back(cluster, hash).await;
+async fn a_state_without_an_intact_manifest_is_not_made_up() {
+    assert_lost(|dir| damage_manifests(dir, false)).await;
+    assert_lost(|dir| state_files(dir, "manifest-").iter().for_each(|file| remove(file))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checkpoints_whose_first_bytes_are_damaged_are_made_good_from_the_store() {
-    let (cluster, hash) = killed_member().await;
-    let data_dir = cluster.data_dir(0).to_owned();
-    for checkpoint in checkpoints(&data_dir) {
-        let mut bytes = fs::read(&checkpoint).unwrap();
-        bytes[20] ^= 1;
-        fs::write(checkpoint, bytes).unwrap();
-    }
-    assert_comes_back(cluster, hash).await;
+async fn a_state_without_its_segments_is_not_made_up() {
+    assert_lost(|dir| state_files(dir, "segment-").iter().for_each(|file| remove(file))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,23 +1,28 @@
-//! Tests that data of a released version opens completely and can be written to.
+//! Tests that data of a released version is converted completely, can be written to, and can be converted back.
 //!
 //! Each folder holds the data directory and a backup of a member of that commit, and its content as text. The README there
 //! says how they were made.
 
-mod answers;
+pub mod answers;
+mod full_disk;
+mod way_back;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use kvorum_client::{Client, Config, Credentials};
+use kvorum_disk::{Disk, RealDisk};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint};
 use pb::alarm_request::AlarmAction;
 use walkdir::WalkDir;
 
-/// The offset of the machine's boot id in `CURRENT`.
-const BOOT_ID_OFFSET: usize = 24;
-const CRC_BYTES: usize = 4;
+use crate::damage::files::{contents, flip};
+
+/// The log lines at the beginning and at the end of a conversion.
+pub const CONVERTING: &str = "converting the data directory to segments";
+pub const CONVERTED: &str = "converted the data directory";
 
 /// A released version.
 #[derive(Clone, Copy)]
@@ -46,31 +51,39 @@ impl Release {
     }
 }
 
-/// Decompresses a copy of the data directory to `dir`.
-fn unpack(release: Release, dir: &Path) {
+/// The files of a release's data directory, with the paths that they have in `dir`.
+fn files(release: Release, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let from = release.path("data");
-    for entry in WalkDir::new(&from) {
-        let entry = entry.expect("the data is there");
-        if entry.file_type().is_file() {
-            let name = entry.path().strip_prefix(&from).expect("it is below the folder");
-            let to = dir.join(name).with_extension("");
-            fs::create_dir_all(to.parent().expect("a file is in a folder")).expect("a folder");
-            let packed = fs::read(entry.path()).expect("a file");
-            fs::write(to, zstd::decode_all(&packed[..]).expect("it is whole")).expect("a copy");
-        }
-    }
+    let entries = WalkDir::new(&from).into_iter().map(|entry| entry.expect("the data is there"));
+    let file = |entry: walkdir::DirEntry| {
+        let name = entry.path().strip_prefix(&from).expect("it is below the folder");
+        let packed = fs::read(entry.path()).expect("a file");
+        (dir.join(name).with_extension(""), zstd::decode_all(&packed[..]).expect("it is whole"))
+    };
+    entries.filter(|entry| entry.file_type().is_file()).map(file).collect()
 }
 
-/// Puts this machine's boot id into `CURRENT`. Otherwise the store would be discarded and rebuilt.
-fn adopt_store(dir: &Path) {
-    let path = dir.join("member/CURRENT");
-    let mut bytes = fs::read(&path).expect("the store is named");
-    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("Linux has one");
-    let end = bytes.len() - CRC_BYTES;
-    bytes[BOOT_ID_OFFSET..end].copy_from_slice(boot_id.trim().as_bytes());
-    let crc = crc32c::crc32c(&bytes[..end]);
-    bytes[end..].copy_from_slice(&crc.to_le_bytes());
-    fs::write(path, bytes).expect("the store is named");
+/// A process that was never started, with a copy of a release's data directory.
+fn unpacked(release: Release) -> Cluster {
+    let cluster = Cluster::of(1).as_processes().prepare();
+    for (path, bytes) in files(release, cluster.data_dir(0)) {
+        fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("a folder");
+        fs::write(path, bytes).expect("a copy");
+    }
+    cluster
+}
+
+/// The checkpoints of the old layout, the newest last.
+fn old_checkpoints(data_dir: &Path) -> Vec<PathBuf> {
+    contents(&data_dir.join("member/checkpoint")).into_keys().collect()
+}
+
+/// The names in `member` that belong to either layout of the state.
+fn layout(data_dir: &Path) -> Vec<String> {
+    let mut names = RealDisk::new().list(&data_dir.join("member")).expect("a data directory");
+    let prefixes = ["CURRENT", "checkpoint", "state", "store-"];
+    names.retain(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+    names
 }
 
 async fn end_alarms(endpoint: &Endpoint) {
@@ -118,35 +131,47 @@ async fn assert_users(release: Release, cluster: &Cluster) {
     client("wrong").expect("a client").get("key/00").await.expect_err("the password is wrong");
 }
 
-async fn assert_opens(release: Release, origin: &str, prepare: impl Fn(&Path)) {
-    let mut cluster = Cluster::of(1).as_processes().prepare();
-    unpack(release, cluster.data_dir(0));
-    prepare(cluster.data_dir(0));
-    cluster.restart(0).await;
-    let log = cluster.process(0).log();
-    assert!(log.contains(origin), "the state has another origin than {origin}:\n{log}");
+async fn assert_has_data(release: Release, cluster: &Cluster) {
     let endpoint = cluster.endpoint(0);
     let (data, members) = (answers::data(&endpoint).await, answers::cluster(&endpoint).await);
     assert_eq!(data.expect("the member answers"), release.text("answers.txt"));
     assert_eq!(members.expect("the member answers"), release.text("cluster.txt"));
+}
+
+/// Starts a member on a release's directory after `prepare` has changed it. Returns the log of that start.
+async fn assert_converts(release: Release, prepare: impl Fn(&Path)) -> String {
+    let mut cluster = unpacked(release);
+    prepare(cluster.data_dir(0));
+    cluster.restart(0).await;
+    let log = cluster.process(0).log();
+    for line in [CONVERTING, "origin=the checkpoint of the old layout", CONVERTED] {
+        assert!(log.contains(line), "the log lacks `{line}`:\n{log}");
+    }
+    assert_eq!(layout(cluster.data_dir(0)), ["state"]);
+    assert_has_data(release, &cluster).await;
     go_on(&mut cluster).await;
     assert_users(release, &cluster).await;
+    log
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_goes_on_with_the_store_of_the_release() {
+async fn the_directory_of_a_release_is_converted() {
     for release in RELEASES {
-        assert_opens(release, "origin=the store", adopt_store).await;
+        let log = assert_converts(release, |_| {}).await;
+        assert!(!log.contains("cannot use a stored state"), "{log}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_rebuilds_the_state_from_checkpoint_and_log_of_the_release() {
-    let forget_store = |dir: &Path| {
-        fs::remove_file(dir.join("member/CURRENT")).expect("the store is named");
+async fn a_conversion_needs_neither_the_store_nor_the_newest_checkpoint() {
+    let damage = |dir: &Path| {
+        fs::remove_dir_all(dir.join("member/store-0000000001")).expect("there is a store");
+        let newest = old_checkpoints(dir).pop().expect("there are two checkpoints");
+        flip(&newest, fs::metadata(&newest).expect("it is there").len() - 40);
     };
     for release in RELEASES {
-        assert_opens(release, "origin=the checkpoint", forget_store).await;
+        let log = assert_converts(release, damage).await;
+        assert!(log.contains("cannot use a stored state"), "{log}");
     }
 }
 

@@ -3,6 +3,7 @@
 //! `make upgrade` builds the released versions and runs these tests with each. Each member is a process of one of two versions.
 //! The judges are those of `tests/tests/scenarios/outside`.
 
+mod layouts;
 mod levels;
 mod pauses;
 mod versions;
@@ -59,7 +60,7 @@ async fn clients_get_right_answers_while_members_are_replaced() {
                 Version::Old => cluster.kill(member),
                 Version::New => cluster.stop(member).await,
             }
-            versions.choose(member, version);
+            versions.replace(&cluster, member, version);
             load.starts(member);
             cluster.restart(member).await;
             load.wait_for(ANSWERS_BETWEEN).await;
@@ -85,7 +86,7 @@ async fn writes_pause_for_no_longer_than_an_election() {
             load.wait_for_progress(ANSWERS_BETWEEN).await;
             pauses.say(&format!("member {member} leads"));
             cluster.stop(member).await;
-            versions.choose(member, version);
+            versions.replace(&cluster, member, version);
             cluster.restart(member).await;
             load.wait_for_progress(ANSWERS_BETWEEN).await;
             pauses.say(&format!("member {member} is replaced by {version:?}"));

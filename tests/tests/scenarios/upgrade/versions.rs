@@ -4,6 +4,9 @@ use std::env;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
+use std::process::Command;
+
+use kvorum_testkit::Cluster;
 
 /// A version of the server.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -30,6 +33,17 @@ impl Versions {
             new: path("UPGRADE_NEW"),
             members: path("UPGRADE_MEMBERS"),
         }
+    }
+
+    /// Prepares a dead member for a start with another version, as `docs/upgrades.md` says.
+    pub fn replace(&self, cluster: &Cluster, member: usize, version: Version) {
+        if version == Version::Old {
+            let mut command = Command::new(&self.new);
+            let output = command.arg("downgrade-layout").arg(cluster.data_dir(member)).output();
+            let output = output.expect("the current version starts");
+            assert!(output.status.success(), "{output:?}");
+        }
+        self.choose(member, version);
     }
 
     /// Chooses the version for a member's next start.

@@ -1,12 +1,11 @@
-//! A single member, on a store that the test provides.
+//! A single member, on a disk that the test provides.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use kvorum_consensus::{Clock, InitialMember, Settings, Start, Worker, Workers};
-use kvorum_disk::FaultyDisk;
-use kvorum_machine::{BackendKind, KeptStores};
+use kvorum_disk::Disk;
 use kvorum_pool::BufferPool;
 use kvorum_types::{ClusterId, MemberId};
 
@@ -19,8 +18,7 @@ pub struct Alone {
 
 impl Alone {
     pub async fn start(
-        disk: FaultyDisk,
-        kept: KeptStores,
+        disk: impl Disk + 'static,
         clock: Option<Clock>,
         mvcc: kvorum_mvcc::Options,
     ) -> Alone {
@@ -32,7 +30,6 @@ impl Alone {
             disk: Arc::new(disk),
             data_dir: PathBuf::from("/data/member"),
             wal_dir: PathBuf::from("/data/member/wal"),
-            backend: BackendKind::Kept(kept),
             mvcc,
             wal: kvorum_wal::Options::default(),
             transport: network.endpoint(id),

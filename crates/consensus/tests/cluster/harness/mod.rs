@@ -2,10 +2,12 @@
 
 mod alone;
 mod clocks;
+pub mod files;
+mod keys;
 mod members;
 mod network;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -15,7 +17,7 @@ use kvorum_consensus::{
     Clock, InitialMember, ProposeError, Settings, Start, StartError, Step, Worker, Workers,
 };
 use kvorum_disk::FaultyDisk;
-use kvorum_machine::{BackendKind, Reply};
+use kvorum_machine::Reply;
 use kvorum_mvcc::Read;
 use kvorum_pool::BufferPool;
 use kvorum_proto::entry::CommandKind;
@@ -26,8 +28,10 @@ use prost::Message;
 
 pub use self::alone::Alone;
 pub use self::clocks::Clocks;
+pub use self::files::files_in;
+pub use self::keys::noise;
 pub use self::members::{NOT_STRICT, STRICT, add, announce, peer_url, remove};
-pub use self::network::{Blocked, Network, TestMember, body_of};
+pub use self::network::{Blocked, Network, TestMember, body_of, is_offer};
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
 /// The time limit for every wait in a test: far more than any step takes on a busy machine.
@@ -41,6 +45,7 @@ pub struct Plan {
     pub checkpoint_bytes: u64,
     pub segment_bytes: u64,
     pub tail_bytes: usize,
+    pub mvcc: kvorum_mvcc::Options,
     pub adjust: fn(&mut Settings),
     /// One clock for all members.
     pub clock: Option<Clock>,
@@ -56,6 +61,7 @@ impl Plan {
             checkpoint_bytes: 256 << 20,
             segment_bytes: 1 << 20,
             tail_bytes: 32 << 20,
+            mvcc: kvorum_mvcc::Options::default(),
             adjust: |_| {},
             clock: None,
             clocks: None,
@@ -125,8 +131,7 @@ impl Node {
             disk: Arc::new(disk.clone()),
             data_dir: PathBuf::from("/data/member"),
             wal_dir: PathBuf::from("/data/member/wal"),
-            backend: BackendKind::Memory,
-            mvcc: kvorum_mvcc::Options::default(),
+            mvcc: plan.mvcc.clone(),
             wal,
             transport: network.endpoint(id),
             pool: BufferPool::new(8 << 20),
@@ -156,13 +161,19 @@ impl Node {
         self.disk
     }
 
-    /// Stops the member as a power loss does: writes not synced at this moment are lost, in part or whole.
-    pub async fn lose_power(self, network: &Network, seed: u64) -> FaultyDisk {
+    /// Stops the member as SIGKILL does: it writes no last checkpoint.
+    pub async fn kill(self, network: &Network) -> FaultyDisk {
         // The member leaves the network first, because what it acknowledges from here on is not on the remaining disk.
         network.leave(self.id);
         let disk = self.disk.fork();
-        disk.power_loss(seed);
         self.stop(network).await;
+        disk
+    }
+
+    /// Stops the member as a power loss does: writes not synced at this moment are lost, in part or whole.
+    pub async fn lose_power(self, network: &Network, seed: u64) -> FaultyDisk {
+        let disk = self.kill(network).await;
+        disk.power_loss(seed);
         disk
     }
 
@@ -339,12 +350,6 @@ pub async fn eventually(what: &str, mut check: impl FnMut() -> bool) {
         assert!(started.elapsed() < PATIENCE, "{what} did not come");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-}
-
-/// The names of the files below a directory.
-pub fn files_in(disk: &FaultyDisk, dir: &str) -> Vec<String> {
-    use kvorum_disk::Disk;
-    disk.list(Path::new(dir)).unwrap_or_default()
 }
 
 /// Blocks threads until it is opened.

@@ -21,13 +21,18 @@ pub type TestMember = Member<(TokioRuntime, Endpoint)>;
 /// Decides whether a message arrives.
 type Filter = Box<dyn FnMut(MemberId, MemberId, Lane, &Bytes) -> bool + Send>;
 
-/// Changes a forwarded write on its way.
-type Rewrite = Box<dyn FnMut(&mut peer::ForwardRequest) + Send>;
+/// Changes a message on its way.
+type Rewrite = Box<dyn FnMut(&mut Body) + Send>;
 
 /// The decoded body of a message.
 pub fn body_of(message: &Bytes) -> Body {
     let message = peer::Message::decode(message.clone()).expect("members send messages");
     message.body.expect("a message has a body")
+}
+
+/// True for the first header of a snapshot transfer. A second one follows if the receiver asks for an increment.
+pub fn is_offer(body: &Body) -> bool {
+    matches!(body, Body::SnapshotHeader(header) if header.offers_increment)
 }
 
 /// The network that all members of a test share.
@@ -136,8 +141,17 @@ impl Network {
     /// Changes every forwarded write from now on.
     pub fn set_forward_rewrite(
         &self,
-        rewrite: impl FnMut(&mut peer::ForwardRequest) + Send + 'static,
+        mut rewrite: impl FnMut(&mut peer::ForwardRequest) + Send + 'static,
     ) {
+        self.set_rewrite(move |body| {
+            if let Body::ForwardRequest(request) = body {
+                rewrite(request);
+            }
+        });
+    }
+
+    /// Changes every message from now on.
+    pub fn set_rewrite(&self, rewrite: impl FnMut(&mut Body) + Send + 'static) {
         self.shared.lock().rewrite = Some(Box::new(rewrite));
     }
 
@@ -150,8 +164,8 @@ impl Network {
         let mut shared = self.shared.lock();
         let Some(rewrite) = &mut shared.rewrite else { return message };
         let mut decoded = peer::Message::decode(message).expect("members send messages");
-        if let Some(Body::ForwardRequest(request)) = &mut decoded.body {
-            rewrite(request);
+        if let Some(body) = &mut decoded.body {
+            rewrite(body);
         }
         Bytes::from(decoded.encode_to_vec())
     }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::driver::{after_crash, fresh};
-use crate::support::{settle, small_options};
+use crate::support::{Files, blocks, fresh, small_options};
 use bytes::Bytes;
 use kvorum_mvcc::{
-    Backend, MemBackend, Meter, Opened, Options, RangeOptions, Read, ReadError, Restore, Store,
+    Meter, Opened, Options, RangeOptions, Read, ReadError, Restore, Revisions, SealStatus, Store,
     View,
 };
 use kvorum_types::{KeyRange, RangeEnd, Revision};
@@ -19,7 +18,7 @@ fn put(store: &mut Store, key: &str, value: &str) -> i64 {
     let mut txn = store.begin();
     txn.put(key.as_bytes(), value.as_bytes(), 0);
     let revision = txn.commit().revision;
-    store.publish(revision as u64, Bytes::new());
+    store.publish();
     revision
 }
 
@@ -27,7 +26,7 @@ fn delete(store: &mut Store, range: KeyRange) -> i64 {
     let mut txn = store.begin();
     txn.delete_range(&range);
     let revision = txn.commit().revision;
-    store.publish(revision as u64, Bytes::new());
+    store.publish();
     revision
 }
 
@@ -37,7 +36,7 @@ fn point(key: &str) -> KeyRange {
 
 fn compact(store: &mut Store, revision: i64) {
     store.compact(revision).unwrap();
-    store.publish(revision as u64 + 1000, Bytes::new());
+    store.publish();
 }
 
 /// The keys at a revision.
@@ -58,38 +57,39 @@ fn changes(view: &View, from: i64) -> Vec<String> {
 
 #[test]
 fn etcd_17780_the_revision_does_not_go_back_when_a_crash_follows_a_compaction() {
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
     put(&mut store, "a", "1");
     delete(&mut store, point("a"));
     put(&mut store, "b", "1");
     let last = delete(&mut store, point("b"));
     // After the second compaction no stored record contains the newest revisions any more.
     compact(&mut store, last - 1);
-    settle(&mut maintainer);
+    files.settle(&mut maintainer);
     compact(&mut store, last);
-    settle(&mut maintainer);
-    let Opened { store: mut reopened, mut maintainer, .. } = after_crash(&backend, small_options());
+    files.settle(&mut maintainer);
+    let Opened { store: mut reopened, mut maintainer, .. } =
+        files.reopened(&mut store, &mut maintainer);
     assert_eq!((reopened.revision(), reopened.compact_revision()), (last, last));
     assert_eq!(put(&mut reopened, "c", "1"), last + 1);
-    settle(&mut maintainer);
+    maintainer.flush().unwrap();
 }
 
 #[test]
 fn etcd_18089_a_delete_at_the_compaction_revision_is_still_an_event() {
     for is_settled in [false, true] {
-        let (backend, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
+        let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
         put(&mut store, "a", "1");
         let deleted = delete(&mut store, point("a"));
         put(&mut store, "b", "1");
         compact(&mut store, deleted);
         if is_settled {
-            settle(&mut maintainer);
+            files.settle(&mut maintainer);
         }
         let wanted = [format!("{deleted}.0 delete a"), format!("{}.0 put b", deleted + 1)];
         assert_eq!(changes(&store.reader().view(), deleted), wanted);
         assert_eq!(keys(&store.reader().view(), deleted), [""; 0]);
         if is_settled {
-            let reopened = after_crash(&backend, small_options());
+            let reopened = files.reopened(&mut store, &mut maintainer);
             assert_eq!(changes(&reopened.store.reader().view(), deleted), wanted);
         }
     }
@@ -97,7 +97,7 @@ fn etcd_18089_a_delete_at_the_compaction_revision_is_still_an_event() {
 
 #[test]
 fn etcd_19179_a_tombstone_exactly_at_the_compaction_revision_is_kept_until_the_next() {
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
     put(&mut store, "a", "1");
     put(&mut store, "b", "1");
     put(&mut store, "c", "1");
@@ -105,13 +105,13 @@ fn etcd_19179_a_tombstone_exactly_at_the_compaction_revision_is_kept_until_the_n
     let deleted = delete(&mut store, KeyRange::all());
     put(&mut store, "b", "2");
     compact(&mut store, deleted);
-    settle(&mut maintainer);
+    files.settle(&mut maintainer);
     let all =
         ["a", "b", "c"].iter().zip(0..).map(|(key, sub)| format!("{deleted}.{sub} delete {key}"));
     let put_again = format!("{}.0 put b", deleted + 1);
     let wanted: Vec<String> = all.chain([put_again.clone()]).collect();
     for view in
-        [store.reader().view(), after_crash(&backend, small_options()).store.reader().view()]
+        [store.reader().view(), files.reopened(&mut store, &mut maintainer).store.reader().view()]
     {
         assert_eq!(changes(&view, deleted), wanted);
         assert_eq!(keys(&view, deleted), [""; 0], "nothing lives at the tombstones' revision");
@@ -121,8 +121,8 @@ fn etcd_19179_a_tombstone_exactly_at_the_compaction_revision_is_kept_until_the_n
     let below = store.reader().view().changes(Revision::new(deleted - 1, 0), 1);
     assert!(matches!(below, Err(ReadError::Compacted)));
     compact(&mut store, deleted + 1);
-    settle(&mut maintainer);
-    let reopened = after_crash(&backend, small_options());
+    files.settle(&mut maintainer);
+    let reopened = files.reopened(&mut store, &mut maintainer);
     assert_eq!(changes(&reopened.store.reader().view(), deleted + 1), [put_again]);
     assert_eq!(keys(&reopened.store.reader().view(), 0), ["b"]);
 }
@@ -130,15 +130,15 @@ fn etcd_19179_a_tombstone_exactly_at_the_compaction_revision_is_kept_until_the_n
 #[test]
 fn etcd_18667_a_compacted_read_in_a_transaction_fails_whether_or_not_it_is_still_stored() {
     for is_settled in [false, true] {
-        let (_, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
+        let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
         for value in ["1", "2", "3"] {
             put(&mut store, "a", value);
         }
         // The compaction is in the same batch as the reading transaction, so no view includes it yet.
         store.compact(3).unwrap();
         if is_settled {
-            store.publish(9, Bytes::new());
-            settle(&mut maintainer);
+            store.publish();
+            files.settle(&mut maintainer);
         }
         let before = store.revision();
         let mut txn = store.begin();
@@ -156,12 +156,12 @@ fn etcd_18667_a_compacted_read_in_a_transaction_fails_whether_or_not_it_is_still
 
 #[test]
 fn deleted_keys_stay_deleted_when_their_tombstones_are_dropped() {
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
-    // In each block less than half of the versions become superfluous, so that it is not rewritten because of them.
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
+    // Less than a quarter of this segment becomes superfluous, so that it is not rewritten because of that.
     for n in 0..200 {
         put(&mut store, &format!("k{n:03}"), "a value that stays");
     }
-    settle(&mut maintainer);
+    files.reopened(&mut store, &mut maintainer);
     for n in (0..200).step_by(5) {
         delete(&mut store, point(&format!("k{n:03}")));
     }
@@ -171,14 +171,14 @@ fn deleted_keys_stay_deleted_when_their_tombstones_are_dropped() {
     }
     let last = put(&mut store, "last", "");
     compact(&mut store, last);
-    settle(&mut maintainer);
+    files.settle(&mut maintainer);
     // There are enough tombstones for a cleaning pass, and one more compaction drops all of them.
     for n in 0..40 {
         put(&mut store, "filler", &n.to_string());
     }
     let last = put(&mut store, "last", "");
     compact(&mut store, last);
-    settle(&mut maintainer);
+    files.settle(&mut maintainer);
     let stored_tombstones = {
         let mut export = store.reader().view().export();
         let mut bytes = Vec::new();
@@ -194,49 +194,45 @@ fn deleted_keys_stay_deleted_when_their_tombstones_are_dropped() {
         (0..200).step_by(5).filter(|n| tombstone(*n)).count()
     };
     assert_eq!(stored_tombstones, 0, "the test is about dropped tombstones");
-    let reopened = after_crash(&backend, small_options());
+    let reopened = files.reopened(&mut store, &mut maintainer);
     assert_eq!(keys(&reopened.store.reader().view(), 0), keys(&store.reader().view(), 0));
     assert_eq!(reopened.store.reader().sizes().key_count, 160 + 2);
 }
 
 #[test]
-fn a_half_written_publish_does_not_count_before_it_is_whole() {
-    let options = Options { batch_bytes: 1200, ..small_options() };
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(options.clone());
+fn a_seal_has_its_whole_publish_and_nothing_later() {
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
     for n in 0..60 {
         put(&mut store, &format!("k{:02}", n % 20), "first");
     }
-    let compacted = store.revision();
-    compact(&mut store, compacted);
+    compact(&mut store, 30);
     // One publish consists of many batches, while a compaction also has work to do.
     let mut txn = store.begin();
     for n in 0..200 {
         txn.put(format!("m{n:03}").as_bytes(), b"of one transaction", 0);
     }
-    let revision = txn.commit().revision;
-    store.publish(5000, Bytes::from_static(b"whole"));
-    loop {
-        let done = maintainer.step(Some(u64::MAX), Duration::ZERO).unwrap();
-        let Opened { store, .. } = after_crash(&backend, options.clone());
-        let count =
-            keys(&store.reader().view(), 0).iter().filter(|key| key.starts_with('m')).count();
-        let is_whole = store.revision() == revision;
-        assert_eq!(count, if is_whole { 200 } else { 0 });
-        if done.idle {
-            assert!(is_whole);
-            break;
-        }
-    }
+    txn.commit();
+    store.publish();
+    let (expected, sealing) = (store.reader().view(), store.seal(Arc::new(|| {})));
+    let expected = (expected.revisions(), expected.hash(0).unwrap());
+    let last = delete(&mut store, KeyRange::all());
+    compact(&mut store, last);
+    assert!(matches!(sealing.status(), SealStatus::Pending));
+    files.settle(&mut maintainer);
+    let SealStatus::Done(sealed) = sealing.status() else { panic!("{sealing:?}") };
+    let view = files.after_power_loss().open(&sealed.listing()).store.reader().view();
+    assert_eq!((view.revisions(), view.hash(0).unwrap()), expected);
+    assert_eq!(keys(&view, 0).len(), 220);
 }
 
 #[test]
 fn an_old_view_answers_all_or_compacted_and_never_less() {
     let options = Options { view_age_max: Duration::from_secs(60), ..small_options() };
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(options);
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     for n in 0..300 {
         put(&mut store, &format!("k{n:03}"), "old");
     }
-    settle(&mut maintainer);
+    maintainer.flush().unwrap();
     let old = store.reader().view();
     let whole = keys(&old, 0);
     for n in 0..300 {
@@ -244,15 +240,12 @@ fn an_old_view_answers_all_or_compacted_and_never_less() {
     }
     let current = store.revision();
     compact(&mut store, current);
-    settle(&mut maintainer);
+    files.settle(&mut maintainer);
     assert_eq!(keys(&old, 0), whole, "young enough: the view holds what it needs");
     assert_eq!(keys(&old, 250).len(), 249);
-    let held = backend.disk_bytes();
-    let mut seconds = 0;
-    while !maintainer.step(Some(u64::MAX), Duration::from_secs(61 + seconds)).unwrap().idle {
-        seconds += 1;
-    }
-    assert!(backend.disk_bytes() < held / 4 * 3, "freed in spite of the view");
+    let held = files.bytes();
+    files.remove_unused(Duration::from_secs(61));
+    assert!(files.bytes() < held / 4 * 3, "freed in spite of the view");
     let result = old.range(&KeyRange::all(), 0, &RangeOptions::default());
     assert!(matches!(result, Err(ReadError::Compacted)), "{result:?}");
     assert!(matches!(old.hash(0), Err(ReadError::Compacted)));
@@ -265,12 +258,12 @@ fn an_old_view_answers_all_or_compacted_and_never_less() {
 /// A stopping member has to wait for the thread that computes a hash.
 #[test]
 fn a_hash_that_nobody_wants_any_more_ends_soon() {
-    let (_, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
     for n in 0..6_000 {
         put(&mut store, &format!("k{n:04}"), "value");
         if n == 3_000 {
             compact(&mut store, 2_000);
-            settle(&mut maintainer);
+            files.settle(&mut maintainer);
         }
     }
     let view = store.reader().view();
@@ -293,36 +286,40 @@ fn a_hash_that_nobody_wants_any_more_ends_soon() {
 }
 
 #[test]
-fn too_many_bytes_held_by_a_view_are_freed_however_young_it_is() {
+fn too_many_bytes_held_by_views_are_freed_after_a_tenth_of_the_age_limit() {
     let options = Options { held_bytes_max: 4000, ..small_options() };
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(options);
-    put(&mut store, "a", "1");
-    let old = store.reader().view();
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
+    let mut views = Vec::new();
     for _ in 0..20 {
         for n in 0..50 {
             put(&mut store, &format!("k{n:03}"), "some value");
         }
         let current = store.revision();
         compact(&mut store, current);
-        settle(&mut maintainer);
-        assert!(backend.disk_bytes() < 12_000, "{}", backend.disk_bytes());
+        files.settle(&mut maintainer);
+        views.push(store.reader().view());
     }
-    assert_eq!(keys(&store.reader().view(), 0).len(), 51);
-    assert_eq!(old.count(&KeyRange::all(), 0).unwrap(), 1);
+    files.remove_unused(Duration::from_secs(30));
+    assert!(views.iter().all(|view| keys(view, 0).len() == 50), "a short read never fails");
+    files.remove_unused(Duration::from_secs(31));
+    assert_eq!(files.bytes(), store.reader().sizes().disk_bytes);
+    assert!(files.bytes() < 4000, "{}", files.bytes());
+    assert_eq!(keys(&store.reader().view(), 0).len(), 50);
+    assert_eq!(views[0].count(&KeyRange::all(), 0).unwrap(), 50);
 }
 
 #[test]
 fn a_view_that_is_kept_is_read_to_its_end_however_much_is_compacted_meanwhile() {
     let options =
         Options { held_bytes_max: 4000, view_age_max: Duration::from_secs(60), ..small_options() };
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(options);
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     for n in 0..300 {
         put(&mut store, &format!("k{n:03}"), "old");
     }
-    settle(&mut maintainer);
+    maintainer.flush().unwrap();
     let (kept, other) = (store.reader().view().kept(), store.reader().view());
     let whole = format!("{:?}", kept.range(&KeyRange::all(), 0, &RangeOptions::default()).unwrap());
-    let (revision, compacted) = (kept.revision(), kept.compact_revision());
+    let revisions = kept.revisions();
     let mut export = kept.export();
     drop(kept);
     let mut exported = vec![export.next_block().unwrap().unwrap()];
@@ -333,47 +330,43 @@ fn a_view_that_is_kept_is_read_to_its_end_however_much_is_compacted_meanwhile() 
         }
         let current = store.revision();
         compact(&mut store, current);
-        let mut done = maintainer.step(Some(u64::MAX), now).unwrap();
+        let mut done = maintainer.step(now).unwrap();
         while !done.idle || done.pause.is_some() {
             now += Duration::from_secs(1);
-            done = maintainer.step(Some(u64::MAX), now).unwrap();
+            done = maintainer.step(now).unwrap();
         }
-        assert!(
-            !(3..8).contains(&round) || done.is_held_back,
-            "who may hurry the view's holder is told"
-        );
+        assert!(files.directory.is_in_the_way(export.files()), "its reader may be hurried");
         now += Duration::from_secs(100);
+        files.remove_unused(now);
         exported.extend(export.next_block().unwrap());
     }
     let at_once = other.range(&KeyRange::all(), 0, &RangeOptions::default()).unwrap();
     assert_eq!(format!("{at_once:?}"), whole, "what is kept for one is there for all");
-    let held = backend.disk_bytes();
+    let held = files.bytes();
     exported.extend(std::iter::from_fn(|| export.next_block().unwrap()));
-    let mut restore = Restore::new(Arc::new(MemBackend::new()), small_options()).unwrap();
-    for block in exported {
-        restore.push(block).unwrap();
-    }
-    let restored = restore.finish(revision, compacted, 0, Bytes::new()).unwrap();
+    let restored = Files::new(small_options()).restore(&exported, revisions).unwrap();
     let restored = restored.store.reader().view();
     let again = restored.range(&KeyRange::all(), 0, &RangeOptions::default()).unwrap();
     assert_eq!(format!("{again:?}"), whole);
     drop((export, other));
     store.reader().hurry_maintenance(true);
-    while !maintainer.step(Some(u64::MAX), now).unwrap().idle {}
-    assert!(!maintainer.step(Some(u64::MAX), now).unwrap().is_held_back);
-    assert!(backend.disk_bytes() < held / 4, "nothing is kept any more");
+    while !maintainer.step(now).unwrap().idle {}
+    assert!(!maintainer.step(now).unwrap().is_held_back);
+    files.remove_unused(now);
+    assert!(files.bytes() < held / 3 * 2, "nothing is kept any more");
+    assert_eq!(files.bytes(), store.reader().sizes().disk_bytes);
 }
 
 #[test]
-fn a_transaction_of_many_blocks_is_found_by_its_sub_revisions() {
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
+fn a_transaction_of_many_batches_is_found_by_its_sub_revisions() {
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(small_options());
     for n in 0..200 {
         put(&mut store, &format!("k{n:03}"), "");
     }
     let deleted = delete(&mut store, KeyRange::all());
     put(&mut store, "after", "");
-    maintainer.flush_all(Some(u64::MAX)).unwrap();
-    let reopened = after_crash(&backend, small_options());
+    maintainer.flush().unwrap();
+    let reopened = files.reopened(&mut store, &mut maintainer);
     for view in [store.reader().view(), reopened.store.reader().view()] {
         for sub in [0, 1, 57, 198, 199, 200, 1000] {
             let changes = view.changes(Revision::new(deleted, sub), usize::MAX).unwrap().changes;
@@ -382,20 +375,20 @@ fn a_transaction_of_many_blocks_is_found_by_its_sub_revisions() {
     }
     // Compacting at this revision keeps its tombstones, and drops everything before them.
     compact(&mut store, deleted);
-    settle(&mut maintainer);
+    files.settle(&mut maintainer);
     assert_eq!(changes(&store.reader().view(), deleted).len(), 201);
-    assert!(backend.disk_bytes() < 200 * 40, "the versions are gone");
+    assert!(files.bytes() < 200 * 40, "the versions are gone");
 }
 
 #[test]
-fn values_larger_than_a_block_have_blocks_of_their_own() {
-    let (backend, Opened { mut store, mut maintainer, .. }) = fresh(Options::default());
+fn values_larger_than_a_block_are_exported_in_blocks_of_their_own() {
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(Options::default());
     let large = "x".repeat(1 << 20);
     for n in 0..5 {
         put(&mut store, &format!("small-{n}"), "s");
         put(&mut store, &format!("large-{n}"), &large);
     }
-    maintainer.flush_all(Some(u64::MAX)).unwrap();
+    maintainer.flush().unwrap();
     let mut lengths = Vec::new();
     let mut export = store.reader().view().export();
     while let Some(block) = export.next_block().unwrap() {
@@ -403,52 +396,46 @@ fn values_larger_than_a_block_have_blocks_of_their_own() {
     }
     assert_eq!(lengths.iter().filter(|length| **length > 1 << 20).count(), 5);
     assert!(lengths.iter().all(|length| *length < (1 << 20) + 256), "{lengths:?}");
-    let reopened = after_crash(&backend, Options::default());
+    let reopened = files.reopened(&mut store, &mut maintainer);
     let view = reopened.store.reader().view();
     assert_eq!(view.get(b"large-3", 0).unwrap().unwrap().value(), large.as_bytes());
     assert_eq!(view.get(b"small-3", 0).unwrap().unwrap().value(), b"s");
 }
 
 #[test]
-fn a_restore_that_was_not_finished_is_no_store() {
+fn a_restore_that_fails_or_is_not_finished_leaves_no_file() {
     let (_, Opened { mut store, .. }) = fresh(small_options());
-    for n in 0..100 {
-        put(&mut store, &format!("k{n:03}"), "value");
+    for n in 0..200 {
+        put(&mut store, &format!("k{n:03}"), "a longer value");
     }
-    let view = store.reader().view();
-    let mut blocks = Vec::new();
-    let mut export = view.export();
-    while let Some(block) = export.next_block().unwrap() {
-        blocks.push(block);
-    }
+    let blocks = blocks(store.reader().view().export());
     assert!(blocks.len() > 3);
 
-    let unfinished: Arc<dyn Backend> = Arc::new(MemBackend::new());
-    let mut restore = Restore::new(unfinished.clone(), small_options()).unwrap();
+    let files = Files::new(small_options());
+    let mut restore = Restore::new(&files.directory);
     for block in &blocks {
         restore.push(block.clone()).unwrap();
     }
+    files.remove_unused(Duration::MAX);
+    assert!(files.bytes() > 0, "a running restore keeps its files");
     drop(restore);
-    assert!(kvorum_mvcc::open(unfinished, small_options()).is_err());
 
     let restore = |blocks: &[Bytes], revision| {
-        let mut restore = Restore::new(Arc::new(MemBackend::new()), small_options())?;
-        for block in blocks {
-            restore.push(block.clone())?;
-        }
-        restore.finish(revision, -1, 7, Bytes::new())
+        files.restore(blocks, Revisions { revision, ..Revisions::default() })
     };
-    assert!(restore(&blocks, 101).is_ok());
-    assert!(restore(&blocks, 100).is_err(), "blocks beyond the revision");
+    assert!(restore(&blocks, 201).is_ok());
+    assert!(restore(&blocks, 200).is_err(), "blocks beyond the revision");
     let mut swapped = blocks.clone();
     swapped.swap(1, 2);
-    assert!(restore(&swapped, 101).is_err(), "out of order");
+    assert!(restore(&swapped, 201).is_err(), "out of order");
     let mut damaged = blocks[1].to_vec();
     for place in 0..damaged.len() {
         damaged[place] ^= 1;
-        assert!(restore(&[damaged.clone().into()], 101).is_err(), "byte {place}");
+        assert!(restore(&[damaged.clone().into()], 201).is_err(), "byte {place}");
         damaged[place] ^= 1;
     }
+    files.remove_unused(Duration::ZERO);
+    assert_eq!(files.paths().len(), 0);
 }
 
 #[test]
@@ -457,7 +444,7 @@ fn readers_and_the_maintainer_follow_an_adopted_store() {
     put(&mut store, "old", "1");
     let reader = store.reader();
     let old = reader.view();
-    let (backend, mut other) = fresh(small_options());
+    let (files, mut other) = fresh(small_options());
     for n in 0..10 {
         put(&mut other.store, &format!("new-{n}"), "1");
     }
@@ -465,10 +452,10 @@ fn readers_and_the_maintainer_follow_an_adopted_store() {
     assert_eq!((store.revision(), reader.revision()), (11, 11));
     assert_eq!(keys(&old, 0), ["old"], "a pinned view finishes on the old store");
     assert_eq!(put(&mut store, "more", "1"), 12);
-    maintainer.flush_all(Some(u64::MAX)).unwrap();
+    maintainer.flush().unwrap();
     assert_eq!(keys(&reader.view(), 0).len(), 11);
-    let reopened = after_crash(&backend, small_options());
-    assert_eq!(reopened.store.revision(), 12, "the old maintainer serves the new backend");
+    let reopened = files.reopened(&mut store, &mut maintainer);
+    assert_eq!(reopened.store.revision(), 12, "the old maintainer serves the new store");
 }
 
 #[test]
@@ -481,7 +468,7 @@ fn the_bytes_in_use_are_never_missing_while_keys_live() {
             let current = store.revision();
             compact(&mut store, current);
         }
-        while !maintainer.step(Some(u64::MAX), Duration::ZERO).unwrap().idle {
+        while !maintainer.step(Duration::ZERO).unwrap().idle {
             seen.push(store.reader().sizes().in_use_bytes);
         }
         seen.push(store.reader().sizes().in_use_bytes);
@@ -514,16 +501,16 @@ fn a_metered_view_asks_before_it_reads_what_is_not_in_memory() {
             self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
         }
     }
-    // Without a cache, every read has to load its blocks again.
+    // Without a cache, every read has to load its records again.
     let options = Options { block_cache_bytes: 0, ..small_options() };
-    let (_, Opened { mut store, mut maintainer, .. }) = fresh(options);
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     let value = "v".repeat(10_000);
     for n in 0..8 {
         put(&mut store, &format!("k{n}"), &value);
     }
     let at_most = |bytes| store.reader().view().metered(Arc::new(AtMost(AtomicUsize::new(bytes))));
     assert_eq!(keys(&at_most(0), 0).len(), 8, "what is in the tail is there already");
-    settle(&mut maintainer);
+    files.settle(&mut maintainer);
     let range = |view: View| view.range(&KeyRange::all(), 0, &RangeOptions::default());
     assert!(matches!(range(at_most(79_000)), Err(ReadError::MemoryLimit)));
     assert_eq!(range(at_most(90_000)).unwrap().records.len(), 8);

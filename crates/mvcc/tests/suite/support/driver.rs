@@ -1,57 +1,95 @@
 //! Runs random operations on a store and on the model, and compares them continuously.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_disk::OpKind;
 use kvorum_mvcc::{
-    Backend, KeyState, Maintainer, MemBackend, Opened, Options, RangeOptions, Read, ReadError,
-    RelocateError, Relocated, Relocation, Restore, Store, View, create, open,
+    Defragmentation, DefragmentationStatus, KeptFiles, Listing, Maintainer, Opened, Options,
+    ReadError, Restore, SealStatus, Sealed, Sealing, Store, View,
 };
 use kvorum_types::{KeyRange, RangeEnd, Revision};
-use prost::Message;
 
 use super::model::Model;
-use super::{Kept, Random, settle};
+use super::reads::{check, check_history};
+use super::{Files, Random, blocks, fresh, object, random_value, small_options};
 
-pub struct Driver {
-    pub random: Random,
-    kept: Kept,
-    options: Options,
-    opened: Option<(Store, Maintainer)>,
-    model: Model,
-    /// The model at each publish that a reopened store may have.
-    published: VecDeque<(u64, Model)>,
-    pinned: Vec<(View, Model)>,
-    index: u64,
-    durable_index: u64,
-    key_count: u64,
-    /// The backend that the store has moved to, and the results of all moves.
-    moved: Arc<Mutex<Option<Kept>>>,
-    moves: Arc<Mutex<Vec<Result<Relocated, RelocateError>>>>,
-    moves_ordered: usize,
+/// The numbers of rare events, which show that the histories reach them.
+#[derive(Debug, Default)]
+pub struct Counts {
+    pub seals: usize,
+    pub opens_of_older: usize,
+    pub defragmentations: usize,
+    pub increments: usize,
+    pub full_disks: usize,
+    /// Checks of a store that had dropped tombstones, and of one whose files were less than half of its size.
+    pub cleaned: usize,
+    pub compressed: usize,
 }
 
-impl Driver {
-    pub fn new(kept: Kept, options: Options, seed: u64) -> Driver {
-        let Opened { store, maintainer, .. } = kept.create(options.clone());
+/// The part of a manifest that concerns the store.
+struct Checkpoint {
+    listing: Listing,
+    _files: KeptFiles,
+    /// None for the older checkpoint after a start.
+    sealed: Option<Sealed>,
+    model: Model,
+}
+
+pub struct Driver<'a> {
+    random: Random,
+    counts: &'a mut Counts,
+    /// True if writes fail now and then for lack of space.
+    is_tight: bool,
+    files: Files,
+    opened: Option<(Store, Maintainer)>,
+    model: Model,
+    /// The model at the last publish.
+    published: Model,
+    pinned: Vec<(View, Model)>,
+    sealing: Option<(Sealing, Model)>,
+    /// The newest one or two, newest last.
+    checkpoints: VecDeque<Checkpoint>,
+    defragmentation: Option<Defragmentation>,
+    key_count: u64,
+    value_lengths: [usize; 4],
+    random_value_percent: u64,
+    second: u64,
+}
+
+impl Checkpoint {
+    fn new(sealed: Sealed, model: Model) -> Checkpoint {
+        let (listing, files) = (sealed.listing(), sealed.files().clone());
+        Checkpoint { listing, _files: files, sealed: Some(sealed), model }
+    }
+}
+
+impl Driver<'_> {
+    pub fn new(seed: u64, is_tight: bool, counts: &mut Counts) -> Driver<'_> {
         let mut random = Random::new(seed);
-        let key_count = [3, 30, 300][random.below(3) as usize];
+        let batch_bytes = [16, 200, 2400][random.below(3) as usize];
+        let block_cache_bytes = [0, 8 * 4096][random.below(2) as usize];
+        let (files, Opened { store, maintainer, sealed, .. }) =
+            fresh(Options { batch_bytes, block_cache_bytes, ..small_options() });
         Driver {
-            random,
-            kept,
-            options,
+            counts,
+            is_tight,
+            files,
             opened: Some((store, maintainer)),
             model: Model::new(),
-            published: VecDeque::from([(0, Model::new())]),
+            published: Model::new(),
             pinned: Vec::new(),
-            index: 0,
-            durable_index: 0,
-            key_count,
-            moved: Arc::default(),
-            moves: Arc::default(),
-            moves_ordered: 0,
+            sealing: None,
+            checkpoints: VecDeque::from([Checkpoint::new(sealed, Model::new())]),
+            defragmentation: None,
+            key_count: [3, 30, 300][random.below(3) as usize],
+            value_lengths: if random.chance(30) { [1500, 700, 200, 0] } else { [0, 5, 40, 700] },
+            random_value_percent: [0, 10, 100][random.below(3) as usize],
+            second: 0,
+            random,
         }
     }
 
@@ -62,16 +100,24 @@ impl Driver {
     /// Runs one random operation.
     pub fn step(&mut self) {
         match self.random.below(100) {
-            0..50 => self.transact(),
-            50..56 => self.compact(),
-            56..75 => self.publish(),
-            75..90 => self.maintain(),
-            90..95 => self.check_published(),
-            95 => self.order_move(),
-            96..98 => self.check_pinned(),
-            98 => self.reopen(),
+            0..47 => self.transact(),
+            47..52 => self.compact(),
+            52..68 => self.publish(),
+            68..85 => self.maintain(),
+            85..90 => self.seal(),
+            90..94 => self.check_published(),
+            94 => self.defragmentation = Some(self.store().reader().defragment()),
+            95..97 => self.check_pinned(),
+            97 => self.reopen(),
+            98 => self.restore_increment(),
             _ => self.restore(),
         }
+    }
+
+    fn value(&mut self) -> Bytes {
+        let length = self.value_lengths[self.random.below(4).min(self.random.below(4)) as usize];
+        let is_random = self.random.chance(self.random_value_percent);
+        (if is_random { random_value } else { object })(&mut self.random, length).into()
     }
 
     fn key(&mut self) -> Bytes {
@@ -101,15 +147,19 @@ impl Driver {
         let operations = 1 + self.random.below(4) * self.random.below(2);
         let mut model = self.model.clone();
         let (mut store, maintainer) = self.opened.take().unwrap();
+        if self.random.chance(30) {
+            // The clock may go back, or be unknown.
+            self.second = [0, 1_800_000_000 + self.random.below(50)][self.random.below(2) as usize];
+        }
+        store.set_second(self.second);
+        model.second = self.second;
         let mut txn = store.begin();
         let main = self.model.revision + 1;
         let mut sub = 0;
         for _ in 0..operations {
             if self.random.chance(75) {
                 let (key, lease) = (self.key(), self.random.below(2) as i64 * 77);
-                let length =
-                    [0, 5, 40, 700][self.random.below(4).min(self.random.below(4)) as usize];
-                let value = Bytes::from(vec![b'a' + (main % 26) as u8; length]);
+                let value = self.value();
                 txn.put(&key, &value, lease);
                 model.put(Revision::new(main, sub), key, value, lease);
                 sub += 1;
@@ -156,33 +206,54 @@ impl Driver {
     }
 
     fn publish(&mut self) {
-        self.index += 1;
-        let index = self.index;
-        self.store().publish(index, meta(index));
-        self.published.push_back((index, self.model.clone()));
+        self.store().publish();
+        self.published = self.model.clone();
         if self.random.chance(20) && self.pinned.len() < 4 {
             let view = self.store().reader().view();
+            let view = if self.random.chance(20) { view.kept() } else { view };
             self.pinned.push((view, self.model.clone()));
         }
     }
 
+    fn seal(&mut self) {
+        let sealing = self.store().seal(Arc::new(|| {}));
+        self.sealing = Some((sealing, self.published.clone()));
+    }
+
     fn maintain(&mut self) {
-        if self.random.chance(50) {
-            self.durable_index += self.random.below(self.index - self.durable_index + 1);
+        if self.is_tight && self.random.chance(50) {
+            let kind = [OpKind::Write, OpKind::Create, OpKind::SyncDir];
+            let kind = kind[self.random.below(3).min(self.random.below(3)) as usize];
+            self.files.disk.fail_nth(Some(kind), 1 + self.random.below(3), ErrorKind::StorageFull);
         }
-        let durable_index = self.durable_index;
-        let steps = 1 + self.random.below(12);
         let maintainer = &mut self.opened.as_mut().unwrap().1;
-        for _ in 0..steps {
-            maintainer.step(Some(durable_index), Duration::ZERO).unwrap();
+        for _ in 0..1 + self.random.below(8) * self.random.below(12) {
+            let done = maintainer.step(Duration::ZERO).unwrap();
+            self.counts.full_disks += usize::from(done.lacks_room);
         }
+        self.files.disk.clear_faults();
+        let status = self.sealing.as_ref().map(|(sealing, _)| sealing.status());
+        if let Some(SealStatus::Done(sealed)) = status {
+            let (_, model) = self.sealing.take().unwrap();
+            self.checkpoints.push_back(Checkpoint::new(sealed, model));
+            self.checkpoints.drain(..self.checkpoints.len() - 2);
+            self.counts.seals += 1;
+        }
+        let is_done =
+            |running: &mut Defragmentation| running.status() == DefragmentationStatus::Done;
+        self.counts.defragmentations += self.defragmentation.take_if(is_done).iter().count();
+        self.files.remove_unused(Duration::ZERO);
     }
 
     fn check_published(&mut self) {
-        let (_, model) = self.published.back().cloned().unwrap();
-        let view = self.store().reader().view();
-        check(&view, &model, &mut self.random, self.key_count);
-        check_history(&view, &model, &mut self.random);
+        let reader = self.store().reader();
+        let (view, sizes) = (reader.view(), reader.sizes());
+        check(&view, &self.published, &mut self.random, self.key_count);
+        check_history(&view, &self.published, &mut self.random);
+        assert_eq!(reader.damaged_segment_count(), 0);
+        self.counts.cleaned += usize::from(view.deletions_after() > 0);
+        self.counts.compressed +=
+            usize::from(2 * sizes.disk_bytes < sizes.stored_bytes - sizes.tail_bytes);
     }
 
     fn check_pinned(&mut self) {
@@ -196,203 +267,69 @@ impl Driver {
         }
     }
 
-    /// Requests a move to another backend. The maintainer makes it step by step, and some moves are refused at the end.
-    fn order_move(&mut self) {
-        let target = self.kept.another();
-        let (backend, moved, moves) = (target.backend(), self.moved.clone(), self.moves.clone());
-        let is_refused = self.random.chance(20);
-        let switch = move |_: &Arc<dyn Backend>| {
-            if is_refused {
-                return Err(RelocateError::Overtaken);
-            }
-            *moved.lock().unwrap() = Some(target);
-            Ok(())
-        };
-        let ended = move |result| moves.lock().unwrap().push(result);
-        self.store().reader().relocate(Relocation::new(backend, switch, ended));
-        self.moves_ordered += 1;
-    }
-
-    /// Uses the backend that the store has moved to from now on. Call it only while the store is closed.
-    fn follow_move(&mut self) {
-        assert_eq!(self.moves.lock().unwrap().len(), self.moves_ordered, "each move has an end");
-        if let Some(kept) = self.moved.lock().unwrap().take() {
-            self.kept = kept;
-        }
-    }
-
-    /// The number of completed moves.
-    pub fn moves_made(&self) -> usize {
-        self.moves.lock().unwrap().iter().filter(|made| made.is_ok()).count()
-    }
-
-    /// Stops the store with a crash or an orderly shutdown, and opens it again.
+    /// Kills the store or cuts the power, and opens the newest or the older checkpoint.
     fn reopen(&mut self) {
-        let is_orderly = self.random.chance(30);
-        if is_orderly {
-            let durable_index = self.durable_index;
-            self.opened.as_mut().unwrap().1.flush_all(Some(durable_index)).unwrap();
-        }
+        (self.opened, self.sealing, self.defragmentation) = (None, None, None);
         self.pinned.clear();
-        self.opened = None;
-        self.follow_move();
-        let Opened { store, maintainer, meta: found, leased } =
-            self.kept.open(self.options.clone());
-        let index = found.as_ref().map_or(0, |meta| meta.index);
-        if let Some(found) = found {
-            assert_eq!(found.bytes, meta(index));
+        let disk = self.files.disk.fork();
+        if self.random.chance(70) {
+            disk.power_loss(self.random.number());
         }
-        assert!(index <= self.durable_index, "{index} was not durable in the log");
-        // A publish that changes only the log index need not be written.
-        let place = self.published.iter().position(|(published, _)| *published == index).unwrap();
-        self.published.truncate(place + 1);
-        self.model = self.published.back().unwrap().1.clone();
-        (self.index, self.durable_index) = (index, index);
+        self.files = Files::on(disk, self.files.directory.options().clone());
+        if self.checkpoints.len() == 2 && self.random.chance(30) {
+            self.checkpoints.pop_back();
+            self.counts.opens_of_older += 1;
+        }
+        let Checkpoint { listing, model, .. } = self.checkpoints.pop_back().unwrap();
+        for older in &mut self.checkpoints {
+            (older._files, older.sealed) =
+                (self.files.directory.keep(&older.listing).unwrap(), None);
+        }
+        let Opened { store, maintainer, sealed, leased } = self.files.open(&listing);
+        self.files.directory.remove_unknown().unwrap();
+        assert_eq!((sealed.listing(), leased), (listing, model.leased()));
+        self.checkpoints.push_back(Checkpoint::new(sealed, model.clone()));
+        (self.model, self.published) = (model.clone(), model);
         self.opened = Some((store, maintainer));
-        assert_eq!(self.store().revision(), self.model.revision);
-        assert_eq!(leased, self.model.leased());
         self.check_published();
     }
 
-    /// Exports a snapshot, restores it as a new store, and sometimes adopts that store.
+    /// Restores a whole export of some view.
     fn restore(&mut self) {
         let (view, model) = match self.pinned.first() {
             Some((view, model)) if self.random.chance(50) => (view.clone(), model.clone()),
-            _ => (self.store().reader().view(), self.published.back().unwrap().1.clone()),
+            _ => (self.store().reader().view(), self.published.clone()),
         };
-        let backend = Arc::new(MemBackend::new());
-        let mut restore = Restore::new(backend.clone(), self.options.clone()).unwrap();
-        let mut export = view.export();
-        while let Some(block) = export.next_block().unwrap() {
-            restore.push(block).unwrap();
+        self.install(Restore::new(&self.files.directory), &view, 0, model);
+    }
+
+    /// Restores the published state from a checkpoint and the changes after it.
+    fn restore_increment(&mut self) {
+        let view = self.store().reader().view();
+        let mut bases = self.checkpoints.iter().filter_map(|checkpoint| checkpoint.sealed.clone());
+        if let Some(base) = bases.find(|base| base.revisions().revision >= view.deletions_after()) {
+            let after = base.revisions().revision;
+            self.install(Restore::after(&base), &view, after, self.published.clone());
+            self.counts.increments += 1;
         }
-        let (revision, compacted) = (view.revision(), view.compact_revision());
-        let mut fresh = restore.finish(revision, compacted, self.index, meta(self.index)).unwrap();
+    }
+
+    /// Completes a restore with the changes after a revision, and sometimes adopts the new store.
+    fn install(&mut self, mut restore: Restore, view: &View, after: i64, model: Model) {
+        let export = view.export_after(after);
+        restore.set_time_marks(export.time_marks());
+        blocks(export).into_iter().for_each(|block| restore.push(block).unwrap());
+        let (listing, _files) = restore.finish(view.revisions()).unwrap();
+        let fresh = self.files.open(&listing);
         assert_eq!(fresh.leased, model.leased());
-        settle(&mut fresh.maintainer);
         check(&fresh.store.reader().view(), &model, &mut self.random, self.key_count);
         check_history(&fresh.store.reader().view(), &model, &mut self.random);
-        if self.random.chance(50) && matches!(self.kept, Kept::Memory(_)) {
+        if self.random.chance(50) {
             let reader = self.store().reader();
+            self.checkpoints = [Checkpoint::new(fresh.sealed.clone(), model.clone())].into();
             self.store().adopt(fresh);
-            self.model = model.clone();
-            self.published = VecDeque::from([(self.index, model)]);
-            self.durable_index = self.index;
-            self.moved.lock().unwrap().take();
-            self.kept = Kept::Memory(backend);
+            (self.model, self.published, self.sealing) = (model.clone(), model, None);
             check(&reader.view(), &self.model, &mut self.random, self.key_count);
         }
     }
-}
-
-fn meta(index: u64) -> Bytes {
-    Bytes::from(format!("applied {index}"))
-}
-
-/// Compares a few random reads.
-pub fn check(read: &impl Read, model: &Model, random: &mut Random, key_count: u64) {
-    assert_eq!((read.revision(), read.compact_revision()), (model.revision, model.compacted));
-    let at = match random.below(3) {
-        0 => 0,
-        _ => model.revision + 1 - random.below(25) as i64,
-    };
-    let start = Bytes::from(format!("k{:03}", random.below(key_count)));
-    let range = match random.below(3) {
-        0 => KeyRange::all(),
-        1 => KeyRange::point(start),
-        _ => KeyRange { start, end: RangeEnd::Unbounded },
-    };
-    let limit = random.below(3) as usize * 2;
-    let options = RangeOptions { limit, keys_only: random.chance(30), count: random.chance(70) };
-    let result = read.range(&range, at, &options);
-    let count = read.count(&range, at);
-    let effective = if at <= 0 { model.revision } else { at };
-    if effective > model.revision {
-        assert!(matches!(result, Err(ReadError::Future { .. })), "{at} {result:?}");
-        assert!(matches!(count, Err(ReadError::Future { .. })), "{at} {count:?}");
-        return;
-    }
-    if effective < model.compacted {
-        assert!(matches!(result, Err(ReadError::Compacted)), "{at} {result:?}");
-        assert!(matches!(count, Err(ReadError::Compacted)), "{at} {count:?}");
-        return;
-    }
-    let (result, whole) = (result.unwrap(), model.range(&range, effective));
-    assert_eq!(count.unwrap(), whole.len() as u64, "count of {range:?} at {at}");
-    assert_eq!(result.count, if options.count { whole.len() as u64 } else { 0 });
-    let wanted = whole.iter().take(if limit == 0 { usize::MAX } else { limit });
-    let wanted: Vec<Vec<u8>> = wanted
-        .map(|kv| match options.keys_only {
-            true => super::model::KeyValue { value: Bytes::new(), lease: 0, ..kv.clone() },
-            false => kv.clone(),
-        })
-        .map(|kv| kv.encode_to_vec())
-        .collect();
-    let found: Vec<Vec<u8>> = result.records.iter().map(|record| record.bytes().to_vec()).collect();
-    assert_eq!(found, wanted, "{range:?} at {at}");
-    if let Some(kv) = whole.first() {
-        let record = read.get(&kv.key, at).unwrap().unwrap();
-        assert_eq!(record.bytes(), &kv.encode_to_vec());
-        assert_eq!((record.key(), record.value()), (kv.key.as_ref(), kv.value.as_ref()));
-        let state = KeyState {
-            create_revision: record.create_revision(),
-            mod_revision: record.mod_revision(),
-            version: record.version(),
-        };
-        assert_eq!(read.state(&kv.key, at).unwrap(), Some(state));
-    }
-    assert_eq!(read.get(b"no such key", at).unwrap(), None);
-}
-
-/// Compares a hash and a sequence of changes.
-pub fn check_history(view: &View, model: &Model, random: &mut Random) {
-    let at = model.revision + 1 - random.below(25) as i64;
-    let hash = view.hash(at);
-    if at > model.revision {
-        assert!(matches!(hash, Err(ReadError::Future { .. })));
-    } else if at > 0 && at < model.compacted {
-        assert!(matches!(hash, Err(ReadError::Compacted)));
-    } else if at != 0 {
-        let hash = hash.unwrap();
-        assert_eq!((hash.revision, hash.compact_revision), (at, model.compacted));
-        assert_eq!(hash.hash, model.hash(at), "hash at {at}");
-    }
-    let sub = random.below(3) as i64;
-    let mut next = Some(Revision::new(at, sub));
-    let mut found = Vec::new();
-    while let Some(from) = next {
-        match view.changes(from, 300) {
-            Ok(changes) => {
-                found.extend(changes.changes);
-                next = changes.next;
-            }
-            Err(ReadError::Compacted) => {
-                assert!(at < model.compacted, "changes from {at}");
-                return;
-            }
-            Err(error) => panic!("{error}"),
-        }
-    }
-    assert!(at >= model.compacted || at <= 0, "changes from {at}");
-    let wanted = model.stored.iter().filter(|stored| {
-        stored.revision >= Revision::new(at, sub) && stored.revision.main >= model.compacted
-    });
-    let wanted: Vec<_> = wanted.collect();
-    assert_eq!(found.len(), wanted.len(), "changes from {at}.{sub}");
-    for (found, wanted) in found.iter().zip(wanted) {
-        assert_eq!((found.revision, found.is_tombstone), (wanted.revision, wanted.is_tombstone));
-        assert_eq!(found.record.bytes(), &wanted.kv.encode_to_vec());
-    }
-}
-
-/// Creates a store on a new in-memory backend.
-pub fn fresh(options: Options) -> (Arc<MemBackend>, Opened) {
-    let backend = Arc::new(MemBackend::new());
-    let opened = create(backend.clone(), options).unwrap();
-    (backend, opened)
-}
-
-/// Opens the store that a crash at this moment would leave.
-pub fn after_crash(backend: &MemBackend, options: Options) -> Opened {
-    open(Arc::new(backend.fork()), options).unwrap()
 }

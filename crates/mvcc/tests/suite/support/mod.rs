@@ -1,20 +1,21 @@
-//! Shared parts of the store's tests: a simple model, a random driver, and a random number generator.
-
-#![allow(dead_code, reason = "each test file uses a part")]
+//! Shared parts of the store's tests: a simple model, a random driver, and stores on a disk in memory.
 
 pub mod driver;
+mod files;
 pub mod model;
-mod tight;
+mod reads;
+mod rig;
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_disk::FaultyDisk;
-use kvorum_mvcc::{Backend, FileBackend, Maintainer, MemBackend, Opened, Options, SledBackend};
+use bytes::Bytes;
+use kvorum_mvcc::{Export, Maintainer, Options, SealStatus, Sealed, Store};
 
+pub use files::{Files, fresh};
 pub use kvorum_random::Random;
-pub use tight::TightBackend;
+pub use reads::contents;
+pub use rig::Rig;
 
 /// Small limits for blocks, batches and steps, so that short histories reach every code path.
 pub fn small_options() -> Options {
@@ -29,84 +30,48 @@ pub fn small_options() -> Options {
     }
 }
 
-/// A backend that can be opened again.
-pub enum Kept {
-    Memory(Arc<MemBackend>),
-    Tight(Arc<TightBackend>),
-    Files(FaultyDisk),
-    Sled(tempfile::TempDir),
+/// Small limits without a cache, and with segments of this size.
+pub fn uncached_options(segment_bytes: usize) -> Options {
+    Options { batch_bytes: segment_bytes / 128, block_cache_bytes: 0, ..small_options() }
 }
 
-impl Kept {
-    pub fn memory() -> Kept {
-        Kept::Memory(Arc::new(MemBackend::new()))
-    }
-
-    /// A backend whose disk is full now and then while a store is open.
-    pub fn tight(seed: u64) -> Kept {
-        Kept::Tight(Arc::new(TightBackend::new(seed)))
-    }
-
-    /// Files on a disk in memory.
-    pub fn files() -> Kept {
-        Kept::Files(FaultyDisk::new())
-    }
-
-    pub fn sled() -> Kept {
-        Kept::Sled(tempfile::tempdir().unwrap())
-    }
-
-    pub fn backend(&self) -> Arc<dyn Backend> {
-        match self {
-            Kept::Memory(backend) => backend.clone(),
-            Kept::Tight(backend) => backend.clone(),
-            Kept::Files(disk) => open_files(disk),
-            Kept::Sled(dir) => Arc::new(SledBackend::open(dir.path()).unwrap()),
-        }
-    }
-
-    /// A new, empty backend of the same kind.
-    pub fn another(&self) -> Kept {
-        match self {
-            Kept::Memory(_) => Kept::memory(),
-            Kept::Tight(backend) => Kept::Tight(Arc::new(backend.another())),
-            Kept::Files(_) => Kept::files(),
-            Kept::Sled(_) => Kept::sled(),
-        }
-    }
-
-    pub fn create(&self, options: Options) -> Opened {
-        let opened = kvorum_mvcc::create(self.backend(), options).unwrap();
-        self.set_tight(true);
-        opened
-    }
-
-    pub fn open(&self, options: Options) -> Opened {
-        self.set_tight(false);
-        let opened = kvorum_mvcc::open(self.backend(), options).unwrap();
-        self.set_tight(true);
-        opened
-    }
-
-    fn set_tight(&self, is_tight: bool) {
-        if let Kept::Tight(backend) = self {
-            backend.set_tight(is_tight);
-        }
-    }
-}
-
-/// Opens the backend in files on this disk.
-pub fn open_files(disk: &FaultyDisk) -> Arc<FileBackend> {
-    Arc::new(FileBackend::open(Arc::new(disk.clone()), Path::new("/store")).unwrap())
-}
-
-/// Runs the maintainer until it has nothing left to do.
+/// Runs the maintainer until it has nothing left to do. Deletes no file.
 pub fn settle(maintainer: &mut Maintainer) {
     for _ in 0..1_000_000 {
-        let maintained = maintainer.step(Some(u64::MAX), Duration::ZERO).unwrap();
+        let maintained = maintainer.step(Duration::ZERO).unwrap();
         if maintained.idle && !maintained.lacks_room {
             return;
         }
     }
-    panic!("the maintainer does not come to rest");
+    panic!("the maintainer never gets idle");
+}
+
+/// Makes the published state durable.
+pub fn seal(store: &mut Store, maintainer: &mut Maintainer) -> Sealed {
+    let sealing = store.seal(Arc::new(|| {}));
+    maintainer.flush().unwrap();
+    match sealing.status() {
+        SealStatus::Done(sealed) => sealed,
+        status => panic!("{status:?} after a flush"),
+    }
+}
+
+/// All blocks of an export.
+pub fn blocks(mut export: Export) -> Vec<Bytes> {
+    std::iter::from_fn(|| export.next_block().unwrap()).collect()
+}
+
+/// A value that cannot be compressed.
+pub fn random_value(random: &mut Random, bytes: usize) -> Vec<u8> {
+    std::iter::repeat_with(|| random.number().to_le_bytes()).flatten().take(bytes).collect()
+}
+
+/// A value that shares its field names with all others, and repeats little in itself.
+pub fn object(random: &mut Random, bytes: usize) -> Vec<u8> {
+    let (mut names, mut object) = (Random::new(0), String::new());
+    while object.len() < bytes {
+        object += &format!("\"{:x}{:x}\":{},", names.number(), names.number(), random.below(10));
+    }
+    object.truncate(bytes);
+    object.into_bytes()
 }

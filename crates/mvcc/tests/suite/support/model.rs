@@ -28,6 +28,7 @@ pub struct Stored {
     pub revision: Revision,
     pub kv: KeyValue,
     pub is_tombstone: bool,
+    pub second: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -35,11 +36,13 @@ pub struct Model {
     pub stored: Vec<Stored>,
     pub revision: i64,
     pub compacted: i64,
+    /// The time that new changes get.
+    pub second: u64,
 }
 
 impl Model {
     pub fn new() -> Model {
-        Model { stored: Vec::new(), revision: 1, compacted: -1 }
+        Model { stored: Vec::new(), revision: 1, compacted: -1, second: 0 }
     }
 
     /// The newest change up to a revision for every key in a range, including tombstones.
@@ -66,12 +69,12 @@ impl Model {
         let (create_revision, version) =
             old.map_or((mod_revision, 1), |old| (old.create_revision, old.version + 1));
         let kv = KeyValue { key, create_revision, mod_revision, version, value, lease };
-        self.stored.push(Stored { revision, kv, is_tombstone: false });
+        self.stored.push(Stored { revision, kv, is_tombstone: false, second: self.second });
     }
 
     pub fn delete(&mut self, revision: Revision, key: Bytes) {
         let kv = KeyValue { key, ..KeyValue::default() };
-        self.stored.push(Stored { revision, kv, is_tombstone: true });
+        self.stored.push(Stored { revision, kv, is_tombstone: true, second: self.second });
     }
 
     /// Drops the changes that etcd's compaction drops.
@@ -91,7 +94,7 @@ impl Model {
         let keep: Vec<Revision> =
             newest.filter(|stored| !stored.is_tombstone).map(|stored| stored.revision).collect();
         let mut hashed = b"key".to_vec();
-        for Stored { revision, kv, is_tombstone } in &self.stored {
+        for Stored { revision, kv, is_tombstone, .. } in &self.stored {
             let is_scheduled = revision.main <= self.compacted && !keep.is_empty();
             if revision.main > at
                 || (is_scheduled && !keep.contains(revision))

@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_mvcc::{Maintainer, MemBackend, Opened, Read, Restore, Store, View, create};
+use kvorum_disk::FaultyDisk;
+use kvorum_mvcc::{Maintainer, Opened, Restore, SegmentDirectory, Store, View, create, open};
 use kvorum_proto::api::mvccpb;
 use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_types::KeyRange;
@@ -25,7 +26,7 @@ pub struct Bench {
     pub maintainer: Maintainer,
     pub hub: Hub,
     pub now: Duration,
-    pub published_count: u64,
+    directory: SegmentDirectory,
 }
 
 /// A stream, with a count of its wake calls.
@@ -36,10 +37,10 @@ pub struct Client {
 
 impl Bench {
     pub fn new(options: Options) -> Bench {
-        let opened = create(Arc::new(MemBackend::new()), small_blocks()).unwrap();
-        let Opened { store, maintainer, .. } = opened;
+        let directory = directory();
+        let Opened { store, maintainer, .. } = create(&directory);
         let hub = Hub::new(store.reader(), options);
-        Bench { store, maintainer, hub, now: Duration::ZERO, published_count: 0 }
+        Bench { store, maintainer, hub, now: Duration::ZERO, directory }
     }
 
     pub fn open(&self) -> Client {
@@ -62,8 +63,7 @@ impl Bench {
     }
 
     pub fn publish(&mut self) {
-        self.published_count += 1;
-        self.store.publish(self.published_count, Bytes::new());
+        self.store.publish();
     }
 
     pub fn put(&mut self, key: &str, value: &str) -> i64 {
@@ -86,7 +86,9 @@ impl Bench {
     /// Frees compacted history.
     pub fn maintain(&mut self) {
         for _ in 0..1_000_000 {
-            if self.maintainer.step(Some(u64::MAX), self.now).unwrap().idle {
+            self.directory.remove_unused(self.now);
+            while self.directory.free_piece() {}
+            if self.maintainer.step(self.now).unwrap().idle {
                 return;
             }
         }
@@ -140,7 +142,7 @@ impl Client {
     }
 }
 
-/// Options with small blocks, so that few changes are enough to write, rewrite and free blocks.
+/// Options with small limits, so that few changes are enough to write, rewrite and free segments.
 pub fn small_blocks() -> kvorum_mvcc::Options {
     kvorum_mvcc::Options {
         block_bytes: 600,
@@ -153,13 +155,20 @@ pub fn small_blocks() -> kvorum_mvcc::Options {
     }
 }
 
+/// An empty segment directory on a disk in memory.
+pub fn directory() -> SegmentDirectory {
+    SegmentDirectory::open(Arc::new(FaultyDisk::new()), "/".as_ref(), small_blocks()).unwrap()
+}
+
 pub fn copy(view: &View) -> Opened {
-    let mut restore = Restore::new(Arc::new(MemBackend::new()), small_blocks()).unwrap();
+    let directory = directory();
+    let mut restore = Restore::new(&directory);
     let mut export = view.export();
     while let Some(block) = export.next_block().unwrap() {
         restore.push(block).unwrap();
     }
-    restore.finish(view.revision(), view.compact_revision(), 1, Bytes::new()).unwrap()
+    let (listing, _files) = restore.finish(view.revisions()).unwrap();
+    open(&directory, &listing).unwrap()
 }
 
 pub fn point(key: &str) -> KeyRange {

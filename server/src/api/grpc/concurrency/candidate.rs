@@ -126,8 +126,8 @@ impl Candidate {
 
     /// True if the key still exists and is the oldest.
     async fn is_first(&self, context: &Permitted, view: View) -> Result<bool, CallError> {
-        let own = view.get(&self.key, 0).map_err(|error| context.read_error(error))?;
-        if own.is_none_or(|own| own.create_revision() != self.created) {
+        let own = view.state(&self.key, 0).map_err(|error| context.read_error(error))?;
+        if own.is_none_or(|own| own.create_revision != self.created) {
             return Ok(false);
         }
         let before = self.queue.find_last_before(context, view, self.created).await;
@@ -139,8 +139,8 @@ impl Candidate {
         loop {
             let view = linearizable_view(context).await?;
             let revision = view.revision();
-            let own = view.get(&self.key, 0).map_err(|error| context.read_error(error))?;
-            if own.is_none_or(|own| own.create_revision() != self.created) {
+            let own = view.state(&self.key, 0).map_err(|error| context.read_error(error))?;
+            if own.is_none_or(|own| own.create_revision != self.created) {
                 return Err(WaitError::Lost);
             }
             let before = self.queue.find_last_before(context, view, self.created).await?;

@@ -77,7 +77,7 @@ pub(super) async fn resign(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Wraps an error of an underlying service, which etcd's servers send as `Unknown`.
 fn relayed(error: CallError) -> CallError {
     match error {
-        already @ CallError::Relayed(_) => already,
+        CallError::Relayed(_) | CallError::DataLoss(_) => error,
         error => CallError::Relayed(Box::new(error)),
     }
 }

@@ -98,11 +98,12 @@ async fn find_one(
     request: RangeRequest,
 ) -> Result<Option<KeyValue>, CallError> {
     let is_large = reads::is_large_range(&view, &request);
-    let mut charge = context.account().empty(Use::Reserved);
-    let found = reads::run(context, is_large, move |context| {
+    let account = context.account().clone();
+    let found = context.read(view, is_large, move |view| {
         // Charged without a check: a refused caller would lose its place in the queue.
-        charge.resize(reads::estimated_bytes(&view, &request));
-        range::range(&view, &request).map_err(|error| context.range_error(error))
+        let mut charge = account.empty(Use::Reserved);
+        charge.resize(reads::estimated_bytes(view, &request));
+        range::range(view, &request)
     });
     Ok(found.await.map_err(relayed)?.kvs.into_iter().next())
 }

@@ -39,8 +39,11 @@ impl Context {
         kind: CommandKind,
         request: Bytes,
     ) -> Result<Reply, CallError> {
-        let reply = self.propose_deferred(permit, kind, request).await?;
-        reply.complete().map_err(|error| self.range_error(error).after_write())
+        let PartialReply { reply, reads } = self.propose_deferred(permit, kind, request).await?;
+        let Some(reads) = reads else { return Ok(reply) };
+        let view = reads.view().clone();
+        let complete = move |view: &View| reads.complete(view, reply.clone());
+        self.read(view, false, complete).await.map_err(CallError::after_write)
     }
 
     /// Proposes a request, encoded as the client sent it. The caller reads the values of the reply.

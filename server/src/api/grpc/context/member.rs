@@ -6,7 +6,8 @@ use kvorum_consensus::{
     Backup, BackupError, BackupRules, FatalError, Leadership, LeaseError, MemberChange,
     MemberChangeError, ReadBarrierError, Reconfiguration, Status, TimeToLive, TransferError,
 };
-use kvorum_machine::{Defragmenter, Member};
+use kvorum_machine::Member;
+use kvorum_mvcc::Defragmentation;
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
 use kvorum_peer::{CoreMember, PeerTransport};
 use kvorum_types::{KeyRange, LeaseId, MemberId};
@@ -125,8 +126,8 @@ impl GuardedMember {
         corruption::compare(&self.0, transport).await
     }
 
-    pub(crate) fn defragmenter(&self, _: &Permit) -> &Defragmenter {
-        self.0.defragmenter()
+    pub(crate) fn defragment(&self, _: &Permit) -> Defragmentation {
+        self.0.reader().store().defragment()
     }
 
     pub(crate) async fn transfer_leadership(

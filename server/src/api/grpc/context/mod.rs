@@ -32,6 +32,7 @@ mod check;
 mod guarded;
 mod permitted;
 mod relayed;
+mod store_reads;
 mod vouch;
 
 pub(super) use self::needs::{Access, Keys};
@@ -40,6 +41,7 @@ pub(super) use self::permitted::Permitted;
 pub(super) use self::relayed::Relayed;
 pub(crate) use self::shared::Context;
 pub(super) use self::shared::{CLIENT_API_VERSION, requires_leader};
+pub(super) use self::store_reads::must_wait;
 pub(super) use self::watches::WatchStream;
 
 #[cfg(test)]

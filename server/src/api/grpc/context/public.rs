@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_machine::{Alarm, AuthReader, MachineReader, Member};
-use kvorum_mvcc::{Sizes, StoreReader, UnpausedMaintenance};
+use kvorum_mvcc::{DefragmentationStatus, Sizes, StoreReader, UnpausedMaintenance};
 use kvorum_types::MemberId;
 
 /// The last published state, without keys and leases.
@@ -72,9 +72,14 @@ impl StoreStats<'_> {
         self.0.revision()
     }
 
-    /// Progress of a defragmentation: moved bytes, and all bytes.
-    pub(crate) fn moved_bytes(self) -> (u64, u64) {
-        self.0.moved_bytes()
+    /// The progress of the running defragmentation. None if there is none.
+    pub(crate) fn defragmentation(self) -> Option<DefragmentationStatus> {
+        self.0.defragmentation()
+    }
+
+    /// The length of the replaced segments that are still to be deleted.
+    pub(crate) fn retired_bytes(self) -> u64 {
+        self.0.retired_bytes()
     }
 
     /// Makes maintenance run without pauses until the result is dropped.
@@ -82,8 +87,8 @@ impl StoreStats<'_> {
         self.0.hurry()
     }
 
-    /// True once the disk space of everything up to a compacted revision is free.
-    pub(crate) fn is_scrubbed_up_to(self, revision: i64) -> bool {
-        self.0.is_scrubbed_up_to(revision)
+    /// True once the store has dropped what a compaction to this revision made due.
+    pub(crate) fn is_reclaimed_up_to(self, revision: i64) -> bool {
+        self.0.is_reclaimed_up_to(revision)
     }
 }

@@ -30,6 +30,8 @@ use crate::telemetry::traces;
 
 /// Maximum number of concurrent reads of many keys. Each has its own thread.
 const LARGE_READS_MAX: usize = 8;
+/// Maximum number of concurrent reads of few keys that wait for the disk. They do not queue behind the large ones.
+const SMALL_READS_MAX: usize = 32;
 
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 pub(in super::super) const CLIENT_API_VERSION: HeaderName =
@@ -49,6 +51,7 @@ pub(crate) struct Context {
     /// Becomes true when the member stops accepting calls, and streams must end.
     pub(in super::super) is_closing: watch::Receiver<bool>,
     large_reads: Arc<Semaphore>,
+    small_reads: Arc<Semaphore>,
     /// Defragmentations; concurrent calls share one.
     pub(in super::super) defragmentations: SharedRuns<Result<(), CallError>>,
     /// Comparisons of all members' data; concurrent calls share one.
@@ -80,6 +83,7 @@ impl Context {
             core,
             is_closing,
             large_reads: Arc::new(Semaphore::new(LARGE_READS_MAX)),
+            small_reads: Arc::new(Semaphore::new(SMALL_READS_MAX)),
             defragmentations: SharedRuns::default(),
             comparisons: SharedRuns::default(),
             queue_keys: QueueKeys::default(),
@@ -150,11 +154,13 @@ impl Context {
         }
     }
 
-    /// Waits for a slot for one more read of many keys.
-    pub(in super::super) async fn enter_large_read(
+    /// Waits for a slot for one more read on a blocking thread.
+    pub(in super::super) async fn enter_read(
         &self,
+        is_large: bool,
     ) -> Result<OwnedSemaphorePermit, CallError> {
-        self.large_reads.clone().acquire_owned().await.map_err(|_| EtcdError::Stopped.into())
+        let slots = if is_large { &self.large_reads } else { &self.small_reads };
+        slots.clone().acquire_owned().await.map_err(|_| EtcdError::Stopped.into())
     }
 
     /// Checks that etcd makes before any handler runs. `serves_learner` is true for calls that a learner may answer.
@@ -222,17 +228,17 @@ impl Context {
         header
     }
 
-    /// The client's error for a failed read. A damaged store also stops the member.
+    /// The client's error for a failed read. An inconsistent store also stops the member.
     pub(crate) fn range_error(&self, error: RangeError) -> CallError {
         match error {
             RangeError::Compacted => EtcdError::Compacted.into(),
             RangeError::FutureRevision => EtcdError::FutureRev.into(),
             RangeError::Invalid(error) => error.into(),
             // The store is intact: it could not be reopened for lack of space, and will be once there is some.
-            RangeError::Store(mvcc::ReadError::Backend(error)) if error.is_out_of_space() => {
+            RangeError::Store(mvcc::ReadError::File(error)) if error.is_out_of_space() => {
                 EtcdError::NoSpace.into()
             }
-            RangeError::Store(mvcc::ReadError::Backend(error)) => {
+            RangeError::Store(mvcc::ReadError::File(error)) => {
                 self.components.member.fail(FatalError::Store(StoreError(error).into()));
                 EtcdError::Stopped.into()
             }

@@ -39,6 +39,8 @@ impl Watches {
             ..Options::default()
         };
         let hub = Hub::new(member.reader().store().clone(), options);
+        let repairs = member.repairs().clone();
+        hub.set_repair_check(Box::new(move |revision| repairs.outcome(revision)));
         let (notifier, is_stopped) = (Bell::default(), Arc::new(AtomicBool::new(false)));
         let waker = notifier.clone();
         hub.set_wake(Arc::new(move || waker.ring()));
@@ -93,7 +95,7 @@ impl Drop for Watches {
 mod tests {
     use std::time::Duration;
 
-    use kvorum_mvcc::BackendError;
+    use kvorum_mvcc::FileError;
 
     use super::*;
 
@@ -104,7 +106,7 @@ mod tests {
         assert_eq!(goes_on(HubStep::Again), Step::Again);
         assert_eq!(goes_on(HubStep::Wait(second)), Step::Wait(second));
         let mut failed = None;
-        let damaged = HubStep::Failed(BackendError::Corrupt { what: "block 7".to_owned() });
+        let damaged = HubStep::Failed(FileError::Corrupt { what: "block 7".to_owned() });
         assert_eq!(wants(damaged, |error| failed = Some(error)), Step::Stopped);
         assert!(matches!(failed, Some(FatalError::Store(_))), "{failed:?}");
     }

@@ -5,8 +5,8 @@ use std::vec::IntoIter;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use kvorum_machine::{DeferredRead, DeferredReads, range};
-use kvorum_mvcc::Read;
+use kvorum_machine::{DeferredRead, DeferredReads, RangeError, range};
+use kvorum_mvcc::{Read, View};
 use kvorum_proto::wire::{KeyValue, RangeRequest};
 use prost::Message;
 use prost::encoding::message;
@@ -82,24 +82,42 @@ impl Values {
         &self,
         read: usize,
         field: ValueField,
-        mut remaining: Remaining,
+        remaining: Remaining,
     ) -> Result<(Vec<u8>, Remaining), CallError> {
-        let reads = self.reads.clone();
-        reads::run(&self.context, true, move |context| {
-            let DeferredRead { point, request, .. } = &reads.reads()[read];
-            let (view, mut chunk) = (reads.view().at_point(*point), Vec::new());
-            while chunk.len() < PIECE_BYTES
-                && let Some(mut kv) = remaining.keys.next()
-            {
-                if !request.keys_only {
-                    let record = view.get(kv.key(), request.revision);
-                    let record = record.map_err(|error| context.read_error(error))?;
-                    kv = KeyValue::from_trusted(record.ok_or(CallError::Internal)?.into_bytes());
-                }
-                message::encode(field.number(), &kv, &mut chunk);
+        let DeferredRead { point, request, .. } = self.reads.reads()[read].clone();
+        let view = self.reads.view().at_point(point);
+        let filling = Filling { view, request, field, remaining, chunk: Vec::new() };
+        match self.context.read_blocking(true, filling, Filling::fill).await? {
+            (true, Filling { chunk, remaining, .. }) => Ok((chunk, remaining)),
+            (false, _) => Err(CallError::Internal),
+        }
+    }
+}
+
+/// A chunk whose values are being read.
+struct Filling {
+    view: View,
+    request: RangeRequest,
+    field: ValueField,
+    remaining: Remaining,
+    chunk: Vec<u8>,
+}
+
+impl Filling {
+    /// Adds values until the chunk is full. After an error it goes on where it stopped. False if a key is not there.
+    fn fill(&mut self) -> Result<bool, RangeError> {
+        while self.chunk.len() < PIECE_BYTES
+            && let Some(mut kv) = self.remaining.keys.as_slice().first().cloned()
+        {
+            if !self.request.keys_only {
+                let Some(record) = self.view.get(kv.key(), self.request.revision)? else {
+                    return Ok(false);
+                };
+                kv = KeyValue::from_trusted(record.into_bytes());
             }
-            Ok((chunk, remaining))
-        })
-        .await
+            message::encode(self.field.number(), &kv, &mut self.chunk);
+            self.remaining.keys.next();
+        }
+        Ok(true)
     }
 }

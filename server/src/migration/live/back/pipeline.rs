@@ -258,7 +258,7 @@ mod tests {
 
     use kvorum_disk::FaultyDisk;
     use kvorum_machine::{
-        BATCH_FORMAT_VERSION, BackendKind, LogExtent, Machine, Payload, Reply, open, validate,
+        BATCH_FORMAT_VERSION, LogExtent, Machine, Payload, Reply, open, validate,
     };
     use kvorum_mvcc::Read;
     use kvorum_proto::api::mvccpb::KeyValue;
@@ -280,9 +280,9 @@ mod tests {
 
     impl Etcd {
         fn new() -> Etcd {
-            let (disk, backend) = (Arc::new(FaultyDisk::new()), BackendKind::Memory);
+            let disk = Arc::new(FaultyDisk::new());
             let extent = LogExtent::default();
-            let opened = open(disk, Path::new("/data"), backend, Default::default(), extent);
+            let opened = open(disk, Path::new("/data"), Default::default(), extent);
             Etcd { machine: opened.unwrap().machine, index: 0 }
         }
 

@@ -15,7 +15,6 @@ use kvorum_consensus::{
     Transport, Worker,
 };
 use kvorum_disk::FaultyDisk;
-use kvorum_machine::BackendKind;
 use kvorum_pool::BufferPool;
 use kvorum_random::Random;
 use kvorum_simulation::workload::connection::{ClientWorld, MemberConnection};
@@ -84,7 +83,6 @@ impl World {
             disk: Arc::new(FaultyDisk::new()),
             data_dir: PathBuf::from("/data/member"),
             wal_dir: PathBuf::from("/data/member/wal"),
-            backend: BackendKind::Memory,
             mvcc: small_store(),
             wal: kvorum_wal::Options { segment_bytes: 64 << 10, ..kvorum_wal::Options::default() },
             transport: Arc::new(Endpoint { me: id, world: self.clone() }),

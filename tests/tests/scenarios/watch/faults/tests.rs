@@ -1,7 +1,5 @@
 //! A test for each kind of fault, and one with all of them.
 
-use std::collections::BTreeSet;
-
 use kvorum_random::Random;
 use kvorum_server::Builder;
 use kvorum_server::config::Limits;
@@ -127,19 +125,19 @@ async fn leave_behind(cluster: &Cluster, scenario: &mut Scenario, last_index: u6
     }
 }
 
-/// The store directories of a member. Installing a snapshot makes a new one.
-fn stores(cluster: &Cluster, member: usize) -> BTreeSet<String> {
-    let entries = std::fs::read_dir(cluster.data_dir(member).join("member")).expect("it is there");
-    let names = entries.map(|entry| entry.expect("a name").file_name());
-    let names = names.map(|name| name.to_string_lossy().into_owned());
-    names.filter(|name| name.starts_with("store-")).collect()
+/// The number of snapshots that a member has installed since its start.
+async fn install_count(cluster: &Cluster, member: usize) -> f64 {
+    let page = cluster.server(member).metrics().await.expect("the member runs");
+    let lines =
+        page.lines().filter(|line| line.starts_with("etcd_network_snapshot_receive_success"));
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
 }
 
-/// Waits until a member has installed a snapshot.
-async fn wait_for_install(cluster: &Cluster, member: usize, before: &BTreeSet<String>) {
+/// Waits until a member has installed more snapshots than `before`.
+async fn wait_for_install(cluster: &Cluster, member: usize, before: f64) {
     eventually("a snapshot to be installed", async || {
-        let stores = stores(cluster, member);
-        if stores.iter().any(|store| !before.contains(store)) { Ok(()) } else { Err(stores) }
+        let count = install_count(cluster, member).await;
+        if count > before { Ok(()) } else { Err(count) }
     })
     .await;
 }
@@ -154,12 +152,11 @@ async fn a_member_that_was_away_is_sent_a_snapshot() {
         for _ in 0..2 {
             scenario.wait_for_writes(50).await;
             let member = random.in_range(0..3);
-            let before = stores(&cluster, member);
             let last_index = cluster.server(member).status().last_index.unwrap_or_default();
             cluster.kill(member);
             leave_behind(&cluster, &mut scenario, last_index).await;
             cluster.restart(member).await;
-            wait_for_install(&cluster, member, &before).await;
+            wait_for_install(&cluster, member, 0.0).await;
         }
         scenario.wait_for_writes(50).await;
         scenario.finish(&cluster).await;
@@ -177,7 +174,7 @@ async fn etcd_15271_a_snapshot_is_installed_below_open_watchers() {
         for round in 0..2 {
             scenario.wait_for_writes(50).await;
             let member = (cluster.leader().await + 1 + round) % 3;
-            let before = stores(&cluster, member);
+            let before = install_count(&cluster, member).await;
             cluster.cut(member);
             let last_index = cluster.server(member).status().last_index.unwrap_or_default();
             leave_behind(&cluster, &mut scenario, last_index).await;
@@ -186,7 +183,7 @@ async fn etcd_15271_a_snapshot_is_installed_below_open_watchers() {
                 scenario.compact(&mut random, 0).await;
             }
             cluster.mend(member);
-            wait_for_install(&cluster, member, &before).await;
+            wait_for_install(&cluster, member, before).await;
         }
         scenario.wait_for_writes(50).await;
         scenario.finish(&cluster).await;

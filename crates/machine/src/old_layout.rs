@@ -1,0 +1,178 @@
+//! The data directory of versions 0.1.0 and 0.2.0: its conversion, and the way back.
+//!
+//! These versions keep whole checkpoints, in the format of a snapshot, and a store that is a copy of them and the log. A
+//! conversion receives the newest checkpoint as if a peer had sent it, and the log brings the state up to date. The
+//! store is not read.
+//!
+//! Neither direction has a step that must not be interrupted. [`open`](crate::open) takes the newest state of either
+//! layout, and one layout is removed only when the other one is durable.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kvorum_disk::{Disk, OpenMode};
+use kvorum_mvcc as mvcc;
+use kvorum_types::Position;
+
+use crate::checkpoint::{
+    Checkpoint, CheckpointError, Checkpoints, Output, manifest_files, read_state,
+};
+use crate::layout::Layout;
+use crate::open::{LogExtent, OpenError, open};
+
+const SUFFIX: &str = ".ckpt";
+/// The suffix that these versions give to a checkpoint that they found damaged.
+const REFUSED_SUFFIX: &str = ".refused";
+const STORE_PREFIX: &str = "store-";
+const CURRENT: &str = "CURRENT";
+
+/// The bytes of a checkpoint that are copied at a time.
+const COPY_BYTES: usize = 1 << 20;
+
+/// The files of all checkpoints, damaged ones included, each with the index in its name; newest last.
+pub(crate) fn checkpoint_files(
+    disk: &dyn Disk,
+    layout: &Layout,
+) -> Result<Vec<(u64, PathBuf)>, CheckpointError> {
+    let dir = layout.old_checkpoints();
+    let file = |name: &String| {
+        let index = name.strip_suffix(REFUSED_SUFFIX).unwrap_or(name).strip_suffix(SUFFIX)?;
+        Some((index.parse().ok()?, dir.join(name)))
+    };
+    Ok(names_in(disk, &dir)?.iter().filter_map(file).collect())
+}
+
+/// True if the member's directory has a part of the old layout.
+pub fn is_present(disk: &dyn Disk, member_dir: &Path) -> Result<bool, CheckpointError> {
+    Ok(!parts(disk, member_dir)?.is_empty())
+}
+
+/// Returns an error if a conversion is due, and the disk has too little free space for the newest checkpoint and
+/// `log_bytes` of log after it. Changes nothing.
+pub fn check_space(disk: &dyn Disk, member_dir: &Path, log_bytes: u64) -> Result<(), OpenError> {
+    let layout = Layout { dir: member_dir.to_owned() };
+    let newest = checkpoint_files(disk, &layout)?.pop();
+    let converted = manifest_files(disk, &layout)?.pop().map(|(name, _)| name.index);
+    let is_converted = converted.is_some() && converted >= newest.as_ref().map(|(index, _)| *index);
+    if is_converted || !is_present(disk, member_dir)? {
+        return Ok(());
+    }
+    let length = |path: &Path| {
+        let bytes = disk.open(path, OpenMode::Read).and_then(|file| file.len());
+        bytes.map_err(CheckpointError::io(path))
+    };
+    let bytes = newest.map_or(Ok(0), |(_, path)| length(&path))?.saturating_add(log_bytes);
+    let mut available_bytes = disk.available_bytes(member_dir).unwrap_or(u64::MAX);
+    // The segments of an interrupted conversion are deleted first. Those of a manifest stay until a newer state is open.
+    if converted.is_none() {
+        for name in names_in(disk, &layout.state())? {
+            available_bytes = available_bytes.saturating_add(length(&layout.state().join(name))?);
+        }
+    }
+    // Key tables take some more.
+    let needed_bytes = bytes.saturating_add(bytes / 8);
+    if available_bytes < needed_bytes {
+        let dir = member_dir.to_owned();
+        return Err(OpenError::NoSpaceToConvert { dir, needed_bytes, available_bytes });
+    }
+    Ok(())
+}
+
+/// Writes the segments and the manifest of a checkpoint file. Durable on return.
+pub(crate) fn convert(
+    disk: &dyn Disk,
+    path: &Path,
+    checkpoints: &Checkpoints,
+) -> Result<Checkpoint, CheckpointError> {
+    let io = CheckpointError::io(path);
+    let file = disk.open(path, OpenMode::Read).map_err(&io)?;
+    let (mut receiver, mut piece) = (checkpoints.receive_file(path), vec![0; COPY_BYTES]);
+    loop {
+        let read = file.read_at(receiver.received_bytes(), &mut piece).map_err(&io)?;
+        match piece.get(..read) {
+            Some([]) | None => return receiver.finish(),
+            Some(bytes) => receiver.write(bytes)?,
+        }
+    }
+}
+
+/// Deletes the old layout. Call it after [`open`](crate::open), once the old versions refuse the directory.
+pub fn remove(disk: &dyn Disk, member_dir: &Path) -> Result<(), CheckpointError> {
+    for path in parts(disk, member_dir)? {
+        let is_file = path.ends_with(CURRENT);
+        let removed = if is_file { disk.remove(&path) } else { disk.remove_dir_all(&path) };
+        removed.map_err(CheckpointError::io(&path))?;
+    }
+    Ok(())
+}
+
+/// Writes the state of a stopped member as a checkpoint of the old layout, and verifies it. Returns its position; None
+/// if the log has everything. Durable on return. A directory that has only the old layout stays as it is.
+pub fn write_checkpoint(
+    disk: Arc<dyn Disk>,
+    member_dir: &Path,
+    log: LogExtent,
+) -> Result<Option<Position>, OpenError> {
+    let layout = Layout { dir: member_dir.to_owned() };
+    if manifest_files(&*disk, &layout)?.is_empty() && is_present(&*disk, member_dir)? {
+        let newest = checkpoint_files(&*disk, &layout)?.pop();
+        return Ok(newest
+            .map(|(_, path)| read_state(&*disk, &path))
+            .transpose()?
+            .and_then(|state| state.applied));
+    }
+    let checkpoints = open(disk.clone(), member_dir, mvcc::Options::default(), log)?.checkpoints;
+    let Some(info) = checkpoints.latest() else { return Ok(None) };
+    let dir = layout.old_checkpoints();
+    let path = dir.join(format!("{:020}{SUFFIX}", info.position.index));
+    let temporary = path.with_extension("tmp");
+    // An interrupted attempt may have left it.
+    let _ = disk.remove(&temporary);
+    let mut reader = checkpoints.read(&info, None)?;
+    let (needed_bytes, available_bytes) =
+        (reader.bytes(), checkpoints.available_bytes().unwrap_or(u64::MAX));
+    if available_bytes < needed_bytes {
+        return Err(OpenError::NoSpaceForOldLayout { dir, needed_bytes, available_bytes });
+    }
+    disk.create_dir_all(&dir).map_err(CheckpointError::io(&dir))?;
+    let mut copy = || {
+        let mut output = Output::open(&*disk, &temporary, OpenMode::Replace)?;
+        while output.written_bytes() < reader.bytes() {
+            output.write(&reader.read_at(output.written_bytes(), COPY_BYTES)?)?;
+        }
+        output.sync()?;
+        output.verify()?;
+        disk.rename(&temporary, &path).map_err(CheckpointError::io(&path))
+    };
+    copy().inspect_err(|_| drop(disk.remove(&temporary)))?;
+    Ok(Some(info.position))
+}
+
+/// Deletes the segments and manifests, after [`write_checkpoint`].
+pub fn remove_new(disk: &dyn Disk, member_dir: &Path) -> Result<(), CheckpointError> {
+    let layout = Layout { dir: member_dir.to_owned() };
+    if !disk.exists(&layout.state()).map_err(CheckpointError::io(&layout.state()))? {
+        return Ok(());
+    }
+    // Manifests go first, so that none is left without its segments.
+    for (_, path) in manifest_files(disk, &layout)? {
+        disk.remove(&path).map_err(CheckpointError::io(&path))?;
+    }
+    disk.remove_dir_all(&layout.state()).map_err(CheckpointError::io(&layout.state()))
+}
+
+/// The files and directories of the old layout, the checkpoints last.
+fn parts(disk: &dyn Disk, member_dir: &Path) -> Result<Vec<PathBuf>, CheckpointError> {
+    let checkpoints = Layout { dir: member_dir.to_owned() }.old_checkpoints();
+    let names = names_in(disk, member_dir)?;
+    let paths = || names.iter().map(|name| (name, member_dir.join(name)));
+    let copies = paths().filter(|(name, _)| *name == CURRENT || name.starts_with(STORE_PREFIX));
+    let all = copies.chain(paths().filter(|(_, path)| *path == checkpoints));
+    Ok(all.map(|(_, path)| path).collect())
+}
+
+/// The names in a directory; none if it is missing.
+pub(crate) fn names_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, CheckpointError> {
+    let io = CheckpointError::io(dir);
+    if disk.exists(dir).map_err(&io)? { disk.list(dir).map_err(io) } else { Ok(Vec::new()) }
+}

@@ -1,0 +1,254 @@
+//! The damaged records of a store, from their discovery to their repair.
+//!
+//! ```text
+//!   a read fails --> Found --+--> Mended        a second read worked, or it is a tombstone
+//!                maintainer  +--> Superfluous   a compaction has removed it
+//!                            +--> Missing ----> Mended, by a copy from the caller; or Superfluous
+//! ```
+//!
+//! Readers get a mended record from here. The maintainer rewrites a segment once none of its records is missing, and an
+//! entry ends with the last file in which the record was damaged. A record is never skipped, and is only replaced by one
+//! of the same revision, so a repair cannot bring a deleted key back.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use kvorum_types::Revision;
+use parking_lot::Mutex;
+
+use crate::error::ReadError;
+use crate::record::{Fields, Record};
+use crate::segment::{SegmentFile, Slot};
+
+/// The most memory for entries, each counted with its record. Further damage fails reads, and is noted again when
+/// rewrites have made space.
+const BYTES_MAX: u64 = 256 << 20;
+const ENTRY_BYTES: u64 = 256;
+
+/// A longer key is cut in messages.
+const SHOWN_KEY_BYTES_MAX: usize = 256;
+
+/// A damaged record that the store needs, and cannot mend by itself.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct MissingRecord {
+    /// The revision of the change.
+    pub revision: Revision,
+    /// The key; empty if that is lost too.
+    pub key: Bytes,
+}
+
+impl fmt::Display for MissingRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (shown, rest) = self.key.split_at(self.key.len().min(SHOWN_KEY_BYTES_MAX));
+        let (key, cut) = (shown.escape_ascii(), if rest.is_empty() { "" } else { "..." });
+        match shown.is_empty() {
+            true => write!(f, "the record at revision {}", self.revision.main),
+            false => {
+                write!(f, "the record of key \"{key}{cut}\" at revision {}", self.revision.main)
+            }
+        }
+    }
+}
+
+/// The numbers of damaged records since a store was opened.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct DamageCounts {
+    /// All that were found.
+    pub found: u64,
+    /// Those that were mended, with or without a copy.
+    pub mended: u64,
+    /// Those that are neither mended nor superfluous now.
+    pub unmended: u64,
+}
+
+/// The progress of the repair of one record.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum DamageStatus {
+    /// The maintainer has not looked at it yet.
+    Inspecting,
+    /// It needs a copy: see [`StoreReader::mend`](crate::StoreReader::mend).
+    Missing(MissingRecord),
+    /// Nothing is left to wait for. Repeat the read.
+    Over,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Repair {
+    Found,
+    /// The checksum is None if the key table is damaged too.
+    Missing {
+        key: Bytes,
+        checksum: Option<u32>,
+    },
+    Mended(Record),
+    Superfluous,
+}
+
+#[derive(Debug)]
+struct Entry {
+    slot: Slot,
+    repair: Repair,
+    files: Vec<Weak<SegmentFile>>,
+}
+
+/// The damaged records of one store.
+#[derive(Debug, Default)]
+pub(crate) struct Damage {
+    entries: Mutex<Entries>,
+    /// True when the maintainer has something new to look at.
+    has_changed: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    by_revision: BTreeMap<Revision, Entry>,
+    bytes: u64,
+    counts: DamageCounts,
+}
+
+impl Damage {
+    /// Notes that a record cannot be read from a file. Returns it if it was mended.
+    pub fn report(&self, file: &Arc<SegmentFile>, slot: &Slot) -> Result<Record, ReadError> {
+        let (revision, entries) = (slot.revision, &mut *self.entries.lock());
+        if !file.is_damaged() {
+            self.report_file(file);
+        }
+        if !entries.by_revision.contains_key(&revision) && !entries.is_full() {
+            let entry = Entry { slot: *slot, repair: Repair::Found, files: Vec::new() };
+            entries.by_revision.insert(revision, entry);
+            entries.bytes += cost(slot);
+            entries.counts.found += 1;
+            entries.counts.unmended += 1;
+            self.set_changed();
+        }
+        let entry =
+            entries.by_revision.get_mut(&revision).ok_or(ReadError::Damaged { revision })?;
+        if !entry.files.iter().any(|known| known.as_ptr() == Arc::as_ptr(file)) {
+            entry.files.push(Arc::downgrade(file));
+        }
+        match &entry.repair {
+            Repair::Mended(record) => Ok(record.clone()),
+            Repair::Superfluous => Err(ReadError::Compacted),
+            Repair::Found | Repair::Missing { .. } => Err(ReadError::Damaged { revision }),
+        }
+    }
+
+    /// Notes that some part of a file is damaged.
+    pub fn report_file(&self, file: &SegmentFile) {
+        file.set_damaged();
+        self.set_changed();
+    }
+
+    pub fn set_changed(&self) {
+        self.has_changed.store(true, Ordering::Release);
+    }
+
+    /// True if there was news since the last call.
+    pub fn take_changed(&self) -> bool {
+        self.has_changed.swap(false, Ordering::AcqRel)
+    }
+
+    /// The records that are found or missing, in order; true for those that are only found.
+    pub fn unmended(&self) -> Vec<(Slot, bool)> {
+        let unmended = |entry: &Entry| match entry.repair {
+            Repair::Found => Some((entry.slot, true)),
+            Repair::Missing { .. } => Some((entry.slot, false)),
+            Repair::Mended(_) | Repair::Superfluous => None,
+        };
+        self.entries.lock().by_revision.values().filter_map(unmended).collect()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.entries.lock().is_full()
+    }
+
+    pub fn set(&self, revision: Revision, repair: Repair) {
+        self.entries.lock().set(revision, repair);
+    }
+
+    pub fn counts(&self) -> DamageCounts {
+        self.entries.lock().counts
+    }
+
+    /// Drops the entries whose files are all gone.
+    pub fn forget_replaced(&self) {
+        let Entries { by_revision, bytes, counts } = &mut *self.entries.lock();
+        let is_gone = |entry: &Entry| entry.files.iter().all(|file| file.strong_count() == 0);
+        for (_, entry) in by_revision.extract_if(.., |_, entry| is_gone(entry)) {
+            *bytes -= cost(&entry.slot);
+            counts.unmended -= u64::from(entry.repair.is_unmended());
+        }
+    }
+
+    pub fn status(&self, revision: Revision) -> DamageStatus {
+        let entries = self.entries.lock();
+        match entries.by_revision.get(&revision).map(|entry| &entry.repair) {
+            Some(Repair::Found) => DamageStatus::Inspecting,
+            Some(Repair::Missing { key, .. }) => {
+                DamageStatus::Missing(MissingRecord { revision, key: key.clone() })
+            }
+            None if entries.is_full() => {
+                DamageStatus::Missing(MissingRecord { revision, key: Bytes::new() })
+            }
+            Some(Repair::Mended(_) | Repair::Superfluous) | None => DamageStatus::Over,
+        }
+    }
+
+    /// At most `limit` missing records from a revision on.
+    pub fn missing(&self, from: Revision, limit: usize) -> Vec<MissingRecord> {
+        let missing = |(revision, entry): (&Revision, &Entry)| match &entry.repair {
+            Repair::Missing { key, .. } => {
+                Some(MissingRecord { revision: *revision, key: key.clone() })
+            }
+            _ => None,
+        };
+        self.entries.lock().by_revision.range(from..).filter_map(missing).take(limit).collect()
+    }
+
+    /// Takes a copy of a missing record. False unless it agrees with all that is known of the record.
+    pub fn mend(&self, revision: Revision, copy: &[u8]) -> bool {
+        let mut entries = self.entries.lock();
+        let Some(entry) = entries.by_revision.get(&revision) else { return false };
+        let Repair::Missing { key, checksum } = &entry.repair else { return false };
+        let fits = |fields: Fields<'_>| {
+            fields.fits(revision, entry.slot.is_tombstone) && (key.is_empty() || key == fields.key)
+        };
+        let is_copy = copy.len() == entry.slot.record_bytes as usize
+            && checksum.is_none_or(|checksum| checksum == crc32c::crc32c(copy))
+            && Fields::decode(copy).is_some_and(fits);
+        if is_copy {
+            let record = Record::from_checked(Bytes::copy_from_slice(copy));
+            entries.set(revision, Repair::Mended(record));
+            self.set_changed();
+        }
+        is_copy
+    }
+}
+
+impl Repair {
+    fn is_unmended(&self) -> bool {
+        matches!(self, Repair::Found | Repair::Missing { .. })
+    }
+}
+
+impl Entries {
+    /// Changes the state of a record, unless its repair has ended.
+    fn set(&mut self, revision: Revision, repair: Repair) {
+        let entry = self.by_revision.get_mut(&revision);
+        let Some(entry) = entry.filter(|entry| entry.repair.is_unmended()) else { return };
+        self.counts.unmended -= u64::from(!repair.is_unmended());
+        self.counts.mended += u64::from(matches!(repair, Repair::Mended(_)));
+        entry.repair = repair;
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= BYTES_MAX
+    }
+}
+
+fn cost(slot: &Slot) -> u64 {
+    ENTRY_BYTES + u64::from(slot.record_bytes)
+}

@@ -1,0 +1,102 @@
+//! Looks at damaged records, mends those that need no copy, and finds out what a copy of the others must be like.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use kvorum_types::KeyRange;
+
+use crate::damage::Repair;
+use crate::maintainer::Core;
+use crate::record::Record;
+use crate::segment::{KeyTable, Segment, Slot, Wait};
+use crate::state::State;
+
+impl Core {
+    /// Takes the news about damage. Returns true if there was a record to look at.
+    pub(super) fn inspect(&mut self, state: &State) -> bool {
+        let (damage, segments) = (&state.content.source.damage, &state.content.segments);
+        damage.forget_replaced();
+        if !damage.take_changed() {
+            return false;
+        }
+        self.planner.set_changed();
+        self.planner.failed_serials.clear();
+        let mut found: BTreeMap<u64, (&Segment, Vec<Slot>)> = BTreeMap::new();
+        for (reported, is_new) in damage.unmended() {
+            // The reader may have had an older segment than the current one.
+            let current = segments.locate(reported.change);
+            match current.filter(|(segment, slot)| !self.garbage.is_droppable(segment, slot)) {
+                None => damage.set(reported.revision, Repair::Superfluous),
+                Some((segment, slot)) if is_new => {
+                    found.entry(segment.file.serial).or_insert((segment, Vec::new())).1.push(slot);
+                }
+                Some(_) => {}
+            }
+        }
+        for (segment, slots) in found.values() {
+            self.inspect_segment(state, segment, slots);
+        }
+        !found.is_empty()
+    }
+
+    fn inspect_segment(&self, state: &State, segment: &Segment, slots: &[Slot]) {
+        let source = &state.content.source;
+        let mut unread = BTreeMap::new();
+        let read = segment.read(slots, Wait::Allowed, &source.decompressors, |slot, record| {
+            let Some(record) = record else {
+                let _ = source.damage.report(&segment.file, slot);
+                unread.insert(slot.change, slot.revision);
+                return;
+            };
+            let record = Record::from_checked(Bytes::copy_from_slice(record.bytes()));
+            source.damage.set(slot.revision, Repair::Mended(record));
+        });
+        read.expect("the read may wait");
+        if unread.is_empty() {
+            return;
+        }
+        let stored = segment.seal.and_then(|seal| KeyTable::read(&segment.file, &seal));
+        let in_memory = self.open.as_ref().filter(|_| segment.seal.is_none());
+        let table = stored.as_ref().or(in_memory.map(|open| open.table()));
+        for entry in table.iter().flat_map(|table| table.entries()) {
+            let Some(revision) = unread.remove(&entry.slot.change) else { continue };
+            // A tombstone and a put of an empty value are wholly in the key table.
+            let record = entry.fields.to_record();
+            let repair = if record.bytes().len() == entry.slot.record_bytes as usize {
+                Repair::Mended(record)
+            } else {
+                let key = Bytes::copy_from_slice(entry.fields.key);
+                Repair::Missing { key, checksum: Some(entry.checksum) }
+            };
+            source.damage.set(revision, repair);
+        }
+        let mut keys = keys_in_index(state, |change| unread.contains_key(&change), unread.len());
+        for (change, revision) in unread {
+            let key = keys.remove(&change).unwrap_or_default();
+            source.damage.set(revision, Repair::Missing { key, checksum: None });
+        }
+    }
+}
+
+/// Finds the keys of `count` changes by a walk over the whole index, for a segment whose key table is damaged.
+fn keys_in_index(
+    state: &State,
+    is_requested: impl Fn(u64) -> bool,
+    count: usize,
+) -> BTreeMap<u64, Bytes> {
+    let mut keys = BTreeMap::new();
+    state.tree.visit(&KeyRange::all(), |key, head| {
+        if keys.len() == count {
+            return ControlFlow::Break(());
+        }
+        let before = |change: &u64| Some(state.history.link(*change)?.replaced?.change());
+        for change in std::iter::successors(Some(head.change()), before) {
+            if is_requested(change) {
+                keys.insert(change, Bytes::copy_from_slice(key));
+            }
+        }
+        ControlFlow::Continue(())
+    });
+    keys
+}

@@ -1,0 +1,186 @@
+//! Passes: work that ends when certain segments have been rewritten.
+//!
+//! A pass covers the files that exist at its start, and a rewrite makes a new file. So a pass needs at most one rewrite
+//! for each segment, however many compactions follow.
+//!
+//! | pass | needs rewritten | at its end |
+//! |---|---|---|
+//! | reclamation | the segments that are due | a compaction counts as reclaimed |
+//! | cleaning | those with superfluous versions | tombstones can be dropped |
+//! | defragmentation | those with anything to drop | the request is done |
+//!
+//! # Tombstones are kept longer than the versions they delete
+//!
+//! A superfluous version stays in its segment until that is rewritten. If its tombstone were dropped first, a reopened
+//! store would treat that version as live. So rewrites keep tombstones until there are many. A cleaning pass then
+//! rewrites every older segment that still has superfluous versions, and after that the tombstones can be dropped too.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::maintainer::Core;
+use crate::maintainer::requests::{Defragmentation, DefragmentationStatus};
+use crate::segment::Segment;
+use crate::state::State;
+
+/// A cleaning pass starts when the kept tombstones take more bytes than the live data divided by this number.
+const TOMBSTONE_PART: u64 = 4;
+
+/// The passes in progress.
+#[derive(Debug, Default)]
+pub(super) struct Passes {
+    reclamation: Option<Pass>,
+    /// A cleaning pass, and the change below which it lets tombstones be dropped.
+    cleaning: Option<(Pass, u64)>,
+    /// That change of the last cleaning pass, even of one that a missing record has stopped.
+    cleaned_end: u64,
+    defragmentation: Option<Requested>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pass {
+    /// The serial of the newest file that it covers.
+    last_serial: u64,
+    /// The compaction revision that was swept at its start.
+    revision: i64,
+}
+
+#[derive(Debug)]
+struct Requested {
+    request: Weak<Mutex<DefragmentationStatus>>,
+    /// The compaction revision at the time of the request.
+    revision: i64,
+    /// None until that compaction is swept.
+    pass: Option<Pass>,
+}
+
+impl Pass {
+    fn covers(&self, segment: &Segment) -> bool {
+        segment.file.serial <= self.last_serial
+    }
+}
+
+impl Core {
+    /// True if a cleaning pass or a defragmentation needs the segment rewritten.
+    pub(super) fn is_needed_by_pass(&self, segment: &Segment) -> bool {
+        self.is_dirty(segment) || self.is_fragmented(segment)
+    }
+
+    /// True once the pass of a defragmentation has begun.
+    pub(super) fn is_defragmenting(&self) -> bool {
+        self.defragmentation_pass().is_some()
+    }
+
+    /// Takes note of a new request, and forgets one that has ended.
+    pub(super) fn follow_defragmentation(&mut self, request: Option<&Defragmentation>) {
+        let known = &mut self.passes.defragmentation;
+        known.take_if(|known| !request.is_some_and(|request| request.is(&known.request)));
+        if let (None, Some(request)) = (&known, request) {
+            // The state of this step may be older than the request.
+            let revision = self.engine.state().compact_revision;
+            *known = Some(Requested { request: request.downgrade(), revision, pass: None });
+            self.planner.set_changed();
+        }
+    }
+
+    /// Starts the cleaning pass and the defragmentation when they are due, and ends them when nothing is left to do. A
+    /// segment that `is_blocked` cannot be rewritten.
+    pub(super) fn advance_passes(
+        &mut self,
+        state: &State,
+        is_blocked: impl Fn(&Segment) -> bool,
+        request: Option<&Defragmentation>,
+    ) {
+        let segments = || state.content.segments.iter().map(Arc::as_ref);
+        self.begin_cleaning(state);
+        if let Some((pass, end)) = self.passes.cleaning {
+            let dirty = || segments().filter(|segment| self.is_dirty(segment));
+            let is_clean = dirty().next().is_none();
+            if is_clean || dirty().any(&is_blocked) {
+                (self.passes.cleaning, self.passes.cleaned_end) = (None, end);
+            }
+            if is_clean {
+                self.release_tombstones(state, end, pass.revision - 1);
+            }
+        }
+        let new = self.new_pass(state);
+        let swept = self.passes.defragmentation.as_mut().filter(|it| it.revision <= new.revision);
+        let (Some(requested), Some(request)) = (swept, request) else { return };
+        requested.pass.get_or_insert(new);
+        let left = || segments().filter(|one| self.is_fragmented(one) && !is_blocked(one));
+        request.set_left(left().map(|one| self.garbage.kept_size(one).disk_bytes).sum());
+        if left().next().is_none() && self.passes.cleaning.is_none() {
+            self.passes.defragmentation = None;
+            request.end(DefragmentationStatus::Done);
+        }
+    }
+
+    /// Publishes the compaction revision that is reclaimed. `oldest_due` is the oldest file that waits for a rewrite, if
+    /// one can begin now.
+    pub(super) fn advance_reclamation(&mut self, state: &State, oldest_due: Option<&Segment>) {
+        let new = self.new_pass(state);
+        let ended = match oldest_due {
+            Some(oldest) => self.passes.reclamation.take_if(|pass| !pass.covers(oldest)),
+            None => Some(new),
+        };
+        if let Some(ended) = ended {
+            self.engine.reclaimed_revision.store(ended.revision, Ordering::Release);
+        }
+        self.passes.reclamation = oldest_due.map(|_| self.passes.reclamation.unwrap_or(new));
+    }
+
+    fn new_pass(&self, state: &State) -> Pass {
+        let last_serial = state.content.segments.files().map(|file| file.serial).max();
+        Pass { last_serial: last_serial.unwrap_or(0), revision: self.sweep.revision() }
+    }
+
+    /// True if the cleaning pass needs the segment rewritten.
+    fn is_dirty(&self, segment: &Segment) -> bool {
+        let begins_before =
+            |end| segment.slots.starting_at(0).next().is_some_and(|first| first.change < end);
+        self.passes.cleaning.is_some_and(|(pass, end)| pass.covers(segment) && begins_before(end))
+            && self.garbage.sizes(segment).versions.disk_bytes > 0
+    }
+
+    /// True if the defragmentation needs the segment rewritten.
+    fn is_fragmented(&self, segment: &Segment) -> bool {
+        self.defragmentation_pass().is_some_and(|pass| pass.covers(segment))
+            && self.garbage.sizes(segment).droppable().disk_bytes > 0
+    }
+
+    fn defragmentation_pass(&self) -> Option<Pass> {
+        self.passes.defragmentation.as_ref()?.pass
+    }
+
+    /// Starts a cleaning pass if the kept tombstones exceed their limit. None starts during a defragmentation, which its
+    /// end would start anew.
+    fn begin_cleaning(&mut self, state: &State) {
+        let end = self.sweep.tombstone_end();
+        let is_busy = self.passes.cleaning.is_some() || self.is_defragmenting();
+        if is_busy || end <= self.passes.cleaned_end {
+            return;
+        }
+        let sizes = state.content.segments.iter().map(|segment| self.garbage.sizes(segment));
+        let kept_bytes: u64 = sizes.map(|sizes| sizes.kept_tombstones.logical_bytes).sum();
+        let least = self.engine.options.tombstone_bytes_min;
+        if kept_bytes > least.max(state.in_use_bytes() / TOMBSTONE_PART) {
+            self.passes.cleaning = Some((self.new_pass(state), end));
+        }
+    }
+
+    /// Lets rewrites drop the tombstones below a change, whose main revisions are at most `last_main`.
+    fn release_tombstones(&mut self, state: &State, end: u64, last_main: i64) {
+        // Published before the first segment that lacks one of these tombstones.
+        self.engine.update(|state| State {
+            deletions_after: state.deletions_after.max(last_main),
+            ..state.clone()
+        });
+        self.garbage.set_clean_end(end, state.content.segments.iter().map(Arc::as_ref));
+        // The segments that a defragmentation has written so far have such tombstones too.
+        if let Some(requested) = &mut self.passes.defragmentation {
+            requested.pass = None;
+        }
+    }
+}

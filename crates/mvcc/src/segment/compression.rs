@@ -1,0 +1,188 @@
+//! Compression by record, with a dictionary.
+//!
+//! Objects of one kind repeat their field names, which one record alone does not show. So a dictionary is trained on a
+//! sample of recent records, and each segment has a copy of the one that it uses. A sample that does not get smaller, as
+//! one of random or encrypted values, turns compression off until the next sample.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use zstd::zstd_safe::{CCtx, CDict, DCtx, DDict, compress_bound};
+
+use crate::options::Options;
+
+/// The fastest level. With a dictionary, higher ones save little more.
+const LEVEL: i32 = 1;
+
+/// Shorter records are not worth the time, and the overhead of zstd's format.
+const RECORD_BYTES_MIN: usize = 128;
+
+/// The most bytes of one record in a sample, and the least bytes of a sample.
+const SAMPLED_BYTES_MAX: usize = 16 << 10;
+const SAMPLE_BYTES_MIN: usize = 16 << 10;
+
+/// The length of a sample as a multiple of that of its dictionary.
+const SAMPLE_PER_DICTIONARY: usize = 16;
+
+/// The bytes of records between two samples, as a multiple of the last sample, double from the first number up to the
+/// second. So a new store soon follows its data, and training takes a negligible share of the time later.
+const SAMPLE_DISTANCE_MIN: u64 = 4;
+const SAMPLE_DISTANCE_MAX: u64 = 256;
+
+/// After this many records in a row that did not get smaller, only one in this many is tried.
+const MISSES_MAX: u32 = 16;
+
+/// The most idle decompression contexts. Each takes about 100 KiB.
+const CONTEXTS_MAX: usize = 4;
+
+/// A zstd dictionary, shared by the segments that use it.
+pub(crate) struct Dictionary {
+    bytes: Vec<u8>,
+    decoder: DDict<'static>,
+    encoder: OnceLock<Option<CDict<'static>>>,
+}
+
+impl Dictionary {
+    /// None if zstd refuses the bytes.
+    pub fn new(bytes: Vec<u8>) -> Option<Arc<Dictionary>> {
+        let decoder = DDict::try_create(&bytes)?;
+        Some(Arc::new(Dictionary { bytes, decoder, encoder: OnceLock::new() }))
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Compresses records where that pays.
+pub(crate) struct Compressor {
+    /// The dictionary for segments that have none yet. None while compression does not pay.
+    dictionary: Option<Arc<Dictionary>>,
+    context: Option<CCtx<'static>>,
+    output: Vec<u8>,
+    miss_count: u32,
+    /// The sampled records, one after the other, and their lengths.
+    sample: Vec<u8>,
+    sample_lengths: Vec<usize>,
+    sample_bytes: usize,
+    /// The bytes of records that pass before the next sample begins.
+    skipped_bytes: u64,
+    sample_distance: u64,
+}
+
+impl Compressor {
+    /// Starts with a dictionary of earlier records, if there is one.
+    pub fn new(options: &Options, dictionary: Option<Arc<Dictionary>>) -> Compressor {
+        let sample_bytes = options.batch_bytes.saturating_mul(2).max(SAMPLE_BYTES_MIN);
+        Compressor {
+            dictionary,
+            context: None,
+            output: Vec::new(),
+            miss_count: 0,
+            sample: Vec::new(),
+            sample_lengths: Vec::new(),
+            sample_bytes,
+            skipped_bytes: 0,
+            sample_distance: SAMPLE_DISTANCE_MIN,
+        }
+    }
+
+    /// The dictionary for a segment that has none yet.
+    pub fn dictionary(&self) -> Option<&Arc<Dictionary>> {
+        self.dictionary.as_ref()
+    }
+
+    /// Adds a record to the sample if one is being taken, and trains a dictionary once it is complete.
+    pub fn sample(&mut self, record: &[u8]) {
+        if self.skipped_bytes > 0 || record.len() < RECORD_BYTES_MIN {
+            self.skipped_bytes = self.skipped_bytes.saturating_sub(record.len() as u64);
+            return;
+        }
+        let sampled = record.get(..SAMPLED_BYTES_MAX).unwrap_or(record);
+        self.sample.extend_from_slice(sampled);
+        self.sample_lengths.push(sampled.len());
+        if self.sample.len() >= self.sample_bytes {
+            let sample = std::mem::take(&mut self.sample);
+            self.dictionary = train(&sample, &std::mem::take(&mut self.sample_lengths));
+            self.skipped_bytes = self.sample_distance * sample.len() as u64;
+            self.sample_distance = (2 * self.sample_distance).min(SAMPLE_DISTANCE_MAX);
+        }
+    }
+
+    /// Compresses a record. None if that saves less than an eighth.
+    pub fn compress(&mut self, record: &[u8], dictionary: &Dictionary) -> Option<&[u8]> {
+        if record.len() < RECORD_BYTES_MIN {
+            return None;
+        }
+        self.miss_count = self.miss_count.wrapping_add(1);
+        if self.miss_count > MISSES_MAX && !self.miss_count.is_multiple_of(MISSES_MAX) {
+            return None;
+        }
+        let encoder =
+            dictionary.encoder.get_or_init(|| CDict::try_create(&dictionary.bytes, LEVEL));
+        self.output.clear();
+        self.output.shrink_to(self.sample_bytes);
+        self.output.reserve(compress_bound(record.len()));
+        let context = self.context.get_or_insert_with(CCtx::create);
+        let bytes =
+            context.compress_using_cdict(&mut self.output, record, encoder.as_ref()?).ok()?;
+        (bytes <= record.len() - record.len() / 8).then(|| {
+            self.miss_count = 0;
+            self.output.as_slice()
+        })
+    }
+}
+
+/// Trains a dictionary. None if the sample as a whole, which costs far less to compress, does not shrink by a quarter.
+fn train(sample: &[u8], lengths: &[usize]) -> Option<Arc<Dictionary>> {
+    let compressed_bytes = zstd::bulk::compress(sample, LEVEL).ok()?.len();
+    if compressed_bytes > sample.len() / 4 * 3 {
+        return None;
+    }
+    let bytes_max = sample.len() / SAMPLE_PER_DICTIONARY;
+    // Training fails on very few records. Any bytes are a valid dictionary, though a poorer one.
+    let trained = zstd::dict::from_continuous(sample, lengths, bytes_max);
+    Dictionary::new(trained.unwrap_or_else(|_| sample.iter().take(bytes_max).copied().collect()))
+}
+
+/// The decompression contexts that readers share.
+#[derive(Default)]
+pub(crate) struct Decompressors {
+    idle: Mutex<Vec<DCtx<'static>>>,
+}
+
+impl Decompressors {
+    /// Decompresses a record of this length. None if the bytes are no such record.
+    pub fn decompress(
+        &self,
+        compressed: &[u8],
+        dictionary: &Dictionary,
+        record_bytes: usize,
+    ) -> Option<Vec<u8>> {
+        if !may_expand_to(compressed, record_bytes) {
+            return None;
+        }
+        let idle = self.idle.lock().pop();
+        let mut context = idle.unwrap_or_else(DCtx::create);
+        let mut record = Vec::with_capacity(record_bytes);
+        let bytes = context.decompress_using_ddict(&mut record, compressed, &dictionary.decoder);
+        let mut idle = self.idle.lock();
+        if idle.len() < CONTEXTS_MAX {
+            idle.push(context);
+        }
+        (bytes == Ok(record_bytes)).then_some(record)
+    }
+}
+
+/// False if a zstd frame is malformed or announces another length. Call it before memory is allocated for that length.
+pub(super) fn may_expand_to(compressed: &[u8], bytes: usize) -> bool {
+    let announced = zstd::zstd_safe::get_frame_content_size(compressed);
+    announced.is_ok_and(|announced| announced.is_none_or(|announced| announced == bytes as u64))
+}
+
+impl fmt::Debug for Dictionary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dictionary").field("bytes", &self.bytes.len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,256 @@
+//! The directory of segment files: it creates them, and deletes those that nobody holds.
+//!
+//! A file is held by the states that read it, by its writer, and by [`KeptFiles`]. The caller keeps such a value for each
+//! of its manifests, so no file is deleted that a manifest names. Nothing is deleted unless the caller asks for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use std::{fmt, io};
+
+use kvorum_disk::{Disk, OpenMode, RemovedFiles, UNKNOWN_BYTES};
+use parking_lot::Mutex;
+
+use super::file::SegmentFile;
+use super::listing::Listing;
+use crate::change::NUMBER_MAX;
+use crate::error::FileError;
+use crate::options::Options;
+
+const PREFIX: &str = "segment-";
+
+/// Views may exceed `held_bytes_max` for `view_age_max` divided by this number, so that a short read never fails.
+const GRACE_PART: u32 = 10;
+
+/// The segment files of a member: those of its store, of older manifests, and of a store that is being restored. Clones
+/// refer to the same directory.
+#[derive(Clone)]
+pub struct SegmentDirectory {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    options: Options,
+    next_serial: AtomicU64,
+    /// Never locked during a disk operation.
+    files: Mutex<BTreeMap<u64, Known>>,
+    removed: RemovedFiles,
+}
+
+struct Known {
+    file: Arc<SegmentFile>,
+    usage: Usage,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Usage {
+    /// The running store has never had it.
+    Other,
+    /// The running store has it.
+    Current,
+    /// The running store has replaced it at this time.
+    Retired(Duration),
+}
+
+/// Segment files that are not deleted until this value is dropped.
+#[derive(Clone, Debug, Default)]
+pub struct KeptFiles(Arc<[KeptFile]>);
+
+#[derive(Debug)]
+struct KeptFile {
+    file: Arc<SegmentFile>,
+    _keep: Arc<()>,
+    _read: Option<Arc<()>>,
+}
+
+impl KeptFiles {
+    /// True if `other` keeps all of these files too.
+    pub fn is_subset(&self, other: &KeptFiles) -> bool {
+        let serials: BTreeSet<u64> = other.0.iter().map(|kept| kept.file.serial).collect();
+        self.0.iter().all(|kept| serials.contains(&kept.file.serial))
+    }
+
+    /// Keeps files for a manifest.
+    pub(crate) fn of<'a>(files: impl Iterator<Item = &'a Arc<SegmentFile>>) -> KeptFiles {
+        KeptFiles(files.map(|file| KeptFile::new(file, None)).collect())
+    }
+
+    /// Keeps files for a long read. They are not rewritten meanwhile, unless they are damaged.
+    pub(crate) fn for_reading<'a>(files: impl Iterator<Item = &'a Arc<SegmentFile>>) -> KeptFiles {
+        KeptFiles(files.map(|file| KeptFile::new(file, Some(file.reads.clone()))).collect())
+    }
+}
+
+impl KeptFile {
+    fn new(file: &Arc<SegmentFile>, read: Option<Arc<()>>) -> KeptFile {
+        KeptFile { file: file.clone(), _keep: file.keeps.clone(), _read: read }
+    }
+}
+
+impl SegmentDirectory {
+    /// Opens an existing directory, and changes nothing in it. Stores in it have these options.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        options: Options,
+    ) -> Result<SegmentDirectory, FileError> {
+        let last_serial = serials(&*disk, path)?.into_iter().max().unwrap_or(0);
+        let (next_serial, path) = (AtomicU64::new(last_serial + 1), path.to_owned());
+        let (files, removed) = Default::default();
+        let shared = Shared { disk, path, options, next_serial, files, removed };
+        Ok(SegmentDirectory { shared: Arc::new(shared) })
+    }
+
+    /// The options of the stores in this directory.
+    pub fn options(&self) -> &Options {
+        &self.shared.options
+    }
+
+    /// Keeps the files of a listing, as far as they exist.
+    pub fn keep(&self, listing: &Listing) -> Result<KeptFiles, FileError> {
+        let mut files = Vec::with_capacity(listing.segments.len());
+        for seal in &listing.segments {
+            files.extend(self.file(seal.serial)?);
+        }
+        Ok(KeptFiles::of(files.iter()))
+    }
+
+    /// True if some of these files are not part of the running store.
+    pub fn has_obsolete(&self, kept: &KeptFiles) -> bool {
+        let files = self.shared.files.lock();
+        let usage = |file: &SegmentFile| files.get(&file.serial).map(|known| known.usage);
+        kept.0.iter().any(|kept| usage(&kept.file) != Some(Usage::Current))
+    }
+
+    /// True if some of these files would be deleted or rewritten if no long read kept them.
+    pub fn is_in_the_way(&self, kept: &KeptFiles) -> bool {
+        self.has_obsolete(kept) || kept.0.iter().any(|kept| kept.file.is_due())
+    }
+
+    /// Deletes the files that were never opened or created through this value: those that a crash left behind, and those
+    /// of manifests that are gone. Call it at a start, before a store writes.
+    pub fn remove_unknown(&self) -> Result<(), FileError> {
+        for serial in serials(&*self.shared.disk, &self.shared.path)? {
+            if !self.shared.files.lock().contains_key(&serial) {
+                self.remove(serial).map_err(FileError::io("remove a segment"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the files that nobody holds, and those that views have held for too long. A file that cannot be deleted
+    /// only costs space until the next start.
+    pub fn remove_unused(&self, now: Duration) {
+        let mut files = self.shared.files.lock();
+        let Options { view_age_max, held_bytes_max, .. } = self.shared.options;
+        let age = |known: &Known| match known.usage {
+            Usage::Retired(since) if !known.file.is_kept() => Some(now.saturating_sub(since)),
+            _ => None,
+        };
+        let is_held = |known: &Known| Arc::strong_count(&known.file) > 1;
+        let held = files.values().filter(|known| is_held(known) && age(known).is_some());
+        let is_too_much = held.map(|known| known.file.bytes()).sum::<u64>() > held_bytes_max;
+        let age_max = if is_too_much { view_age_max / GRACE_PART } else { view_age_max };
+        let is_unused = |_: &u64, known: &mut Known| !is_held(known) || age(known) > Some(age_max);
+        let unused: Vec<(u64, Known)> = files.extract_if(.., is_unused).collect();
+        drop(files);
+        for (serial, known) in unused {
+            known.file.set_freed();
+            let _ = self.remove(serial);
+        }
+    }
+
+    /// Frees the next part of the deleted files' disk space. Returns true when there is more to free; call again after
+    /// [a pause](RemovedFiles::PAUSE).
+    pub fn free_piece(&self) -> bool {
+        self.shared.removed.free_piece()
+    }
+
+    /// The size of the files that the running store has replaced, and that are not deleted yet. Those that a long read
+    /// keeps do not count.
+    pub fn retired_bytes(&self) -> u64 {
+        let files = self.shared.files.lock();
+        let retired = files
+            .values()
+            .filter(|known| matches!(known.usage, Usage::Retired(_)) && !known.file.is_read());
+        retired.map(|known| known.file.bytes()).sum()
+    }
+
+    /// Records the files of the running store. Those that it had before are retired.
+    pub(crate) fn set_current<'a>(
+        &self,
+        current: impl Iterator<Item = &'a Arc<SegmentFile>>,
+        now: Duration,
+    ) {
+        let mut files = self.shared.files.lock();
+        for known in files.values_mut().filter(|known| known.usage == Usage::Current) {
+            known.usage = Usage::Retired(now);
+        }
+        for file in current {
+            files.entry(file.serial).and_modify(|known| known.usage = Usage::Current);
+        }
+    }
+
+    /// Opens the file of a segment. None if it is missing.
+    pub(crate) fn file(&self, serial: u64) -> Result<Option<Arc<SegmentFile>>, FileError> {
+        // No new file gets the serial of a missing one.
+        self.shared.next_serial.fetch_max(serial + 1, Ordering::Relaxed);
+        if let Some(known) = self.shared.files.lock().get(&serial) {
+            return Ok(Some(known.file.clone()));
+        }
+        let failed = FileError::io("open a segment");
+        let file = match self.shared.disk.open(&self.path_of(serial), OpenMode::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened.map_err(&failed)?,
+        };
+        let bytes = file.len().map_err(failed)?;
+        Ok(Some(self.add(SegmentFile::new(serial, file, bytes))))
+    }
+
+    /// Creates an empty file. Its name is durable after [`SegmentDirectory::sync`].
+    pub(crate) fn create(&self) -> Result<Arc<SegmentFile>, FileError> {
+        let serial = self.shared.next_serial.fetch_add(1, Ordering::Relaxed);
+        let file = self.shared.disk.open(&self.path_of(serial), OpenMode::Create);
+        Ok(self.add(SegmentFile::new(serial, file.map_err(FileError::io("create a segment"))?, 0)))
+    }
+
+    /// Makes the names of all files durable.
+    pub(crate) fn sync(&self) -> Result<(), FileError> {
+        self.shared.disk.sync_dir(&self.shared.path).map_err(FileError::io("sync its directory"))
+    }
+
+    /// The free space of the disk. One that does not report it counts as having enough.
+    pub(crate) fn available_bytes(&self) -> u64 {
+        self.shared.disk.available_bytes(&self.shared.path).unwrap_or(UNKNOWN_BYTES)
+    }
+
+    fn add(&self, file: SegmentFile) -> Arc<SegmentFile> {
+        let mut files = self.shared.files.lock();
+        let known = Known { file: Arc::new(file), usage: Usage::Other };
+        files.entry(known.file.serial).or_insert(known).file.clone()
+    }
+
+    fn remove(&self, serial: u64) -> io::Result<()> {
+        self.shared.removed.remove(&*self.shared.disk, &self.path_of(serial), || false)
+    }
+
+    fn path_of(&self, serial: u64) -> PathBuf {
+        self.shared.path.join(format!("{PREFIX}{serial:012}"))
+    }
+}
+
+fn serials(disk: &dyn Disk, path: &Path) -> Result<Vec<u64>, FileError> {
+    let names = disk.list(path).map_err(FileError::io("list its segments"))?;
+    let serial = |name: &String| name.strip_prefix(PREFIX)?.parse().ok();
+    Ok(names.iter().filter_map(serial).filter(|serial| *serial < NUMBER_MAX).collect())
+}
+
+impl fmt::Debug for SegmentDirectory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SegmentDirectory").field(&self.shared.path).finish()
+    }
+}

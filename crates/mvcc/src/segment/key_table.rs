@@ -1,0 +1,123 @@
+//! The key table: for each change of a segment its slot, the checksum of its record, and the record without the value.
+
+use super::Seal;
+use super::compression::may_expand_to;
+use super::file::SegmentFile;
+use super::slot::Slot;
+use crate::record::{Fields, Record};
+use crate::varint;
+
+/// The fastest level. It finds the prefixes that keys share.
+const LEVEL: i32 = 1;
+
+/// One entry of a key table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyEntry<'a> {
+    pub slot: Slot,
+    /// The checksum of the whole record, without compression.
+    pub checksum: u32,
+    /// The fields of the record. The value is empty.
+    pub fields: Fields<'a>,
+}
+
+/// A key table without compression.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyTable {
+    /// The offset of the dictionary's frame, and a copy of the dictionary.
+    pub dictionary: Option<(u64, Vec<u8>)>,
+    entries: Vec<u8>,
+    last: Slot,
+}
+
+impl KeyTable {
+    /// Reads the key table of a sealed segment. None if it cannot be read, or is damaged.
+    pub fn read(file: &SegmentFile, seal: &Seal) -> Option<KeyTable> {
+        let bytes = seal.file_bytes.min(file.bytes()).checked_sub(seal.table_offset)?;
+        let mut stored = vec![0; usize::try_from(bytes).ok()?];
+        file.file.read_at(seal.table_offset, &mut stored).ok()?;
+        KeyTable::decode(&stored, seal)
+    }
+
+    /// Appends the entry of a record that has this checksum.
+    pub fn push(&mut self, slot: &Slot, record: &Record, checksum: u32) {
+        let (fields, into) = (record.fields(), &mut self.entries);
+        slot.encode(&self.last, into);
+        into.extend_from_slice(&checksum.to_le_bytes());
+        varint::put_bytes(into, fields.key);
+        if !slot.is_tombstone {
+            varint::put(into, slot.revision.main.abs_diff(fields.create_revision));
+            varint::put(into, fields.version.cast_unsigned());
+            varint::put(into, fields.lease.cast_unsigned());
+        }
+        self.last = *slot;
+    }
+
+    /// The length of the entries in bytes.
+    pub fn bytes(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// The entries, up to the first one that is malformed or out of order.
+    pub fn entries(&self) -> impl Iterator<Item = KeyEntry<'_>> {
+        let (mut rest, mut last) = (self.entries.as_slice(), Slot::default());
+        std::iter::from_fn(move || {
+            let entry = take_entry(&last, &mut rest)?;
+            last = entry.slot;
+            Some(entry)
+        })
+        .fuse()
+    }
+
+    /// The table as a whole, whose length and checksum a [`Seal`] has.
+    pub fn encode(&self) -> Vec<u8> {
+        let (offset, dictionary) = self
+            .dictionary
+            .as_ref()
+            .map_or((0, b"".as_slice()), |(offset, bytes)| (*offset, bytes.as_slice()));
+        let mut bytes = Vec::with_capacity(dictionary.len() + self.entries.len() + 16);
+        varint::put(&mut bytes, offset);
+        varint::put_bytes(&mut bytes, dictionary);
+        bytes.extend_from_slice(&self.entries);
+        bytes
+    }
+
+    /// Compresses an encoded table for the file.
+    pub fn compress(encoded: &[u8]) -> std::io::Result<Vec<u8>> {
+        zstd::bulk::compress(encoded, LEVEL)
+    }
+
+    /// Reads a table from the bytes in the file. None if it is not the one of `seal`.
+    pub fn decode(stored: &[u8], seal: &Seal) -> Option<KeyTable> {
+        if !may_expand_to(stored, seal.table_bytes as usize) {
+            return None;
+        }
+        let mut encoded = zstd::bulk::decompress(stored, seal.table_bytes as usize).ok()?;
+        let mut rest = Some(encoded.as_slice()).filter(|encoded| seal.has_table(encoded))?;
+        let (offset, dictionary) = (varint::take(&mut rest)?, varint::take_bytes(&mut rest)?);
+        let dictionary = (offset != 0).then(|| (offset, dictionary.to_vec()));
+        encoded.drain(..encoded.len() - rest.len());
+        Some(KeyTable { dictionary, entries: encoded, last: Slot::default() })
+    }
+}
+
+impl Seal {
+    /// True if this is the encoded key table of the segment.
+    pub(super) fn has_table(&self, encoded: &[u8]) -> bool {
+        encoded.len() == self.table_bytes as usize && crc32c::crc32c(encoded) == self.table_checksum
+    }
+}
+
+fn take_entry<'a>(last: &Slot, from: &mut &'a [u8]) -> Option<KeyEntry<'a>> {
+    let slot = last.decode_next(from)?;
+    let checksum = varint::take_fixed(from)?;
+    let mut fields = Fields::tombstone(varint::take_bytes(from)?);
+    if !slot.is_tombstone {
+        fields.mod_revision = slot.revision.main;
+        fields.create_revision = slot.revision.main.checked_sub_unsigned(varint::take(from)?)?;
+        fields.version = varint::take_as(from)?;
+        fields.lease = varint::take(from)?.cast_signed();
+    }
+    let ascends = slot.revision > last.revision && (last.ordinal == 0 || slot.change > last.change);
+    let is_valid = ascends && fields.fits(slot.revision, slot.is_tombstone);
+    is_valid.then_some(KeyEntry { slot, checksum, fields })
+}

@@ -1,0 +1,190 @@
+//! The handle that the readers of a store share.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kvorum_types::Revision;
+
+use crate::damage::{DamageCounts, DamageStatus, MissingRecord};
+use crate::follow::Follower;
+use crate::followers::Wake;
+use crate::hub::{CompactionObserver, Hub};
+use crate::maintainer::{Defragmentation, DefragmentationStatus, UnpausedMaintenance};
+use crate::source::Source;
+use crate::view::View;
+
+/// A handle for reading the published states of a store. Readers never block the writer.
+#[derive(Clone)]
+pub struct StoreReader {
+    pub(crate) hub: Arc<Hub>,
+}
+
+/// The size of a store. All but `disk_bytes` count records without compression.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Sizes {
+    /// The size of live data and history.
+    pub in_use_bytes: u64,
+    /// The size of all stored changes, including superfluous ones that a defragmentation would drop.
+    pub stored_bytes: u64,
+    /// The length of the current segment files.
+    pub disk_bytes: u64,
+    /// The number of live keys.
+    pub key_count: u64,
+    /// The size of the changes that are not yet written behind.
+    pub tail_bytes: u64,
+    /// True when the tail has reached its limit. Stop applying entries until the maintainer has caught up.
+    pub tail_is_full: bool,
+    /// The number of segments.
+    pub segment_count: u64,
+}
+
+impl fmt::Debug for StoreReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoreReader").field("view", &self.view()).finish_non_exhaustive()
+    }
+}
+
+impl StoreReader {
+    /// Pins the current published state.
+    pub fn view(&self) -> View {
+        View::new(self.hub.engine.load().state())
+    }
+
+    /// Starts to follow new changes. The writer calls `ring` after every publish, so it must be cheap.
+    pub fn follow(&self, ring: Wake) -> Follower {
+        Follower::new(self.hub.clone(), ring)
+    }
+
+    /// Sets the function that is told of each compaction. It must return at once.
+    pub fn observe_compactions(&self, observer: CompactionObserver) {
+        self.hub.compaction_observer.store(Some(Arc::new(observer)));
+    }
+
+    /// The current published revision.
+    pub fn revision(&self) -> i64 {
+        self.view().pinned().revision
+    }
+
+    /// The published compaction revision, or -1 if there was none.
+    pub fn compact_revision(&self) -> i64 {
+        self.view().pinned().compact_revision
+    }
+
+    /// True when a compaction to `revision` is swept, and the segments that it made due are replaced, as far as there is
+    /// disk space for that now.
+    pub fn is_reclaimed_up_to(&self, revision: i64) -> bool {
+        self.hub.engine.load().reclaimed_revision.load(Ordering::Acquire) >= revision
+    }
+
+    /// True when write-behind has stopped because the disk is full.
+    pub fn lacks_room(&self) -> bool {
+        self.hub.engine.load().lacks_room.load(Ordering::Relaxed)
+    }
+
+    /// True when the disk is full and the changes waiting in memory have reached half of their limit. The caller should
+    /// then refuse new writes.
+    pub fn is_filling_up(&self) -> bool {
+        let engine = self.hub.engine.load();
+        engine.lacks_room.load(Ordering::Relaxed)
+            && engine.state().content.tail.bytes() >= engine.options.tail_bytes_max as u64 / 2
+    }
+
+    /// Requests a defragmentation, or joins the running one.
+    pub fn defragment(&self) -> Defragmentation {
+        let defragmentation = self.hub.requests.defragment();
+        self.wake_maintainer();
+        defragmentation
+    }
+
+    /// The progress of the running defragmentation. None if there is none.
+    pub fn defragmentation(&self) -> Option<DefragmentationStatus> {
+        self.hub.requests.defragmentation().as_ref().map(Defragmentation::status)
+    }
+
+    /// Turns maintenance without pauses on or off, for callers that wait for it to free space.
+    pub fn hurry_maintenance(&self, is_hurried: bool) {
+        if self.hub.requests.hurry(is_hurried) {
+            self.wake_maintainer();
+        }
+    }
+
+    /// Makes maintenance run without pauses until the returned value is dropped, regardless of
+    /// [`StoreReader::hurry_maintenance`].
+    pub fn hurry(&self) -> UnpausedMaintenance {
+        let unpaused = UnpausedMaintenance::new(self.hub.requests.clone());
+        self.wake_maintainer();
+        unpaused
+    }
+
+    /// True while somebody waits for maintenance to free space.
+    pub fn is_hurried(&self) -> bool {
+        self.hub.requests.is_hurried()
+    }
+
+    /// The progress of the repair of a record, after [`ReadError::Damaged`](crate::ReadError::Damaged).
+    pub fn damage_at(&self, revision: Revision) -> DamageStatus {
+        let status = self.source().damage.status(revision);
+        if status == DamageStatus::Inspecting {
+            self.wake_maintainer();
+        }
+        status
+    }
+
+    /// At most `limit` damaged records that need a copy, in order, from a revision on.
+    pub fn missing_records(&self, from: Revision, limit: usize) -> Vec<MissingRecord> {
+        self.source().damage.missing(from, limit)
+    }
+
+    /// Takes a copy of a missing record, from [`View::record_at`] of another store. Reads get it at once, and its segment
+    /// is rewritten later. Returns false if the record is not missing, or if this is no copy of it.
+    pub fn mend(&self, revision: Revision, record: &[u8]) -> bool {
+        let is_mended = self.source().damage.mend(revision, record);
+        self.wake_maintainer();
+        is_mended
+    }
+
+    /// The numbers of damaged records. They start at 0 when another store is adopted.
+    pub fn damage_counts(&self) -> DamageCounts {
+        self.source().damage.counts()
+    }
+
+    /// The number of current segments in which damage was found. Each is replaced once none of its records is missing.
+    pub fn damaged_segment_count(&self) -> usize {
+        self.view().pinned().content.segments.files().filter(|file| file.is_damaged()).count()
+    }
+
+    /// The length of the replaced segment files that are not deleted yet.
+    pub fn retired_bytes(&self) -> u64 {
+        self.source().directory.retired_bytes()
+    }
+
+    /// Returns only [`Sizes::in_use_bytes`].
+    pub fn in_use_bytes(&self) -> u64 {
+        self.view().pinned().in_use_bytes()
+    }
+
+    /// The current size of the store.
+    pub fn sizes(&self) -> Sizes {
+        let engine = self.hub.engine.load();
+        let state = engine.state();
+        let (segments, tail_bytes) = (&state.content.segments, state.content.tail.bytes());
+        Sizes {
+            in_use_bytes: state.in_use_bytes(),
+            stored_bytes: state.stored_bytes(),
+            disk_bytes: segments.file_bytes(),
+            key_count: state.tree.live_count(),
+            tail_bytes,
+            tail_is_full: tail_bytes >= engine.options.tail_bytes_max as u64,
+            segment_count: segments.sealed().len() as u64 + u64::from(segments.open().is_some()),
+        }
+    }
+
+    pub(crate) fn wake_maintainer(&self) {
+        self.hub.ring();
+    }
+
+    fn source(&self) -> Arc<Source> {
+        self.view().pinned().content.source.clone()
+    }
+}

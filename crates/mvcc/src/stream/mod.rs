@@ -1,0 +1,15 @@
+//! Changes outside of a store: the blocks that snapshots and backups carry. Drawn in `docs/formats/block.md`.
+//!
+//! Blocks are made on the fly, and are the same for all versions. So members need not agree on their segments.
+
+mod block;
+mod block_builder;
+mod export;
+mod history_packer;
+mod pack;
+mod splice;
+
+pub use block::{changes_in, check_block};
+pub use export::Export;
+pub use history_packer::HistoryPacker;
+pub use splice::Splice;

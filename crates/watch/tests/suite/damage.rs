@@ -1,0 +1,150 @@
+//! A watcher that needs a damaged record waits for its repair, or is cancelled. The others go on.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use kvorum_disk::{Disk, FaultyDisk};
+use kvorum_mvcc::{DamageStatus, Maintainer, Opened, SegmentDirectory, Store, create};
+use kvorum_types::Revision;
+use kvorum_watch::{Create, Hub, Options, Step, Stream};
+
+use crate::support::{events, from, small_blocks, watch, watch_all};
+
+/// The record that is damaged: that of `b`, in the middle of a revision.
+const DAMAGED: Revision = Revision::new(3, 1);
+const CANCELED: &str = "rpc error: code = DataLoss desc = etcdserver: data loss: the record of key \"b\" at revision 3 is \
+                        damaged, and no other member has a copy";
+
+struct Damaged {
+    store: Store,
+    maintainer: Maintainer,
+    hub: Hub,
+    now: Duration,
+    /// A copy of the damaged record.
+    copy: Vec<u8>,
+    is_lost: Arc<AtomicBool>,
+}
+
+impl Damaged {
+    /// A store with `a` at revision 2, `a`, `b` and `c` at 3, and `c` at 4.
+    fn new() -> Damaged {
+        let disk = FaultyDisk::new();
+        let options = kvorum_mvcc::Options { block_cache_bytes: 0, ..small_blocks() };
+        let directory = SegmentDirectory::open(Arc::new(disk.clone()), "/".as_ref(), options);
+        let Opened { store, maintainer, .. } = create(&directory.unwrap());
+        let (hub, reader) = (Hub::new(store.reader(), Options::default()), store.reader());
+        let is_lost = Arc::new(AtomicBool::new(false));
+        let lost = is_lost.clone();
+        hub.set_repair_check(Box::new(move |revision| match reader.damage_at(revision) {
+            DamageStatus::Over => Poll::Ready(Ok(())),
+            DamageStatus::Missing(record) if lost.load(Ordering::SeqCst) => {
+                Poll::Ready(Err(record))
+            }
+            DamageStatus::Missing(_) | DamageStatus::Inspecting => Poll::Pending,
+        }));
+        let (now, copy) = Default::default();
+        let mut damaged = Damaged { store, maintainer, hub, now, copy, is_lost };
+        for keys in [&["a"][..], &["a", "b", "c"], &["c"]] {
+            damaged.put(keys);
+        }
+        let record = damaged.store.reader().view().record_at(DAMAGED).unwrap().unwrap();
+        damaged.copy = record.bytes().to_vec();
+        damaged.maintainer.flush().unwrap();
+        for name in disk.list("/".as_ref()).unwrap() {
+            let path = format!("/{name}");
+            let bytes = disk.contents(path.as_ref()).unwrap();
+            if let Some(offset) = bytes.windows(10).position(|window| window == b"value of b") {
+                disk.flip(path.as_ref(), offset as u64, 1).unwrap();
+            }
+        }
+        damaged
+    }
+
+    fn put(&mut self, keys: &[&str]) {
+        let mut txn = self.store.begin();
+        for key in keys {
+            txn.put(key.as_bytes(), format!("value of {key}").as_bytes(), 0);
+        }
+        txn.commit();
+        self.store.publish();
+    }
+
+    fn open(&self, create: Create) -> Stream {
+        let stream = self.hub.open(Arc::new(|| {})).unwrap();
+        stream.create(create);
+        stream
+    }
+
+    /// Lets some seconds pass, and returns what a stream has got: keys with revisions, and reasons for cancelling.
+    fn heard(&mut self, stream: &Stream) -> Vec<String> {
+        for _ in 0..3 {
+            let step =
+                (0..100).map(|_| self.hub.step(self.now)).find(|it| !matches!(it, Step::Again));
+            assert!(matches!(step, Some(Step::Wait(_))), "{step:?}");
+            self.maintainer.inspect().unwrap();
+            self.now += Duration::from_secs(1);
+        }
+        let mut heard = Vec::new();
+        for reply in stream.drain(usize::MAX) {
+            for event in events(&reply) {
+                let (kv, previous) =
+                    (event.kv.unwrap(), event.prev_kv.map_or("", |_| " and previous"));
+                heard.push(format!("{}{}{previous}", kv.key.escape_ascii(), kv.mod_revision));
+            }
+            heard.extend(reply.canceled.then(|| reply.cancel_reason.into_owned()));
+        }
+        heard
+    }
+
+    /// Ends the repair. Returns what a watcher must get next, which is `events` if the record is mended.
+    fn decide<'a>(&self, is_lost: bool, events: &[&'a str]) -> Vec<&'a str> {
+        self.is_lost.store(is_lost, Ordering::SeqCst);
+        assert!(is_lost || self.store.reader().mend(DAMAGED, &self.copy));
+        if is_lost { vec![CANCELED] } else { events.to_vec() }
+    }
+}
+
+#[test]
+fn a_watcher_waits_before_a_damaged_change_and_those_of_other_keys_pass_it() {
+    for is_lost in [false, true] {
+        let mut damaged = Damaged::new();
+        let (all, other) = (damaged.open(from(2, watch_all())), damaged.open(from(2, watch("c"))));
+        assert_eq!(damaged.heard(&all), ["a2"]);
+        assert_eq!(damaged.heard(&other), ["c3", "c4"]);
+        let expected = damaged.decide(is_lost, &["a3", "b3", "c3", "c4"]);
+        assert_eq!(damaged.heard(&all), expected);
+        damaged.put(&["c"]);
+        assert_eq!(damaged.heard(&other), ["c5"]);
+    }
+}
+
+#[test]
+fn only_watchers_that_would_get_a_damaged_previous_value_wait_for_it() {
+    for is_lost in [false, true] {
+        let mut damaged = Damaged::new();
+        let with_previous = Create { prev_kv: true, ..watch("b") };
+        let (plain, waiting) = (damaged.open(watch("b")), damaged.open(with_previous.clone()));
+        let later = damaged.open(from(6, with_previous));
+        assert!(damaged.heard(&plain).is_empty());
+        damaged.put(&["b"]);
+        damaged.put(&["b"]);
+        assert_eq!(damaged.heard(&plain), ["b5", "b6"]);
+        assert_eq!(damaged.heard(&later), ["b6 and previous"]);
+        assert!(damaged.heard(&waiting).is_empty());
+        let expected = damaged.decide(is_lost, &["b5 and previous", "b6 and previous"]);
+        assert_eq!(damaged.heard(&waiting), expected);
+    }
+}
+
+#[test]
+fn the_initial_keys_wait_for_a_damaged_record() {
+    for is_lost in [false, true] {
+        let mut damaged = Damaged::new();
+        let listing = damaged.open(Create { with_state: true, ..watch_all() });
+        assert!(damaged.heard(&listing).is_empty());
+        let expected = damaged.decide(is_lost, &["a3", "b3", "c4"]);
+        assert_eq!(damaged.heard(&listing), expected);
+    }
+}

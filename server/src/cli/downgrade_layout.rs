@@ -1,0 +1,74 @@
+//! `kvorum downgrade-layout`: rewrites the data directory of a stopped member for versions 0.1.0 and 0.2.0.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use kvorum_consensus::write_old_layout;
+use kvorum_disk::{LockError, RealDisk};
+use kvorum_machine::Layout;
+
+use crate::config::DowngradeLayoutSettings;
+use crate::member::dirs::Dirs;
+use crate::member::error::StartError;
+
+/// The versions that have the old layout.
+const VERSIONS: &str = "kvorum 0.1.0 and 0.2.0";
+
+/// Runs the subcommand. The report goes to standard output, progress and errors to standard error.
+pub(crate) async fn run(settings: &DowngradeLayoutSettings) -> ExitCode {
+    match downgrade(&Dirs::at(&settings.data_dir, settings.wal_dir.as_deref())).await {
+        Ok(report) => {
+            // A write error means that the reader has closed the pipe, which is fine.
+            let _ = io::stdout().write_all(report.as_bytes());
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("Error: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn downgrade(dirs: &Dirs) -> Result<String, String> {
+    let disk = Arc::new(RealDisk::new());
+    // Taking the locks creates files, so wrong paths are refused first.
+    if !dirs.member.is_dir() {
+        return Err(format!("{} is no data directory: it has no `member`", dirs.data.display()));
+    }
+    if kvorum_wal::identity(&*disk, &dirs.wal).map_err(|error| error.to_string())?.is_none() {
+        return Err(format!("{} has no log: name the member's --wal-dir", dirs.wal.display()));
+    }
+    let _locks = dirs.lock(&*disk).await.map_err(|error| match error {
+        StartError::Locked(LockError::Held { .. }) => format!("{error}: stop the member first"),
+        other => other.to_string(),
+    })?;
+    let layout = Layout { dir: dirs.member.clone() };
+    let has_segments = layout.state().exists();
+    if has_segments {
+        eprintln!("writing the old layout of {}", dirs.data.display());
+    }
+    let position = write_old_layout(disk, &dirs.member, &dirs.wal)
+        .map_err(|error| format!("cannot write the old layout: {error}"))?;
+    if !has_segments {
+        return Ok(format!("{} already has the layout of {VERSIONS}\n", dirs.data.display()));
+    }
+    Ok(report(&dirs.data, &layout, position.map(|position| position.index)))
+}
+
+/// `index` is the last log entry in the checkpoint, if one was written.
+fn report(data_dir: &Path, layout: &Layout, index: Option<u64>) -> String {
+    let written = match index {
+        Some(index) => {
+            format!("the state after log entry {index}, in {}", layout.old_checkpoints().display())
+        }
+        None => "no checkpoint: the log has all data".to_owned(),
+    };
+    format!(
+        "{} now has the layout of {VERSIONS}\n  written    {written}\n  removed    {}\n  \
+         next       start the older version; a start of this one converts the directory again\n",
+        data_dir.display(),
+        layout.state().display()
+    )
+}

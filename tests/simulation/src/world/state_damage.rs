@@ -1,0 +1,172 @@
+//! Damage to segments and manifests: flipped bits, and writes that were lost or went to another place.
+//!
+//! One member at a time has such damage, so another one has a copy of every record that is needed. No read may return
+//! wrong data meanwhile, and in the end no damaged file may be left.
+//!
+//! A member that lags may need a record that all its peers have compacted. It stops, and another one replaces it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use kvorum_consensus::{FatalError, Reconfiguration};
+use kvorum_disk::{Disk, FaultyDisk};
+use kvorum_machine::{self as machine, Checkpoints};
+use kvorum_mvcc::Scrub;
+use kvorum_types::MemberId;
+
+use super::disk_layout::{DATA_DIR, MANIFEST, NEW_MANIFEST, SEGMENT, state_files};
+use super::{World, nanos};
+use crate::workload::connection::ClientWorld;
+
+/// The longest time that a member is down with its damage, and that it runs before its disk is checked, in milliseconds.
+const DOWN_MILLIS: u64 = 3_000;
+const UNCHECKED_MILLIS: u64 = 6_000;
+
+/// The most places that are damaged at once, and the most bytes of a write that went astray earlier.
+const PLACES_MAX: u64 = 3;
+const WRITE_BYTES_MAX: u64 = 1_024;
+
+/// The interval of checks.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// The time in which the damage has to be gone once there are no other faults.
+const MENDED: Duration = Duration::from_secs(90);
+
+impl World {
+    /// Damages the state of a member while it runs or while it is down, and returns when the damage is gone.
+    pub async fn damage_state(&self, id: MemberId, rules: Reconfiguration) {
+        self.change_node(id, |node| node.is_damaged = true);
+        let mut paths = BTreeSet::new();
+        match self.random(3) {
+            0 => self.plan_stray_write(id),
+            1 => paths = self.damage_files(id),
+            _ => {
+                if self.random(2) == 0 {
+                    self.kill(id)
+                } else {
+                    self.cut_power(id)
+                }
+                paths = self.damage_files(id);
+                self.sleep(Duration::from_millis(self.random(DOWN_MILLIS))).await;
+                self.wait_while_held().await;
+                self.start(id);
+            }
+        }
+        self.sleep(Duration::from_millis(self.random(UNCHECKED_MILLIS))).await;
+        self.on_disk(id, |disk| {
+            disk.clear_faults();
+            paths.extend(disk.take_damage().into_iter().map(|op| op.path));
+        });
+        let mut time_left = nanos(MENDED);
+        while self.on_disk(id, |disk| is_damaged(&disk.fork(), &paths)) == Some(true) {
+            self.wait_while_held().await;
+            if self.state().nodes.get(&id).is_some_and(|node| node.has_lost_record) {
+                self.note_fault("damaged record that the peers have compacted", id);
+                return self.replace(id, rules).await;
+            }
+            self.start(id);
+            self.check_disk(id);
+            self.sleep(LOOK).await;
+            time_left -= if self.is_over() { nanos(LOOK) } else { 0 };
+            if time_left == 0 {
+                return self.note_wrong(format_args!("damage is not mended: {id} has {paths:?}"));
+            }
+        }
+        // A member that has stopped for its damage may have deleted the file.
+        self.sleep(LOOK).await;
+        self.change_node(id, |node| node.is_damaged = false);
+        self.note(format_args!("{id}: the damage is gone"));
+        self.wait_while_held().await;
+        self.start(id);
+    }
+
+    /// True if a fault may have damaged the segments of a member.
+    pub(super) fn is_damaged(&self, id: MemberId) -> bool {
+        self.state().nodes.get(&id).is_some_and(|node| node.is_damaged)
+    }
+
+    /// True if the damage of a member excuses this failure. Notes it if the member has to be replaced.
+    pub(super) fn damage_explains(&self, id: MemberId, failure: &FatalError) -> bool {
+        match failure {
+            _ if !self.is_damaged(id) => false,
+            // A new manifest is read back.
+            FatalError::Checkpoint(error) => error.is_damage(),
+            FatalError::Machine(error) => {
+                let machine::FatalError::RecordLost { record, .. } = &**error else { return false };
+                self.change_node(id, |node| node.has_lost_record = true);
+                let others = self.members().into_iter().filter(|other| *other != id);
+                let mut running = others.filter_map(|other| self.connection(other));
+                running.all(|other| other.reader.store().compact_revision() > record.revision.main)
+            }
+            _ => false,
+        }
+    }
+
+    /// Lets a running member read all of its files.
+    fn check_disk(&self, id: MemberId) {
+        let Some(member) = self.member(id) else { return };
+        let mut scrub = Scrub::new(member.reader().store().clone(), 0);
+        while !scrub.step().is_done {}
+        self.spawn_on(id, async move { drop(member.verify_manifests().await) }.boxed());
+    }
+
+    /// Lets one of the next writes to a segment or to a manifest get lost, or go to another place.
+    fn plan_stray_write(&self, id: MemberId) {
+        let (prefix, nth) = if self.random(4) == 0 { (NEW_MANIFEST, 3) } else { (SEGMENT, 12) };
+        let (nth, seed) = (1 + self.random(nth), self.random(u64::MAX));
+        let is_lost = seed.is_multiple_of(2);
+        self.note(format_args!("{id}: write {nth} to {prefix} goes astray, lost: {is_lost}"));
+        self.on_disk(id, |disk| match is_lost {
+            true => disk.lose_nth_write(prefix, nth),
+            false => disk.misdirect_nth_write(prefix, nth, seed),
+        });
+    }
+
+    /// Damages some of the files that exist. Returns their paths.
+    fn damage_files(&self, id: MemberId) -> BTreeSet<PathBuf> {
+        let Some(disk) = self.on_disk(id, FaultyDisk::clone) else { return BTreeSet::new() };
+        let before = disk.fork();
+        let any = || {
+            let files = state_files(&before, if self.random(4) == 0 { MANIFEST } else { SEGMENT });
+            let path = files.get(self.random(files.len().max(1) as u64) as usize)?.clone();
+            let bytes = before.contents(&path).ok().filter(|bytes| !bytes.is_empty())?;
+            Some((path, self.random(bytes.len() as u64) as usize, bytes))
+        };
+        let mut paths = BTreeSet::new();
+        for _ in 0..=self.random(PLACES_MAX) {
+            let (Some((path, offset, bytes)), Some((_, from, other))) = (any(), any()) else {
+                continue;
+            };
+            let length = 1 + self.random(WRITE_BYTES_MAX) as usize;
+            let (wrong, how) = match self.random(4) {
+                0 => (vec![0; length], "was never written"),
+                1 => (other[from..].iter().take(length).copied().collect(), "is overwritten"),
+                _ => (vec![bytes[offset] ^ (1 << self.random(8))], "has a flipped bit"),
+            };
+            self.note(format_args!("{id}: {} at {offset} {how}", path.display()));
+            for (at, (right, wrong)) in (offset as u64..).zip(bytes[offset..].iter().zip(wrong)) {
+                let _ = disk.flip(&path, at, right ^ wrong);
+            }
+            if disk.contents(&path).is_ok_and(|now| now != bytes) {
+                paths.insert(path);
+            }
+        }
+        paths
+    }
+}
+
+/// True if a disk has one of these files, or a damaged manifest. A manifest is renamed after it was written.
+fn is_damaged(disk: &FaultyDisk, paths: &BTreeSet<PathBuf>) -> bool {
+    paths.iter().any(|path| disk.exists(path).unwrap_or(false)) || !are_manifests_intact(disk)
+}
+
+/// True if no manifest on a disk is damaged.
+pub(super) fn are_manifests_intact(disk: &FaultyDisk) -> bool {
+    let copy = disk.fork();
+    let count = state_files(&copy, MANIFEST).len();
+    let found = Checkpoints::find(Arc::new(copy), Path::new(DATA_DIR), Default::default());
+    found.is_ok_and(|found| found.newest_first().len() == count && found.examine().is_empty())
+}

@@ -1,0 +1,143 @@
+//! The two layouts of a data directory, with the released executable: conversion, refusal, the way back, snapshots.
+
+use kvorum_proto::api::etcdserverpb as pb;
+use kvorum_testkit::{Cluster, Endpoint, WAIT_MAX, eventually};
+use pb::auth_client::AuthClient;
+use tonic::Code;
+
+use super::versions::{Version, Versions};
+use crate::damage::files::contents;
+use crate::released::{CONVERTED, CONVERTING, answers};
+
+/// Writes keys, a deletion, a compaction and a lease with a key. `round` begins at 1.
+async fn write_round(endpoint: &Endpoint, round: i64) {
+    let mut revision = 0;
+    for number in 0..20 {
+        let put = endpoint.put(format!("key{}", number % 7), format!("{round}.{number}")).await;
+        revision = put.unwrap().header.unwrap().revision;
+    }
+    endpoint.delete(format!("key{round}")).await.unwrap();
+    endpoint.compact(revision - 5).await.unwrap();
+    endpoint.grant(round, 10_000).await.unwrap();
+    endpoint.put_leased(format!("leased{round}"), "1", round).await.unwrap();
+}
+
+/// Adds a user. False if the member's version has no users.
+async fn add_user(endpoint: &Endpoint, name: String) -> bool {
+    let options = Some(kvorum_proto::api::authpb::UserAddOptions { no_password: true });
+    let request = pb::AuthUserAddRequest { name, options, ..Default::default() };
+    match AuthClient::new(endpoint.channel()).user_add(request).await {
+        Err(status) if status.code() == Code::Unimplemented => false,
+        added => added.map(|_| true).unwrap(),
+    }
+}
+
+/// The keys and leases of a member as text, and its users.
+async fn content(endpoint: &Endpoint) -> (String, Vec<String>) {
+    // A linearizable read makes the member catch up.
+    endpoint.get("key0").await.unwrap();
+    let users =
+        match AuthClient::new(endpoint.channel()).user_list(pb::AuthUserListRequest {}).await {
+            Err(status) if status.code() == Code::Unimplemented => Vec::new(),
+            listed => listed.unwrap().into_inner().users,
+        };
+    // At the revision of a compaction, the hash depends on whether the member saw that compaction.
+    let data = answers::data(endpoint).await.unwrap();
+    let lines = data.lines().enumerate().filter(|(number, _)| *number != 1);
+    (lines.map(|(_, line)| format!("{line}\n")).collect(), users)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_stopped_or_killed_member_keeps_keys_leases_and_users_in_both_directions() {
+    let versions = Versions::new();
+    versions.choose(0, Version::Old);
+    let mut cluster = Cluster::of(1).as_processes().start().await;
+    let mut has_users = true;
+    // The second conversion finds a checkpoint, and a store that is ahead of it.
+    let steps =
+        [(Version::New, false), (Version::Old, false), (Version::New, true), (Version::Old, true)];
+    for (round, (version, is_killed)) in (1..).zip(steps) {
+        write_round(&cluster.endpoint(0), round).await;
+        has_users = has_users && add_user(&cluster.endpoint(0), format!("user{round}")).await;
+        let before = content(&cluster.endpoint(0)).await;
+        if is_killed {
+            cluster.kill(0)
+        } else {
+            cluster.stop(0).await
+        }
+        versions.replace(&cluster, 0, version);
+        cluster.restart(0).await;
+        assert_eq!(content(&cluster.endpoint(0)).await, before, "round {round}");
+    }
+    let log = cluster.process(0).log();
+    assert_eq!([CONVERTING, CONVERTED].map(|line| log.matches(line).count()), [2, 2], "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn the_release_refuses_a_converted_or_new_directory_and_changes_nothing() {
+    for first in [Version::Old, Version::New] {
+        let versions = Versions::new();
+        versions.choose(0, first);
+        let mut cluster = Cluster::of(1).as_processes().start().await;
+        write_round(&cluster.endpoint(0), 1).await;
+        cluster.stop(0).await;
+        versions.choose(0, Version::New);
+        cluster.restart(0).await;
+        cluster.stop(0).await;
+
+        let before = contents(cluster.data_dir(0));
+        versions.choose(0, Version::Old);
+        cluster.launch(0).await;
+        assert_eq!(cluster.process(0).wait(WAIT_MAX).code(), Some(1));
+        let log = cluster.process(0).last_log_lines();
+        assert!(log.contains("identity") && log.contains("format version 2"), "{log}");
+        assert!(contents(cluster.data_dir(0)) == before, "the release changed a file");
+    }
+}
+
+/// Makes member 2 miss writes that the others have purged. Then it runs `receiver`, and they run `sender`.
+async fn assert_snapshot_arrives(sender: Version, receiver: Version) {
+    let versions = Versions::new();
+    (0..3).for_each(|member| versions.choose(member, Version::New));
+    let cluster = Cluster::of(3).as_processes().flags(["--snapshot-catchup-entries=1"]);
+    let mut cluster = cluster.start().await;
+    write_round(&cluster.endpoint(0), 1).await;
+    cluster.stop(2).await;
+    // A stop writes a checkpoint, and the log is purged up to the second newest one.
+    for round in 2..=4 {
+        eventually("a leader", async || cluster.endpoint(0).get("key0").await).await;
+        write_round(&cluster.endpoint(0), round).await;
+        for member in 0..2 {
+            cluster.stop(member).await;
+            versions.replace(&cluster, member, if round == 4 { sender } else { Version::New });
+            cluster.restart(member).await;
+        }
+    }
+    versions.replace(&cluster, 2, receiver);
+    cluster.restart(2).await;
+    let expected = content(&cluster.endpoint(0)).await;
+    assert_eq!(content(&cluster.endpoint(2)).await, expected);
+    eventually("the line about the snapshot", async || {
+        let log = std::fs::read_to_string(cluster.data_dir(2).with_file_name("m2.log")).unwrap();
+        if log.contains("snapshot installed") { Ok(()) } else { Err(log) }
+    })
+    .await;
+    // The snapshot is durable.
+    cluster.kill(2);
+    cluster.restart(2).await;
+    assert_eq!(content(&cluster.endpoint(2)).await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_snapshot_goes_from_the_release_to_this_version() {
+    assert_snapshot_arrives(Version::Old, Version::New).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_snapshot_goes_from_this_version_to_the_release() {
+    assert_snapshot_arrives(Version::New, Version::Old).await;
+}
