@@ -1,9 +1,11 @@
-//! Calls about the data of members: comparison and progress of a defragmentation. Only kvorum's servers have them, not
-//! etcd's.
+//! Calls about the data of members: comparison, checks of the disk, and progress of a defragmentation. Only kvorum's
+//! servers have them, not etcd's.
 
 use kvorum_proto::admin::data_client::DataClient;
+use kvorum_proto::admin::disk_client::DiskClient;
 use kvorum_proto::admin::{
-    CompareRequest, CompareResponse, DefragmentationRequest, DefragmentationResponse,
+    CheckDiskRequest, CheckDiskResponse, CompareRequest, CompareResponse, DefragmentationRequest,
+    DefragmentationResponse,
 };
 
 use crate::client::Client;
@@ -27,6 +29,24 @@ impl Client {
     pub async fn compare_members(&self) -> Result<CompareResponse, Error> {
         self.call(Class::Repeatable, CompareRequest {}, |channel, request| async move {
             DataClient::new(channel).compare(request).await
+        })
+        .await
+    }
+
+    /// Has the answering member verify all its files and mend damaged records, unless it does so already. Returns at once:
+    /// call [`Client::disk_check`] at the [same member](Client::at) until the check is done.
+    pub async fn start_disk_check(&self) -> Result<CheckDiskResponse, Error> {
+        self.check_disk(CheckDiskRequest { start: true }).await
+    }
+
+    /// Returns the progress or the result of the answering member's last check of its disk.
+    pub async fn disk_check(&self) -> Result<CheckDiskResponse, Error> {
+        self.check_disk(CheckDiskRequest { start: false }).await
+    }
+
+    async fn check_disk(&self, request: CheckDiskRequest) -> Result<CheckDiskResponse, Error> {
+        self.call(Class::Repeatable, request, |channel, request| async move {
+            DiskClient::new(channel).check(request).await
         })
         .await
     }

@@ -38,6 +38,29 @@ groups:
             Member {{ $labels.member }} of {{ $labels.job }} lacks disk space. Without a majority of members that have space,
             writes are refused.
 
+      - alert: KvorumRecordsDamaged
+        expr: |
+          kvorum_store_damaged_records > 0
+            unless kvorum_store_damaged_records == kvorum_store_damaged_records offset 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: A member has found damaged records within a day.
+          description: >-
+            The disk of {{ $labels.instance }} has returned wrong data. Check it, and run `kvorumctl check disk` on that member.
+
+      - alert: KvorumRecordsUnmended
+        expr: |
+          kvorum_store_unmended_records > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Damaged records cannot be mended, and calls that need them fail.
+          description: >-
+            No member that answers has a copy of {{ $value }} records of {{ $labels.instance }}. `kvorumctl check disk` names
+            their keys.
+
       - alert: KvorumMemberBehind
         expr: |
           max by (job) (etcd_server_proposals_committed_total)

@@ -44,3 +44,21 @@ tests:
               summary: A member does not keep up with the others.
               description: >-
                 2 is 8900 entries behind. Until it has caught up, it does not help to survive the loss of another member.
+  - name: damage that was mended is reported for a day
+    interval: 10m
+    input_series:
+      - series: 'kvorum_store_damaged_records{job="a", instance="1"}'
+        values: '0x5 2x400'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: KvorumRecordsDamaged
+      - eval_time: 20h
+        alertname: KvorumRecordsDamaged
+        exp_alerts:
+          - exp_labels: {job: a, instance: '1', severity: warning}
+            exp_annotations:
+              summary: A member has found damaged records within a day.
+              description: >-
+                The disk of 1 has returned wrong data. Check it, and run `kvorumctl check disk` on that member.
+      - eval_time: 26h
+        alertname: KvorumRecordsDamaged

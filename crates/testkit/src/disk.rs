@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use kvorum_disk::{Disk, DiskFile, DiskLock, LockError, OpenMode};
 
+use crate::gate::Gate;
+
 /// The faults of one member's disk. Clones are the same faults.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskFaults(Arc<Faults>);
@@ -18,6 +20,8 @@ struct Faults {
     /// Time that each sync takes in addition, in microseconds.
     sync_delay_micros: AtomicU64,
     fails_next_sync: AtomicBool,
+    /// While it is closed, nothing is in the kernel's cache, and reads wait.
+    read_gate: Arc<Gate>,
 }
 
 impl DiskFaults {
@@ -35,6 +39,10 @@ impl DiskFaults {
     /// Makes the next sync of a file fail.
     pub(crate) fn fail_next_sync(&self) {
         self.0.fails_next_sync.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn read_gate(&self) -> &Arc<Gate> {
+        &self.0.read_gate
     }
 
     fn before_sync(&self) -> io::Result<()> {
@@ -109,10 +117,14 @@ struct TestedFile {
 #[warn(clippy::missing_trait_methods, reason = "a default method would not reach the file")]
 impl DiskFile for TestedFile {
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
+        self.faults.read_gate().pass();
         self.file.read_at(offset, into)
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
+        if self.faults.read_gate().is_closed() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
         self.file.read_cached_at(offset, into)
     }
 

@@ -39,6 +39,10 @@ impl Gate {
         Closed(self.clone())
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state().is_closed
+    }
+
     /// Number of threads that the gate holds back.
     pub fn held(&self) -> usize {
         self.state().held

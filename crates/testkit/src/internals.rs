@@ -1,5 +1,6 @@
 //! Parts of a test cluster for kvorum's own tests. Nothing here is documented or stays as it is.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_disk::FaultyDisk;
@@ -8,6 +9,7 @@ use kvorum_server::FatalError;
 use crate::clock::LeapingClock;
 use crate::cluster::Cluster;
 use crate::endpoint::Endpoint;
+use crate::gate::Gate;
 use crate::link::Link;
 use crate::member::Running;
 use crate::process::Process;
@@ -106,6 +108,11 @@ impl Cluster {
     /// Returns a member's simulated disk.
     pub fn disk(&self, member: usize) -> &FaultyDisk {
         self.members[member].disk.as_ref().expect("the cluster has simulated disks")
+    }
+
+    /// Returns the gate that all reads from a member's disk pass.
+    pub fn read_gate(&self, member: usize) -> &Arc<Gate> {
+        self.members[member].disk_faults.read_gate()
     }
 
     /// Returns a member's clock, which continues across restarts.

@@ -16,6 +16,7 @@ use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::corruption::ChecksDone;
+use crate::tasks::scrubber::Scrubber;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
 use crate::telemetry::traces::Tracer;
@@ -54,6 +55,7 @@ pub(crate) struct Components<M = CoreMember, H = Hub> {
     pub(crate) audit: Option<Arc<AuditLog>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) checks_done: Arc<ChecksDone>,
+    pub(crate) scrubber: Arc<Scrubber>,
     /// Warnings about slow requests.
     pub(crate) slow_requests: Arc<SlowRequests>,
     /// Traces of requests. `None`: nothing is traced.
@@ -91,6 +93,7 @@ impl Components {
             audit,
             metrics,
             checks_done,
+            scrubber,
             slow_requests,
             tracer,
             compaction_hashes,
@@ -115,6 +118,7 @@ impl Components {
             audit,
             metrics,
             checks_done,
+            scrubber,
             slow_requests,
             tracer,
             compaction_hashes,

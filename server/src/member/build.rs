@@ -23,6 +23,7 @@ use crate::net::busy_poll::BusyPoll;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::Sockets;
 use crate::tasks::compaction_hashes::CompactionHashes;
+use crate::tasks::scrubber::Scrubber;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
 use crate::telemetry::traces::Tracer;
@@ -79,6 +80,7 @@ pub(crate) async fn build(
     let audit = audit_file
         .map(|file| AuditLog::new(file, own, member.reader().clone(), authenticator.clone()));
     let components = Components {
+        scrubber: Scrubber::new(&member, clock.clone()),
         config,
         is_joining,
         backup_rate,

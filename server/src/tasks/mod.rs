@@ -9,3 +9,4 @@ pub(crate) mod auto_compaction;
 pub(crate) mod compaction_hashes;
 pub(crate) mod corruption;
 pub(crate) mod mended_read;
+pub(crate) mod scrubber;

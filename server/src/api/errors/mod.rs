@@ -141,6 +141,9 @@ pub(crate) enum CallError {
     /// The call needs a damaged record that is not mended yet. Another member, or a later call, may succeed.
     #[error("etcdserver: {0}")]
     Unmended(String),
+    /// The progress of a check of the disk was requested, and there is none.
+    #[error("etcdserver: no check of the disk has begun since this member started")]
+    NoDiskCheck,
     /// A bug: a handler panicked, or got a reply of the wrong type.
     #[error("etcdserver: internal error")]
     Internal,
@@ -262,6 +265,7 @@ impl CallError {
             CallError::ForeignAllocator
             | CallError::NoIncrement(_)
             | CallError::NoProfiler(_)
+            | CallError::NoDiskCheck
             | CallError::MemberTooOld(_) => Code::FailedPrecondition,
             CallError::BadSetting(_) => Code::InvalidArgument,
             CallError::HealthUnknown => Code::NotFound,

@@ -29,6 +29,7 @@ mod context;
 mod deadline;
 mod decode;
 mod defragment;
+mod disk;
 mod downgrade;
 mod framing;
 mod gzip;

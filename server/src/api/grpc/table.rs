@@ -10,8 +10,8 @@ use super::context::Keys;
 use super::context::Relayed::{self, Read, ReadWithAuth, Write};
 use super::method::{Handler, Method, ResponseStreamHandler, Unary, UnaryHandler};
 use super::{
-    alarm, auth, cluster, concurrency, defragment, downgrade, health, heap, maintenance, migration,
-    range_stream, snapshot,
+    alarm, auth, cluster, concurrency, defragment, disk, downgrade, health, heap, maintenance,
+    migration, range_stream, snapshot,
 };
 use crate::api::errors::MethodError;
 
@@ -91,6 +91,7 @@ pub(crate) static METHODS: &[Method] = &[
     response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
     unary("/kvorum.admin.v1.Data/Defragmentation", Root, |call| defragment::progress(call).boxed()),
+    unary("/kvorum.admin.v1.Disk/Check", Root, |call| disk::check(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Migration/SetUpstream", Root, |call| migration::set_upstream(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Migration/HandOver", Root, |call| migration::hand_over(call).boxed()),
 ];
@@ -228,10 +229,18 @@ mod tests {
         }
         // Whatever else these services have changes the cluster or tells about all of its data.
         for method in METHODS {
-            let is_admin =
-                ["Auth/", "Cluster/", "Maintenance/", "Heap/", "Data/", "Backup/", "Migration/"]
-                    .iter()
-                    .any(|service| method.path.contains(service));
+            let is_admin = [
+                "Auth/",
+                "Cluster/",
+                "Maintenance/",
+                "Heap/",
+                "Data/",
+                "Disk/",
+                "Backup/",
+                "Migration/",
+            ]
+            .iter()
+            .any(|service| method.path.contains(service));
             let is_exempt = ["AuthStatus", "Authenticate", "Get", "MemberList", "Alarm", "Status"]
                 .iter()
                 .any(|name| method.path.starts_with("/etcd") && method.path.ends_with(name));

@@ -176,6 +176,7 @@ impl Running {
         let policy = config.maintenance.auto_compaction;
         self.tasks.spawn(auto_compaction::run(member(), clock, policy, is_migrating));
         self.tasks.spawn(space::watch(member(), space, config.storage.auto_disarm));
+        self.tasks.spawn(components.scrubber.clone().run());
         self.tasks.spawn(corruption::watch(
             member(),
             transport,
@@ -235,11 +236,11 @@ impl Running {
 
     /// Starts the task that renders pages of metrics until the member closes, and the one that counts leader changes.
     fn make_pages(&mut self, components: &Components, registry: Registry) -> Pages {
-        let Components { member, hub, pool, memory, space, metrics, checks_done, .. } =
+        let Components { member, hub, pool, memory, space, metrics, checks_done, scrubber, .. } =
             components.clone();
         let changes = metrics.events.leader_changes.clone();
         self.tasks.spawn(follow_leaders(member.watch_status(), changes));
-        let sources = Sources { member, hub, pool, memory, space, checks_done };
+        let sources = Sources { member, hub, pool, memory, space, checks_done, scrubber };
         let (pages, renderer) = Pages::new(metrics, registry, sources);
         self.metrics.spawn(renderer.run(self.ports.closing()));
         pages

@@ -17,6 +17,7 @@
 mod alarms;
 mod calls;
 mod clients;
+mod damage;
 mod disk;
 mod events;
 mod features;

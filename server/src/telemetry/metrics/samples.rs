@@ -9,6 +9,7 @@ use kvorum_watch::Hub;
 
 use super::Metrics;
 use super::alarms::Alarms;
+use super::damage::Damage;
 use super::heap::Heap;
 use super::member::{Applied, Log, Raft, Store, Watches};
 use super::peers::Peers;
@@ -16,6 +17,7 @@ use super::resources::{Pool, Process};
 use crate::limits::memory::Memory;
 use crate::limits::space::Space;
 use crate::tasks::corruption::ChecksDone;
+use crate::tasks::scrubber::Scrubber;
 
 /// The components that the values are read from.
 pub(crate) struct Sources {
@@ -26,6 +28,7 @@ pub(crate) struct Sources {
     pub(crate) memory: Option<Memory>,
     pub(crate) space: Arc<Space>,
     pub(crate) checks_done: Arc<ChecksDone>,
+    pub(crate) scrubber: Arc<Scrubber>,
 }
 
 /// The metrics.
@@ -35,6 +38,7 @@ pub(super) struct Samples {
     applied: Applied,
     store: Store,
     alarms: Alarms,
+    damage: Damage,
     watches: Watches,
     log: Log,
     pool: Pool,
@@ -54,6 +58,7 @@ impl Samples {
             applied: Applied::new(registry),
             store: Store::new(registry),
             alarms: Alarms::new(registry),
+            damage: Damage::new(registry),
             watches: Watches::new(registry),
             log: Log::new(registry),
             pool: Pool::new(registry),
@@ -87,6 +92,7 @@ impl Samples {
         self.applied.update(sources.member.reader().counts(), sources.member.apply_figures());
         self.store.update(&sources.member);
         self.alarms.update(&sources.member);
+        self.damage.update(&sources.member, sources.scrubber.stats());
         self.watches.update(&sources.hub);
         self.log.update(&sources.member);
         self.pool.update(&sources.pool);

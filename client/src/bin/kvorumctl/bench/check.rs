@@ -82,10 +82,11 @@ pub fn command() -> Command {
         "keys to put, of 1 KiB: s for 10000, m for 100000, l for 1000000, xl for 3000000",
     );
     Command::new("check")
-        .about("Checks how much load the cluster bears")
+        .about("Checks how much load the cluster bears, or the files of its members")
         .infer_subcommands(true)
         .disable_help_subcommand(true)
-        .subcommands([datascale, perf])
+        // In etcdctl this letter is enough.
+        .subcommands([datascale.alias("d"), perf])
 }
 
 /// Runs the check of this name.

@@ -82,6 +82,7 @@ fn commands_may_be_shortened() {
     assert_eq!(chosen(&["t"]), ["txn"]);
     assert_eq!(chosen(&["he", "st"]), ["heap", "stats"]);
     assert_eq!(chosen(&["ch", "p"]), ["check", "perf"]);
+    assert_eq!(chosen(&["ch", "d"]), ["check", "datascale"]);
     assert_eq!(chosen(&["endpoint", "--cluster", "health"]), ["endpoint", "health"]);
     assert_eq!(chosen(&["snap", "s", "f"]), ["snapshot", "save"]);
 }

@@ -3,6 +3,7 @@
 
 mod alarm;
 mod auth;
+mod check_disk;
 mod child;
 pub mod cli;
 mod compaction;
@@ -72,7 +73,7 @@ pub fn all() -> Vec<Command> {
         role::command(),
         heap::command().aliases(["h", "he"]),
         top::command(),
-        bench::check::command(),
+        bench::check::command().subcommand(check_disk::command()),
         bench::command(),
         version::command(),
         options::command(),
@@ -108,6 +109,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         "heap" => heap::run(matches).await,
         "top" => top::run(matches).await,
         "check" | "bench" => match matches.subcommand() {
+            Some(("disk", matches)) if name == "check" => check_disk::run(matches).await,
             Some((kind, matches)) if name == "check" => bench::check::run(kind, matches).await,
             Some((kind, matches)) => bench::run(kind, matches).await,
             None => help(&[name]),

@@ -1,0 +1,134 @@
+//! `check disk`: has members verify all their files, and mend what is damaged. Only kvorum's servers support it, not etcd's.
+
+use std::fmt::Write as _;
+use std::io::Write;
+use std::time::Duration;
+
+use clap::{ArgMatches, Command};
+use indicatif::ProgressBar;
+use kvorum_client::admin::{CheckDiskResponse, UnmendedRecord};
+use kvorum_client::{Client, Error};
+use tokio::time::sleep;
+
+use super::{endpoint, output, snapshot};
+use crate::failure::{ERROR, Failure};
+use crate::flags;
+use crate::go::quote::quoted;
+use crate::go::size;
+use crate::session::Session;
+
+/// Interval of requests for a member's progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+pub fn command() -> Command {
+    Command::new("disk")
+        .about("Verifies the files of the members with given endpoints, and mends damaged records")
+        .long_about(
+            "Has each member read all its keys and history from the disk, one member after the other. A member serves \
+             its clients meanwhile, and fetches damaged records from its peers.\n\n\
+             Exits with 0 only if all members were checked and no damaged record is left.",
+        )
+        .arg(flags::arguments())
+        .arg(flags::switch("cluster", "use all endpoints from the cluster member list"))
+}
+
+pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let session = Session::open(matches).await?;
+    let endpoints = endpoint::endpoints(&session, matches).await?;
+    let mut has_failed = false;
+    for (endpoint, client) in endpoints.iter().zip(session.clients_at(&endpoints)?) {
+        let bar = snapshot::progress();
+        let checked = check(&client, &bar).await;
+        bar.finish_and_clear();
+        has_failed |= !checked.as_ref().is_ok_and(|report| report.unmended_count == 0);
+        match checked {
+            Ok(report) => write!(output(), "{}", summary(endpoint, &report))?,
+            Err(error) => eprintln!("FAIL: {endpoint}: not checked: {error}"),
+        }
+    }
+    if has_failed { Err(Failure::silent(ERROR)) } else { Ok(()) }
+}
+
+async fn check(client: &Client, bar: &ProgressBar) -> Result<CheckDiskResponse, Error> {
+    let mut report = client.start_disk_check().await?;
+    while !report.is_done {
+        bar.set_length(report.total_bytes);
+        bar.set_position(report.checked_bytes);
+        sleep(PROGRESS_INTERVAL).await;
+        report = client.disk_check().await?;
+    }
+    Ok(report)
+}
+
+/// The lines about one member.
+fn summary(endpoint: &str, report: &CheckDiskResponse) -> String {
+    let &CheckDiskResponse { damaged_count, damaged_manifest_count, unmended_count, .. } = report;
+    let (verdict, records) = match (damaged_count, unmended_count) {
+        (0, 0) => ("PASS", "no damaged record".to_owned()),
+        (_, 0) => ("PASS", format!("{}, all mended", counted(damaged_count, "damaged record"))),
+        _ => {
+            let damaged = counted(damaged_count.max(unmended_count), "damaged record");
+            ("FAIL", format!("{damaged}, {unmended_count} not mended"))
+        }
+    };
+    let bytes = size::format(report.checked_bytes);
+    let mut text = format!("{verdict}: {endpoint}: {bytes} checked, {records}\n");
+    let mut add = |line: &str| _ = writeln!(text, "  {line}");
+    if damaged_manifest_count > 0 {
+        let damaged = counted(damaged_manifest_count, "damaged manifest");
+        add(&format!("{damaged}: the member writes a new checkpoint"));
+    }
+    report.unmended.iter().for_each(|record| add(&unmended_line(record)));
+    if let more @ 1.. = unmended_count.saturating_sub(report.unmended.len() as u64) {
+        add(&format!("and {more} more"));
+    }
+    if report.unmended.iter().any(|record| record.is_lost) {
+        add("Overwrite or delete the lost keys and compact, or restore a backup.");
+    }
+    if damaged_count + damaged_manifest_count + unmended_count > 0 {
+        add("Check the disk of this member.");
+    }
+    text
+}
+
+fn unmended_line(record: &UnmendedRecord) -> String {
+    let key = if record.key.is_empty() { "(unknown)".to_owned() } else { quoted(&record.key) };
+    let state = match record.is_lost {
+        true => "lost, no member has a copy",
+        false => "a member that may have a copy does not answer",
+    };
+    format!("key {key} at revision {}: {state}", record.revision)
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_summary_says_what_was_found_and_what_to_do() {
+        let intact = CheckDiskResponse { checked_bytes: 12_000_000, ..Default::default() };
+        assert_eq!(summary("a:1", &intact), "PASS: a:1: 12 MB checked, no damaged record\n");
+        let mended =
+            CheckDiskResponse { damaged_count: 1, damaged_manifest_count: 2, ..intact.clone() };
+        let expected = "PASS: a:1: 12 MB checked, 1 damaged record, all mended\n  \
+                        2 damaged manifests: the member writes a new checkpoint\n  \
+                        Check the disk of this member.\n";
+        assert_eq!(summary("a:1", &mended), expected);
+        let unmended = vec![
+            UnmendedRecord { key: "k".into(), revision: 7, is_lost: true },
+            UnmendedRecord { key: "".into(), revision: 9, is_lost: false },
+        ];
+        let lost = CheckDiskResponse { damaged_count: 5, unmended_count: 3, unmended, ..intact };
+        let expected = "FAIL: a:1: 12 MB checked, 5 damaged records, 3 not mended\n  \
+                        key \"k\" at revision 7: lost, no member has a copy\n  \
+                        key (unknown) at revision 9: a member that may have a copy does not answer\n  \
+                        and 1 more\n  \
+                        Overwrite or delete the lost keys and compact, or restore a backup.\n  \
+                        Check the disk of this member.\n";
+        assert_eq!(summary("a:1", &lost), expected);
+    }
+}
