@@ -13,6 +13,7 @@ mod migration;
 mod operators;
 mod outside;
 mod released;
+mod repair;
 mod tls;
 mod transitions;
 mod upgrade;
