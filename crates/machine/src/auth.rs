@@ -196,7 +196,9 @@ mod tests {
                 commands: vec![command],
                 format_version: BATCH_FORMAT_VERSION,
             };
-            let payload = Payload::Commands(Entry { batches: vec![batch] }.encode_to_vec().into());
+            let payload = Payload::Commands(
+                Entry { batches: vec![batch], second: None }.encode_to_vec().into(),
+            );
             let position = at(self.log.len());
             self.log.push(payload.clone());
             let mut batches = self.opened.machine.apply(position, payload, Some(ME)).unwrap();

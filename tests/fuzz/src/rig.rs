@@ -143,5 +143,5 @@ pub fn entry(commands: &[(CommandKind, Vec<u8>)]) -> Bytes {
         commands: commands.iter().map(command).collect(),
         format_version: BATCH_FORMAT_VERSION,
     };
-    Entry { batches: vec![batch] }.encode_to_vec().into()
+    Entry { batches: vec![batch], second: None }.encode_to_vec().into()
 }

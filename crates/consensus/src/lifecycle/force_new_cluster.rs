@@ -178,7 +178,7 @@ fn commands(me: MemberId, others: &BTreeSet<MemberId>) -> Bytes {
         format_version: BATCH_FORMAT_VERSION,
         ..Batch::default()
     };
-    Entry { batches: vec![batch] }.encode_to_vec().into()
+    Entry { batches: vec![batch], second: None }.encode_to_vec().into()
 }
 
 /// This member's peer URLs and name from the operator's settings.

@@ -358,7 +358,7 @@ pub fn command(kind: CommandKind, request: Bytes) -> Command {
 }
 
 pub fn entry(batches: Vec<Batch>) -> Payload {
-    Payload::Commands(Entry { batches }.encode_to_vec().into())
+    Payload::Commands(Entry { batches, second: None }.encode_to_vec().into())
 }
 
 pub fn put(key: &str, value: &str) -> PutRequest {

@@ -208,7 +208,7 @@ fn a_forced_cluster_does_not_continue_the_backups_of_the_one_before() {
         format_version: BATCH_FORMAT_VERSION,
         ..Batch::default()
     };
-    let entry = Entry { batches: vec![batch] };
+    let entry = Entry { batches: vec![batch], second: None };
     fixture.apply(Payload::Commands(entry.encode_to_vec().into()));
     assert_eq!(increment(&fixture, &backup).unwrap_err(), IncrementError::OtherHistory);
     let backup = full(&fixture);

@@ -438,7 +438,7 @@ fn applied_state_does_not_keep_the_buffer_of_its_entry() {
         format_version: BATCH_FORMAT_VERSION,
     };
     let held = std::sync::Arc::new(());
-    let bytes = Entry { batches: vec![batch] }.encode_to_vec();
+    let bytes = Entry { batches: vec![batch], second: None }.encode_to_vec();
     let buffer = Bytes::from_owner(Buffer(bytes, held.clone()));
     let mut fixture = Fixture::new();
     let membership = Payload::Membership { encoded: buffer.slice(..4), members: Vec::new() };

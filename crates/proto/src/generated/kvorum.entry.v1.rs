@@ -4,6 +4,11 @@
 pub struct Entry {
     #[prost(message, repeated, tag = "1")]
     pub batches: ::prost::alloc::vec::Vec<Batch>,
+    /// A time mark: the leader's wall clock in seconds since the Unix epoch, or 0 for no time. It labels the changes of this
+    /// entry and of the following ones, up to the next mark or the end of the term. It changes no outcome, so members that
+    /// do not know this field skip it.
+    #[prost(uint64, optional, tag = "2")]
+    pub second: ::core::option::Option<u64>,
 }
 /// Commands from the clients of one member, proposed together.
 #[derive(Clone, PartialEq, ::prost::Message)]

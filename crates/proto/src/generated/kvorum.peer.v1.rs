@@ -561,6 +561,9 @@ pub struct ProbeReply {
     /// Only in the reply to a `first_start`, and only if the replying member has one.
     #[prost(message, optional, tag = "11")]
     pub configuration: ::core::option::Option<Configuration>,
+    /// The wall clock of the replying member, in seconds since the Unix epoch; 0 if it does not tell.
+    #[prost(uint64, tag = "12")]
+    pub unix_seconds: u64,
 }
 /// Asks for the members of the cluster. Sent by a joining member that does not know its own id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -48,15 +48,15 @@ fn second_batch() -> Batch {
 
 #[test]
 fn the_pinned_example_reads_and_writes_the_same() {
-    let entry = Entry { batches: vec![first_batch(), second_batch()] };
+    let entry = Entry { batches: vec![first_batch(), second_batch()], second: None };
     assert_eq!(Entry::decode(PINNED).unwrap(), entry);
     assert_eq!(entry.encode_to_vec(), PINNED);
 }
 
 #[test]
 fn concatenated_entries_are_one_entry() {
-    let first = Entry { batches: vec![first_batch()] }.encode_to_vec();
-    let second = Entry { batches: vec![second_batch()] }.encode_to_vec();
+    let first = Entry { batches: vec![first_batch()], second: None }.encode_to_vec();
+    let second = Entry { batches: vec![second_batch()], second: None }.encode_to_vec();
     assert_eq!([first, second].concat(), PINNED);
 }
 
@@ -67,7 +67,7 @@ fn an_empty_entry_is_encoded_as_no_bytes() {
 
 #[test]
 fn cut_at_every_byte_is_refused_or_ends_at_a_batch() {
-    let first_bytes = Entry { batches: vec![first_batch()] }.encoded_len();
+    let first_bytes = Entry { batches: vec![first_batch()], second: None }.encoded_len();
     for end in 0..PINNED.len() {
         let whole = end == 0 || end == first_bytes;
         assert_eq!(Entry::decode(&PINNED[..end]).is_ok(), whole, "cut at {end}");

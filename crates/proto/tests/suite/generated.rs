@@ -28,12 +28,13 @@ const GENERATED_DIR: &str = "src/generated";
 const PROTO_DIR: &str = "proto";
 
 /// All `.proto` files, in no particular order.
-const PROTO_FILES: [&str; 11] = [
+const PROTO_FILES: [&str; 12] = [
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
     "kvorum/admin/v1/backup.proto",
     "kvorum/admin/v1/data.proto",
     "kvorum/admin/v1/heap.proto",
+    "kvorum/admin/v1/history.proto",
     "kvorum/admin/v1/migration.proto",
     "kvorum/entry.proto",
     "kvorum/peer.proto",

@@ -81,7 +81,9 @@ mod tests {
             ..Command::default()
         };
         let commands = commands.iter().map(command).collect();
-        Entry { batches: vec![Batch { commands, ..Batch::default() }] }.encode_to_vec().into()
+        Entry { batches: vec![Batch { commands, ..Batch::default() }], second: None }
+            .encode_to_vec()
+            .into()
     }
 
     #[tokio::test]

@@ -66,7 +66,7 @@ fn encode(commands: Vec<Command>) -> Bytes {
         commands,
         format_version: BATCH_FORMAT_VERSION,
     };
-    Entry { batches: vec![batch] }.encode_to_vec().into()
+    Entry { batches: vec![batch], second: None }.encode_to_vec().into()
 }
 
 /// The command that makes the same changes as the etcd.
@@ -214,7 +214,7 @@ mod tests {
         fn send(&mut self, command: Command) {
             let (commands, format_version) = (vec![command], BATCH_FORMAT_VERSION);
             let batch = Batch { commands, format_version, ..Batch::default() };
-            self.apply(Entry { batches: vec![batch] }.encode_to_vec().into());
+            self.apply(Entry { batches: vec![batch], second: None }.encode_to_vec().into());
         }
 
         fn reader(&self) -> MachineReader {

@@ -299,7 +299,9 @@ mod tests {
                 commands: vec![command(CommandKind::Txn, request)],
                 format_version: BATCH_FORMAT_VERSION,
             };
-            let entry = Payload::Commands(Entry { batches: vec![batch] }.encode_to_vec().into());
+            let entry = Payload::Commands(
+                Entry { batches: vec![batch], second: None }.encode_to_vec().into(),
+            );
             let position = Position::new(1, self.index);
             let mut batches = self.machine.apply(position, entry, Some(ME)).unwrap();
             self.machine.publish();
