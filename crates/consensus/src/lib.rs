@@ -179,7 +179,7 @@ pub mod hostile;
 
 pub use self::environment::{
     Bell, Clock, Environment, Lane, MESSAGE_BYTES_MAX, NewerRunSeen, PipeRx, PipeTx, Removed,
-    RepeatLimit, Runtime, Step, TokioRuntime, Transport, Worker, Workers,
+    RepeatLimit, Runtime, Step, TokioRuntime, Transport, WallClock, Worker, Workers,
 };
 pub use self::errors::{
     FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,

@@ -12,12 +12,12 @@ use kvorum_types::{Incarnation, LeaseId, MemberId};
 use kvorum_wal::WalStats;
 use tokio::sync::watch;
 
-use crate::environment::{Environment, Lane, Rx, Tx, Workers};
+use crate::environment::{Environment, Lane, Rx, Tx, WallClock, Workers};
 use crate::errors::{
     FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
 use crate::handover::{self, transfer};
-use crate::health::{full_disks, member_probe};
+use crate::health::{clocks, full_disks, member_probe};
 use crate::leases::{self, TimeToLive};
 use crate::lifecycle::{Started, start};
 use crate::members::{MemberChange, MemberChangeError, Reconfiguration, discovery, reconfigure};
@@ -113,6 +113,19 @@ impl<E: Environment> Member<E> {
     /// started.
     pub fn judge_forwarded(&self, admission: ForwardCheck) {
         self.shared.writing.proposals.judge_forwarded(admission);
+    }
+
+    /// Sets the clock with which this member marks its entries while it leads. Without one, changes have no time. To be
+    /// called once, when the member has started.
+    pub fn set_wall_clock(&self, clock: WallClock) {
+        self.shared.peer_health.clocks.set_own(clock);
+    }
+
+    /// True if this member's wall clock is over a minute from those of the majority. As the leader it then gives changes no
+    /// time.
+    pub fn is_clock_skewed(&self) -> bool {
+        let own = self.shared.peer_health.clocks.own();
+        own.and_then(|own| clocks::skew(&self.shared.health, own)).is_some()
     }
 
     /// Sets a function that is told what a server counts and measures. It must return at once. To be called once, when

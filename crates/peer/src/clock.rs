@@ -1,8 +1,8 @@
-//! The default clock of a member, a limit on repeated warnings that uses it, and wall-clock time as a number.
+//! The default clocks of a member, a limit on repeated warnings, and wall-clock time as a number.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kvorum_consensus::{Clock, RepeatLimit};
+use kvorum_consensus::{Clock, RepeatLimit, WallClock};
 use rustix::time::{ClockId, clock_gettime};
 
 /// Time since the machine booted, including time spent suspended: leases expire during that time too.
@@ -12,6 +12,11 @@ pub fn machine() -> Clock {
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
         Duration::from_secs(seconds) + Duration::from_nanos(u64::try_from(now.tv_nsec).unwrap_or(0))
     })
+}
+
+/// A wall clock that shows the times of `now`, and 0 for those before 1970.
+pub fn wall(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> WallClock {
+    WallClock::new(move || now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 /// A limit on repeated warnings, for code that has no member's clock at hand.

@@ -1,4 +1,4 @@
-//! The member's clock: the time since it started.
+//! The member's clocks: the time since it started, and the time of day.
 
 use std::fmt;
 use std::sync::Arc;
@@ -38,5 +38,23 @@ impl Clock {
 impl fmt::Debug for Clock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Clock").field(&self.now()).finish()
+    }
+}
+
+/// A wall clock. It may be wrong and may jump, so it only labels history.
+#[derive(Clone)]
+pub struct WallClock {
+    since_epoch: Arc<dyn Fn() -> Duration + Send + Sync>,
+}
+
+impl WallClock {
+    /// Creates a clock from a function that returns the time since the Unix epoch.
+    pub fn new(since_epoch: impl Fn() -> Duration + Send + Sync + 'static) -> WallClock {
+        WallClock { since_epoch: Arc::new(since_epoch) }
+    }
+
+    /// Whole seconds since the Unix epoch.
+    pub fn unix_seconds(&self) -> u64 {
+        (self.since_epoch)().as_secs()
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::Select2;
 
-pub use self::clock::Clock;
+pub use self::clock::{Clock, WallClock};
 pub use self::repeat_limit::RepeatLimit;
 pub use self::runtime::{Runtime, TokioRuntime};
 pub(crate) use self::runtime::{random, spawn};

@@ -41,6 +41,7 @@ pub(crate) async fn send<E: Environment>(
     shared.one_way.record_reply(asked, reply.as_ref().is_some_and(|it| it.cannot_connect), now);
     let reply = reply?;
     shared.full_disks.record(asked, reply.is_disk_full, now);
+    shared.peer_health.clocks.record(asked, reply.unix_seconds, now);
     shared.peers.levels.announce(asked, reply.level, now);
     Some(reply)
 }
@@ -121,6 +122,7 @@ fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::Pr
         seen: standings::seen(shared, id),
         is_disk_full: full_disks::is_own_full(shared),
         level: LEVEL,
+        unix_seconds: shared.peer_health.clocks.own().unwrap_or(0),
         ..peer::ProbeReply::default()
     }
 }

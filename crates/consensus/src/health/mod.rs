@@ -1,5 +1,7 @@
-//! Health reports between members: whether they answer, how new their disks are, and whether these are full.
+//! Health reports between members: whether they answer, how new their disks are, whether these are full, and what
+//! their wall clocks show.
 
+pub(crate) mod clocks;
 pub(crate) mod full_disks;
 pub(crate) mod member_probe;
 pub(crate) mod old_copy;

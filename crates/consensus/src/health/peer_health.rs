@@ -17,6 +17,7 @@ use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 
+use super::clocks::Clocks;
 use super::silent_members::SilentMembers;
 use super::{HealthContext, member_probe, one_way};
 use crate::environment::Environment;
@@ -29,6 +30,7 @@ pub(crate) struct PeerHealth {
     heard_at: Mutex<BTreeMap<MemberId, Duration>>,
     /// Members with an outstanding probe.
     asked: Mutex<BTreeSet<MemberId>>,
+    pub(crate) clocks: Clocks,
 }
 
 /// The start of a period without gaps.
@@ -76,6 +78,7 @@ impl PeerHealth {
     fn retain(&self, ids: &[MemberId]) {
         self.since.lock().retain(|id, _| ids.contains(id));
         self.heard_at.lock().retain(|id, _| ids.contains(id));
+        self.clocks.retain(ids);
     }
 }
 

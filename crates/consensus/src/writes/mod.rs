@@ -8,6 +8,7 @@ pub(crate) mod proposer;
 pub(crate) mod room;
 mod senders;
 mod ticket;
+pub(crate) mod time_marks;
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -12,6 +12,7 @@ use super::WriteContext;
 use super::proposals::{NextEntry, Slot};
 use super::room::{self, NoRoom};
 use super::ticket::Ticket;
+use super::time_marks::TimeMarker;
 use crate::engine::VotedLeader;
 use crate::environment::Environment;
 use crate::errors::ProposeError;
@@ -20,6 +21,7 @@ use crate::peers::CallError;
 
 /// Runs until the member stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<WriteContext<E>>) {
+    let marker = TimeMarker::default();
     loop {
         while let Some(leader) = shared.voted_leader() {
             let as_leader = shared.is_me(leader.id);
@@ -34,7 +36,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<WriteContext<E>>) {
             }
             let Some(next) = shared.proposals.next_entry(leader.term, as_leader) else { break };
             if as_leader {
-                propose_here(&shared, leader.term, next).await;
+                propose_here(&shared, &marker, leader.term, next).await;
             } else {
                 E::spawn(propose_there(shared.clone(), leader, next));
             }
@@ -72,10 +74,20 @@ async fn wait<E: Environment>(shared: &WriteContext<E>) -> Result<(), Stopped> {
 }
 
 /// Proposes an entry to the local engine, as the leader.
-async fn propose_here<E: Environment>(shared: &WriteContext<E>, term: u64, next: NextEntry) {
+async fn propose_here<E: Environment>(
+    shared: &WriteContext<E>,
+    marker: &TimeMarker,
+    term: u64,
+    next: NextEntry,
+) {
     let ticket = Arc::new(Ticket::new(shared.proposals.clone(), next.parts));
     let slot = Slot::new(shared.proposals.clone());
-    let room = match room::for_proposal(shared, next.entry.len()).await {
+    let (entry, marked_by) = match marker.next(shared, term) {
+        Some(second) => (shared.proposals.with_time_mark(next.entry, second), Some(marker.clone())),
+        None => (next.entry, None),
+    };
+    let room = room::for_proposal(shared, entry.len()).await;
+    let room = match room.inspect_err(|_| marker.repeat()) {
         Ok(room) => room,
         Err(NoRoom::Full) => return ticket.refused_for_space(),
         Err(NoRoom::Busy) => return ticket.refused(),
@@ -84,12 +96,13 @@ async fn propose_here<E: Environment>(shared: &WriteContext<E>, term: u64, next:
     // The slot is freed when the entry is applied, refused or lost.
     let completion = Completion::new(move |result: Result<_, ClientWriteError<_>>| {
         if let Err(ClientWriteError::ForwardToLeader(_)) = result {
+            marked_by.inspect(TimeMarker::repeat);
             refused.refused();
         }
         drop(slot);
     });
     let room = Some(Arc::new(room));
-    let proposal = Proposal { entry: next.entry, ticket: Some(ticket), room };
+    let proposal = Proposal { entry, ticket: Some(ticket), room };
     let write = shared.engine.write(proposal);
     let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
     // A stopped engine answers no write; the waiting clients get their error when the member stops.

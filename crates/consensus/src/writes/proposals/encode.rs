@@ -13,6 +13,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 use super::sender::Sender;
 
 const ENTRY_BATCHES: u32 = 1;
+const ENTRY_SECOND: u32 = 2;
 const BATCH_ORIGIN: u32 = 1;
 const BATCH_INCARNATION: u32 = 2;
 const BATCH_SEQUENCE: u32 = 3;
@@ -118,6 +119,15 @@ pub(crate) fn merge(pool: &BufferPool, mut entries: Vec<Bytes>) -> Bytes {
     })
 }
 
+/// Copies an entry, and appends a time mark. A mark of 0 is written too: it ends the time of the last one.
+pub(super) fn with_time_mark(pool: &BufferPool, entry: &[u8], second: u64) -> Bytes {
+    pool.build(entry.len() + key_len(ENTRY_SECOND) + encoded_len_varint(second), |into| {
+        into.put_slice(entry);
+        encode_key(ENTRY_SECOND, WireType::Varint, into);
+        encode_varint(second, into);
+    })
+}
+
 fn kind_number(kind: CommandKind) -> u64 {
     u64::from(i32::from(kind).unsigned_abs())
 }
@@ -196,7 +206,7 @@ mod tests {
             (CommandKind::Txn, Bytes::from(vec![7; 300])),
         ];
         let bytes = encoded(&pool, 9, &requests);
-        let wanted = Entry { batches: vec![batch(9, &requests)] };
+        let wanted = Entry { batches: vec![batch(9, &requests)], second: None };
         assert_eq!(bytes, wanted.encode_to_vec());
         let overhead = bytes.len() - 9 - 300;
         assert!(overhead < 3 * COMMAND_OVERHEAD_BYTES + 40, "{overhead}");
@@ -219,12 +229,26 @@ mod tests {
     }
 
     #[test]
+    fn a_time_mark_follows_the_batches() {
+        let pool = BufferPool::new(1 << 20);
+        let requests = [(CommandKind::Put, Bytes::from_static(b"a"))];
+        for second in [0, 1_798_279_500] {
+            let marked = with_time_mark(&pool, &encoded(&pool, 1, &requests), second);
+            let expected = Entry { second: Some(second), batches: vec![batch(1, &requests)] };
+            assert_eq!(marked, expected.encode_to_vec());
+        }
+    }
+
+    #[test]
     fn merged_entries_hold_the_batches_of_all() {
         let pool = BufferPool::new(1 << 20);
         let requests = [(CommandKind::Put, Bytes::from_static(b"a"))];
         let other = [(CommandKind::Put, Bytes::from_static(b"b"))];
         let entries = vec![encoded(&pool, 1, &requests), encoded(&pool, 2, &other)];
         let merged = Entry::decode(merge(&pool, entries)).expect("an entry");
-        assert_eq!(merged, Entry { batches: vec![batch(1, &requests), batch(2, &other)] });
+        assert_eq!(
+            merged,
+            Entry { batches: vec![batch(1, &requests), batch(2, &other)], second: None }
+        );
     }
 }

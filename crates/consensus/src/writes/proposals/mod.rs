@@ -33,7 +33,7 @@ use kvorum_wal::Log;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use self::encode::{encode_sent, merge};
+use self::encode::{encode_sent, merge, with_time_mark};
 use self::queue::{
     Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Queue, Request, Taken, Waiter,
 };
@@ -305,6 +305,11 @@ impl Proposals {
         }
         let entry = if entries.is_empty() { Bytes::new() } else { merge(&self.pool, entries) };
         NextEntry { entry, parts: Parts { own, forwarded } }
+    }
+
+    /// Adds a time mark to an entry of this leader.
+    pub(crate) fn with_time_mark(&self, entry: Bytes, second: u64) -> Bytes {
+        with_time_mark(&self.pool, &entry, second)
     }
 
     fn make_batch(&self, sequence: u64, requests: Vec<Request>, sent: Sent) -> Bytes {

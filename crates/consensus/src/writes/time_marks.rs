@@ -1,0 +1,59 @@
+//! Time marks: the leader labels the first entry of each second with its wall clock.
+//!
+//! The state machine gives each change the second of the last mark in its term, so all members agree on the time of every
+//! revision. A mark never makes an entry of its own: an idle cluster writes none.
+//!
+//! A leader whose clock disagrees with the other voters' ([`clocks`]) marks its entries with [`NO_TIME`].
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use crate::environment::Environment;
+use crate::health::{HealthContext, clocks};
+
+/// The mark of changes whose time is not known.
+const NO_TIME: u64 = 0;
+
+/// Decides which entries of this leader carry a mark. Clones share their state.
+#[derive(Clone, Default)]
+pub(super) struct TimeMarker(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The term, and the second on this member's clock, of the last mark that went to the log.
+    last: Option<(u64, u64)>,
+    /// The term in which the clock was last found to be wrong. `None` once it is right again.
+    skewed_in: Option<u64>,
+}
+
+impl TimeMarker {
+    /// The mark for the next entry in `term`, if it needs one. Most entries cost one reading of the clock.
+    pub(super) fn next<E: Environment>(&self, shared: &HealthContext<E>, term: u64) -> Option<u64> {
+        let second = shared.peer_health.clocks.own()?;
+        let mut state = self.0.lock();
+        if state.last.replace((term, second)) == Some((term, second)) {
+            return None;
+        }
+        let Some(ahead_seconds) = clocks::skew(shared, second) else {
+            if state.skewed_in.take() == Some(term) {
+                info!("the clock agrees with the other members again: changes get a time");
+            }
+            return Some(second);
+        };
+        if state.skewed_in.replace(term) != Some(term) {
+            warn!(
+                member = %shared.settings.id,
+                ahead_seconds,
+                "the leader's clock is over a minute from the other members': changes get no time; set the clocks"
+            );
+        }
+        Some(NO_TIME)
+    }
+
+    /// Makes the next entry carry a mark, because the one with the last mark has not reached the log.
+    pub(super) fn repeat(&self) {
+        self.0.lock().last = None;
+    }
+}
