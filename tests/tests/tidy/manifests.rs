@@ -64,6 +64,7 @@ const SERVER: &[&str] = &[
 ];
 const CLIENT: &[&str] = &[
     "base64",
+    "chrono",
     "clap",
     "clap_complete",
     "comfy-table",
@@ -103,7 +104,7 @@ const TESTING: &[&str] = &[
 ];
 
 /// Every package of the workspace, lowest first.
-const PACKAGES: [Package; 26] = [
+const PACKAGES: [Package; 27] = [
     Package { folder: "crates/types", workspace: &[], layers: &[CORE] },
     Package { folder: "crates/random", workspace: &[], layers: &[] },
     Package {
@@ -136,6 +137,7 @@ const PACKAGES: [Package; 26] = [
         workspace: &["disk", "types"],
         layers: &[CORE, &["arc-swap", "sled", "zstd"]],
     },
+    Package { folder: "crates/catalog", workspace: &["mvcc"], layers: &[CORE, &["sled"]] },
     Package { folder: "crates/lease", workspace: &["types"], layers: &[CORE, &["imbl"]] },
     Package { folder: "crates/auth", workspace: &[], layers: &[CORE, &["imbl", "prost"]] },
     Package {
@@ -167,6 +169,7 @@ const PACKAGES: [Package; 26] = [
         folder: "server",
         workspace: &[
             "auth",
+            "catalog",
             "client",
             "consensus",
             "disk",

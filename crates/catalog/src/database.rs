@@ -1,0 +1,113 @@
+//! An ordered map in a sled database. No other file uses sled.
+//!
+//! These rules avoid problems that were observed with it (`docs/decisions/0001`):
+//!
+//! - One writer, which flushes after every batch, and small batches: sled stalls when much is inserted between flushes.
+//! - Rows that are rewritten often sort first: behind the others they keep old segments alive.
+//! - A snapshot of sled's own index that a crash cut short keeps sled from opening. It is deleted first.
+
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::error::Failure;
+
+/// The size of sled's cache. A lookup reads one path of the tree, and writes go to its two ends.
+const CACHE_BYTES: u64 = 256 << 10;
+
+/// The size of a segment of sled's log, and so of its write buffer. sled's default is 512 KiB.
+const SEGMENT_BYTES: usize = 64 << 10;
+
+/// The number of attempts to lock the database. One that this process has just closed stays locked until sled's own
+/// threads have released it.
+const LOCK_TRIES_MAX: u32 = 1000;
+const LOCK_PAUSE: Duration = Duration::from_millis(5);
+
+/// The name of sled's main file.
+const MAIN_FILE: &str = "db";
+
+/// The end of the name of an unfinished index snapshot.
+const UNFINISHED_SUFFIX: &str = ".generating";
+
+/// A key: the kind of the row, and a big-endian number.
+pub(crate) type Key = [u8; 1 + size_of::<u64>()];
+
+/// An open database.
+pub(crate) struct Database(sled::Db);
+
+/// Changes that are applied together, in order.
+#[derive(Default)]
+pub(crate) struct Batch(sled::Batch);
+
+impl Database {
+    /// Opens the database in `dir`, or creates it.
+    pub(crate) fn open(dir: &Path) -> Result<Database, Failure> {
+        remove_unfinished_snapshots(dir);
+        let config = sled::Config::new()
+            .path(dir)
+            .cache_capacity(CACHE_BYTES)
+            .segment_size(SEGMENT_BYTES)
+            .flush_every_ms(None);
+        for _ in 1..LOCK_TRIES_MAX {
+            match config.open() {
+                // sled reports this only in the error's text.
+                Err(error) if error.to_string().contains("could not acquire lock") => {
+                    sleep(LOCK_PAUSE);
+                }
+                opened => return opened.map(Database).map_err(failure),
+            }
+        }
+        config.open().map(Database).map_err(failure)
+    }
+
+    /// True if `dir` holds a database.
+    pub(crate) fn exists(dir: &Path) -> bool {
+        dir.join(MAIN_FILE).exists()
+    }
+
+    /// The rows in `keys`, in ascending order.
+    pub(crate) fn range(
+        &self,
+        keys: RangeInclusive<Key>,
+    ) -> impl DoubleEndedIterator<Item = Result<(Key, Vec<u8>), Failure>> {
+        self.0.range(keys).map(|row| {
+            let (key, value) = row.map_err(failure)?;
+            Ok((Key::try_from(&*key).map_err(|_| Failure::UnknownFormat)?, value.to_vec()))
+        })
+    }
+
+    pub(crate) fn get(&self, key: Key) -> Result<Option<Vec<u8>>, Failure> {
+        Ok(self.0.get(key).map_err(failure)?.map(|value| value.to_vec()))
+    }
+
+    /// Applies a batch and flushes it to the operating system. It survives a kill, but not a power loss.
+    pub(crate) fn apply(&self, batch: Batch) -> Result<(), Failure> {
+        self.0.apply_batch(batch.0).map_err(failure)?;
+        self.0.flush().map(drop).map_err(failure)
+    }
+}
+
+impl Batch {
+    pub(crate) fn insert(&mut self, key: Key, value: Vec<u8>) {
+        self.0.insert(key.as_slice(), value);
+    }
+
+    pub(crate) fn remove(&mut self, key: Key) {
+        self.0.remove(key.as_slice());
+    }
+}
+
+fn failure(error: sled::Error) -> Failure {
+    Failure::Database(Box::new(error))
+}
+
+/// Deletes unfinished index snapshots. If one cannot be deleted, opening the database reports the error.
+fn remove_unfinished_snapshots(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().ends_with(UNFINISHED_SUFFIX) {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}

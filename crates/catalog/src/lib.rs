@@ -1,0 +1,34 @@
+//! A member's catalog, in sled: an index from time to revision, the member's uptime, and the progress of scrubs.
+//!
+//! This crate must never be the authority for anything, or hold up its caller: a catalog that is missing, damaged or
+//! stuck costs speed, and no answer.
+//!
+//! ```text
+//!  store --time marks--> Catalog::update --> queue --> thread --> sled, in member/catalog/
+//!    ^                                                   |
+//!    +--checks the hint-- Catalog::revision_at <--hint---+      no hint in time: revision_at scans the marks
+//! ```
+//!
+//! | sled | then |
+//! |---|---|
+//! | is slow | a call returns [`Unavailable`] after a second |
+//! | fails, panics, or holds rows that the store contradicts | the directory is deleted, and the next calls fill it again |
+//! | hangs | after 30 s its thread is left behind, and a new one begins with an empty directory |
+//! | has panicked or hung three times | the catalog stays off until the member restarts: each time leaks memory |
+//!
+//! `docs/formats/catalog.md` lists the rows.
+
+mod database;
+mod error;
+mod rows;
+mod worker;
+
+mod mark_index;
+mod timeline;
+mod uptime;
+
+mod catalog;
+
+pub use catalog::{Catalog, Progress, ScrubRecord};
+pub use error::{Failure, TimeError, Unavailable};
+pub use timeline::{MarkSource, revision_at};

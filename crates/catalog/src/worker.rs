@@ -1,0 +1,265 @@
+//! The thread that calls sled, and the containment of what sled does with damaged files: errors, panics and hangs.
+
+use std::convert::Infallible;
+use std::fs;
+use std::mem::ManuallyDrop;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::database::Database;
+use crate::error::{Failure, Unavailable};
+use crate::rows;
+
+/// The most jobs that wait for the thread. Further calls are [`Unavailable`] at once.
+const JOBS_MAX: usize = 16;
+
+/// The time after which a job counts as hung.
+const JOB_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The number of panics and hangs after which no database is opened any more. Each leaks one.
+const LEAKS_MAX: u32 = 3;
+
+type Job = Box<dyn FnOnce(&Database) -> Result<(), Failure> + Send>;
+
+/// The settings of a [`Worker`].
+pub(crate) struct Options {
+    pub(crate) dir: PathBuf,
+    pub(crate) thread_name: String,
+    /// The time for which a caller waits for its result.
+    pub(crate) call_time_max: Duration,
+    /// Called for each database that is discarded.
+    pub(crate) on_discard: Box<dyn Fn(&Failure) + Send + Sync>,
+}
+
+/// Runs jobs on the database, one after the other. The first one starts the thread and opens the database.
+///
+/// - No caller touches the disk, or waits longer than `call_time_max`.
+/// - After a job has failed, the next one finds an empty database.
+pub(crate) struct Worker {
+    shared: Arc<Shared>,
+    state: Mutex<State>,
+}
+
+struct Shared {
+    options: Options,
+    leak_count: AtomicU32,
+}
+
+enum State {
+    NotStarted,
+    Running(Thread),
+    Closed,
+}
+
+/// The handle of a thread. It ends once this is dropped.
+struct Thread {
+    jobs: SyncSender<Job>,
+    activity: Arc<Activity>,
+    /// Disconnected when the thread has closed the database.
+    running: Receiver<Infallible>,
+}
+
+#[derive(Default)]
+struct Activity {
+    /// The time at which the current job counts as hung. `None` between jobs.
+    deadline: Mutex<Option<Instant>>,
+    /// True once the directory may belong to another thread.
+    is_abandoned: AtomicBool,
+}
+
+impl Worker {
+    pub(crate) fn new(options: Options) -> Worker {
+        let shared = Arc::new(Shared { options, leak_count: AtomicU32::new(0) });
+        Worker { shared, state: Mutex::new(State::NotStarted) }
+    }
+
+    /// Runs a job and waits for its result. An error of the job discards the database.
+    pub(crate) fn call<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Database) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Unavailable> {
+        let (tx, rx) = sync_channel(1);
+        // The caller may have stopped waiting.
+        self.submit(Box::new(move |database| job(database).map(|result| drop(tx.send(result)))))?;
+        rx.recv_timeout(self.shared.options.call_time_max).map_err(|_| Unavailable)
+    }
+
+    /// Closes the database, unless that takes longer than a call may. Later calls are [`Unavailable`].
+    pub(crate) fn close(&self) {
+        let state = std::mem::replace(&mut *self.state.lock(), State::Closed);
+        if let State::Running(Thread { jobs, activity, running }) = state {
+            drop(jobs);
+            let _ = running.recv_timeout(self.shared.options.call_time_max);
+            activity.is_abandoned.store(true, Ordering::Release);
+        }
+    }
+
+    fn submit(&self, job: Job) -> Result<(), Unavailable> {
+        let mut state = self.state.lock();
+        match &*state {
+            State::NotStarted => *state = State::Running(self.spawn(None)?),
+            State::Running(thread) if thread.activity.is_hung() => {
+                thread.activity.is_abandoned.store(true, Ordering::Release);
+                self.shared.leak_count.fetch_add(1, Ordering::Relaxed);
+                *state = self.spawn(Some(Failure::Hung)).map_or(State::Closed, State::Running);
+            }
+            State::Running(_) | State::Closed => {}
+        }
+        match &*state {
+            State::Running(thread) => thread.jobs.try_send(job).map_err(|_| Unavailable),
+            State::NotStarted | State::Closed => Err(Unavailable),
+        }
+    }
+
+    /// Starts a thread. After a `failure` of the last one, it first discards the directory.
+    fn spawn(&self, failure: Option<Failure>) -> Result<Thread, Unavailable> {
+        let ((jobs, queue), (runs, running)) = (sync_channel(JOBS_MAX), sync_channel(0));
+        let (shared, activity) = (self.shared.clone(), Arc::<Activity>::default());
+        let thread = Thread { jobs, activity: activity.clone(), running };
+        let builder = thread::Builder::new().name(shared.options.thread_name.clone());
+        let spawned = builder.spawn(move || {
+            failure.inspect(|failure| shared.discard(failure));
+            shared.serve(&queue, &activity);
+            drop(runs);
+        });
+        spawned.map(|_| thread).map_err(|_| Unavailable)
+    }
+}
+
+impl Activity {
+    fn is_hung(&self) -> bool {
+        self.deadline.lock().is_some_and(|deadline| Instant::now() >= deadline)
+    }
+}
+
+impl Shared {
+    fn serve(&self, queue: &Receiver<Job>, activity: &Activity) {
+        // The destructor of a sled that has panicked waits forever, so unwinding must not run it.
+        let mut open = ManuallyDrop::new(None);
+        for job in queue {
+            if self.leak_count.load(Ordering::Relaxed) >= LEAKS_MAX {
+                continue;
+            }
+            *activity.deadline.lock() = Some(Instant::now() + JOB_TIME_MAX);
+            let ran = catch_unwind(AssertUnwindSafe(|| {
+                self.run(job, &mut open).inspect_err(|_| drop(open.take()))
+            }));
+            let ran = ran.unwrap_or_else(|_| {
+                open = ManuallyDrop::new(None);
+                self.leak_count.fetch_add(1, Ordering::Relaxed);
+                Err(Failure::Panicked)
+            });
+            *activity.deadline.lock() = None;
+            if activity.is_abandoned.load(Ordering::Acquire) {
+                break;
+            }
+            if let Err(failure) = ran {
+                self.discard(&failure);
+            }
+        }
+        let _ = catch_unwind(AssertUnwindSafe(|| drop(open.take())));
+    }
+
+    fn run(&self, job: Job, open: &mut Option<Database>) -> Result<(), Failure> {
+        let dir = &self.options.dir;
+        // After somebody has deleted the directory, sled would go on writing to a file without a name.
+        if !Database::exists(dir) {
+            *open = None;
+        }
+        let database = match open {
+            Some(database) => database,
+            None => {
+                let database = open.insert(Database::open(dir)?);
+                rows::check_format(database)?;
+                database
+            }
+        };
+        job(database)
+    }
+
+    fn discard(&self, failure: &Failure) {
+        // If the files stay, the next job fails on them, and this is tried again.
+        let _ = fs::remove_dir_all(&self.options.dir);
+        (self.options.on_discard)(failure);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::rows::Single;
+
+    const FOREVER: Duration = Duration::from_secs(3600);
+
+    /// A worker whose database has one row, and the failures that it reports.
+    fn worker(dir: &TempDir) -> (Worker, Receiver<String>) {
+        let (tx, failures) = sync_channel(16);
+        let worker = Worker::new(Options {
+            dir: dir.path().join("catalog"),
+            thread_name: "catalog".to_owned(),
+            call_time_max: FOREVER,
+            on_discard: Box::new(move |failure| tx.send(failure.to_string()).unwrap()),
+        });
+        worker.call(|database| Single::Uptime.write(database, &[7])).unwrap();
+        (worker, failures)
+    }
+
+    fn read(worker: &Worker) -> Result<Option<[u64; 1]>, Unavailable> {
+        worker.call(|database| Single::Uptime.read(database))
+    }
+
+    #[test]
+    fn a_panic_discards_the_database_and_the_third_turns_the_catalog_off() {
+        let dir = TempDir::new().unwrap();
+        let (worker, failures) = worker(&dir);
+        assert_eq!(read(&worker), Ok(Some([7])));
+        for after in [Ok(None), Ok(None), Err(Unavailable)] {
+            assert_eq!(worker.call::<()>(|_| panic!("on purpose")), Err(Unavailable));
+            assert_eq!(failures.recv().unwrap(), "sled panicked");
+            assert_eq!(read(&worker), after);
+        }
+    }
+
+    #[test]
+    fn a_thread_that_hangs_is_replaced() {
+        let dir = TempDir::new().unwrap();
+        let (worker, failures) = worker(&dir);
+        let ((entered, has_entered), (release, released)) = (sync_channel(0), sync_channel(0));
+        let hang = move |_: &Database| {
+            entered.send(()).unwrap();
+            released.recv().unwrap();
+            Err(Failure::Mismatch)
+        };
+        worker.submit(Box::new(hang)).unwrap();
+        has_entered.recv().unwrap();
+        if let State::Running(thread) = &*worker.state.lock() {
+            *thread.activity.deadline.lock() = Some(Instant::now());
+        }
+
+        assert_eq!(read(&worker), Ok(None));
+        assert_eq!(failures.recv().unwrap(), "sled hangs");
+        release.send(()).unwrap();
+    }
+
+    #[test]
+    fn another_format_version_is_discarded() {
+        let dir = TempDir::new().unwrap();
+        let (first, _failures) = worker(&dir);
+        first.call(|database| Single::Format.write(database, &[2])).unwrap();
+        first.close();
+        assert_eq!(read(&first), Err(Unavailable));
+
+        let second = Worker { shared: first.shared.clone(), state: Mutex::new(State::NotStarted) };
+        assert_eq!(read(&second), Err(Unavailable));
+        assert_eq!(read(&second), Ok(None));
+    }
+}
