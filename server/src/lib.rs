@@ -26,7 +26,7 @@
 //! | `api` | the requests of clients: gRPC, HTTP, users, the audit log, errors |
 //! | `net` | sockets, certificates, connections |
 //! | `telemetry` | logs, metrics, traces |
-//! | `tasks` | work in the background: auto-compaction, corruption checks |
+//! | `tasks` | work in the background: auto-compaction, corruption checks, the timeline |
 //! | `limits` | memory limits, quota and free disk space |
 //! | [`config`] | settings, from flags, variables and files |
 //!

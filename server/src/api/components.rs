@@ -17,6 +17,7 @@ use crate::net::busy_poll::BusyPoll;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::corruption::ChecksDone;
 use crate::tasks::scrubber::Scrubber;
+use crate::tasks::timeline::Timeline;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
 use crate::telemetry::traces::Tracer;
@@ -62,6 +63,8 @@ pub(crate) struct Components<M = CoreMember, H = Hub> {
     pub(crate) tracer: Option<Arc<Tracer>>,
     /// Hashes of history at the last compactions.
     pub(crate) compaction_hashes: Arc<CompactionHashes>,
+    /// Finds revisions by time.
+    pub(crate) timeline: Arc<Timeline>,
     /// `None`: threads always sleep while they wait.
     pub(crate) busy_poll: Option<Arc<BusyPoll>>,
     /// The etcd that requests go to during a live migration.
@@ -97,6 +100,7 @@ impl Components {
             slow_requests,
             tracer,
             compaction_hashes,
+            timeline,
             busy_poll,
             relay,
         } = self;
@@ -122,6 +126,7 @@ impl Components {
             slow_requests,
             tracer,
             compaction_hashes,
+            timeline,
             busy_poll,
             relay,
         }

@@ -5,14 +5,14 @@ use std::error::Error;
 use std::net::{IpAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{Request, Response};
 use kvorum_consensus::{Clock, MinRate};
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_heap::Heap;
-use kvorum_peer::PeerCuts;
+use kvorum_peer::{PeerCuts, clock};
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
@@ -70,6 +70,12 @@ impl Builder {
         self
     }
 
+    /// Uses another wall clock than the machine's for the times of changes. It may jump.
+    pub fn wall_clock(mut self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Builder {
+        self.spec.wall_clock = clock::wall(now);
+        self
+    }
+
     /// The data directory. Created if it is missing; no other process may use it.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Builder {
         self.spec.config.storage.data_dir = dir.into();
@@ -89,9 +95,10 @@ impl Builder {
         self.disk(disk).data_dir("/memory")
     }
 
-    /// Reads and writes through `disk` instead of the machine's disk.
+    /// Reads and writes through `disk` instead of the machine's disk. The member then keeps no catalog.
     pub fn disk(mut self, disk: Arc<dyn Disk>) -> Builder {
         self.spec.disk = Some(disk);
+        self.spec.has_real_files = false;
         self
     }
 
@@ -464,8 +471,8 @@ impl Builder {
 
     /// Puts something between the member and the disk that is set up so far.
     #[doc(hidden)]
-    pub fn map_disk(self, map: impl FnOnce(Arc<dyn Disk>) -> Arc<dyn Disk>) -> Builder {
-        let disk = map(self.spec.open_disk());
-        self.disk(disk)
+    pub fn map_disk(mut self, map: impl FnOnce(Arc<dyn Disk>) -> Arc<dyn Disk>) -> Builder {
+        self.spec.disk = Some(map(self.spec.open_disk()));
+        self
     }
 }

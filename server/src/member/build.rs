@@ -3,9 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
+use kvorum_catalog::Catalog;
 use kvorum_consensus::{Clock, Identity, Limits, RepeatLimit, Settings, Start, Workers};
 use kvorum_disk::Disk;
-use kvorum_peer::{self as peer, PeerTls, PeerTransport, clock};
+use kvorum_peer::{self as peer, CoreMember, PeerTls, PeerTransport, clock};
 use kvorum_pool::BufferPool;
 use tracing::warn;
 
@@ -24,6 +25,7 @@ use crate::net::certificates::MemberTls;
 use crate::net::sockets::Sockets;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::scrubber::Scrubber;
+use crate::tasks::timeline::Timeline;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
 use crate::telemetry::traces::Tracer;
@@ -61,22 +63,21 @@ pub(crate) async fn build(
     let audit_file = open_audit_file(&spec, &metrics)?;
     let disks = dirs.disks(disk.clone(), spec.wal.segment_bytes);
     let space = Arc::new(Space::new(config.storage.quota_backend_bytes, disks));
+    let (catalog, wall_clock) = (catalog_of(&spec, dirs, &metrics), spec.wall_clock.clone());
     let shared = (transport.clone(), pool.clone(), clock.clone());
     let mut start = start_of(spec, identity, disk, dirs, shared);
     start.settings.left_bytes = space.left_bytes();
     let (member, mut workers) = peer::start(start).await?;
+    let timeline = Timeline::of(&member, catalog, (clock.clone(), wall_clock), &config);
     metrics.features.show(&config.maintenance.corruption_checks);
-    let (observing, own, slow) = (metrics.clone(), member.status().id, slow_requests.clone());
-    member.observe(move |observation| {
-        slow.observe(&observation);
-        observing.observed.record(own, observation);
-    });
+    observe(&member, metrics.clone(), slow_requests.clone());
     let (watches, watching) = Watches::new(&member, &config);
     workers.all.push(watching);
     let compaction_hashes = CompactionHashes::of(&member);
     let warnings = Arc::new(RepeatLimit::new(clock.clone()));
     let dropped = metrics.events.trace_spans_dropped.clone();
     let tracer = traces.map(|options| Arc::new(Tracer::new(options, dropped, warnings.clone())));
+    let own = member.status().id;
     let audit = audit_file
         .map(|file| AuditLog::new(file, own, member.reader().clone(), authenticator.clone()));
     let components = Components {
@@ -101,10 +102,20 @@ pub(crate) async fn build(
         slow_requests,
         tracer,
         compaction_hashes,
+        timeline,
         busy_poll,
         relay,
     };
     Ok(Built { components, watches, workers, memory_monitor })
+}
+
+/// Passes what the member measures on to its metrics, and to the warnings about slow requests.
+fn observe(member: &CoreMember, metrics: Arc<Metrics>, slow_requests: Arc<SlowRequests>) {
+    let own = member.status().id;
+    member.observe(move |observation| {
+        slow_requests.observe(&observation);
+        metrics.observed.record(own, observation);
+    });
 }
 
 /// Finds the member's identity, and creates the transport that has it.
@@ -147,6 +158,26 @@ fn start_memory(
     let (config, name) = (&spec.config, format!("{}heap", spec.thread_name_prefix));
     Memory::start(heap, &config.resources.memory, (disk, &config.storage.data_dir), managed, name)
         .map(Some)
+}
+
+/// The member's catalog, if its data directory is real. Nothing is opened yet.
+fn catalog_of(spec: &MemberSpec, dirs: &Dirs, metrics: &Metrics) -> Option<Catalog> {
+    let (logs, discards) = (spec.logs.clone(), metrics.catalog.discards.clone());
+    let (dir, warnings) = (dirs.member.join("catalog"), clock::repeat_limit());
+    let thread_name = format!("{}catalog", spec.thread_name_prefix);
+    let catalog = Catalog::new(dir.clone(), thread_name, move |error| {
+        let _logs = logs.on_thread();
+        discards.increment();
+        if let Some(suppressed) = warnings.pass("catalog discarded") {
+            warn!(
+                dir = %dir.display(),
+                %error,
+                suppressed,
+                "discarded the catalog: it is rebuilt from the store, no data is lost; if this repeats, check the disk"
+            );
+        }
+    });
+    spec.has_real_files.then_some(catalog)
 }
 
 fn load_authenticator(spec: &MemberSpec, clock: &Clock) -> Result<Authenticator, StartError> {

@@ -1,11 +1,12 @@
 //! All that a member starts from.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use kvorum_consensus::{Clock, MinRate};
+use kvorum_consensus::{Clock, MinRate, WallClock};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_heap::Heap;
-use kvorum_peer::PeerCuts;
+use kvorum_peer::{PeerCuts, clock};
 
 use crate::api::host_services::HostServices;
 use crate::api::relay::Relay;
@@ -21,6 +22,8 @@ pub(crate) struct MemberSpec {
     pub(crate) sockets: GivenSockets,
     /// `None`: the machine's disk.
     pub(crate) disk: Option<Arc<dyn Disk>>,
+    /// True if the data directory is on the machine's disk. The catalog needs that: sled opens its files itself.
+    pub(crate) has_real_files: bool,
     pub(crate) wal: kvorum_wal::Options,
     pub(crate) mvcc: kvorum_mvcc::Options,
     pub(crate) checkpoint_bytes: u64,
@@ -31,6 +34,7 @@ pub(crate) struct MemberSpec {
     pub(crate) connections_max: usize,
     /// `None`: the machine's clock.
     pub(crate) clock: Option<Clock>,
+    pub(crate) wall_clock: WallClock,
     pub(crate) backup_rate: MinRate,
     /// `None`: the member leaves the allocator alone.
     pub(crate) heap: Option<Heap>,
@@ -49,6 +53,7 @@ impl MemberSpec {
         MemberSpec {
             sockets: GivenSockets::default(),
             disk: None,
+            has_real_files: true,
             wal: sizes.wal(),
             mvcc: sizes.store(&config.maintenance),
             checkpoint_bytes: sizes.checkpoint_bytes,
@@ -57,6 +62,7 @@ impl MemberSpec {
             thread_name_prefix: "kvorum-".to_owned(),
             connections_max: usize::MAX,
             clock: None,
+            wall_clock: clock::wall(SystemTime::now),
             backup_rate: MinRate::default(),
             heap: None,
             services: HostServices::default(),

@@ -1,8 +1,17 @@
 //! Auto-compaction: the leader compacts history by age or by number of revisions, as in etcd.
 //!
-//! Every member records the revisions as they come, so that a new leader knows how old they are.
+//! Every member records the revisions as they come, so that a new leader knows how old they are. A revision is old if either
+//! of these says so:
+//!
+//! | source | clock | covers |
+//! |---|---|---|
+//! | the [`Timeline`] | the time marks, confirmed by the member's uptime | all runs of the member |
+//! | samples in memory | the monotonic one | this run; also revisions without a time, and members without a catalog |
+//!
+//! Both wait on a monotonic clock, so no jump of a wall clock deletes history early.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_consensus::{Clock, ProposeError, RepeatLimit};
@@ -11,9 +20,11 @@ use kvorum_peer::CoreMember;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::CompactionRequest;
 use prost::Message;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use super::timeline::Timeline;
 use crate::config::AutoCompaction;
 
 /// Maximum time between two looks at the member's clock, which may jump: after the machine was suspended, or in a test.
@@ -25,12 +36,16 @@ const REVISIONS_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// Maximum time between two compactions when history is kept for a period.
 const COMPACTION_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
+/// Maximum time between two questions to the timeline. Each saves the uptime, so a kill loses no more of it than this.
+const TIMELINE_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
 /// Number of revision samples taken between two compactions.
 const SAMPLES_PER_COMPACTION: u32 = 10;
 
 /// Runs auto-compaction until the member stops, except while `is_suspended`.
 pub(crate) async fn run(
     member: CoreMember,
+    timeline: Arc<Timeline>,
     clock: Clock,
     policy: AutoCompaction,
     is_suspended: fn(&CoreMember) -> bool,
@@ -39,12 +54,17 @@ pub(crate) async fn run(
     let warnings = RepeatLimit::new(clock.clone());
     loop {
         sleep(plan.interval().min(LOOK_INTERVAL)).await;
-        let Some(revision) = plan.poll(clock.now(), member.reader().store().revision()) else {
-            continue;
-        };
+        if plan.asks_timeline(clock.now()) {
+            let timeline = timeline.clone();
+            plan.expired = spawn_blocking(move || timeline.expired_revision()).await.ok().flatten();
+        }
+        let now = clock.now();
+        let sampled = plan.poll(now, member.reader().store().revision());
+        let Some(revision) = sampled.max(plan.expired_if_due(now)) else { continue };
         if !member.status().is_leader || is_suspended(&member) {
             continue;
         }
+        plan.expired = None;
         let request = CompactionRequest { revision, physical: false }.encode_to_vec();
         match member.propose(CommandKind::Compaction, request.into()).await {
             Ok(_) => info!(revision, "auto-compaction done"),
@@ -77,6 +97,10 @@ struct Plan {
     done_at: Duration,
     /// Revision of that compaction.
     done: i64,
+    /// Time of the last question to the timeline. `None` before the first.
+    asked_at: Option<Duration>,
+    /// The newest revision that is old by the timeline, until a compaction is tried.
+    expired: Option<i64>,
 }
 
 enum Policy {
@@ -93,7 +117,26 @@ impl Plan {
             AutoCompaction::Periodic(age) => Policy::Age(age, VecDeque::new()),
             AutoCompaction::Revisions(count) => Policy::Count(count),
         };
-        Some(Plan { policy, sampled_at: now, done_at: now, done: 0 })
+        Some(Plan { policy, sampled_at: now, done_at: now, done: 0, asked_at: None, expired: None })
+    }
+
+    /// True, once in each interval, if it is time to ask the timeline.
+    fn asks_timeline(&mut self, now: Duration) -> bool {
+        let interval = self.interval().clamp(LOOK_INTERVAL, TIMELINE_INTERVAL_MAX);
+        let asks = matches!(self.policy, Policy::Age(..))
+            && self.asked_at.is_none_or(|asked_at| now.saturating_sub(asked_at) >= interval);
+        if asks {
+            self.asked_at = Some(now);
+        }
+        asks
+    }
+
+    /// The revision to compact now by the timeline, if any. The first compaction after a start waits for no interval.
+    fn expired_if_due(&self, now: Duration) -> Option<i64> {
+        let Policy::Age(age, _) = self.policy else { return None };
+        let is_due =
+            self.done == 0 || now.saturating_sub(self.done_at) >= age.min(COMPACTION_INTERVAL_MAX);
+        self.expired.filter(|expired| is_due && *expired > self.done)
     }
 
     /// Takes the samples that are due. Returns the revision to compact now, if any.
@@ -203,6 +246,19 @@ mod tests {
         assert_eq!(plan.poll(1_000_000 * MINUTE, 9), Some(9));
         let mut plan = Plan::new(AutoCompaction::Revisions(10), Duration::ZERO).unwrap();
         assert_eq!(plan.poll(1_000_000 * MINUTE, 30), Some(20));
+    }
+
+    #[test]
+    fn the_timeline_is_asked_each_minute_and_followed_once_in_each_period() {
+        let mut plan = Plan::new(AutoCompaction::Periodic(30 * MINUTE), Duration::ZERO).unwrap();
+        let asks = [0, 59, 60, 61].map(|second| plan.asks_timeline(Duration::from_secs(second)));
+        assert_eq!(asks, [true, false, true, false]);
+        plan.expired = Some(7);
+        assert_eq!(plan.expired_if_due(MINUTE), Some(7));
+        plan.done(MINUTE, 7);
+        plan.expired = Some(9);
+        assert_eq!(plan.expired_if_due(30 * MINUTE), None);
+        assert_eq!(plan.expired_if_due(31 * MINUTE), Some(9));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Work that a member does in the background, each as a future that runs until the member stops: [`auto_compaction`],
-//! [`corruption`] checks with their [`compaction_hashes`], and publishing its [`attributes`]. `member/lifecycle/start.rs`
-//! spawns them.
+//! [`corruption`] checks with their [`compaction_hashes`], indexing its [`timeline`], and publishing its [`attributes`].
+//! `member/lifecycle/start.rs` spawns them.
 //!
 //! It may use `config`.
 
@@ -10,3 +10,4 @@ pub(crate) mod compaction_hashes;
 pub(crate) mod corruption;
 pub(crate) mod mended_read;
 pub(crate) mod scrubber;
+pub(crate) mod timeline;

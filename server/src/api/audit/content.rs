@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kvorum_auth::Access;
 use kvorum_lease::LeaseView;
+use kvorum_proto::admin::ChangesRequest;
 use kvorum_proto::api::authpb::Permission;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::v3electionpb::{
@@ -53,7 +54,9 @@ pub(super) fn kind(method: &str) -> Option<RequestKind> {
     Some(match method.trim_start_matches('/').split_once('/')? {
         // Health checks come every few seconds, and tell nothing.
         ("grpc.health.v1.Health", _) => return None,
-        ("etcdserverpb.KV", "Range" | "RangeStream") => RequestKind::Read,
+        ("etcdserverpb.KV", "Range" | "RangeStream") | ("kvorum.admin.v1.History", _) => {
+            RequestKind::Read
+        }
         ("etcdserverpb.KV", _) => RequestKind::Write,
         ("etcdserverpb.Watch", _) => RequestKind::Watch,
         ("etcdserverpb.Lease", "LeaseKeepAlive") => RequestKind::KeepAlive,
@@ -72,7 +75,7 @@ impl Content {
         let (service, name) =
             method.trim_start_matches('/').split_once('/').unwrap_or((method, ""));
         let read = match service {
-            "etcdserverpb.KV" => of_keys(name, request),
+            "etcdserverpb.KV" | "kvorum.admin.v1.History" => of_keys(name, request),
             "etcdserverpb.Watch" => of_watch(request),
             "etcdserverpb.Lease" => of_lease(name, request, leases),
             "v3lockpb.Lock" | "v3electionpb.Election" => of_lock(name, request),
@@ -167,6 +170,7 @@ fn of_keys(method: &str, request: &Bytes) -> Result<Content, DecodeError> {
             let RangeRequest { key, range_end, .. } = decode(request)?;
             Content::of_key("read", key, range_end)
         }
+        "Changes" => Content::of_key("read", decode::<ChangesRequest>(request)?.key, Bytes::new()),
         "Put" => {
             let PutRequest { key, lease, .. } = decode(request)?;
             Content::of_key("put", key, Bytes::new()).with_lease(lease)

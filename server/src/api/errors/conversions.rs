@@ -1,6 +1,7 @@
 //! Errors of other parts as errors of a call.
 
 use kvorum_auth::AuthError;
+use kvorum_catalog::TimeError;
 use kvorum_consensus::{
     BackupError, LeaseError, MemberChangeError, ProposeError, ReadBarrierError, RepairError,
     TransferError,
@@ -10,6 +11,15 @@ use kvorum_proto::errors::EtcdError;
 
 use super::CallError;
 use crate::limits::memory::{MemoryError, Shortage};
+
+impl From<TimeError> for CallError {
+    fn from(error: TimeError) -> CallError {
+        match error {
+            TimeError::Compacted => EtcdError::Compacted.into(),
+            TimeError::Unmarked { .. } => CallError::TimeUnknown(error),
+        }
+    }
+}
 
 impl From<RequestError> for CallError {
     fn from(error: RequestError) -> CallError {

@@ -8,6 +8,7 @@
 
 mod conversions;
 
+use kvorum_catalog::TimeError;
 use kvorum_proto::errors::EtcdError;
 use tonic::{Code, Status};
 
@@ -65,6 +66,9 @@ pub(crate) enum CallError {
     /// The state does not continue the backup since which an increment was requested.
     #[error("etcdserver: {0}")]
     NoIncrement(String),
+    /// No revision is known for a time.
+    #[error("etcdserver: {0}")]
+    TimeUnknown(TimeError),
     /// The limit on alarms for ids that are not members is reached.
     #[error("etcdserver: too many alarms")]
     TooManyAlarms,
@@ -268,7 +272,7 @@ impl CallError {
             | CallError::NoDiskCheck
             | CallError::MemberTooOld(_) => Code::FailedPrecondition,
             CallError::BadSetting(_) => Code::InvalidArgument,
-            CallError::HealthUnknown => Code::NotFound,
+            CallError::HealthUnknown | CallError::TimeUnknown(_) => Code::NotFound,
             CallError::NoUpstream | CallError::RulesChanged | CallError::Unmended(_) => {
                 Code::Unavailable
             }

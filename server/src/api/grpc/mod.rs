@@ -35,6 +35,7 @@ mod framing;
 mod gzip;
 mod health;
 mod heap;
+mod history;
 mod host;
 mod kv;
 mod leader_watch;

@@ -10,8 +10,8 @@ use super::context::Keys;
 use super::context::Relayed::{self, Read, ReadWithAuth, Write};
 use super::method::{Handler, Method, ResponseStreamHandler, Unary, UnaryHandler};
 use super::{
-    alarm, auth, cluster, concurrency, defragment, disk, downgrade, health, heap, maintenance,
-    migration, range_stream, snapshot,
+    alarm, auth, cluster, concurrency, defragment, disk, downgrade, health, heap, history,
+    maintenance, migration, range_stream, snapshot,
 };
 use crate::api::errors::MethodError;
 
@@ -80,6 +80,9 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/grpc.health.v1.Health/Check", Open, |call| health::check(call).boxed()),
     response_stream("/grpc.health.v1.Health/Watch", Open, |call| health::watch(call).boxed()),
     unary("/grpc.health.v1.Health/List", Open, |call| health::list(call).boxed()),
+
+    unary("/kvorum.admin.v1.History/RevisionAt", AnyUser, |call| history::revision_at(call).boxed()),
+    unary("/kvorum.admin.v1.History/Changes", Access::Keys(Keys::History), |call| history::changes(call).boxed()),
 
     unary("/kvorum.admin.v1.Heap/Stats", Root, |call| heap::stats(call).boxed()).for_learners().listing(),
     unary("/kvorum.admin.v1.Heap/GetPolicy", Root, |call| heap::get_policy(call).boxed()).for_learners(),

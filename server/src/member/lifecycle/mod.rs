@@ -3,6 +3,7 @@
 //! ```text
 //! kvorum-core    tokio runtime with one thread: consensus, peer connections, this module
 //! <worker>       one thread for each worker of the consensus crate (log, state, checkpoints), and one for watches
+//! kvorum-catalog calls sled, from the first use of the catalog on
 //! kvorum-metrics tokio runtime with one thread: the metrics page, and the metrics listeners
 //! kvorum-client  tokio runtime with half as many threads as cores by default: client connections and requests
 //! ```
@@ -11,8 +12,8 @@
 //!
 //! Client load never delays a heartbeat, and after the start nothing on the core thread waits for the disk. However the
 //! member ends, its components are shut down in the same order: leadership, client listeners, watches, open requests,
-//! consensus, peer connections, client runtime, workers, the lock on the data directory. Every step has a time limit: a
-//! thread that hangs in a disk call is left behind with the lock, and the member ends with an error.
+//! consensus, peer connections, client runtime, catalog, workers, the lock on the data directory. Every step has a time
+//! limit: a thread that hangs in a disk call is left behind with the lock, and the member ends with an error.
 
 mod peer_service;
 mod start;
@@ -34,6 +35,7 @@ use super::workers::WorkerThreads;
 use crate::api::grpc::Watches;
 use crate::limits::memory::MemoryMonitor;
 use crate::tasks::corruption::ChecksDone;
+use crate::tasks::timeline::Timeline;
 use crate::telemetry::metrics::{MetricsThread, Pages};
 #[cfg(feature = "traces")]
 use crate::telemetry::traces::Exporter;
@@ -74,6 +76,7 @@ struct Running {
     ports: OpenPorts,
     member: CoreMember,
     watches: Watches,
+    timeline: Arc<Timeline>,
     workers: WorkerThreads,
     ready: watch::Receiver<bool>,
     endpoints: Vec<String>,

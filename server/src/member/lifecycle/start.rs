@@ -101,6 +101,7 @@ impl Running {
             ports,
             member: components.member.clone(),
             watches,
+            timeline: components.timeline.clone(),
             workers,
             ready,
             endpoints: sockets.client_urls,
@@ -158,9 +159,9 @@ impl Running {
         }
     }
 
-    /// Starts the background tasks: auto-compaction, disk and quota checks, corruption checks.
+    /// Starts the background tasks: the catalog's index, auto-compaction, disk and quota checks, corruption checks.
     fn spawn_background_tasks(&mut self, components: &Components) {
-        let Components { config, clock, space, transport, .. } = components.clone();
+        let Components { config, clock, space, transport, timeline, .. } = components.clone();
         let member = || self.member.clone();
         if let Some(busy_poll) = &components.busy_poll {
             self.tasks.spawn(busy_poll.clone().keep_awake());
@@ -170,11 +171,13 @@ impl Running {
             }
         }
         self.tasks.spawn(components.compaction_hashes.clone().run(member()));
+        let indexed_revision = components.metrics.catalog.indexed_revision.clone();
+        self.tasks.spawn(timeline.clone().run(member(), indexed_revision));
         // A cluster that follows an etcd is compacted as that is.
         let is_migrating =
             |member: &CoreMember| Phase::of(&member.reader().alarms()).is_migrating();
         let policy = config.maintenance.auto_compaction;
-        self.tasks.spawn(auto_compaction::run(member(), clock, policy, is_migrating));
+        self.tasks.spawn(auto_compaction::run(member(), timeline, clock, policy, is_migrating));
         self.tasks.spawn(space::watch(member(), space, config.storage.auto_disarm));
         self.tasks.spawn(components.scrubber.clone().run());
         self.tasks.spawn(corruption::watch(

@@ -67,11 +67,12 @@ impl Running {
 
     /// Joins the threads. The result is known only now: the last sync may fail, and a thread may hang.
     pub(super) fn join_threads(self) -> Result<(), FatalError> {
-        let Running { tasks, ports, member, workers, metrics, .. } = self;
+        let Running { tasks, ports, member, timeline, workers, metrics, .. } = self;
         drop(tasks);
         metrics.shut_down(END_TIME_MAX);
         // A request may hang in the same disk call as a worker.
         ports.shut_down(END_TIME_MAX);
+        timeline.close();
         if let Err(worker) = workers.join() {
             member.fail(Hung { worker, time: END_TIME_MAX });
         }

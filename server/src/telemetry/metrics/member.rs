@@ -14,6 +14,7 @@ pub(super) struct Raft {
     has_leader: Gauge,
     is_leader: Gauge,
     is_learner: Gauge,
+    pub(super) is_clock_skewed: Gauge,
     committed: Gauge,
     applied: Gauge,
     term: Gauge,
@@ -44,6 +45,10 @@ impl Raft {
             is_learner: registry.gauge(
                 "etcd_server_is_learner",
                 "1 if this member is a learner, which has no vote",
+            ),
+            is_clock_skewed: registry.gauge(
+                "kvorum_clock_is_skewed",
+                "1 if this member's wall clock is over a minute from the majority's",
             ),
             committed: registry.gauge(
                 "etcd_server_proposals_committed_total",

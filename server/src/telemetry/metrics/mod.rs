@@ -16,6 +16,7 @@
 
 mod alarms;
 mod calls;
+mod catalog;
 mod clients;
 mod damage;
 mod disk;
@@ -46,6 +47,7 @@ use std::sync::Arc;
 use kvorum_metrics::Registry;
 use kvorum_peer::Traffic;
 
+use self::catalog::CatalogMetrics;
 use self::clients::ClientMetrics;
 use self::features::Features;
 use self::observed::Observed;
@@ -55,6 +57,7 @@ use crate::limits::alerts::LimitAlerts;
 /// Metrics that are updated when something happens.
 pub(crate) struct Metrics {
     pub(crate) calls: CallMetrics,
+    pub(crate) catalog: CatalogMetrics,
     pub(crate) clients: ClientMetrics,
     pub(crate) events: Events,
     pub(crate) limits: Arc<LimitAlerts>,
@@ -71,6 +74,7 @@ impl Metrics {
         let mut registry = Registry::new();
         let metrics = Metrics {
             calls: CallMetrics::new(&mut registry),
+            catalog: CatalogMetrics::new(&mut registry),
             clients: ClientMetrics::new(&mut registry),
             events: Events::new(&mut registry),
             limits: Arc::new(LimitAlerts::new(&mut registry)),

@@ -87,6 +87,7 @@ impl Samples {
 
     pub(super) fn update(&self, sources: &Sources, metrics: &Metrics) {
         self.raft.update(&sources.member.status(), &sources.space);
+        self.raft.is_clock_skewed.set(sources.member.is_clock_skewed());
         self.raft.update_version(sources.member.reader().downgrade().is_some());
         self.peers.update(&sources.member);
         self.applied.update(sources.member.reader().counts(), sources.member.apply_figures());

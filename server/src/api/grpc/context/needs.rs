@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kvorum_auth::{AuthError, Claim, Rules};
 use kvorum_lease::LeaseView;
 use kvorum_machine::permission::Permissions;
+use kvorum_proto::admin::ChangesRequest;
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{
     AlarmRequest, AuthRoleGetRequest, AuthUserGetRequest, LeaseKeepAliveRequest,
@@ -43,6 +44,8 @@ pub(crate) enum Access {
 pub(crate) enum Keys {
     /// Reads a range.
     Range,
+    /// Reads the changes of a key.
+    History,
     /// Puts a key.
     Put,
     /// Deletes a range.
@@ -147,6 +150,9 @@ impl Keys {
         match self {
             // Of a watcher only the range is here: the message of its stream may hold other requests.
             Keys::Range | Keys::Watch => user.check_range(&decode(request)?)?,
+            Keys::History => {
+                user.key_access.check_read(&decode::<ChangesRequest>(request)?.key, &[])?
+            }
             Keys::Put => user.check_put(&decode(request)?)?,
             Keys::DeleteRange => user.check_delete_range(&decode(request)?)?,
             Keys::Txn => user.check_txn(&decode(request)?)?,

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use kvorum_auth::Rules;
 use kvorum_client::retry::Class;
 use kvorum_client::{Client, Error};
+use kvorum_proto::admin::ChangesRequest;
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, RangeRequest};
 use kvorum_proto::api::v3electionpb::{CampaignRequest, LeaderRequest};
@@ -148,6 +149,9 @@ impl Probe {
             Access::Keys(Keys::Range | Keys::Watch) => {
                 let RangeRequest { key, range_end, .. } = decode(request)?;
                 Probe::Read { key, range_end }
+            }
+            Access::Keys(Keys::History) => {
+                Probe::Read { key: decode::<ChangesRequest>(request)?.key, range_end: Bytes::new() }
             }
             Access::Keys(Keys::Lock) => below(decode::<LockRequest>(request)?.name),
             Access::Keys(Keys::Candidates) => below(decode::<CampaignRequest>(request)?.name),

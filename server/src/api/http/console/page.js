@@ -194,8 +194,24 @@ function showCalls(metrics) {
 let prefix;
 let next;
 let selected;
+// The revision that keys are read at; undefined for the newest.
+let past;
 let listing = new AbortController();
 let reading = new AbortController();
+
+// A time in the browser's zone, with the name of that.
+const timeOf = (seconds) => new Date(seconds * 1000).toLocaleString(undefined, { timeZoneName: "short" });
+
+// Shows the keys with the prefix that is entered, as they were at the time that is entered.
+async function search() {
+  const folder = named($("prefix").value);
+  const unix_seconds = $("at").value ? Math.max(0, Math.floor(new Date($("at").value) / 1000)) : undefined;
+  past = unix_seconds === undefined ? undefined : (await call("kvorum/history/revision", { unix_seconds })).revision;
+  $("past").textContent = past ? `Keys as of ${timeOf(unix_seconds)}, at revision ${past}.` : "";
+  $("past").hidden = !past;
+  $("add").hidden = !may_write || Boolean(past);
+  visit("keys", folder);
+}
 
 async function showKeys() {
   const { is_key, bytes } = place();
@@ -239,7 +255,7 @@ async function showMore() {
   const end = endOf(prefix);
   let listed = 0;
   while (next && listed < KEYS_A_PAGE) {
-    const request = { key: base64Of(next), range_end: base64Of(end), limit: KEYS_A_READ, keys_only: true };
+    const request = { key: base64Of(next), range_end: base64Of(end), limit: KEYS_A_READ, keys_only: true, revision: past };
     const { kvs, more } = await call("kv/range", request, signal);
     let folder = null;
     for (const kv of kvs || []) {
@@ -260,7 +276,7 @@ async function showMore() {
 const listedName = (key) => shown(key.subarray(parentOf(prefix).length));
 
 async function folderLine(folder, signal) {
-  const request = { key: base64Of(folder), range_end: base64Of(endOf(folder)), count_only: true };
+  const request = { key: base64Of(folder), range_end: base64Of(endOf(folder)), count_only: true, revision: past };
   const answer = await call("kv/range", request, signal);
   const line = element("li");
   line.append(button(listedName(folder), () => visit("keys", folder)), element("span", counted(answer.count, "key")));
@@ -284,15 +300,15 @@ function noKeys() {
 async function showKey(key) {
   reading.abort();
   reading = new AbortController();
-  const { kvs } = await call("kv/range", { key: base64Of(key) }, reading.signal);
+  const { kvs } = await call("kv/range", { key: base64Of(key), revision: past }, reading.signal);
   const kv = (kvs || [])[0];
   const value = bytesOf(kv && kv.value);
-  const may_edit = may_write && Boolean(kv);
+  const may_edit = may_write && Boolean(kv) && !past;
   selected = { key, kv };
   $("name").textContent = shown(key);
   describe("about", kv
     ? [["Created at revision", kv.create_revision], ["Changed at revision", kv.mod_revision], ["Version", kv.version], ["Lease", kv.lease ? hex(kv.lease) : "none"]]
-    : [["State", "not there now"]]);
+    : [["State", past ? "not there then" : "not there now"]]);
   $("value").textContent = shownValue(value);
   $("value").hidden = !kv;
   $("edit").hidden = $("revisions").hidden = true;
@@ -308,26 +324,21 @@ async function showKey(key) {
   if (!kv) await showHistory();
 }
 
-// Every change since the last compaction, by a watch that begins there. The answer to the second request comes after them.
+// The changes since the last compaction, the newest first.
 async function showHistory() {
   const { signal } = reading;
+  const key = base64Of(selected.key);
   const rows = [];
-  let start = "1";
-  while (start) {
-    const create_request = { key: base64Of(selected.key), start_revision: start };
-    start = null;
-    for await (const answer of answersOf(await call("watch", [{ create_request }, { progress_request: {} }], signal))) {
-      if (answer.compact_revision) {
-        start = answer.compact_revision;
-        break;
-      }
-      if (answer.canceled) throw refusal(answer);
-      rows.push(...(answer.events || []).map((event) => row(...cellsOf(event))));
-      rows.splice(0, rows.length - EVENTS_MAX);
-      if (answer.watch_id === "-1") break;
+  let max_revision;
+  do {
+    const page = await call("kvorum/history/changes", { key, max_revision, limit: EVENTS_MAX - rows.length }, signal);
+    for (const { revision, unix_seconds, version, value } of page.changes || []) {
+      const event = { type: version ? "PUT" : "DELETE", kv: { mod_revision: revision, version, value } };
+      rows.push(row(unix_seconds ? timeOf(unix_seconds) : "no time", ...cellsOf(event)));
     }
-  }
-  fill("revisions", rows.length ? rows.reverse() : [row("–", "none since the last compaction", "")]);
+    max_revision = page.next_revision;
+  } while (max_revision && rows.length < EVENTS_MAX);
+  fill("revisions", rows.length ? rows : [row("–", "–", "none since the last compaction", "")]);
   $("revisions").hidden = false;
 }
 
@@ -414,7 +425,7 @@ function cancel() {
 
 $("search").addEventListener("submit", (event) => {
   event.preventDefault();
-  visit("keys", named($("prefix").value));
+  attempt(search);
 });
 $("edit").addEventListener("submit", (event) => {
   event.preventDefault();

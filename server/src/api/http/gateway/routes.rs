@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use kvorum_proto::FILE_DESCRIPTOR_SET;
+use kvorum_proto::{ADMIN_FILE_DESCRIPTOR_SET, FILE_DESCRIPTOR_SET};
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 /// Path of a gRPC method, and its path in the gateway. Some have a second one from older versions of etcd.
@@ -70,11 +70,16 @@ const PATHS: [(&str, &str); 51] = [
     ("/v3electionpb.Election/Resign", "/v3/election/resign"),
 ];
 
+/// Methods that etcd does not have, with their paths.
+const OWN_PATHS: [(&str, &str); 2] = [
+    ("/kvorum.admin.v1.History/RevisionAt", "/v3/kvorum/history/revision"),
+    ("/kvorum.admin.v1.History/Changes", "/v3/kvorum/history/changes"),
+];
+
 /// Empty only if the descriptors were broken, which a test rules out.
-static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
-    let Ok(pool) = DescriptorPool::decode(FILE_DESCRIPTOR_SET) else { return Vec::new() };
-    PATHS.iter().filter_map(|(method, path)| Route::find(&pool, method, path)).collect()
-});
+static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| Route::all(FILE_DESCRIPTOR_SET, &PATHS));
+static OWN_ROUTES: LazyLock<Vec<Route>> =
+    LazyLock::new(|| Route::all(ADMIN_FILE_DESCRIPTOR_SET, &OWN_PATHS));
 
 /// A path of the gateway.
 #[derive(Debug)]
@@ -92,7 +97,13 @@ pub(super) struct Route {
 impl Route {
     /// The route with this path.
     pub(super) fn of(path: &str) -> Option<&'static Route> {
-        ROUTES.iter().find(|route| route.path == path)
+        let is_meant = |route: &&Route| route.path == path;
+        ROUTES.iter().find(is_meant).or_else(|| OWN_ROUTES.iter().find(is_meant))
+    }
+
+    fn all(descriptors: &[u8], paths: &[(&'static str, &'static str)]) -> Vec<Route> {
+        let Ok(pool) = DescriptorPool::decode(descriptors) else { return Vec::new() };
+        paths.iter().filter_map(|(method, path)| Route::find(&pool, method, path)).collect()
     }
 
     fn find(pool: &DescriptorPool, method: &'static str, path: &'static str) -> Option<Route> {
@@ -127,6 +138,7 @@ mod tests {
     #[test]
     fn every_path_has_its_method_and_every_method_a_path() {
         assert_eq!(ROUTES.len(), PATHS.len());
+        assert_eq!(OWN_ROUTES.len(), OWN_PATHS.len());
         let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET).unwrap();
         let mut methods = BTreeSet::new();
         for service in pool.services() {

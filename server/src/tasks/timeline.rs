@@ -1,0 +1,124 @@
+//! The member's timeline: the revision that was current at a time, and the catalog that indexes it.
+//!
+//! The time marks in the store are the authority. A member without a real data directory has no catalog, and scans them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_catalog::{Catalog, TimeError, Unavailable};
+use kvorum_consensus::{Clock, WallClock};
+use kvorum_metrics::Gauge;
+use kvorum_mvcc::{StoreReader, View};
+use kvorum_peer::CoreMember;
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::config::{AutoCompaction, MemberConfig};
+
+/// Interval at which new marks are indexed. A lookup scans those that are not indexed yet.
+const INDEX_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The revision of a store that was never written to.
+const EMPTY_REVISION: i64 = 1;
+
+/// Lookups by time in one member's history. Methods that are not `async` may block for a second.
+pub(crate) struct Timeline {
+    catalog: Option<Catalog>,
+    store: StoreReader,
+    clock: Clock,
+    wall_clock: WallClock,
+    /// The time for which periodic auto-compaction keeps history. `None`: no uptime is recorded.
+    retention: Option<Duration>,
+    /// The time on `clock` up to which the uptime is recorded.
+    recorded_at: Mutex<Duration>,
+}
+
+impl Timeline {
+    /// The timeline of `member`, which marks its entries by `wall_clock` from now on.
+    pub(crate) fn of(
+        member: &CoreMember,
+        catalog: Option<Catalog>,
+        (clock, wall_clock): (Clock, WallClock),
+        config: &MemberConfig,
+    ) -> Arc<Timeline> {
+        member.set_wall_clock(wall_clock.clone());
+        let retention = match config.maintenance.auto_compaction {
+            AutoCompaction::Periodic(retention) => Some(retention),
+            AutoCompaction::Off | AutoCompaction::Revisions(_) => None,
+        };
+        let (store, recorded_at) = (member.reader().store().clone(), Mutex::new(clock.now()));
+        Arc::new(Timeline { catalog, store, clock, wall_clock, retention, recorded_at })
+    }
+
+    /// The revision of `view` that was current at the end of a second since the Unix epoch.
+    pub(crate) fn revision_at(&self, view: &View, second: u64) -> Result<i64, TimeError> {
+        match &self.catalog {
+            Some(catalog) => catalog.revision_at(view, second),
+            None => kvorum_catalog::revision_at(view, second),
+        }
+    }
+
+    /// Records the uptime, and returns the newest revision that is older than the retention by both the time marks and the
+    /// uptime. Neither is believed alone: a wall clock may jump, and the catalog is no authority.
+    pub(crate) fn expired_revision(&self) -> Option<i64> {
+        let by_uptime = self.record_uptime()?;
+        // A mark stands for a whole second, and all of it must be old enough.
+        let age = self.retention?.as_millis().div_ceil(1000) + 1;
+        let second = self.wall_clock.unix_seconds().checked_sub(u64::try_from(age).ok()?)?;
+        let by_marks = self.revision_at(&self.store.view(), second).ok()?;
+        Some(by_marks.min(by_uptime)).filter(|expired| *expired > self.oldest_revision())
+    }
+
+    /// Keeps the catalog's index up to date until the member stops. While nothing changes, the catalog is not touched.
+    pub(crate) async fn run(self: Arc<Timeline>, member: CoreMember, indexed_revision: Gauge) {
+        let Some(catalog) = &self.catalog else { return };
+        // Until then the store may be behind the index.
+        while member.caught_up().await.is_err() {
+            sleep(INDEX_INTERVAL).await;
+        }
+        let mut indexed = None;
+        loop {
+            let revisions = (self.store.revision(), self.store.compact_revision());
+            if revisions.0 > EMPTY_REVISION && indexed != Some(revisions) {
+                let (catalog, view) = (catalog.clone(), self.store.view());
+                let updated = spawn_blocking(move || catalog.update(&view)).await;
+                // A catalog that was discarded has been logged.
+                if let Ok(progress) = updated.unwrap_or(Err(Unavailable)) {
+                    indexed_revision.set(progress.revision);
+                    if !progress.is_complete {
+                        continue;
+                    }
+                    indexed = Some(revisions);
+                }
+            }
+            sleep(INDEX_INTERVAL).await;
+        }
+    }
+
+    /// Records the rest of this run's uptime, and closes the catalog.
+    pub(crate) fn close(&self) {
+        self.record_uptime();
+        self.catalog.iter().for_each(Catalog::close);
+    }
+
+    /// Returns the newest revision that is older than the retention by the uptime.
+    fn record_uptime(&self) -> Option<i64> {
+        let (catalog, retention) = (self.catalog.as_ref()?, self.retention?);
+        // The revision is read first, so that it has existed by the time that is recorded with it.
+        let revision = self.store.revision();
+        let elapsed = {
+            let (mut recorded_at, now) = (self.recorded_at.lock(), self.clock.now());
+            now.saturating_sub(std::mem::replace(&mut *recorded_at, now))
+        };
+        // With no history left to expire, an idle member writes nothing.
+        if revision <= self.oldest_revision() {
+            return None;
+        }
+        catalog.record_uptime(elapsed, revision, retention).ok()?
+    }
+
+    fn oldest_revision(&self) -> i64 {
+        self.store.compact_revision().max(EMPTY_REVISION)
+    }
+}
