@@ -85,6 +85,17 @@ pub enum Error {
         /// The revision of the last answer.
         received: i64,
     },
+    /// The server cannot answer by time, or list the changes of a key.
+    #[error(
+        "the server keeps no times of changes: it is an etcd, or an older kvorum; read by revision instead, or upgrade all members"
+    )]
+    NoHistoryService,
+    /// No revision is known for a time, because the revisions around it were written without one.
+    #[error("{reason}")]
+    TimeUnknown {
+        /// The reason in the server's words, with the first of these revisions.
+        reason: String,
+    },
     /// A handler was not added to an informer.
     #[error("cannot add a handler: {reason}")]
     HandlerNotAdded {
@@ -184,6 +195,8 @@ impl Error {
             | Error::InvalidSetting { .. }
             | Error::InvalidPeerUrl { .. }
             | Error::InvalidToken => Code::InvalidArgument,
+            Error::NoHistoryService => Code::Unimplemented,
+            Error::TimeUnknown { .. } => Code::NotFound,
             Error::InvalidValue { .. } => Code::DataLoss,
             Error::Unreachable { .. } | Error::OlderThanSeen { .. } => Code::Unavailable,
             Error::Compacted { .. } => EtcdError::Compacted.code(),

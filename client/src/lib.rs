@@ -22,6 +22,7 @@
 //! | configure a client | [`Client::builder`], or [`Config`] with [`Client::new`] |
 //! | read and write | [`Client::get`], [`Client::put`], [`Client::range`], [`Client::pages`], [`Client::range_stream`] |
 //! | change several keys at once | [`txn`]; [`concurrency::transaction`] if values depend on each other |
+//! | read keys as they were at a time | [`Client::get_at`], [`Client::revision_at`], [`Client::history`] |
 //! | store Rust values | [`Typed`], with JSON or protobuf |
 //! | keep names of programs apart | [`Client::with_namespace`] |
 //! | never read an older state than before | [`Client::with_ordered_reads`] |
@@ -116,6 +117,7 @@ mod data;
 mod error;
 mod greeting;
 mod heap;
+mod history;
 pub mod informer;
 mod kv;
 pub mod lease;
@@ -148,6 +150,7 @@ pub use channel::JoinedWrites;
 pub use client::Client;
 pub use config::{Config, Credentials};
 pub use error::Error;
+pub use history::{Change, History};
 pub use informer::Informer;
 pub use kv::{RangeStream, prefix_request};
 pub use kvorum_proto::admin;

@@ -4,6 +4,7 @@ mod auth;
 mod backups;
 mod calls;
 mod fake;
+mod history;
 mod kvorumctl;
 mod lease;
 mod tls;

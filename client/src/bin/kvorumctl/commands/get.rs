@@ -3,15 +3,18 @@
 use std::ffi::OsString;
 
 use bytes::Bytes;
+use chrono::{DateTime, Local};
 use clap::{ArgMatches, Command};
+use kvorum_client::admin::RevisionAtRequest;
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use kvorum_client::{EVERY_KEY_AFTER, prefix_end};
 
 use super::{bytes, output};
-use crate::failure::{BAD_ARGUMENTS, BAD_FEATURE, Failure};
+use crate::failure::{BAD_ARGUMENTS, BAD_FEATURE, ERROR, Failure};
 use crate::flags::{self, Flags};
 use crate::session::Session;
+use crate::time;
 
 pub fn command() -> Command {
     Command::new("get")
@@ -23,6 +26,7 @@ pub fn command() -> Command {
         )
         .override_usage("kvorumctl get [OPTIONS] <key> [range_end]")
         .arg(flags::arguments())
+        .arg(flags::text("at", "read as of this time: 10:05, \"10m ago\", \"2026-12-26 10:05\" or RFC 3339 (kvorum's servers only)").value_name("TIME"))
         .arg(flags::text("consistency", "l for linearizable, s for serializable, which is faster and may be stale [default: l]"))
         .arg(flags::switch("count-only", "get only the count (with --write-out=fields)"))
         .arg(flags::switch("from-key", "get the key and every key after it"))
@@ -41,8 +45,11 @@ pub fn command() -> Command {
 }
 
 pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let request = request(matches)?;
+    let (mut request, time) = (request_by_revision(matches)?, time_of(matches)?);
     let session = Session::open(matches).await?;
+    if let Some(time) = time {
+        request.revision = revision_at(&session, &time, request.serializable).await?;
+    }
     let answer = if matches.is_on("stream") {
         session.client.range_stream(request).await?.collect().await?
     } else {
@@ -61,8 +68,43 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     printer.range(&mut output(), &answer)
 }
 
-/// Returns the request that the flags describe, for `get` and for the operation of a transaction.
+/// Returns the time of `--at`, if it is given.
+fn time_of(matches: &ArgMatches) -> Result<Option<DateTime<Local>>, Failure> {
+    if !matches.contains_id("at") {
+        return Ok(None);
+    }
+    if matches.integer("rev").is_some_and(|revision| revision > 0) {
+        return Err(bad("`--at` and `--rev` cannot be set at the same time, choose one"));
+    }
+    let time = time::parse(matches.text("at"), &Local::now());
+    time.map(Some).map_err(|reason| bad(&format!("bad `--at`: {reason}")))
+}
+
+/// Asks for the revision of a time, and shows both on standard error, so that the output stays that of any `get`.
+async fn revision_at(
+    session: &Session,
+    time: &DateTime<Local>,
+    serializable: bool,
+) -> Result<i64, Failure> {
+    let (unix_seconds, shown) = (time.timestamp().max(0).unsigned_abs(), time::format(time));
+    let found = session.client.revision_at_with(RevisionAtRequest { unix_seconds, serializable });
+    let revision = found
+        .await
+        .map_err(|error| Failure::new(ERROR, format!("cannot read at {shown}: {error}")))?;
+    eprintln!("At {shown}: revision {revision}");
+    Ok(revision)
+}
+
+/// Returns the request that the flags describe, for the operation of a transaction.
 pub fn request(matches: &ArgMatches) -> Result<RangeRequest, Failure> {
+    if matches.contains_id("at") {
+        return Err(bad("`--at` cannot be used in a transaction, use `--rev`"));
+    }
+    request_by_revision(matches)
+}
+
+/// Returns the request that all flags but `--at` describe.
+fn request_by_revision(matches: &ArgMatches) -> Result<RangeRequest, Failure> {
     let arguments = matches.arguments();
     if arguments.is_empty() {
         return Err(bad(

@@ -16,6 +16,7 @@ mod elect;
 mod endpoint;
 mod get;
 mod heap;
+mod history;
 mod lease;
 mod lock;
 mod make_mirror;
@@ -56,6 +57,7 @@ pub fn all() -> Vec<Command> {
         // Letters that were enough before there were `top` and `help`.
         txn::command().alias("t"),
         watch::command(),
+        history::command(),
         compaction::command(),
         lease::command(),
         lock::command(),
@@ -91,6 +93,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         "del" => del::run(matches).await,
         "txn" => txn::run(matches).await,
         "watch" => watch::run(matches).await,
+        "history" => history::run(matches).await,
         "compaction" => compaction::run(matches).await,
         "lease" => lease::run(matches).await,
         "lock" => lock::run(matches).await,

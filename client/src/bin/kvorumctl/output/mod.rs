@@ -12,6 +12,7 @@ mod admin;
 pub mod auth;
 mod fields;
 pub mod heap;
+mod history;
 mod json;
 mod lease;
 mod protobuf;

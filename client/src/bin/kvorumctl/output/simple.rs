@@ -71,7 +71,7 @@ impl Simple {
 }
 
 /// Formats every byte as `\x61`.
-fn hexadecimal(bytes: &[u8]) -> String {
+pub fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().fold(String::with_capacity(bytes.len() * 4), |mut text, byte| {
         write!(text, "\\x{byte:02x}").expect("a String takes it");
         text
