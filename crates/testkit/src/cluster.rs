@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 use kvorum_client::{Client, Config};
@@ -134,6 +134,7 @@ impl ClusterBuilder {
             disk: self.has_faulty_disks.then(FaultyDisk::new),
             disk_faults: DiskFaults::default(),
             clock: LeapingClock::start(),
+            wall_time: Arc::default(),
             log_tail: LogTail::default(),
             id: OnceLock::new(),
             endpoint: None,
@@ -381,7 +382,10 @@ impl Cluster {
             Some(disk) => builder.disk(Arc::new(disk.clone())),
             None => builder,
         };
-        let clock = member.clock.clone();
+        let (clock, wall_time) = (member.clock.clone(), member.wall_time.clone());
+        let builder = builder.wall_clock(move || {
+            wall_time.lock().ok().and_then(|time| *time).unwrap_or_else(SystemTime::now)
+        });
         let builder = (self.description.configure)(builder.clock(move || clock.now()));
         let builder = builder.map_disk(|disk| member.disk_faults.of(disk));
         match self.description.has_log_tails {

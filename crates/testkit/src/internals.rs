@@ -1,7 +1,7 @@
 //! Parts of a test cluster for kvorum's own tests. Nothing here is documented or stays as it is.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use kvorum_disk::FaultyDisk;
 use kvorum_server::FatalError;
@@ -118,6 +118,11 @@ impl Cluster {
     /// Returns a member's clock, which continues across restarts.
     pub fn clock(&self, member: usize) -> &LeapingClock {
         &self.members[member].clock
+    }
+
+    /// Stops a member's wall clock at a time, also across restarts.
+    pub fn set_wall_clock(&self, member: usize, time: SystemTime) {
+        *self.members[member].wall_time.lock().expect("no holder panics") = Some(time);
     }
 
     /// Moves the clocks of all members forward.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::SystemTime;
 
 use kvorum_disk::FaultyDisk;
 use kvorum_server::config::{InitialCluster, ServerUrl};
@@ -31,6 +32,8 @@ pub(crate) struct Member {
     pub(crate) disk: Option<FaultyDisk>,
     pub(crate) disk_faults: DiskFaults,
     pub(crate) clock: LeapingClock,
+    /// The time at which its wall clock stands. `None`: it is the machine's.
+    pub(crate) wall_time: Arc<Mutex<Option<SystemTime>>>,
     pub(crate) log_tail: LogTail,
     /// The member's id, once the cluster has told it.
     pub(crate) id: OnceLock<u64>,

@@ -8,6 +8,7 @@ mod damage;
 mod deployments;
 mod first_light;
 mod gateway;
+mod history;
 mod leases;
 mod migration;
 mod operators;

@@ -1,5 +1,7 @@
 //! Requests with one response.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use kvorum_testkit::Cluster;
 use serde_json::json;
 
@@ -17,6 +19,18 @@ async fn json_and_grpc_clients_share_one_store() {
         "key": "Zm9v", "create_revision": "2", "mod_revision": "3", "version": "2", "value": "PAEi"
     });
     assert_eq!((&got["kvs"], &got["count"]), (&json!([wanted]), &json!("1")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_by_time_is_served_as_json() {
+    let cluster = Cluster::of(1).in_memory().start().await;
+    cluster.set_wall_clock(0, UNIX_EPOCH + Duration::from_secs(1000));
+    cluster.endpoint(0).put("foo", "bar").await.unwrap();
+    let change = json!({"revision": "2", "unix_seconds": "1000", "version": "1", "value": "YmFy"});
+    let changes = post(&cluster, "/v3/kvorum/history/changes", r#"{"key":"Zm9v"}"#).await;
+    assert_eq!(changes, (200, json!({"changes": [change]})));
+    let found = post(&cluster, "/v3/kvorum/history/revision", r#"{"unix_seconds":999}"#).await;
+    assert_eq!(found, (200, json!({"revision": "1"})));
 }
 
 #[tokio::test(flavor = "multi_thread")]

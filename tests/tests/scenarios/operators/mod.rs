@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 use kvorum_testkit::executable;
 
 /// Runs a program of the workspace. Returns its exit code, standard output and standard error.
-fn run(program: &str, arguments: &[&str], variables: &[(&str, &str)]) -> (i32, String, String) {
+pub fn run(program: &str, arguments: &[&str], variables: &[(&str, &str)]) -> (i32, String, String) {
     let mut command = Command::new(executable().with_file_name(program));
     command.args(arguments).envs(variables.iter().copied());
     let done = tokio::task::block_in_place(|| command.output());
