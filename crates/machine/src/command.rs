@@ -75,6 +75,10 @@ pub(crate) fn apply_entry(
     let entry =
         Entry::decode(payload).map_err(|source| FatalError::MalformedEntry { position, source })?;
     check(&entry, position)?;
+    if let Some(second) = entry.second {
+        target.state.second = second;
+        target.store.set_second(second);
+    }
     if let Some(observer) = &mut *target.observer {
         observer.begin();
     }
