@@ -135,7 +135,7 @@ const PACKAGES: [Package; 27] = [
     Package {
         folder: "crates/mvcc",
         workspace: &["disk", "types"],
-        layers: &[CORE, &["arc-swap", "sled", "zstd"]],
+        layers: &[CORE, &["arc-swap", "zstd"]],
     },
     Package { folder: "crates/catalog", workspace: &["mvcc"], layers: &[CORE, &["sled"]] },
     Package { folder: "crates/lease", workspace: &["types"], layers: &[CORE, &["imbl"]] },

@@ -29,7 +29,7 @@ const DISK: &str = "crates/disk";
 const SAVES_BACKUPS: &str = "client/src/bin/kvorumctl/commands/snapshot.rs";
 
 /// The only file that may name sled, which opens its own files.
-const SLED: &str = "crates/mvcc/src/backend/sled.rs";
+const SLED: &str = "crates/catalog/src/database.rs";
 
 /// The only crate that may name openraft.
 const CONSENSUS: &str = "crates/consensus";
@@ -43,6 +43,8 @@ const PARSING_FILES: &[&str] = &[
     "client/src/snapshot.rs",
     "client/src/snapshot_base.rs",
     "crates/auth/src/encoded.rs",
+    "crates/catalog/src/database.rs",
+    "crates/catalog/src/rows.rs",
     "crates/consensus/src/health/start_records.rs",
     "crates/consensus/src/messages/codec.rs",
     "crates/consensus/src/messages/compression.rs",
@@ -214,12 +216,10 @@ fn only_disk_makes_durable(source: &Source) -> Vec<Finding> {
 fn engines_stay_in_their_place(source: &Source) -> Vec<Finding> {
     let mut findings = Vec::new();
     let is_crate_name = |at: usize| source.token(at.checked_sub(1)) != "::";
-    // In a file with `mod sled;` the name means that module.
-    let is_module = source.find(&["mod", "sled"]).next().is_some();
-    if source.path != SLED && !is_module {
+    if source.path != SLED {
         let starts = source.find(&["sled", "::"]).chain(source.find(&["use", "sled"]));
         let lines = starts.filter(|at| is_crate_name(*at)).map(|at| source.tokens[at].line);
-        let what = "only crates/mvcc/src/backend/sled.rs names sled: use the Backend trait";
+        let what = "only crates/catalog/src/database.rs names sled: use the Catalog";
         findings.extend(lines.map(|line| Finding::new(&source.path, line, what)));
     }
     if source.package_folder() != CONSENSUS {
@@ -236,7 +236,7 @@ fn stepped_crates_stay_stepped(source: &Source) -> Vec<Finding> {
     let folder = source.package_folder();
     let is_built_in =
         source.path.strip_prefix(folder).is_some_and(|rest| rest.starts_with("/src/"));
-    if !STEPPED_CRATES.contains(&folder) || !is_built_in || source.path == SLED {
+    if !STEPPED_CRATES.contains(&folder) || !is_built_in {
         return Vec::new();
     }
     let mut findings = forbid(
@@ -352,8 +352,6 @@ mod tests {
         let bad = "use sled::Db;\nfn a() {\n sled::open(p);\n}\n";
         assert_eq!(lines("crates/mvcc/src/store.rs", bad), [1, 3]);
         assert!(lines(SLED, bad).is_empty());
-        let module = "mod sled;\npub use sled::SledBackend;\n";
-        assert!(lines("crates/mvcc/src/backend/mod.rs", module).is_empty());
     }
 
     #[test]
