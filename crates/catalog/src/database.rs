@@ -1,6 +1,6 @@
 //! An ordered map in a sled database. No other file uses sled.
 //!
-//! These rules avoid problems that were observed with it (`docs/decisions/0001`):
+//! These rules avoid problems that were observed with sled 0.34.7:
 //!
 //! - One writer, which flushes after every batch, and small batches: sled stalls when much is inserted between flushes.
 //! - Rows that are rewritten often sort first: behind the others they keep old segments alive.
