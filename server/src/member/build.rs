@@ -68,6 +68,7 @@ pub(crate) async fn build(
     let mut start = start_of(spec, identity, disk, dirs, shared);
     start.settings.left_bytes = space.left_bytes();
     let (member, mut workers) = peer::start(start).await?;
+    let scrubber = Scrubber::new(&member, catalog.clone(), (clock.clone(), wall_clock.clone()));
     let timeline = Timeline::of(&member, catalog, (clock.clone(), wall_clock), &config);
     metrics.features.show(&config.maintenance.corruption_checks);
     observe(&member, metrics.clone(), slow_requests.clone());
@@ -81,7 +82,7 @@ pub(crate) async fn build(
     let audit = audit_file
         .map(|file| AuditLog::new(file, own, member.reader().clone(), authenticator.clone()));
     let components = Components {
-        scrubber: Scrubber::new(&member, clock.clone()),
+        scrubber,
         config,
         is_joining,
         backup_rate,

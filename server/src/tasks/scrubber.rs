@@ -5,13 +5,15 @@
 //! | regular | five days after the last one ended, and ten minutes after the start at the earliest | 1 MiB a second, or all in a day |
 //! | requested | at once, by `kvorumctl check disk`, in place of a regular one | half of the time |
 //!
-//! So every record is read within a week. The scrubber only reads: the store notes the damage, and consensus mends it.
+//! So every record is read within a week. The catalog keeps the position and the end of the last pass across restarts.
+//! The scrubber only reads: the store notes the damage, and consensus mends it.
 
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use kvorum_consensus::Clock;
+use kvorum_catalog::{Catalog, ScrubRecord, Unavailable};
+use kvorum_consensus::{Clock, WallClock};
 use kvorum_mvcc::{MissingRecord, Scrub};
 use kvorum_peer::CoreMember;
 use kvorum_types::Revision;
@@ -31,6 +33,9 @@ const REST: Duration = DAY.saturating_mul(5);
 const RATE_MIN: u64 = 1 << 20;
 const PASS_TIME_MAX: Duration = DAY;
 
+/// A regular pass saves its position whenever it has checked this many bytes.
+const SAVE_INTERVAL_BYTES: u64 = 64 << 20;
+
 /// The interval at which the scrubber looks at the member's clock between passes.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -43,7 +48,9 @@ const LISTED_MAX: usize = 100;
 /// The scrubber of one member.
 pub(crate) struct Scrubber {
     member: CoreMember,
+    catalog: Option<Catalog>,
     clock: Clock,
+    wall_clock: WallClock,
     /// The last requested pass. `None` if there was none since the start.
     requested: Mutex<Option<Report>>,
     has_request: Notify,
@@ -78,9 +85,13 @@ enum Kind {
 }
 
 impl Scrubber {
-    pub(crate) fn new(member: &CoreMember, clock: Clock) -> Arc<Scrubber> {
+    pub(crate) fn new(
+        member: &CoreMember,
+        catalog: Option<Catalog>,
+        (clock, wall_clock): (Clock, WallClock),
+    ) -> Arc<Scrubber> {
         let (member, (requested, has_request, stats)) = (member.clone(), Default::default());
-        Arc::new(Scrubber { member, clock, requested, has_request, stats })
+        Arc::new(Scrubber { member, catalog, clock, wall_clock, requested, has_request, stats })
     }
 
     /// Begins a pass at full speed, unless one is running.
@@ -116,9 +127,34 @@ impl Scrubber {
 
     async fn run_regular(&self) {
         self.wait(START_DELAY).await;
-        while self.pass(0, Kind::Regular).await.is_some() {
+        let mut position = self.resume().await;
+        if position == 0 {
+            let ended_at = self.stats().ended_at;
+            self.wait(rest_left(ended_at, self.wall_clock.unix_seconds())).await;
+        }
+        while self.pass(std::mem::take(&mut position), Kind::Regular).await.is_some() {
             self.wait(REST).await;
         }
+    }
+
+    /// Loads the end of the last pass. Returns the position of an interrupted one, or 0.
+    async fn resume(&self) -> i64 {
+        let saved =
+            self.in_catalog(|catalog| Ok((catalog.scrub_position()?, catalog.last_scrub()?)));
+        let (position, last) = saved.await.unwrap_or_default();
+        if let Some(last) = last {
+            self.stats.lock().ended_at = last.ended_at;
+        }
+        position.and_then(|position| i64::try_from(position).ok()).unwrap_or(0)
+    }
+
+    /// Calls the catalog. `None` if there is none, or it is unavailable: a pass then comes earlier than it had to.
+    async fn in_catalog<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&Catalog) -> Result<T, Unavailable> + Send + 'static,
+    ) -> Option<T> {
+        let catalog = self.catalog.clone()?;
+        spawn_blocking(move || call(&catalog)).await.ok()?.ok()
     }
 
     /// Waits for a time by the member's clock.
@@ -132,7 +168,7 @@ impl Scrubber {
     /// Reads the segments from a revision on, and the manifests. `None` if the member stops.
     async fn pass(&self, position: i64, kind: Kind) -> Option<Report> {
         let mut scrub = Scrub::new(self.member.reader().store().clone(), position);
-        let mut report = Report::default();
+        let (mut report, mut saved_bytes) = (Report::default(), 0);
         loop {
             let began = Instant::now();
             let (step, progress);
@@ -150,6 +186,11 @@ impl Scrubber {
                 *self.requested.lock() = Some(report.clone());
                 sleep(began.elapsed()).await;
                 continue;
+            }
+            if report.checked_bytes - saved_bytes >= SAVE_INTERVAL_BYTES {
+                saved_bytes = report.checked_bytes;
+                let position = scrub.position().unsigned_abs();
+                self.in_catalog(move |catalog| catalog.set_scrub_position(position)).await;
             }
             sleep(step_time(step.checked_bytes, total_bytes).saturating_sub(began.elapsed())).await;
         }
@@ -170,7 +211,12 @@ impl Scrubber {
                 "a scrub has found damaged records: they are mended from peers if possible; check this member's disk"
             ),
         }
-        let ended_at = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let ended_at = self.wall_clock.unix_seconds();
+        self.in_catalog(move |catalog| {
+            catalog.add_scrub(ScrubRecord { ended_at, checked_bytes, damaged_count })?;
+            catalog.set_scrub_position(0)
+        })
+        .await;
         self.stats.lock().ended_at = ended_at;
         Report { total_bytes: checked_bytes, damaged_manifest_count: errors.len() as u64, ..report }
     }
@@ -203,6 +249,12 @@ impl Scrubber {
     }
 }
 
+/// The time until the next regular pass, from seconds since the Unix epoch. An end in the future is not believed.
+fn rest_left(ended_at: u64, now: u64) -> Duration {
+    let rested = now.checked_sub(ended_at).map_or(REST, Duration::from_secs);
+    REST.saturating_sub(rested)
+}
+
 /// The time that a regular pass over `total_bytes` spends on `bytes` of them.
 fn step_time(bytes: u64, total_bytes: u64) -> Duration {
     let rate = RATE_MIN.max(total_bytes.div_ceil(PASS_TIME_MAX.as_secs()));
@@ -212,6 +264,15 @@ fn step_time(bytes: u64, total_bytes: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restart_neither_repeats_nor_postpones_a_pass() {
+        let now = 1_800_000_000;
+        assert_eq!(rest_left(now - DAY.as_secs(), now), 4 * DAY);
+        for ended_at in [0, now - REST.as_secs(), now + 1] {
+            assert_eq!(rest_left(ended_at, now), Duration::ZERO, "ended at {ended_at}");
+        }
+    }
 
     #[test]
     fn a_store_of_any_size_is_read_within_a_week() {
