@@ -25,3 +25,4 @@ mod show;
 mod snapshot;
 mod store_files;
 mod suspension;
+mod times;
