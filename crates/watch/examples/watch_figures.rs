@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kvorum_disk::FaultyDisk;
 use kvorum_mvcc::{Opened, SegmentDirectory, Store, create};
 use kvorum_types::KeyRange;

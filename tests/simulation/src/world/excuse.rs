@@ -110,8 +110,8 @@ mod tests {
         assert!(!explains_stop(&FatalError::Engine("it panicked".to_owned())));
         assert!(!explains_stop(&log_failed(io::ErrorKind::InvalidData)));
         assert!(!explains_start(&StartError::Engine("a term went back".to_owned())));
-        let unknown = machine::FatalError::UnknownLease { lease: LeaseId(7) };
-        assert!(!explains_stop(&FatalError::Machine(Arc::new(unknown))));
+        let unknown = CheckpointError::UnknownLease { path: PathBuf::new(), lease: LeaseId(7) };
+        assert!(!explains_stop(&FatalError::Checkpoint(Arc::new(unknown))));
         let (path, what) = (PathBuf::new(), "a bit".to_owned());
         let damaged = OpenError::Corrupt { segment: 1, path, offset: 4096, what };
         assert!(!explains_start(&StartError::Log(damaged)));
