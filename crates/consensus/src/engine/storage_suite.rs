@@ -321,7 +321,8 @@ impl Gapless<Doors> {
     async fn wait_for_checkpoint(&mut self) {
         let applied = self.applied().await.unwrap().map(|applied| position(&applied));
         while self.0.schedule.latest().map(|latest| latest.position) != applied {
-            // The applier requests a checkpoint after every turn, unless one is being written.
+            // A request is dropped while another checkpoint is being written.
+            self.0.applier.want_checkpoint();
             self.0.applier.apply(Vec::new()).await.unwrap();
         }
     }
