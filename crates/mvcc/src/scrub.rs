@@ -73,7 +73,9 @@ impl Scrub {
         read.expect("the read may wait");
         if last == segment.slots.last() {
             done.checked_bytes += segment.seal.map_or(0, |seal| seal.file_bytes - last.end());
-            if !segment.has_intact_metadata() && !segment.file.is_freed() {
+            let is_intact =
+                segment.has_intact_metadata() && !source.directory.has_lost(&segment.file);
+            if !is_intact && !segment.file.is_freed() {
                 done.damaged_count += 1;
                 source.damage.report_file(&segment.file);
             }

@@ -211,6 +211,11 @@ impl SegmentDirectory {
         Ok(Some(self.add(SegmentFile::new(serial, file, bytes))))
     }
 
+    /// True if an open file is no longer in the directory. It can be read until it is closed.
+    pub(crate) fn has_lost(&self, file: &SegmentFile) -> bool {
+        self.shared.disk.exists(&self.path_of(file.serial)).is_ok_and(|exists| !exists)
+    }
+
     /// Creates an empty file. Its name is durable after [`SegmentDirectory::sync`].
     pub(crate) fn create(&self) -> Result<Arc<SegmentFile>, FileError> {
         let serial = self.shared.next_serial.fetch_add(1, Ordering::Relaxed);

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_disk::OpKind;
+use kvorum_disk::{Disk, OpKind};
 use kvorum_mvcc::{
     DamageStatus, Listing, Losses, MissingRecord, Options, Read, ReadError, Restore, Scrub, View,
     open,
@@ -324,6 +324,17 @@ fn a_scrub_checks_every_byte_in_bounded_steps_and_can_be_resumed() {
     }
     // Each segment also has a header of 16 bytes.
     assert_eq!((checked + 16 * rig.files.paths().len() as u64, last), (total, total));
+}
+
+#[test]
+fn a_scrub_saves_segments_that_were_deleted_under_the_store() {
+    let (mut rig, peer) = (history(), history().view());
+    rig.seal();
+    let paths = rig.files.paths();
+    paths.iter().for_each(|path| rig.files.disk.remove(path).unwrap());
+    assert_eq!(rig.scrub(), paths.len() as u64);
+    rig.settle();
+    assert_eq!(contents(&rig.reopened().view()).unwrap(), contents(&peer).unwrap());
 }
 
 #[test]
