@@ -154,6 +154,12 @@ async fn open_machine<E: Environment>(
         cut.map_err(replay::log_error)?;
     }
     log_rejected(&opened.refused);
+    if let count @ 1.. = opened.machine.reader().store().damaged_segment_count() {
+        tracing::warn!(
+            count,
+            "segments have a damaged key table: rebuilt it, no data is lost; check this member's disk"
+        );
+    }
     tracing::info!(origin = %opened.origin, "opened the state");
     Ok(opened)
 }
