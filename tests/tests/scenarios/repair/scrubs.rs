@@ -43,7 +43,7 @@ async fn check_disk_mends_what_a_peer_has_and_names_what_is_lost() {
 
     [3, 140].into_iter().for_each(|number| damage(&cluster, 1, &value(number)));
     let (code, lines) = check_disk(&cluster);
-    assert_eq!(lines, [intact, "PASS: 2 damaged records, all mended", advice, intact]);
+    assert_eq!(lines, [intact, "PASS: 2 damaged records, none is left", advice, intact]);
     assert_eq!(code, 0);
     wait_mended(&cluster, 1, 2).await;
     wait_for_metric(&cluster, 1, "kvorum_store_mended_records", |count| count == 2.0).await;

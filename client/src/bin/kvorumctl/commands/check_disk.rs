@@ -65,7 +65,7 @@ fn summary(endpoint: &str, report: &CheckDiskResponse) -> String {
     let &CheckDiskResponse { damaged_count, damaged_manifest_count, unmended_count, .. } = report;
     let (verdict, records) = match (damaged_count, unmended_count) {
         (0, 0) => ("PASS", "no damaged record".to_owned()),
-        (_, 0) => ("PASS", format!("{}, all mended", counted(damaged_count, "damaged record"))),
+        (_, 0) => ("PASS", format!("{}, none is left", counted(damaged_count, "damaged record"))),
         _ => {
             let damaged = counted(damaged_count.max(unmended_count), "damaged record");
             ("FAIL", format!("{damaged}, {unmended_count} not mended"))
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(summary("a:1", &intact), "PASS: a:1: 12 MB checked, no damaged record\n");
         let mended =
             CheckDiskResponse { damaged_count: 1, damaged_manifest_count: 2, ..intact.clone() };
-        let expected = "PASS: a:1: 12 MB checked, 1 damaged record, all mended\n  \
+        let expected = "PASS: a:1: 12 MB checked, 1 damaged record, none is left\n  \
                         2 damaged manifests: the member writes a new checkpoint\n  \
                         Check the disk of this member.\n";
         assert_eq!(summary("a:1", &mended), expected);
