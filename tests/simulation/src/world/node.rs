@@ -301,7 +301,7 @@ impl World {
         })
     }
 
-    fn may_fail(&self, id: MemberId) -> bool {
+    pub(super) fn may_fail(&self, id: MemberId) -> bool {
         self.state().nodes.get(&id).is_some_and(|node| node.may_fail)
     }
 

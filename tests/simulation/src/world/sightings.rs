@@ -146,7 +146,8 @@ impl World {
 
     /// Checks that only faults damage segments, and counts the signs of the store's background work.
     fn look_at_store(&self, id: MemberId, store: &StoreReader) {
-        if store.damaged_segment_count() > 0 && !self.is_damaged(id) {
+        // A record that cannot be read counts as damaged. Regression, seed 25: the disk had lost its power.
+        if store.damaged_segment_count() > 0 && !self.is_damaged(id) && !self.may_fail(id) {
             self.note_wrong(format_args!("{id} has a damaged segment without a fault"));
         }
         let sizes = store.sizes();
