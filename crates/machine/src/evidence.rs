@@ -7,9 +7,8 @@ use std::path::Path;
 
 use kvorum_disk::Disk;
 
-use crate::checkpoint::{Manifest, manifest_files};
+use crate::checkpoint::{Manifest, manifest_files, old_checkpoint_files};
 use crate::layout::Layout;
-use crate::old_layout;
 use crate::open::OpenError;
 
 /// The facts about a member's log that its manifests and checkpoints prove.
@@ -23,7 +22,7 @@ impl LogEvidence {
     /// Reads the names of the files below `dir`, and the header of the newest manifest. Changes nothing.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<LogEvidence, OpenError> {
         let layout = Layout { dir: dir.to_owned() };
-        let old = old_layout::checkpoint_files(disk, &layout)?.pop().map(|(index, _)| index);
+        let old = old_checkpoint_files(disk, &layout)?.pop().map(|(index, _)| index);
         let newest = manifest_files(disk, &layout)?.pop();
         let has_state = old.is_some() || newest.is_some();
         // An older manifest proves nothing: a newer snapshot may have replaced the log.

@@ -15,32 +15,16 @@ use kvorum_mvcc as mvcc;
 use kvorum_types::Position;
 
 use crate::checkpoint::{
-    Checkpoint, CheckpointError, Checkpoints, Output, manifest_files, read_state,
+    CheckpointError, OLD_SUFFIX, Output, manifest_files, names_in, old_checkpoint_files, read_state,
 };
 use crate::layout::Layout;
 use crate::open::{LogExtent, OpenError, open};
 
-const SUFFIX: &str = ".ckpt";
-/// The suffix that these versions give to a checkpoint that they found damaged.
-const REFUSED_SUFFIX: &str = ".refused";
 const STORE_PREFIX: &str = "store-";
 const CURRENT: &str = "CURRENT";
 
 /// The bytes of a checkpoint that are copied at a time.
 const COPY_BYTES: usize = 1 << 20;
-
-/// The files of all checkpoints, damaged ones included, each with the index in its name; newest last.
-pub(crate) fn checkpoint_files(
-    disk: &dyn Disk,
-    layout: &Layout,
-) -> Result<Vec<(u64, PathBuf)>, CheckpointError> {
-    let dir = layout.old_checkpoints();
-    let file = |name: &String| {
-        let index = name.strip_suffix(REFUSED_SUFFIX).unwrap_or(name).strip_suffix(SUFFIX)?;
-        Some((index.parse().ok()?, dir.join(name)))
-    };
-    Ok(names_in(disk, &dir)?.iter().filter_map(file).collect())
-}
 
 /// True if the member's directory has a part of the old layout.
 pub fn is_present(disk: &dyn Disk, member_dir: &Path) -> Result<bool, CheckpointError> {
@@ -51,7 +35,7 @@ pub fn is_present(disk: &dyn Disk, member_dir: &Path) -> Result<bool, Checkpoint
 /// `log_bytes` of log after it. Changes nothing.
 pub fn check_space(disk: &dyn Disk, member_dir: &Path, log_bytes: u64) -> Result<(), OpenError> {
     let layout = Layout { dir: member_dir.to_owned() };
-    let newest = checkpoint_files(disk, &layout)?.pop();
+    let newest = old_checkpoint_files(disk, &layout)?.pop();
     let converted = manifest_files(disk, &layout)?.pop().map(|(name, _)| name.index);
     let is_converted = converted.is_some() && converted >= newest.as_ref().map(|(index, _)| *index);
     if is_converted || !is_present(disk, member_dir)? {
@@ -78,24 +62,6 @@ pub fn check_space(disk: &dyn Disk, member_dir: &Path, log_bytes: u64) -> Result
     Ok(())
 }
 
-/// Writes the segments and the manifest of a checkpoint file. Durable on return.
-pub(crate) fn convert(
-    disk: &dyn Disk,
-    path: &Path,
-    checkpoints: &Checkpoints,
-) -> Result<Checkpoint, CheckpointError> {
-    let io = CheckpointError::io(path);
-    let file = disk.open(path, OpenMode::Read).map_err(&io)?;
-    let (mut receiver, mut piece) = (checkpoints.receive_file(path), vec![0; COPY_BYTES]);
-    loop {
-        let read = file.read_at(receiver.received_bytes(), &mut piece).map_err(&io)?;
-        match piece.get(..read) {
-            Some([]) | None => return receiver.finish(),
-            Some(bytes) => receiver.write(bytes)?,
-        }
-    }
-}
-
 /// Deletes the old layout. Call it after [`open`](crate::open), once the old versions refuse the directory.
 pub fn remove(disk: &dyn Disk, member_dir: &Path) -> Result<(), CheckpointError> {
     for path in parts(disk, member_dir)? {
@@ -115,7 +81,7 @@ pub fn write_checkpoint(
 ) -> Result<Option<Position>, OpenError> {
     let layout = Layout { dir: member_dir.to_owned() };
     if manifest_files(&*disk, &layout)?.is_empty() && is_present(&*disk, member_dir)? {
-        let newest = checkpoint_files(&*disk, &layout)?.pop();
+        let newest = old_checkpoint_files(&*disk, &layout)?.pop();
         return Ok(newest
             .map(|(_, path)| read_state(&*disk, &path))
             .transpose()?
@@ -124,7 +90,7 @@ pub fn write_checkpoint(
     let checkpoints = open(disk.clone(), member_dir, mvcc::Options::default(), log)?.checkpoints;
     let Some(info) = checkpoints.latest() else { return Ok(None) };
     let dir = layout.old_checkpoints();
-    let path = dir.join(format!("{:020}{SUFFIX}", info.position.index));
+    let path = dir.join(format!("{:020}{OLD_SUFFIX}", info.position.index));
     let temporary = path.with_extension("tmp");
     // An interrupted attempt may have left it.
     let _ = disk.remove(&temporary);
@@ -169,10 +135,4 @@ fn parts(disk: &dyn Disk, member_dir: &Path) -> Result<Vec<PathBuf>, CheckpointE
     let copies = paths().filter(|(name, _)| *name == CURRENT || name.starts_with(STORE_PREFIX));
     let all = copies.chain(paths().filter(|(_, path)| *path == checkpoints));
     Ok(all.map(|(_, path)| path).collect())
-}
-
-/// The names in a directory; none if it is missing.
-pub(crate) fn names_in(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, CheckpointError> {
-    let io = CheckpointError::io(dir);
-    if disk.exists(dir).map_err(&io)? { disk.list(dir).map_err(io) } else { Ok(Vec::new()) }
 }

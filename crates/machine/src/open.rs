@@ -16,10 +16,11 @@ use kvorum_disk::Disk;
 use kvorum_mvcc as mvcc;
 use kvorum_types::Position;
 
-use crate::checkpoint::{CheckpointError, CheckpointInfo, Checkpoints, Loaded};
+use crate::checkpoint::{
+    CheckpointError, CheckpointInfo, Checkpoints, Loaded, convert, old_checkpoint_files,
+};
 use crate::layout::Layout;
 use crate::machine::Machine;
-use crate::old_layout;
 
 /// The part of the log that a state must reach.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -138,7 +139,7 @@ pub fn open(
     let checkpoints = Checkpoints::find(disk.clone(), dir, options)?;
     let mut refused: Vec<RejectedState> =
         checkpoints.take_unreadable().into_iter().map(RejectedState).collect();
-    let old = old_layout::checkpoint_files(&*disk, &Layout { dir: dir.to_owned() })?;
+    let old = old_checkpoint_files(&*disk, &Layout { dir: dir.to_owned() })?;
     let old = old.into_iter().map(|(index, path)| (index, Candidate::Old(path)));
     let own = checkpoints.newest_first().into_iter().rev();
     let own = own.map(|info| (info.position.index, Candidate::Manifest(info)));
@@ -174,7 +175,7 @@ fn load(
         }
         Candidate::Old(path) => {
             checkpoints.remove_unnamed()?;
-            let converted = old_layout::convert(disk, &path, checkpoints);
+            let converted = convert(disk, &path, checkpoints);
             let converted = converted.inspect_err(|_| checkpoints.free_all_unused())?;
             Ok((Origin::Converted(converted.position()), converted.into_loaded()))
         }

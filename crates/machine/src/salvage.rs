@@ -18,12 +18,12 @@ use kvorum_mvcc as mvcc;
 use kvorum_types::{ClusterId, LeaseId, Position};
 
 use crate::checkpoint::{
-    Backup, CheckpointError, Checkpoints, Loaded, Manifest, manifest_files, read_state,
+    Backup, CheckpointError, Checkpoints, Loaded, Manifest, convert, manifest_files,
+    old_checkpoint_files, read_state,
 };
 use crate::fatal::FatalError;
 use crate::layout::Layout;
 use crate::machine::{Machine, Payload};
-use crate::old_layout;
 use crate::open::{Origin, RejectedState};
 
 /// The TTL of a lease whose grant is lost, in seconds.
@@ -199,7 +199,7 @@ impl Salvage {
     /// The bases whose header verifies, oldest first.
     fn bases(&mut self) -> Result<Vec<Base>, CheckpointError> {
         let disk = &*self.disk;
-        let old = old_layout::checkpoint_files(disk, &self.member)?.into_iter();
+        let old = old_checkpoint_files(disk, &self.member)?.into_iter();
         let old = old.map(|(_, path)| {
             Ok(Base::Old(read_state(disk, &path)?.applied.unwrap_or_default(), path))
         });
@@ -222,7 +222,7 @@ impl Salvage {
                 Ok((Origin::Nothing, Loaded::empty(self.scratch.segments()), Losses::default()))
             }
             Base::Old(position, path) => {
-                let converted = old_layout::convert(&*self.disk, &path, &self.scratch)?;
+                let converted = convert(&*self.disk, &path, &self.scratch)?;
                 Ok((Origin::Converted(position), converted.into_loaded(), Losses::default()))
             }
             Base::Manifest(manifest) => {

@@ -14,13 +14,13 @@ use kvorum_lease::Table;
 use kvorum_mvcc::{KeptFiles, Options, Sealed, SegmentDirectory};
 use parking_lot::Mutex;
 
+use super::directory::old_checkpoint_files;
 use super::format::CheckpointError;
 use super::kept::{KeptCheckpoints, Known};
 use super::loaded::Loaded;
 use super::manifest::{CheckpointInfo, Manifest, ManifestName, manifest_files};
 use super::scanner;
 use crate::layout::Layout;
-use crate::old_layout;
 use crate::reader::AppliedReader;
 use crate::state::State;
 
@@ -86,7 +86,7 @@ impl Checkpoints {
         let layout =
             Layout { dir: self.shared.dir.parent().unwrap_or(&self.shared.dir).to_owned() };
         let disk = &*self.shared.disk;
-        let old = old_layout::checkpoint_files(disk, &layout).unwrap_or_default();
+        let old = old_checkpoint_files(disk, &layout).unwrap_or_default();
         let old = old.iter().filter_map(|(_, path)| scanner::read_state(disk, path).ok());
         let own = self.newest_first().into_iter().map(|info| info.membership);
         let mut all: Vec<_> = old.map(|state| state.membership).chain(own).flatten().collect();

@@ -15,16 +15,22 @@
 //! - A received checkpoint that the log has overtaken counts as an own one: like every checkpoint a leader sends, it
 //!   holds committed state.
 
-use std::sync::Weak;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 
 use kvorum_mvcc::{KeptFiles, Sealed};
+use parking_lot::Mutex;
 
+use super::encoding::Encoding;
 use super::manifest::{CheckpointInfo, ManifestName};
-use super::reader::ResumePoints;
 use crate::reader::AppliedReader;
 
 /// The number of own checkpoints kept: the newest, and a fallback in case the newest turns out damaged.
 const OWN_COUNT: usize = 2;
+
+/// Recent positions of a checkpoint's readers, each with the revision that its snapshot continues. A transfer that
+/// resumes need not encode everything before them again.
+pub(super) type ResumePoints = Arc<Mutex<VecDeque<(Option<i64>, Encoding)>>>;
 
 /// A manifest on disk. Its segments are not deleted while this value lives.
 pub(super) struct Known {

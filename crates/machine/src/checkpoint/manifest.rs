@@ -11,11 +11,11 @@ use kvorum_lease::Table;
 use kvorum_mvcc::Listing;
 use kvorum_types::Position;
 
+use super::directory::names_in;
 use super::format::{CheckpointError, Kind};
 use super::metadata::ManifestMetadata;
 use super::scanner::{Ending, Scanner};
 use crate::layout::Layout;
-use crate::old_layout::names_in;
 use crate::state::State;
 
 const PREFIX: &str = "manifest-";

@@ -23,6 +23,8 @@
 mod backup;
 mod base;
 mod chain;
+mod conversion;
+mod directory;
 mod encoding;
 mod etcd_backup;
 mod files;
@@ -44,6 +46,8 @@ mod writer;
 pub use backup::{BackupCheck, BackupError, BackupFile, BackupSummary};
 pub use base::{BackupBase, BaseError, IncrementError};
 pub use chain::{BackupChain, BackupLabel};
+pub(crate) use conversion::convert;
+pub(crate) use directory::{OLD_SUFFIX, names_in, old_checkpoint_files};
 pub(crate) use encoding::Contents;
 pub use etcd_backup::EtcdBackupWriter;
 pub use files::Checkpoints;

@@ -1,24 +1,17 @@
 //! The sending side of a snapshot transfer: encodes a checkpoint on the fly, from its manifest and its segments.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
 use bytes::{Buf, Bytes, BytesMut};
-use parking_lot::Mutex;
 
 use super::encoding::{Contents, Encoding};
 use super::files::Checkpoints;
 use super::format::CheckpointError;
+use super::kept::ResumePoints;
 use super::manifest::CheckpointInfo;
 use super::metadata::{BackupMetadata, NamedBase};
 
 /// The distance between two points from which a transfer can resume, and the most points that a checkpoint keeps.
 const RESUME_BYTES: u64 = 16 << 20;
 const RESUME_POINTS_MAX: usize = 8;
-
-/// Recent positions of a checkpoint's readers, each with the revision that its snapshot continues. A transfer that
-/// resumes need not encode everything before them again.
-pub(super) type ResumePoints = Arc<Mutex<VecDeque<(Option<i64>, Encoding)>>>;
 
 impl Checkpoints {
     /// Begins the snapshot of a checkpoint. With `since`, it has only the changes after that revision, if the checkpoint
