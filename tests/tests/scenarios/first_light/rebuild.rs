@@ -75,8 +75,8 @@ async fn assert_comes_back(cluster: &mut Cluster, hash: u32) {
 async fn a_whole_log_replaces_segments_or_manifests_that_are_lost() {
     let mut cluster = Cluster::of(1).configure(short_segments).start().await;
     write_history(&cluster.endpoint(0)).await;
-    let damages: [(&str, fn(&Path)); 4] = [
-        ("segment-", remove),
+    let damages = [
+        ("segment-", remove as fn(&Path)),
         ("segment-", cut_in_half),
         ("segment-", flip_many_bytes),
         ("manifest-", remove),
