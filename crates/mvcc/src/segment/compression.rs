@@ -15,8 +15,12 @@ use crate::options::Options;
 /// The fastest level. With a dictionary, higher ones save little more.
 const LEVEL: i32 = 1;
 
-/// Shorter records are not worth the time, and the overhead of zstd's format.
+/// Shorter records are not worth the overhead of zstd's format.
 const RECORD_BYTES_MIN: usize = 128;
+
+/// Each call into zstd has a fixed cost, so records are left alone if a batch holds more of them than this. By default
+/// these are the records below 512 bytes.
+const BATCH_RECORDS_MAX: usize = 1024;
 
 /// The most bytes of one record in a sample, and the least bytes of a sample.
 const SAMPLED_BYTES_MAX: usize = 16 << 10;
@@ -61,6 +65,7 @@ pub(crate) struct Compressor {
     dictionary: Option<Arc<Dictionary>>,
     context: Option<CCtx<'static>>,
     output: Vec<u8>,
+    record_bytes_min: usize,
     miss_count: u32,
     /// The sampled records, one after the other, and their lengths.
     sample: Vec<u8>,
@@ -79,6 +84,7 @@ impl Compressor {
             dictionary,
             context: None,
             output: Vec::new(),
+            record_bytes_min: RECORD_BYTES_MIN.max(options.batch_bytes / BATCH_RECORDS_MAX),
             miss_count: 0,
             sample: Vec::new(),
             sample_lengths: Vec::new(),
@@ -95,7 +101,7 @@ impl Compressor {
 
     /// Adds a record to the sample if one is being taken, and trains a dictionary once it is complete.
     pub fn sample(&mut self, record: &[u8]) {
-        if self.skipped_bytes > 0 || record.len() < RECORD_BYTES_MIN {
+        if self.skipped_bytes > 0 || record.len() < self.record_bytes_min {
             self.skipped_bytes = self.skipped_bytes.saturating_sub(record.len() as u64);
             return;
         }
@@ -112,7 +118,7 @@ impl Compressor {
 
     /// Compresses a record. None if that saves less than an eighth.
     pub fn compress(&mut self, record: &[u8], dictionary: &Dictionary) -> Option<&[u8]> {
-        if record.len() < RECORD_BYTES_MIN {
+        if record.len() < self.record_bytes_min {
             return None;
         }
         self.miss_count = self.miss_count.wrapping_add(1);
@@ -184,5 +190,20 @@ pub(super) fn may_expand_to(compressed: &[u8], bytes: usize) -> bool {
 impl fmt::Debug for Dictionary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Dictionary").field("bytes", &self.bytes.len()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_puts_are_neither_sampled_nor_compressed() {
+        let mut compressor = Compressor::new(&Options::default(), None);
+        compressor.sample(&[7; 511]);
+        assert!(compressor.sample.is_empty());
+        let dictionary = Dictionary::new(vec![7; 256]).unwrap();
+        assert!(compressor.compress(&[7; 511], &dictionary).is_none());
+        assert!(compressor.compress(&[7; 512], &dictionary).is_some());
     }
 }
