@@ -53,7 +53,7 @@ impl WallClock {
         WallClock { since_epoch: Arc::new(since_epoch) }
     }
 
-    /// Whole seconds since the Unix epoch.
+    /// The current time, in whole seconds since the Unix epoch.
     pub fn unix_seconds(&self) -> u64 {
         (self.since_epoch)().as_secs()
     }
