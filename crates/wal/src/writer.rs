@@ -25,6 +25,13 @@ const RETIRED_MAX: usize = 64;
 /// instead of once per batch.
 const FILL_BYTES: u64 = 1 << 20;
 
+/// No zeroes are written ahead while batches are this long on average. Writing their bytes twice would cost more than
+/// the journal does.
+const FILLED_BATCH_BYTES_MAX: u64 = 128 << 10;
+
+/// The weight of the newest batch in that average, as its divisor.
+const NEWEST_BATCH_DIVISOR: u64 = 8;
+
 /// Allocated at the first use: as an array it would be part of the program's file.
 static ZEROES: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; FILL_BYTES as usize]);
 
@@ -66,6 +73,8 @@ pub struct Writer {
     offset: u64,
     /// The end of the bytes written to it as this segment, records or zeroes.
     filled: u64,
+    /// A moving average of the length of the synced batches.
+    batch_bytes_mean: u64,
     /// The offset at which the previous segment's records end.
     previous_end: u64,
     /// The number of the last batch written.
@@ -116,6 +125,7 @@ impl Writer {
             active,
             offset,
             filled: offset,
+            batch_bytes_mean: 0,
             previous_end: 0,
             batch,
             written,
@@ -222,6 +232,8 @@ impl Writer {
             self.batch += 1;
             self.offset = self.encoder.offset();
             self.filled = self.filled.max(self.offset + zeroes.len() as u64);
+            let older_bytes = (NEWEST_BATCH_DIVISOR - 1) * self.batch_bytes_mean;
+            self.batch_bytes_mean = (older_bytes + self.encoder.bytes()) / NEWEST_BATCH_DIVISOR;
         }
         self.encoder.clear();
         let idle = self.note_synced(&units, start);
@@ -261,9 +273,11 @@ impl Writer {
     }
 
     /// The zeroes to write after a batch that ends at `end`; none if that part of the segment was written before. In a
-    /// reused file they only complete the last block, which the kernel would otherwise have to read first.
+    /// reused file and among long batches they only complete the last block, which the kernel might otherwise read first.
     fn zeroes_behind(&self, end: u64) -> &'static [u8] {
-        let step = if end < self.active.file.stale_end { BLOCK_BYTES } else { FILL_BYTES };
+        let fills_ahead =
+            end >= self.active.file.stale_end && self.batch_bytes_mean < FILLED_BATCH_BYTES_MAX;
+        let step = if fills_ahead { FILL_BYTES } else { BLOCK_BYTES };
         let filled = end.next_multiple_of(step).min(self.active.capacity);
         let bytes = if end > self.filled { filled.saturating_sub(end) } else { 0 };
         usize::try_from(bytes).ok().and_then(|bytes| ZEROES.get(..bytes)).unwrap_or_default()

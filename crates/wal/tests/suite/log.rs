@@ -65,6 +65,27 @@ fn zeroes_are_written_ahead_once_for_many_batches() {
 }
 
 #[test]
+fn long_batches_are_written_once_and_short_ones_get_zeroes_again() {
+    let mut harness = Harness::new(Options::default());
+    let mut log = Vec::new();
+    let mut zero_bytes_of = |count, payload_bytes| -> u64 {
+        let batch = |_| {
+            log.push(entry(1, log.len() as u64, &vec![7; payload_bytes]));
+            harness.append(log.last().cloned().into_iter().collect());
+            let before = harness.disk.counts().written_bytes;
+            let written = harness.step().expect("the disk works");
+            harness.disk.counts().written_bytes - before - written.bytes
+        };
+        (0..count).map(batch).sum()
+    };
+    zero_bytes_of(8, 300_000);
+    assert!(zero_bytes_of(20, 300_000) < 20 * 4096, "only the last block is completed");
+    assert!(zero_bytes_of(1, 100) < 4096, "one short batch changes nothing");
+    assert!(zero_bytes_of(40, 5000) > 100_000);
+    assert_eq!(harness.reopen_after_power_loss().read_from(0), log);
+}
+
+#[test]
 fn everything_is_recovered_when_the_log_is_reopened() {
     let mut harness = Harness::new(small());
     assert_eq!(harness.recovered().identity.incarnation, Incarnation(1));
