@@ -102,16 +102,20 @@ impl Checkpoints {
     }
 
     /// Gives up the fallback if there are segments that only it names, so that they are freed. For a disk that is too full
-    /// for a new checkpoint.
+    /// for a new checkpoint. The newest manifest is verified first.
     pub fn drop_fallback(&self) {
-        let mut kept = self.shared.kept.lock();
-        if let [.., older, newest] = kept.own()
-            && !newest.is_damaged
-            && !older.files.is_subset(&newest.files)
+        let newest = match self.shared.kept.lock().own() {
+            [.., older, newest] if !newest.is_damaged && !older.files.is_subset(&newest.files) => {
+                Some((newest.name, newest.info.clone()))
+            }
+            _ => None,
+        };
+        if let Some((name, info)) = newest
+            && self.read_state(&info).is_ok()
         {
-            kept.floor = newest.name;
+            let mut kept = self.shared.kept.lock();
+            kept.floor = kept.floor.max(name);
         }
-        drop(kept);
         self.remove_unneeded();
     }
 

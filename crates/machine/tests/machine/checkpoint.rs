@@ -380,12 +380,16 @@ fn the_fallback_stays_if_dropping_it_frees_no_segment() {
 
 #[test]
 fn the_fallback_stays_if_the_newest_manifest_is_damaged() {
-    let (fixture, [older, newer]) = rewritten();
-    fixture.disk.flip(&newer.path, newer.bytes / 2, 1).unwrap();
-    assert_eq!(fixture.checkpoints.examine().len(), 1);
-    fixture.checkpoints.drop_fallback();
-    fixture.checkpoints.free_all_unused();
-    assert_eq!(fixture.restart().unwrap().origin, Origin::Checkpoint(older.position));
+    for is_known in [true, false] {
+        let (fixture, [older, newer]) = rewritten();
+        fixture.disk.flip(&newer.path, newer.bytes / 2, 1).unwrap();
+        if is_known {
+            assert_eq!(fixture.checkpoints.examine().len(), 1);
+        }
+        fixture.checkpoints.drop_fallback();
+        fixture.checkpoints.free_all_unused();
+        assert_eq!(fixture.restart().unwrap().origin, Origin::Checkpoint(older.position));
+    }
 }
 
 #[test]
