@@ -90,7 +90,7 @@ impl ApplierHandle {
         pinned.await.map_err(|_| gone())
     }
 
-    /// Requests a checkpoint. It is written as soon as no other is being written.
+    /// Requests a checkpoint. The request is dropped while another one is being written, so repeat it if that matters.
     pub(crate) fn want_checkpoint(&self) {
         self.checkpoint_wanted.store(true, Ordering::Relaxed);
         self.bell.ring();
