@@ -9,10 +9,12 @@ use indicatif::ProgressBar;
 use kvorum_client::admin::{CheckDiskResponse, UnmendedRecord};
 use kvorum_client::{Client, Error};
 use tokio::time::sleep;
+use tonic::Code;
 
 use super::{endpoint, output, snapshot};
-use crate::failure::{ERROR, Failure};
+use crate::failure::{BAD_FEATURE, ERROR, Failure};
 use crate::flags;
+use crate::go::json::Object;
 use crate::go::quote::quoted;
 use crate::go::size;
 use crate::session::Session;
@@ -34,6 +36,10 @@ pub fn command() -> Command {
 
 pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let session = Session::open(matches).await?;
+    let is_json = session.printer.is_json();
+    if !is_json && !session.printer.is_simple() {
+        return Err(Failure::new(BAD_FEATURE, "check disk supports the formats simple and json"));
+    }
     let endpoints = endpoint::endpoints(&session, matches).await?;
     let mut has_failed = false;
     for (endpoint, client) in endpoints.iter().zip(session.clients_at(&endpoints)?) {
@@ -41,7 +47,8 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         let checked = check(&client, &bar).await;
         bar.finish_and_clear();
         has_failed |= !checked.as_ref().is_ok_and(|report| report.unmended_count == 0);
-        match checked {
+        match checked.map_err(explained) {
+            checked if is_json => writeln!(output(), "{}", json(endpoint, &checked))?,
             Ok(report) => write!(output(), "{}", summary(endpoint, &report))?,
             Err(error) => eprintln!("FAIL: {endpoint}: not checked: {error}"),
         }
@@ -58,6 +65,35 @@ async fn check(client: &Client, bar: &ProgressBar) -> Result<CheckDiskResponse, 
         report = client.disk_check().await?;
     }
     Ok(report)
+}
+
+fn explained(error: Error) -> String {
+    match error {
+        Error::Status(status) if status.code() == Code::Unimplemented => {
+            "the server is an etcd, or a kvorum before 0.3.0".to_owned()
+        }
+        other => other.to_string(),
+    }
+}
+
+/// One member's result as a JSON object.
+fn json(endpoint: &str, checked: &Result<CheckDiskResponse, String>) -> String {
+    let has_passed = checked.as_ref().is_ok_and(|report| report.unmended_count == 0);
+    let object = Object::new().text("endpoint", endpoint).always("passed", &has_passed.to_string());
+    let unmended = |record: &UnmendedRecord| {
+        let object = Object::new().bytes("key", &record.key).number("revision", record.revision);
+        object.flag("is_lost", record.is_lost).finish()
+    };
+    let object = match checked {
+        Ok(report) => object
+            .number("checked_bytes", report.checked_bytes)
+            .number("damaged_count", report.damaged_count)
+            .number("damaged_manifest_count", report.damaged_manifest_count)
+            .number("unmended_count", report.unmended_count)
+            .list("unmended", report.unmended.iter().map(unmended)),
+        Err(error) => object.text("error", error),
+    };
+    object.finish()
 }
 
 /// The lines about one member.
@@ -107,6 +143,19 @@ fn counted(count: u64, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_has_the_verdict_and_the_records_or_the_error() {
+        let intact = CheckDiskResponse { checked_bytes: 12, ..Default::default() };
+        assert_eq!(json("a", &Ok(intact)), r#"{"endpoint":"a","passed":true,"checked_bytes":12}"#);
+        let unmended = vec![UnmendedRecord { key: "k".into(), revision: 7, is_lost: true }];
+        let lost = CheckDiskResponse { unmended_count: 1, unmended, ..Default::default() };
+        let expected = r#"{"endpoint":"a","passed":false,"unmended_count":1,"unmended":[{"key":"aw==","revision":7,"is_lost":true}]}"#;
+        assert_eq!(json("a", &Ok(lost)), expected);
+        let old = explained(tonic::Status::unimplemented("").into());
+        let expected = r#"{"endpoint":"a","passed":false,"error":"the server is an etcd, or a kvorum before 0.3.0"}"#;
+        assert_eq!(json("a", &Err(old)), expected);
+    }
 
     #[test]
     fn a_summary_says_what_was_found_and_what_to_do() {
