@@ -72,6 +72,14 @@ impl View {
         View { meter: Some(meter), ..self }
     }
 
+    /// The revision of the last put or deletion of `key` up to revision `at`. None unless that came after the compaction
+    /// revision. No record is read.
+    pub fn last_change(&self, key: &[u8], at: i64) -> Option<i64> {
+        let State { tree, history, compact_revision, .. } = &*self.state;
+        let head = tree.get(key).filter(|_| at > *compact_revision)?;
+        history.at(head, at).map(|head| head.main).filter(|main| main > compact_revision)
+    }
+
     /// Estimates the total size of the newest records in `range`, or of the first `limit` of them; 0 means all. No
     /// record is read: the estimate extrapolates from the first keys.
     pub fn estimated_bytes(&self, range: &KeyRange, limit: u64) -> u64 {

@@ -18,9 +18,6 @@ const PAGE_CHANGES_MAX: u32 = 1000;
 /// A page ends once its values have this many bytes.
 const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
-/// The most revisions that are looked up in the index for one page.
-const PAGE_LOOKUPS_MAX: usize = 250_000;
-
 /// Finds the revision that was current at a time.
 pub(super) async fn revision_at(call: Call<'_>) -> Result<Bytes, CallError> {
     let RevisionAtRequest { unix_seconds, serializable } = call.decode()?;
@@ -50,8 +47,7 @@ async fn admit(call: &Call<'_>, is_serializable: bool) -> Result<View, CallError
     call.context.view(&call.permit)
 }
 
-/// Walks back through the revisions. A put leads to the revision before it. Where the key does not exist, the index is asked
-/// for each older revision: the first in which it does exist is the one before its deletion.
+/// Walks back through the changes of the key. The last may be a put from before the compaction.
 fn page(view: &View, request: &ChangesRequest) -> Result<ChangesResponse, RangeError> {
     let limit = match request.limit {
         0 => PAGE_CHANGES_MAX,
@@ -65,22 +61,22 @@ fn page(view: &View, request: &ChangesRequest) -> Result<ChangesResponse, RangeE
     let (key, oldest) = (&request.key, view.compact_revision().max(1));
     let mut at = if request.max_revision > 0 { request.max_revision } else { view.revision() };
     let (mut changes, mut bytes) = (Vec::new(), 0);
-    for _ in 0..PAGE_LOOKUPS_MAX {
+    while changes.len() < limit as usize && bytes < PAGE_BYTES_MAX {
         if let Some(record) = view.get(key, at)? {
             let (version, lease) = (record.version(), record.lease());
             let value = record.bytes().slice_ref(record.value());
             bytes += value.len();
             at = record.mod_revision();
             changes.push(KeyChange { version, value, lease, ..change_at(at) });
-        } else if at > oldest && view.state(key, at - 1)?.is_some() {
+        } else if let Some(deleted) = view.last_change(key, at) {
+            at = deleted;
             changes.push(change_at(at));
+        } else {
+            at = oldest;
         }
         at -= 1;
         if at < oldest {
             return Ok(ChangesResponse { changes, next_revision: 0 });
-        }
-        if changes.len() >= limit as usize || bytes >= PAGE_BYTES_MAX {
-            break;
         }
     }
     Ok(ChangesResponse { changes, next_revision: at })

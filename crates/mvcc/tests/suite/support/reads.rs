@@ -76,7 +76,7 @@ pub fn check(read: &impl Read, model: &Model, random: &mut Random, key_count: u6
     assert_eq!(read.get(b"no such key", at).unwrap(), None);
 }
 
-/// Compares a hash, a time and a sequence of changes.
+/// Compares a hash, a time, the last changes of keys, and a sequence of changes.
 pub fn check_history(view: &View, model: &Model, random: &mut Random) {
     let at = model.revision + 1 - random.below(25) as i64;
     let hash = view.hash(at);
@@ -92,6 +92,12 @@ pub fn check_history(view: &View, model: &Model, random: &mut Random) {
     if (model.compacted.max(1) + 1..=model.revision).contains(&at) {
         let stored = model.stored.iter().find(|stored| stored.revision.main == at).unwrap();
         assert_eq!(view.time_of(at).unwrap_or(0), stored.second, "the time of {at}");
+    }
+    for key in model.stored.iter().rev().take(3).map(|stored| &stored.kv.key) {
+        let changes = model.stored.iter().filter(|stored| stored.kv.key == key);
+        let mut mains = changes.map(|stored| stored.revision.main);
+        let last = mains.rfind(|main| (model.compacted + 1..=at).contains(main));
+        assert_eq!(view.last_change(key, at), last, "{key:?} at {at}");
     }
     let sub = random.below(3) as i64;
     let mut next = Some(Revision::new(at, sub));
