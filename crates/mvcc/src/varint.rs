@@ -28,6 +28,17 @@ pub(crate) fn put_bytes(into: &mut impl BufMut, bytes: &[u8]) {
 /// Takes a varint from the front of `from`. None if it is truncated or too large.
 #[inline]
 pub(crate) fn take(from: &mut &[u8]) -> Option<u64> {
+    // Most are lengths of records, with one or two bytes.
+    let (value, rest) = match *from {
+        [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
+        [low, high @ ..0x80, rest @ ..] => (u64::from(low & 0x7f) | u64::from(*high) << 7, rest),
+        _ => return take_long(from),
+    };
+    *from = rest;
+    Some(value)
+}
+
+fn take_long(from: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..BYTES_MAX).map(|index| 7 * index) {
         let byte = *from.split_off_first()?;

@@ -80,7 +80,7 @@ impl Slot {
     }
 
     /// Takes the slot after this one from the front of `from`. None if there is none, or it is malformed.
-    #[inline]
+    #[inline(always)]
     pub fn decode_next(&self, from: &mut &[u8]) -> Option<Slot> {
         let flags = from.split_off_first().filter(|flags| **flags & !KNOWN_FLAGS == 0)?;
         let mut take_or = |flag, usual| match flags & flag {

@@ -15,7 +15,8 @@ const GROUP_SLOTS: usize = 32;
 /// - Changes, revisions and offsets ascend.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Slots {
-    chunks: Vec<Arc<Chunk>>,
+    /// Each chunk with the slot before it, so that a search touches no chunk but the one it finds.
+    chunks: Vec<(Slot, Arc<Chunk>)>,
     last: Slot,
     size: Size,
 }
@@ -39,7 +40,7 @@ impl Slots {
     }
 
     pub fn extend(&mut self, slots: impl Iterator<Item = Slot>) {
-        let (mut encoded, mut groups) = (Vec::new(), Vec::new());
+        let (before, mut encoded, mut groups) = (self.last, Vec::new(), Vec::new());
         for (index, slot) in slots.enumerate() {
             debug_assert!(slot.revision > self.last.revision, "{slot:?} after {:?}", self.last);
             debug_assert_eq!(slot.ordinal, self.last.ordinal + 1, "{slot:?}");
@@ -51,17 +52,42 @@ impl Slots {
             self.last = slot;
         }
         if !groups.is_empty() {
-            self.chunks.push(Arc::new(Chunk { encoded: encoded.into(), groups: groups.into() }));
+            let chunk = Chunk { encoded: encoded.into(), groups: groups.into() };
+            self.chunks.push((before, Arc::new(chunk)));
         }
     }
 
     /// The slots from the first one on for which `is_before` is false. It must be true for all slots before that one.
     pub fn seek(&self, is_before: impl Fn(&Slot) -> bool) -> SlotIter<'_> {
-        let after = self.chunks.partition_point(|chunk| is_before(&chunk.groups[0].0));
+        self.seek_within(is_before, |_| usize::MAX)
+    }
+
+    /// The slots from a change on.
+    pub fn starting_at(&self, change: u64) -> SlotIter<'_> {
+        self.seek_within(
+            |slot| slot.change < change,
+            |before| {
+                usize::try_from(change.saturating_sub(before.change + 1)).unwrap_or(usize::MAX)
+            },
+        )
+    }
+
+    /// Like [`Slots::seek`]. Given the slot before a chunk, `skipped_max` is the most slots of it that are skipped. Where no
+    /// change was dropped it is exact, which saves the search within the chunk.
+    fn seek_within(
+        &self,
+        is_before: impl Fn(&Slot) -> bool,
+        skipped_max: impl Fn(&Slot) -> usize,
+    ) -> SlotIter<'_> {
+        let after = self.chunks.partition_point(|(before, _)| is_before(before));
         let mut chunks = self.chunks[after.saturating_sub(1)..].iter();
-        let (before, rest) = chunks.next().map_or((self.last, [].as_slice()), |chunk| {
-            let after = chunk.groups.partition_point(|(before, _)| is_before(before));
-            let (before, start) = chunk.groups[after.saturating_sub(1)];
+        let (before, rest) = chunks.next().map_or((self.last, [].as_slice()), |(before, chunk)| {
+            let mut index = (skipped_max(before) / GROUP_SLOTS).min(chunk.groups.len() - 1);
+            if !is_before(&chunk.groups[index].0) {
+                let after = chunk.groups[..index].partition_point(|(before, _)| is_before(before));
+                index = after.saturating_sub(1);
+            }
+            let (before, start) = chunk.groups[index];
             (before, &chunk.encoded[start..])
         });
         let mut iter = SlotIter { chunks, rest, next: Some(before) };
@@ -70,11 +96,6 @@ impl Slots {
             iter.next();
         }
         iter
-    }
-
-    /// The slots from a change on.
-    pub fn starting_at(&self, change: u64) -> SlotIter<'_> {
-        self.seek(|slot| slot.change < change)
     }
 
     /// The slot of a change. None if the segment does not have it.
@@ -86,7 +107,7 @@ impl Slots {
 /// An iterator over slots.
 #[derive(Clone, Debug)]
 pub(crate) struct SlotIter<'a> {
-    chunks: std::slice::Iter<'a, Arc<Chunk>>,
+    chunks: std::slice::Iter<'a, (Slot, Arc<Chunk>)>,
     /// The encoded slots after `next` in its chunk.
     rest: &'a [u8],
     next: Option<Slot>,
@@ -107,7 +128,7 @@ impl Iterator for SlotIter<'_> {
     fn next(&mut self) -> Option<Slot> {
         let slot = self.next?;
         if self.rest.is_empty() {
-            self.rest = self.chunks.next().map_or(&[], |chunk| &chunk.encoded);
+            self.rest = self.chunks.next().map_or(&[], |(_, chunk)| &chunk.encoded);
         }
         self.next = slot.decode_next(&mut self.rest);
         Some(slot)
@@ -143,10 +164,17 @@ mod tests {
     fn every_slot_is_found_by_change_and_by_revision() {
         let (mut random, mut slots, mut all) = (Random::new(1), Slots::default(), Vec::new());
         assert_eq!(slots.starting_at(0).next(), None);
-        for count in [1, 31, 32, 33, 0, 500, 2] {
+        for count in [1, 31, 32, 33, 0, 500, 2, 300] {
             let start = all.len();
             for _ in 0..count {
-                all.push(slot_after(all.last().unwrap_or(&Slot::default()), &mut random));
+                let last = all.last().copied().unwrap_or_default();
+                let slot = slot_after(&last, &mut random);
+                // The last chunk has dropped no change.
+                all.push(if count == 300 {
+                    Slot { change: last.change + 1, ..slot }
+                } else {
+                    slot
+                });
             }
             slots.extend(all[start..].iter().copied());
         }
