@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::cache::Group;
 use crate::change::StoredChange;
 use crate::content::Content;
 use crate::error::{FileError, ReadError};
@@ -11,12 +12,24 @@ use crate::segment::{Slot, Wait};
 /// Limits what a view's reads may take.
 pub trait Meter: Send + Sync {
     /// Returns true if the read may take `bytes` more bytes of memory, for records that it is about to read from a
-    /// segment. It may block, and is called again for each further segment.
+    /// segment. It may block, and is called again for each further part of the read.
     fn admits(&self, bytes: usize) -> bool;
 
     /// False if reads must fail with [`ReadError::WouldBlock`] instead of waiting for the disk.
     fn may_wait(&self) -> bool {
         true
+    }
+}
+
+/// A change that is neither in the tail nor cached, and its index among those requested.
+struct Miss {
+    index: usize,
+    change: u64,
+}
+
+impl Miss {
+    fn group_number(&self) -> u64 {
+        Group::number_of(self.change)
     }
 }
 
@@ -28,26 +41,85 @@ impl Content {
         meter: Option<&dyn Meter>,
         mut visit: impl FnMut(usize, Record),
     ) -> Result<(), ReadError> {
-        let (mut missed, mut indexes) = (Vec::new(), Vec::new());
+        let (mut cached, mut missed) = (self.source.cache.cursor(), Vec::new());
         for (index, change) in changes.enumerate() {
             let in_tail = self.tail.get(change).map(|new| Record::from_checked(new.record.clone()));
-            match in_tail.or_else(|| self.source.cache.get(change)) {
+            match in_tail.or_else(|| cached.get(change)) {
                 Some(record) => visit(index, record),
-                None => {
-                    missed.push(change);
-                    indexes.push(index);
-                }
+                None => missed.push(Miss { index, change }),
             }
         }
-        let (is_alone, mut indexes) = (missed.len() == 1, indexes.into_iter());
-        self.read_sealed(&missed, meter, |slot, mut record| {
+        drop(cached);
+        if missed.is_empty() { Ok(()) } else { self.resolve_missed(&missed, meter, visit) }
+    }
+
+    /// Reads records from the segments, and caches them if the cache admits this read.
+    fn resolve_missed(
+        &self,
+        missed: &[Miss],
+        meter: Option<&dyn Meter>,
+        mut visit: impl FnMut(usize, Record),
+    ) -> Result<(), ReadError> {
+        let cache = &self.source.cache;
+        let is_admitted = cache.admits_read();
+        let (mut changes, mut indexes) = (Vec::new(), Vec::new());
+        for misses in missed.chunk_by(|one, next| one.group_number() == next.group_number()) {
+            let number = misses[0].group_number();
+            let is_packed = is_admitted && cache.is_worth_packing(number, misses.len());
+            let mut group = if is_packed { self.read_group(number, meter)? } else { None };
+            for miss in misses {
+                match group.as_mut().and_then(|group| group.get(miss.change)) {
+                    Some(record) => visit(miss.index, record),
+                    None => {
+                        changes.push(miss.change);
+                        indexes.push(miss.index);
+                    }
+                }
+            }
+            if let Some(group) = group {
+                cache.insert_group(number, group.unused());
+            }
+        }
+        let (is_alone, mut indexes) = (changes.len() == 1, indexes.into_iter());
+        self.read_sealed(&changes, meter, |slot, mut record| {
             if !is_alone {
                 // A record must not keep its neighbours in memory.
                 record = Record::from_checked(Bytes::copy_from_slice(record.bytes()));
             }
-            self.source.cache.insert(slot.change, &record);
-            indexes.next().into_iter().for_each(|index| visit(index, record.clone()));
+            if is_admitted {
+                cache.insert(slot.change, &record);
+            }
+            if let Some(index) = indexes.next() {
+                visit(index, record);
+            }
         })
+    }
+
+    /// Reads and packs all records of a group. None unless they are short, in one segment, and readable.
+    fn read_group(
+        &self,
+        number: u64,
+        meter: Option<&dyn Meter>,
+    ) -> Result<Option<Group>, ReadError> {
+        let changes = Group::changes(number);
+        let segment = self.segments.reaching(changes.start);
+        let segment = segment.filter(|segment| segment.slots.last().change + 1 >= changes.end);
+        let Some(segment) = segment else { return Ok(None) };
+        let slots = segment.slots.starting_at(changes.start);
+        let slots: Vec<Slot> = slots.take_while(|slot| slot.change < changes.end).collect();
+        let bytes = record_bytes(&slots);
+        if bytes > self.source.cache.packed_bytes_max() {
+            return Ok(None);
+        }
+        admit(meter, bytes)?;
+        let mut records = Vec::with_capacity(slots.len());
+        let visit = |slot: &Slot, record| records.push((slot.change, record));
+        match self.source.read(segment, &slots, wait_of(meter), visit) {
+            Ok(()) => Ok(Some(Group::packed(&records))),
+            // The read may not need the damaged record.
+            Err(ReadError::Damaged { .. } | ReadError::Compacted) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Visits changes in their ascending order, past the cache.
@@ -71,8 +143,6 @@ impl Content {
         meter: Option<&dyn Meter>,
         mut visit: impl FnMut(&Slot, Record),
     ) -> Result<(), ReadError> {
-        let may_wait = meter.is_none_or(Meter::may_wait);
-        let wait = if may_wait { Wait::Allowed } else { Wait::Forbidden };
         let (mut slots, mut outcome) = (Vec::new(), Ok(()));
         while let Some(&first) = changes.first() {
             let segment = self.segments.reaching(first).ok_or_else(|| lost(first))?;
@@ -87,17 +157,26 @@ impl Content {
                 slots.push(slot.ok_or_else(|| lost(change))?);
                 changes = &changes[1..];
             }
-            let bytes = slots.iter().map(|slot| slot.record_bytes as usize).sum();
-            if meter.is_some_and(|meter| !meter.admits(bytes)) {
-                return Err(ReadError::MemoryLimit);
-            }
-            match self.source.read(segment, &slots, wait, &mut visit) {
+            admit(meter, record_bytes(&slots))?;
+            match self.source.read(segment, &slots, wait_of(meter), &mut visit) {
                 Err(damaged @ ReadError::Damaged { .. }) => outcome = outcome.and(Err(damaged)),
                 read => read?,
             }
         }
         outcome
     }
+}
+
+fn record_bytes(slots: &[Slot]) -> usize {
+    slots.iter().map(|slot| slot.record_bytes as usize).sum()
+}
+
+fn admit(meter: Option<&dyn Meter>, bytes: usize) -> Result<(), ReadError> {
+    if meter.is_none_or(|meter| meter.admits(bytes)) { Ok(()) } else { Err(ReadError::MemoryLimit) }
+}
+
+fn wait_of(meter: Option<&dyn Meter>) -> Wait {
+    if meter.is_none_or(Meter::may_wait) { Wait::Allowed } else { Wait::Forbidden }
 }
 
 fn lost(change: u64) -> ReadError {

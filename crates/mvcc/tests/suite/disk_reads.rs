@@ -56,6 +56,24 @@ fn a_get_reads_one_record_once_and_a_list_of_keys_reads_nothing() {
 }
 
 #[test]
+fn short_records_are_read_with_their_neighbours_once_several_of_those_were_read() {
+    let rig = opened(100);
+    take_reads(&rig);
+    let get = |number: u64| {
+        let key = format!("key{:03}", number * 271 % KEY_COUNT);
+        assert_eq!(rig.view().get(key.as_bytes(), 0).unwrap().unwrap().key(), key.as_bytes());
+    };
+    (0..KEY_COUNT).step_by(16).for_each(get);
+    let (count, bytes) = take_reads(&rig);
+    assert!(count == 32 && bytes < 32 * 150, "scattered: {count} reads, {bytes} bytes");
+    (0..KEY_COUNT).for_each(get);
+    let (count, _) = take_reads(&rig);
+    assert!(count < 100, "{count} reads for {KEY_COUNT} neighbours");
+    (0..KEY_COUNT).for_each(get);
+    assert_eq!(take_reads(&rig), (0, 0));
+}
+
+#[test]
 fn a_list_reads_little_more_than_its_records_and_joins_neighbours() {
     let rig = opened(2000);
     take_reads(&rig);

@@ -227,7 +227,9 @@ fn a_seal_has_its_whole_publish_and_nothing_later() {
 
 #[test]
 fn an_old_view_answers_all_or_compacted_and_never_less() {
-    let options = Options { view_age_max: Duration::from_secs(60), ..small_options() };
+    // A cache would still answer for the freed segments.
+    let options =
+        Options { view_age_max: Duration::from_secs(60), block_cache_bytes: 0, ..small_options() };
     let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     for n in 0..300 {
         put(&mut store, &format!("k{n:03}"), "old");
