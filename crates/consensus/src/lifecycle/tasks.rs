@@ -33,7 +33,11 @@ pub(crate) fn spawn_all<E: Environment>(shared: &Arc<Shared<E>>) {
     E::spawn(stalled::run(shared.health.clone()));
     E::spawn(full_disk::run(shared.health.clone()));
     E::spawn(unreachable::run(shared.health.clone()));
-    E::spawn(repair::run(shared.health.clone(), shared.repairs.clone()));
+    E::spawn(repair::run(
+        shared.health.clone(),
+        shared.reading.reads.clone(),
+        shared.repairs.clone(),
+    ));
     E::spawn(offers::run(shared.clone()));
     E::spawn(sweep(shared.clone()));
     E::spawn(shut_down_after_fatal(shared.clone()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::level;
-use kvorum_mvcc::{DamageStatus, MissingRecord};
+use kvorum_mvcc::{DamageStatus, MissingRecord, Read, View};
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{self, RecordsReply, RecordsRequest};
 use kvorum_types::{MemberId, Revision};
@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use super::RECORDS_MAX;
 use crate::environment::Environment;
 use crate::health::{HealthContext, peer_health};
+use crate::reads::Reads;
 use crate::state::Repairs;
 
 /// The interval at which the task looks for missing records that nobody waits for.
@@ -24,10 +25,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const LOST_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>, repairs: Repairs) {
+pub(crate) async fn run<E: Environment>(
+    shared: Arc<HealthContext<E>>,
+    reads: Arc<Reads>,
+    repairs: Repairs,
+) {
     let fetching = async {
         let (fetcher, mut retried_at) =
-            (Fetcher { shared: &shared, repairs: &repairs }, Duration::ZERO);
+            (Fetcher { shared: &shared, reads: &reads, repairs: &repairs }, Duration::ZERO);
         loop {
             drop(E::timeout(look_delay(&shared), Box::pin(repairs.requested())).await);
             let now = shared.leadership.now();
@@ -50,6 +55,7 @@ fn look_delay<E: Environment>(shared: &HealthContext<E>) -> Duration {
 
 struct Fetcher<'a, E: Environment> {
     shared: &'a Arc<HealthContext<E>>,
+    reads: &'a Reads,
     repairs: &'a Repairs,
 }
 
@@ -90,15 +96,31 @@ impl<E: Environment> Fetcher<'_, E> {
         {
             self.take_reply(peer, reply, pending);
         }
+        let all_lack = |lacking: &BTreeSet<MemberId>| others.iter().all(|id| lacking.contains(id));
+        // The peers may have dropped a record by a compaction that is not applied here yet. A suspended applier cannot
+        // catch up, so its record is lost either way.
+        let cannot_wait = others.is_empty() || self.repairs.is_applier_suspended();
+        let is_caught_up = !cannot_wait
+            && pending.values().any(|(_, lacking)| all_lack(lacking))
+            && self.catch_up().await;
+        let view = store.view();
         pending.retain(|revision, (record, lacking)| {
             let is_missing = matches!(store.damage_at(*revision), DamageStatus::Missing(_));
-            let is_lost = is_missing && others.iter().all(|id| lacking.contains(id));
+            let is_lost = is_missing
+                && all_lack(lacking)
+                && (cannot_wait || (is_caught_up && !is_compacted(&view, record)));
             if is_lost && self.repairs.note_lost(*revision) {
                 self.log_lost(record);
             }
             is_missing && !is_lost
         });
         pending.len() < count_before
+    }
+
+    /// Waits until this member has applied all that its peers had. False if that takes long.
+    async fn catch_up(&self) -> bool {
+        let barrier = E::timeout(self.shared.peer_timeout(), Box::pin(self.reads.barrier()));
+        matches!(barrier.await, Ok(Ok(())))
     }
 
     /// Sends a request to all peers that are in touch, so that a slow one delays nothing.
@@ -175,6 +197,15 @@ impl<E: Environment> Fetcher<'_, E> {
             );
         }
     }
+}
+
+/// True if the last compaction removes a record, though its sweep may not have reached it.
+fn is_compacted(view: &View, record: &MissingRecord) -> bool {
+    let (main, compacted) = (record.revision.main, view.compact_revision());
+    let live = || view.state(&record.key, compacted).ok().flatten();
+    main < compacted
+        && !record.key.is_empty()
+        && live().is_none_or(|live| live.mod_revision != main)
 }
 
 /// Asks one peer. One whose version has no such request has no copy to give.

@@ -8,7 +8,8 @@
 //!
 //! Records are named by revision, since the members' files differ. The store checks each copy against its own key table.
 //!
-//! - A record is **lost** once every other member has said that it has no copy. They are asked again now and then.
+//! - A record is **lost** once every other member has said that it has no copy, and this member has caught up and still
+//!   needs it. They are asked again now and then.
 //! - A member that does not answer may have a copy. So the record stays missing, and its readers time out.
 //! - Neither side uses its applier, so two members that wait for each other's records both go on.
 

@@ -270,6 +270,7 @@ impl Applier {
             }
             Ok(Some(revision)) => {
                 self.suspended = Some(Suspended { job, revision });
+                self.repairs.set_applier_suspended(true);
                 // Tells the store's maintainer of the damage.
                 let _ = self.repairs.outcome(revision);
                 return Step::Wait(Some(REPAIR_INTERVAL));
@@ -288,7 +289,10 @@ impl Applier {
             return self.stop();
         }
         match self.repairs.outcome(suspended.revision) {
-            Poll::Ready(Ok(())) => self.run(suspended.job, true),
+            Poll::Ready(Ok(())) => {
+                self.repairs.set_applier_suspended(false);
+                self.run(suspended.job, true)
+            }
             Poll::Ready(Err(record)) => {
                 let error = self.machine.abort(record);
                 self.finish(Err(error), suspended.job.done);

@@ -50,6 +50,8 @@ struct Inner {
     lost: Mutex<BTreeSet<Revision>>,
     /// True while there is no other member, so that every missing record is lost.
     is_alone: AtomicBool,
+    /// True while the applier waits for a record.
+    is_applier_suspended: AtomicBool,
     /// Wakes the repair task.
     requested: Notify,
     timeout: Duration,
@@ -72,9 +74,19 @@ impl Repairs {
         clock: Arc<Clock>,
         stop: Arc<Stop>,
     ) -> Repairs {
-        let (lost, is_alone, requested) = Default::default();
+        let (lost, is_alone, is_applier_suspended, requested) = Default::default();
         let sleep = |time| Box::pin(R::sleep(time)) as BoxFuture<'static, ()>;
-        Repairs(Arc::new(Inner { store, lost, is_alone, requested, timeout, clock, sleep, stop }))
+        Repairs(Arc::new(Inner {
+            store,
+            lost,
+            is_alone,
+            is_applier_suspended,
+            requested,
+            timeout,
+            clock,
+            sleep,
+            stop,
+        }))
     }
 
     /// The outcome for a record that a read has found damaged: `Ok` if the read can be repeated, and the record if it is
@@ -125,6 +137,14 @@ impl Repairs {
 
     pub(crate) fn set_alone(&self, is_alone: bool) {
         self.0.is_alone.store(is_alone, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_applier_suspended(&self) -> bool {
+        self.0.is_applier_suspended.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_applier_suspended(&self, is_suspended: bool) {
+        self.0.is_applier_suspended.store(is_suspended, Ordering::Relaxed);
     }
 
     /// Waits until a reader needs a missing record.

@@ -22,6 +22,7 @@ mod one_way;
 mod power_loss;
 mod reads;
 mod removals;
+mod repairs;
 mod restarts;
 mod snapshot_room;
 mod snapshots;
