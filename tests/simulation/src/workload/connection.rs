@@ -42,11 +42,6 @@ pub trait ClientWorld: Clone + Send + Sync + 'static {
     /// True if clients should stop.
     fn is_over(&self) -> bool;
 
-    /// True if a fault is planned on the disk of a member's current run.
-    fn has_disk_fault(&self, _: MemberId) -> bool {
-        false
-    }
-
     /// Called for each member that works again in the last phase, after a write and a linearizable read.
     fn has_served(&self, _: MemberId) {}
 }

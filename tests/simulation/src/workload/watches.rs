@@ -198,7 +198,6 @@ pub async fn follow<S: ClientWorld>(
 
 /// A stream with the client's own watcher, and maybe others.
 struct Watching {
-    member: MemberId,
     stream: Stream,
     rung: Arc<Notify>,
     /// The recorder's numbers of the watchers by watch id; the client's own watcher has id 0.
@@ -225,8 +224,7 @@ impl Watching {
         let ring = rung.clone();
         let stream = connection.hub.open(Arc::new(move || ring.notify_one())).ok()?;
         let (numbers, is_slow) = (BTreeMap::new(), watch_options.is_slow);
-        let member = connection.id;
-        let mut watching = Watching { member, stream, rung, numbers, is_slow, is_drained: false };
+        let mut watching = Watching { stream, rung, numbers, is_slow, is_drained: false };
         watching.add(client, connection, create(watch_options, 0, at.next), at.series);
         for name in (1..).take(watch_options.others as usize) {
             let other = self::watch_options(client);
@@ -256,11 +254,6 @@ impl Watching {
         let replies = self.stream.drain(if self.is_slow { slow } else { fast });
         self.is_drained = replies.is_empty();
         for reply in replies {
-            // A disk without power fails all reads, and a single member has no other copy. Regression, seed 413.
-            let is_data_loss = reply.cancel_reason.contains("DataLoss");
-            if is_data_loss && client.world.has_disk_fault(self.member) {
-                return Some(Ended::Broken);
-            }
             client.seen = client.seen.max(reply.revision);
             self.note(client, &reply);
             if reply.watch_id > 0 {

@@ -369,10 +369,6 @@ impl ClientWorld for World {
         self.state().nodes.get(&id)?.connection.clone()
     }
 
-    fn has_disk_fault(&self, id: MemberId) -> bool {
-        self.may_fail(id)
-    }
-
     fn clock_rates(&self) -> (u64, u64) {
         self.profile().clock_rates
     }
