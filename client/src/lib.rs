@@ -114,6 +114,7 @@ pub mod concurrency;
 mod config;
 mod connections;
 mod data;
+mod doctor;
 mod error;
 mod greeting;
 mod heap;
@@ -136,7 +137,11 @@ pub mod retry;
 mod roles;
 mod snapshot;
 mod snapshot_base;
+mod space;
 mod streaming;
+#[cfg(feature = "times")]
+#[doc(hidden)]
+pub mod times;
 mod tls;
 pub mod txn;
 pub mod typed;

@@ -132,7 +132,7 @@ impl Namespace {
         Ok(())
     }
 
-    fn join(&self, key: &[u8]) -> Bytes {
+    pub(crate) fn join(&self, key: &[u8]) -> Bytes {
         [&self.prefix[..], key].concat().into()
     }
 }

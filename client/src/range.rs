@@ -1,6 +1,7 @@
 //! Ends of key ranges.
 
 use bytes::Bytes;
+use kvorum_types::{KeyRange, RangeEnd};
 
 /// The `range_end` that selects every key from the request's `key` on.
 pub const EVERY_KEY_AFTER: &[u8] = b"\0";
@@ -15,14 +16,10 @@ pub const EVERY_KEY_AFTER: &[u8] = b"\0";
 /// assert_eq!(prefix_end(b"\xff"), EVERY_KEY_AFTER);
 /// ```
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if let Some(next) = last.checked_add(1) {
-            end.push(next);
-            return end.into();
-        }
+    match KeyRange::prefix(Bytes::copy_from_slice(prefix)).end {
+        RangeEnd::Before(end) => end,
+        RangeEnd::Point | RangeEnd::Unbounded => Bytes::from_static(EVERY_KEY_AFTER),
     }
-    Bytes::from_static(EVERY_KEY_AFTER)
 }
 
 /// Returns `key` and `range_end` for the keys that begin with `prefix`. No key is empty, so an empty prefix begins with

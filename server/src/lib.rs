@@ -24,19 +24,21 @@
 //! | `embed` | members inside a program: [`Builder`], [`Server`], [`Cluster`] |
 //! | `member` | one member: bootstrap, start, threads, shutdown |
 //! | `api` | the requests of clients: gRPC, HTTP, users, the audit log, errors |
+//! | `doctor` | samples of a member, reports between members, and the findings that follow from them |
 //! | `net` | sockets, certificates, connections |
 //! | `telemetry` | logs, metrics, traces |
 //! | `tasks` | work in the background: auto-compaction, corruption checks, the timeline |
-//! | `limits` | memory limits, quota and free disk space |
+//! | `limits` | memory limits, quota, free disk space, fair admission |
 //! | [`config`] | settings, from flags, variables and files |
 //!
 //! # Features
 //!
-//! All but `fips` are on by default: `cli`, `console`, `gateway`, `jemalloc`, `pprof`, `srv` and `traces`. A member with a
-//! setting whose feature is off does not start, and the error names both.
+//! All but `fips` are on by default: `backup`, `cli`, `console`, `gateway`, `jemalloc`, `pprof`, `srv` and `traces`. A member
+//! with a setting whose feature is off does not start, and the error names both.
 
 #![cfg_attr(
     not(all(
+        feature = "backup",
         feature = "cli",
         feature = "console",
         feature = "pprof",
@@ -50,6 +52,7 @@ mod api;
 #[cfg(feature = "cli")]
 mod cli;
 pub mod config;
+mod doctor;
 mod embed;
 mod limits;
 mod member;

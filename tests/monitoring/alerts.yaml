@@ -1,7 +1,7 @@
-# The alerts of docs/monitoring/rules.yaml, on series of which each ends as it should:
+# The alerts of packaging/helm/files/rules.yaml, on series of which each ends as it should:
 #     promtool test rules tests/monitoring/alerts.yaml
 rule_files:
-  - ../../docs/monitoring/rules.yaml
+  - ../../packaging/helm/files/rules.yaml
 evaluation_interval: 10m
 tests:
   # A backup after an hour. The member restarts a few hours later, and forgets it.
@@ -24,6 +24,23 @@ tests:
               description: >-
                 The last complete backup of a is 1d 2h 0m 0s old, or there was none within a week. Save one with `kvorumctl
                 snapshot save`, and look at why the regular ones have stopped.
+  - name: the uploader has saved nothing for a while
+    interval: 10m
+    input_series:
+      - series: 'kvorum_backup_age_seconds{job="a", instance="1"}'
+        values: '5 5 600'
+      - series: 'kvorum_backup_age_seconds{job="a", instance="2"}'
+        values: '0x2'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: KvorumBackupBehind
+      - eval_time: 20m
+        alertname: KvorumBackupBehind
+        exp_alerts:
+          - exp_labels: {job: a, severity: warning}
+            exp_annotations:
+              summary: The backup location lacks the newest changes.
+              description: The newest saved revision of a is 10m 0s old. The leader's log has the cause.
   - name: a member is behind the one that has committed the most
     interval: 1m
     input_series:

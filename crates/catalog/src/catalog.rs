@@ -9,6 +9,7 @@ use crate::mark_index::{Position, Update};
 use crate::rows::{Series, Single};
 use crate::timeline::{self, MarkSource};
 use crate::uptime;
+use crate::usage::{self, UsageSample};
 use crate::worker::{Options, Worker};
 
 /// The time for which a caller waits for sled.
@@ -98,6 +99,16 @@ impl Catalog {
         age: Duration,
     ) -> Result<Option<i64>, Unavailable> {
         self.worker.call(move |database| uptime::record(database, elapsed, revision, age))
+    }
+
+    /// Saves a sample of the usage, and drops those that are too old.
+    pub fn record_usage(&self, sample: UsageSample) -> Result<(), Unavailable> {
+        self.worker.call(move |database| usage::record(database, &sample))
+    }
+
+    /// The last sample of the usage at or before a second since the Unix epoch, or else the first one.
+    pub fn usage_at(&self, second: u64) -> Result<Option<UsageSample>, Unavailable> {
+        self.worker.call(move |database| usage::at(database, second))
     }
 
     /// The position at which the scrubber resumes. `None` if none was saved.

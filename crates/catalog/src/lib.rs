@@ -1,4 +1,5 @@
-//! A member's catalog, in sled: an index from time to revision, the member's uptime, and the progress of scrubs.
+//! A member's catalog, in sled: an index from time to revision, the member's uptime, usage over time, and the progress
+//! of scrubs.
 //!
 //! This crate must never be the authority for anything, or hold up its caller: a catalog that is missing, damaged or
 //! stuck costs speed, and no answer.
@@ -26,9 +27,11 @@ mod worker;
 mod mark_index;
 mod timeline;
 mod uptime;
+mod usage;
 
 mod catalog;
 
 pub use catalog::{Catalog, Progress, ScrubRecord};
 pub use error::{Failure, TimeError, Unavailable};
 pub use timeline::{MarkSource, revision_at};
+pub use usage::UsageSample;

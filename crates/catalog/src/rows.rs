@@ -115,12 +115,12 @@ pub(crate) fn check_format(database: &Database) -> Result<(), Failure> {
     }
 }
 
-fn key(kind: u8, number: u64) -> Key {
+pub(crate) fn key(kind: u8, number: u64) -> Key {
     let [a, b, c, d, e, f, g, h] = number.to_be_bytes();
     [kind, a, b, c, d, e, f, g, h]
 }
 
-fn encode(fields: &[u64]) -> Vec<u8> {
+pub(crate) fn encode(fields: &[u64]) -> Vec<u8> {
     fields.iter().flat_map(|field| field.to_le_bytes()).collect()
 }
 

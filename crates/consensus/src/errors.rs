@@ -96,7 +96,7 @@ pub enum ProposeError {
     /// The request timed out, and this member knows no leader. The command may still be applied.
     #[error("request timed out, possibly due to connection lost")]
     TimeoutConnectionLost,
-    /// Another leader took over before the command was committed. The command will never be applied.
+    /// Another leader took over before a leader's own proposal was committed. The command will never be applied.
     #[error("leader changed")]
     LeaderChanged,
     /// A leader's own proposal failed because this member no longer leads in its term. The command will never be
@@ -218,6 +218,9 @@ pub enum FatalError {
         /// The vote, run or entry that is missing on the disk.
         what: String,
     },
+    /// A member with autopilot and an unused log has found no quorum of the members that it was to join.
+    #[error("no quorum has recorded this member's first start")]
+    NotAdmitted,
     /// `--force-new-cluster` was given, but this member did not become the only one.
     #[error(
         "--force-new-cluster failed: the cluster still has other members or no voter: {members}"

@@ -35,8 +35,8 @@
 //! 5. A quorum has the entry: it is committed. The followers learn that from a later append or heartbeat.
 //! 6. Every member applies the entry and publishes the new state. The member that took the request then answers it.
 //!
-//! A batch is sent again only if it is certain that it was not appended. So a write is applied at most once. After
-//! [`ProposeError::LeaderChanged`] it never will be applied. After a timeout the outcome is unknown.
+//! A write is sent again only if it is certain that it was not appended, or that a newer leader has dropped it. So it is
+//! applied at most once. After a timeout the outcome is unknown.
 //!
 //! # A read
 //!
@@ -53,15 +53,17 @@
 //!
 //! # An election
 //!
-//! 1. A follower hears no leader for an election timeout, and then for a further random time.
-//! 2. It asks the voters whether they would elect it (pre-vote, on by default). So an isolated member raises no term.
-//! 3. It starts the next term, votes for itself, and asks for votes. A voter grants one vote in a term, and only to a
+//! 1. A follower hears no leader for an election timeout, or finds its connections closed and its port refusing.
+//! 2. It asks the other voters. If a quorum has lost the leader, the one with the best log stands. So an isolated member
+//!    raises no term. Failing that, any voter stands after a further random time, and a pre-vote.
+//! 3. The candidate starts the next term, votes for itself, and asks for votes. A voter grants one vote in a term, and only to a
 //!    candidate whose log is at least as up to date as its own. It syncs the vote before it answers.
 //! 4. With the votes of a quorum it leads, and appends a blank entry. Committing that commits all entries before it.
 //! 5. A follower whose log conflicts with the leader's truncates the conflicting end.
 //!
 //! A leader that no quorum has confirmed for an election timeout reports that there is no leader ([`Leadership`]). A
-//! leader transfers the leadership on request, and when its disk stalls or is full.
+//! leader transfers the leadership on request, to a voter with a higher priority, and when its disk is slow, stalls or is
+//! full.
 //!
 //! Raft assumes that a member never forgets a vote or an entry. So a starting member asks its peers before it votes,
 //! and stops if they know that its disk was wiped or restored from an older copy. To **bootstrap** a cluster, the
@@ -95,6 +97,8 @@
 //! A new leader compares the two lists again, so it finishes what the last one began. A removed member runs until its
 //! vote is no longer needed. For disaster recovery after a lost quorum, [`Settings::force_new_cluster`] makes one
 //! member the only one.
+//!
+//! With [`Autopilot`], the leader makes these changes itself, and a member without a usable log asks it for a new id.
 //!
 //! # Invariants
 //!
@@ -130,9 +134,10 @@
 //! lifecycle               start, bootstrap, recovery, and the tasks that connect all modules
 //! offers     serve        connections for peers that cannot connect to this member; requests from peers
 //! shared                  the contexts of all modules
+//! autopilot               joins, promotions and removals without an operator
 //! leases     members      keep-alives and expiry; membership changes
 //! writes     reads        batching and forwarding; read barriers, and catching up after a start
-//! handover   repair       leadership transfers; copies of damaged records
+//! handover   repair       failover and leadership transfers; copies of damaged records
 //! health                  probes between members: who responds, whose disk is full or an older copy
 //! snapshots               installing snapshots, and purging the log
 //! raft                    the current leader, its confirmation by a quorum, and the followers' progress
@@ -155,6 +160,7 @@ mod offers;
 mod serve;
 mod shared;
 
+mod autopilot;
 mod leases;
 mod members;
 mod reads;
@@ -186,14 +192,17 @@ pub use self::errors::{
 };
 pub use self::leases::TimeToLive;
 pub use self::lifecycle::{
-    Discovery, FoundError, Founding, Identity, IdentityError, OldLayoutError, found, identify,
-    salvage, write_old_layout,
+    Arrival, Discovery, FoundError, Founding, Identity, IdentityError, JoinPeers, Lobby,
+    OldLayoutError, can_rejoin, found, identify, identify_by_autopilot, is_cured_by_restart,
+    prepare_rejoin, salvage, write_old_layout,
 };
 pub use self::member::Member;
 pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::messages::SnapshotTraffic;
-pub use self::observe::{Direction, Observation};
-pub use self::settings::{InitialMember, Limits, Settings, Start};
+pub use self::observe::{Decision, Direction, Observation};
+pub use self::settings::{
+    Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, Settings, Start,
+};
 pub use self::state::{
     ApplyFigures, Backup, BackupError, BackupFormat, BackupRules, MinRate, RepairError,
     RepairWaiter, Repairs,

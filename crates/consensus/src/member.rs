@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_machine as machine;
 use kvorum_machine::{MachineReader, PartialReply, Reply};
 use kvorum_proto::entry::CommandKind;
-use kvorum_proto::peer::DiscoverReply;
+use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer};
 use kvorum_types::{Incarnation, LeaseId, MemberId};
 use kvorum_wal::WalStats;
 use tokio::sync::watch;
 
+use crate::autopilot;
 use crate::environment::{Environment, Lane, Rx, Tx, WallClock, Workers};
 use crate::errors::{
     FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
@@ -179,9 +181,23 @@ impl<E: Environment> Member<E> {
 
     /// Makes a backup of the state as it is currently published. May be called on any runtime.
     pub async fn backup(&self, rules: BackupRules) -> Result<Backup, BackupError> {
+        self.backup_of(None, rules).await
+    }
+
+    /// Pins the state as it is currently published.
+    pub async fn pin(&self) -> Result<machine::Pin, BackupError> {
+        self.shared.backups.pin().await
+    }
+
+    /// Makes a backup of a pinned state, or of the current one.
+    pub async fn backup_of(
+        &self,
+        pin: Option<machine::Pin>,
+        rules: BackupRules,
+    ) -> Result<Backup, BackupError> {
         let shared = &self.shared;
         let (backups, state) = (&shared.backups, (&shared.reader, &*shared.stop));
-        backup::back_up::<E::Runtime>(backups, state, shared.settings.cluster, rules).await
+        backup::back_up::<E::Runtime>(backups, state, (shared.settings.cluster, pin), rules).await
     }
 
     /// Ends backups that take up disk space; their readers get an error. True if there were any.
@@ -231,6 +247,11 @@ impl<E: Environment> Member<E> {
     /// True while writes that add data are refused because no majority of the voters has free disk space.
     pub fn is_refusing_for_room(&self) -> bool {
         self.shared.full_disks.is_refusing()
+    }
+
+    /// The time for which a request may wait for its outcome.
+    pub fn request_timeout(&self) -> Duration {
+        self.shared.settings.request_timeout()
     }
 
     /// The state machine, for reading.
@@ -330,6 +351,11 @@ impl<E: Environment> Member<E> {
         self.shared.leadership.watch()
     }
 
+    /// The time since this member lost its last leader. None while it has one, and before the first.
+    pub fn leaderless_time(&self) -> Option<Duration> {
+        self.shared.leadership.leaderless_time()
+    }
+
     /// Serves one connection that a peer opened, until it closes. To be called on the runtime the member was started
     /// on.
     pub async fn serve(&self, lane: Lane, from: MemberId, tx: Tx<E>, rx: Rx<E>) {
@@ -362,6 +388,12 @@ impl<E: Environment> Member<E> {
     /// The members of the cluster, for a member that joins it. To be called on the runtime the member was started on.
     pub async fn discovery_reply(&self) -> DiscoverReply {
         discovery::reply(&self.shared.changes).await
+    }
+
+    /// Answers a member with autopilot that has no usable log. The caller has checked its proof. To be called on the runtime
+    /// the member was started on.
+    pub async fn answer_newcomer(&self, newcomer: Newcomer) -> JoinReply {
+        autopilot::answer(&self.shared.piloting, newcomer).await
     }
 
     /// True if `id` was removed and counts for no majority any more, so that its connections can be refused. Until then

@@ -43,6 +43,8 @@ pub enum Observation {
         /// The peer.
         peer: MemberId,
     },
+    /// The autopilot has changed the members.
+    Decided(Decision),
     /// A snapshot transfer began.
     SnapshotBegun {
         /// The other member.
@@ -59,6 +61,27 @@ pub enum Observation {
         /// Time until the snapshot was installed. `None` if it failed.
         took: Option<Duration>,
     },
+}
+
+/// A decision of the autopilot.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Decision {
+    /// This member begins a new cluster.
+    Bootstrap,
+    /// This member joins under a new id.
+    Join,
+    /// This member gives up a data directory that it cannot use.
+    SetAside,
+    /// This member has its new peer URLs listed.
+    Move,
+    /// The leader adds a newcomer as a learner.
+    Add,
+    /// The leader removes a member that a newcomer replaces.
+    Replace,
+    /// The leader gives a learner a vote.
+    Promote,
+    /// The leader removes a dead member.
+    Remove,
 }
 
 /// The direction of a snapshot transfer, as seen from this member.

@@ -40,6 +40,7 @@ pub(crate) async fn serve<E: Environment>(
     tx: Tx<E>,
     rx: Rx<E>,
 ) {
+    let _open = shared.inbound.open(from, lane);
     let serving = async {
         match lane {
             // Closed without an answer: the peer tries again.

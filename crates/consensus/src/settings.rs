@@ -1,5 +1,6 @@
 //! The settings and resources that a member is started with.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,9 @@ const CATCHUP_BYTES: u64 = 512 * 1024 * 1024;
 
 /// The default interval for lease checkpoints, as in etcd.
 const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);
+
+/// The priority of a member that sets none.
+pub const DEFAULT_LEADER_PRIORITY: u32 = 1;
 
 /// The operator's settings for this member.
 #[derive(Clone, Debug)]
@@ -48,8 +52,12 @@ pub struct Settings {
     pub health_interval: Duration,
     /// True if a member checks that it could win an election before it starts one.
     pub pre_vote: bool,
+    /// Of the voters that keep up, one with the highest priority leads. With 0 this member leads only if no other can.
+    pub leader_priority: u32,
     /// True if a leader promotes learners that have caught up to voters.
     pub auto_promote: bool,
+    /// None: an operator manages the members.
+    pub autopilot: Option<Autopilot>,
     /// The number of entries before the newest checkpoint that the log keeps for lagging followers.
     pub catchup_entries: u64,
     /// The most bytes of those entries, counted back from the last checkpoint but one. The log after that checkpoint is
@@ -85,7 +93,9 @@ impl Settings {
             election_timeout: Duration::from_millis(1_000),
             health_interval: HEALTH_INTERVAL,
             pre_vote: true,
+            leader_priority: DEFAULT_LEADER_PRIORITY,
             auto_promote: false,
+            autopilot: None,
             catchup_entries: 5_000,
             catchup_bytes: CATCHUP_BYTES,
             checkpoint_bytes: 32 * 1024 * 1024,
@@ -99,6 +109,32 @@ impl Settings {
     /// The time a request may wait for its outcome, as in etcd.
     pub fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election_timeout
+    }
+}
+
+/// The settings of a member that joins, promotes and removes members by itself.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Autopilot {
+    /// This member's name.
+    pub name: String,
+    /// The URLs at which the other members reach it now.
+    pub peer_urls: Vec<String>,
+    /// The peer URLs of the initial members, by name. This member need not be among them.
+    pub listed: BTreeMap<String, Vec<String>>,
+    /// The number of voters up to which learners are promoted.
+    pub voters: usize,
+    /// The number of voters that must remain when a dead one is removed without a spare.
+    pub voters_min: usize,
+    /// The time after which a member that answers nobody is dead.
+    pub remove_after: Duration,
+    /// True if a new cluster is restored from a backup.
+    pub restores: bool,
+}
+
+impl Autopilot {
+    /// The peer URLs of the other initial members.
+    pub(crate) fn others(&self) -> impl Iterator<Item = &String> {
+        self.listed.iter().filter(|(name, _)| **name != self.name).flat_map(|(_, urls)| urls)
     }
 }
 

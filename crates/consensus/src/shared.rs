@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::autopilot::PilotContext;
 use crate::environment::Environment;
 use crate::errors::FatalError;
 use crate::health::HealthContext;
@@ -25,6 +26,7 @@ pub(crate) struct Shared<E: Environment> {
     pub(crate) writing: Arc<WriteContext<E>>,
     pub(crate) leasing: Arc<LeaseContext<E>>,
     pub(crate) changes: Arc<ChangeContext<E>>,
+    pub(crate) piloting: Arc<PilotContext<E>>,
     pub(crate) snapshots: Arc<SnapshotContext<E>>,
     pub(crate) backups: Backups,
     pub(crate) repairs: Repairs,

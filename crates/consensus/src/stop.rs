@@ -26,6 +26,8 @@ pub(crate) struct Stop {
     doubt: watch::Sender<Option<FatalError>>,
     /// Callbacks that fail all waiting requests at once when the member stops.
     on_stop: Mutex<Vec<OnStop>>,
+    /// True for an error that the member's next start handles and logs.
+    pub(crate) is_cured: fn(&FatalError) -> bool,
 }
 
 impl Stop {
@@ -36,6 +38,7 @@ impl Stop {
             workers_stopped: AtomicBool::new(false),
             doubt: watch::Sender::new(None),
             on_stop: Mutex::default(),
+            is_cured: |_| false,
         }
     }
 
@@ -57,7 +60,8 @@ impl Stop {
         });
         let member = self.member;
         // Later errors follow from the first one.
-        match (is_first && !matches!(error, FatalError::Removed), self.is_stopped()) {
+        let is_expected = matches!(error, FatalError::Removed) || (self.is_cured)(&error);
+        match (is_first && !is_expected, self.is_stopped()) {
             (true, true) => {
                 tracing::error!(
                     %member,

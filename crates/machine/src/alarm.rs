@@ -163,9 +163,11 @@ fn touches_data(kind: CommandKind) -> bool {
         | CommandKind::MemberRemove
         | CommandKind::MemberUpdate
         | CommandKind::MemberPromote
+        | CommandKind::MemberObserve
         | CommandKind::Alarm
         | CommandKind::Downgrade
         | CommandKind::RaiseLevel
+        | CommandKind::Quota
         | CommandKind::Auth => false,
     }
 }

@@ -86,6 +86,7 @@ pub(crate) fn check(
         CommandKind::Compaction
         | CommandKind::Alarm
         | CommandKind::Downgrade
+        | CommandKind::Quota
         | CommandKind::Auth => rules.check_root(&command.user)?,
         // Only members propose these. Clients ask for changes of members, which are checked when the request arrives.
         CommandKind::Unspecified
@@ -96,6 +97,7 @@ pub(crate) fn check(
         | CommandKind::MemberRemove
         | CommandKind::MemberUpdate
         | CommandKind::MemberPromote
+        | CommandKind::MemberObserve
         | CommandKind::RaiseLevel => {}
     }
     Ok(())

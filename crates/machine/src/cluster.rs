@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kvorum_proto::entry::{
-    CommandKind, Downgrade, MemberAdd, MemberAttributes, MemberPromote, MemberRemove, MemberUpdate,
-    RaiseLevel,
+    CommandKind, Downgrade, MemberAdd, MemberAttributes, MemberObserve, MemberPromote,
+    MemberRemove, MemberUpdate, RaiseLevel,
 };
 use kvorum_types::MemberId;
 use prost::Message;
@@ -51,6 +51,7 @@ fn apply_to_members(
         }
         CommandKind::MemberUpdate => members.update(MemberUpdate::decode(request)?)?,
         CommandKind::MemberPromote => members.promote(MemberPromote::decode(request)?)?,
+        CommandKind::MemberObserve => members.observe(MemberObserve::decode(request)?)?,
         other => panic!("{other:?} does not concern the cluster"),
     }
     state.touch();

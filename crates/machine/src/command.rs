@@ -26,6 +26,7 @@ use crate::leases::{Attachments, Leases};
 use crate::level::LEVEL;
 use crate::observer::CommandObserver;
 use crate::outcome::{BatchOutcome, Reply};
+use crate::quota_counts::QuotaCounts;
 use crate::state::State;
 use crate::txn::{self, delete_range, put};
 use crate::{cluster, compaction, range, validate};
@@ -46,6 +47,7 @@ pub(crate) struct Target<'a> {
     pub(crate) state: &'a mut State,
     pub(crate) leases: &'a mut Leases,
     pub(crate) counts: &'a mut Counts,
+    pub(crate) quotas: &'a mut QuotaCounts,
     /// The position of the entry being applied.
     pub(crate) position: Position,
     pub(crate) observer: &'a mut Option<Box<dyn CommandObserver>>,
@@ -187,17 +189,19 @@ fn execute(
         CommandKind::Put => apply_put(target, request, answers),
         CommandKind::DeleteRange => apply_delete_range(target, request, answers),
         CommandKind::Txn => apply_txn(target, request, answers),
-        CommandKind::Compaction => apply_compaction(target.store, request),
+        CommandKind::Compaction => apply_compaction(target, request),
         CommandKind::MemberAttributes
         | CommandKind::MemberAdd
         | CommandKind::MemberRemove
         | CommandKind::MemberUpdate
         | CommandKind::MemberPromote
+        | CommandKind::MemberObserve
         | CommandKind::Alarm
         | CommandKind::Downgrade
         | CommandKind::RaiseLevel => {
             cluster::apply(target.state, kind, request).map(Some).map_err(Failure::from)
         }
+        CommandKind::Quota => apply_quota(target, &request),
         CommandKind::Auth => apply_auth(target.state, request, target.position),
         CommandKind::LeaseGrant
         | CommandKind::LeaseRevoke
@@ -251,7 +255,7 @@ fn apply_put(
     put::check(&txn, table, &request)?;
     let reads = answers.then_some(&mut target.reads);
     let response = put::execute(&mut txn, &mut attachments, &request, reads)?;
-    target.counts.add(&txn.commit());
+    target.counts.add(&target.quotas.commit(txn)?);
     attachments.commit(table);
     Ok(response.map(Reply::Put))
 }
@@ -267,7 +271,7 @@ fn apply_delete_range(
     let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
     let reads = answers.then_some(&mut target.reads);
     let response = delete_range::execute(&mut txn, &mut attachments, &request, reads);
-    target.counts.add(&txn.commit());
+    target.counts.add(&target.quotas.commit(txn)?);
     attachments.commit(table);
     Ok(response.map(Reply::DeleteRange))
 }
@@ -283,7 +287,7 @@ fn apply_txn(
     let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
     let reads = answers.then_some(&mut target.reads);
     let response = txn::execute(&mut txn, table, &mut attachments, &request, reads)?;
-    let committed = txn.commit();
+    let committed = target.quotas.commit(txn)?;
     target.counts.add(&committed);
     target.counts.txns += 1;
     attachments.commit(table);
@@ -316,7 +320,7 @@ fn apply_lease(
             let deleted = txn.delete_range(&KeyRange::point(key)).len();
             assert_eq!(deleted, 1, "a key is attached to a lease, and is not there");
         }
-        target.counts.add(&txn.commit());
+        target.counts.add(&target.quotas.commit_deletions(txn));
     }
     let header = range::header(target.store.revision());
     Ok(Some(match (kind, executed.granted) {
@@ -330,7 +334,16 @@ fn apply_lease(
     }))
 }
 
-fn apply_compaction(store: &mut Store, request: Bytes) -> Result<Option<Reply>, Failure> {
+fn apply_compaction(target: &mut Target<'_>, request: Bytes) -> Result<Option<Reply>, Failure> {
     let request = CompactionRequest::decode(request)?;
-    compaction::execute(store, &request).map(|response| Some(Reply::Compaction(response)))
+    let response = compaction::execute(target.store, &request)?;
+    target.quotas.compact(request.revision);
+    Ok(Some(Reply::Compaction(response)))
+}
+
+fn apply_quota(target: &mut Target<'_>, request: &[u8]) -> Result<Option<Reply>, Failure> {
+    if target.quotas.execute(&mut target.state.quotas, target.store, request)? {
+        target.state.touch();
+    }
+    Ok(Some(Reply::Quota))
 }

@@ -2,10 +2,11 @@
 
 use kvorum_auth::AuthError;
 
+use crate::quota::{Excess, PREFIX_BYTES_MAX, QUOTAS_MAX};
 use crate::validate::RequestError;
 
 /// The reason a command was refused and changed nothing. Every member gets the same error for the same command.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum CommandError {
     /// A read at a revision below the compaction revision, or a compaction at or below it.
     #[error("required revision has been compacted")]
@@ -55,6 +56,17 @@ pub enum CommandError {
     /// A command that stores data was refused because of a NOSPACE alarm.
     #[error("no space")]
     NoSpace,
+    /// A write would exceed the quota of a prefix.
+    #[error(transparent)]
+    QuotaExceeded(Box<Excess>),
+    /// The prefix has no quota to delete.
+    #[error("this prefix has no quota")]
+    QuotaNotFound,
+    /// A new quota is one too many, or its prefix is too long.
+    #[error(
+        "a cluster has at most {QUOTAS_MAX} quotas, with prefixes of at most {PREFIX_BYTES_MAX} bytes"
+    )]
+    TooManyQuotas,
     /// A command that writes data was refused because of a CORRUPT alarm.
     #[error("corrupt cluster")]
     Corrupt,

@@ -3,6 +3,7 @@
 use crate::checkpoint::{Checkpoint, Loaded};
 use crate::fatal::FatalError;
 use crate::machine::{Machine, Published};
+use crate::quota_counts::QuotaCounts;
 
 impl Machine {
     /// Replaces the state with a checkpoint that is ahead of the applied index.
@@ -24,6 +25,7 @@ impl Machine {
         let (Loaded { store, mut state, leases }, installing) = checkpoint.into_parts();
         self.reader.auth().publish(&state.auth);
         self.store.adopt(store);
+        self.quotas = QuotaCounts::new(&state.quotas, &self.store.reader().view());
         self.published = Published::of(&mut state);
         self.leases.replace(leases);
         self.reader.publish(&state, self.leases.view(), self.counts);

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
 //! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the level in the small state, users and roles, transactions nested deeper than 48 |
-//! | 2 | 0.3.0 | the peer messages of reversed connections and of repairs, and records of first starts; no command |
+//! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA; the peer messages of reversed connections, repairs, joins and reports, and records of first starts |
 //!
 //! The **level of the cluster** is part of the replicated state. It starts at 0 and is raised by the command
 //! RAISE_LEVEL, which is proposed when a command of a higher level is first needed and every member has announced
@@ -54,6 +54,7 @@ pub fn of_command(kind: CommandKind) -> u32 {
         | CommandKind::Alarm
         | CommandKind::Downgrade => 0,
         CommandKind::RaiseLevel | CommandKind::Auth => 1,
+        CommandKind::MemberObserve | CommandKind::Quota => 2,
     }
 }
 
@@ -112,6 +113,11 @@ pub fn of_message(body: &Body) -> u32 {
         Body::ReverseOffer(_)
         | Body::ReverseOpen(_)
         | Body::RecordsRequest(_)
-        | Body::RecordsReply(_) => 2,
+        | Body::RecordsReply(_)
+        | Body::JoinChallenge(_)
+        | Body::JoinRequest(_)
+        | Body::JoinReply(_)
+        | Body::ReportRequest(_)
+        | Body::Report(_) => 2,
     }
 }

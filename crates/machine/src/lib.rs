@@ -17,11 +17,13 @@
 //! checkpoint      writes, sends, receives and deletes checkpoints; backups
 //! reader, pin     the published state, for other threads and for a backup
 //! leases          grants, attached keys, revokes
+//! quota_counts    the usage of prefixes, which each transaction is checked against
 //! cluster         the commands on members, alarms and levels
 //! state           everything but keys, leases and users: member, alarm (the commands refused while one is raised)
 //! auth            users and roles, by permission: the access that each request needs
 //! range, stream   etcd's reads, on any view
 //! validate        etcd's checks on a request, made before anything is read or proposed
+//! quota           the limits on prefixes
 //! level           the commands that each version supports
 //! ```
 
@@ -51,6 +53,8 @@ mod operations;
 mod outcome;
 pub mod permission;
 mod pin;
+pub mod quota;
+mod quota_counts;
 pub mod range;
 mod reader;
 pub mod salvage;
@@ -85,5 +89,5 @@ pub use outcome::{BatchOutcome, Outcome, Reply};
 pub use pin::Pin;
 pub use range::RangeError;
 pub use reader::{AppliedReader, MachineReader};
-pub use state::StateError;
+pub use state::{RestoredFrom, StateError};
 pub use validate::RequestError;

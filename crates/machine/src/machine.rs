@@ -17,8 +17,9 @@ use crate::member::MemberSeed;
 use crate::observer::CommandObserver;
 use crate::outcome::BatchOutcome;
 use crate::pin::Pin;
+use crate::quota_counts::QuotaCounts;
 use crate::reader::MachineReader;
-use crate::state::State;
+use crate::state::{Metadata, State};
 
 /// The replicated state machine of one member: the single writer of its store.
 ///
@@ -31,6 +32,7 @@ pub struct Machine {
     pub(crate) state: State,
     pub(crate) leases: Leases,
     pub(crate) counts: Counts,
+    pub(crate) quotas: QuotaCounts,
     pub(crate) published: Published,
     pub(crate) reader: MachineReader,
     observer: Option<Box<dyn CommandObserver>>,
@@ -77,14 +79,13 @@ pub enum Payload {
 #[derive(Clone, Default)]
 pub(crate) struct Published {
     pub(crate) position: Option<Position>,
-    /// The small state, encoded.
-    pub(crate) state: Bytes,
+    pub(crate) metadata: Metadata,
     pub(crate) auth: Arc<Rules>,
 }
 
 impl Published {
     pub(crate) fn of(state: &mut State) -> Published {
-        Published { position: state.applied, state: state.encode(), auth: state.auth.clone() }
+        Published { position: state.applied, metadata: state.metadata(), auth: state.auth.clone() }
     }
 }
 
@@ -97,6 +98,7 @@ impl Machine {
         reader.auth().publish(&state.auth);
         let (counts, observer, stopped, suspended) = Default::default();
         let machine = Machine {
+            quotas: QuotaCounts::new(&state.quotas, &store.reader().view()),
             store,
             state,
             leases,
@@ -227,9 +229,9 @@ impl Machine {
     }
 
     fn apply_commands(&mut self, mut entry: Unfinished) -> Result<Applying, FatalError> {
-        let Machine { store, state, leases, counts, observer, .. } = self;
+        let Machine { store, state, leases, counts, quotas, observer, .. } = self;
         let (position, reads) = (entry.position, ReadList::default());
-        let target = Target { store, state, leases, counts, position, observer, reads };
+        let target = Target { store, state, leases, counts, quotas, position, observer, reads };
         let applied =
             command::apply_entry(target, entry.bytes.clone(), entry.mine, &mut entry.cursor);
         if let Err(error) = applied {
@@ -272,17 +274,18 @@ impl Machine {
 
     /// Pins the last published state, for a backup. None before the first entry is applied.
     pub fn pin(&self) -> Option<Pin> {
-        let Published { position, state, auth } = self.published.clone();
+        let Published { position, metadata, auth } = self.published.clone();
         let (view, leases) = (self.reader.store().view().kept(), self.reader.leases());
-        position.map(|position| Pin { view, position, state, leases, auth })
+        position.map(|position| Pin { view, position, state: metadata.encode(), leases, auth })
     }
 
     /// Begins a checkpoint of the last published state, and abandons one that is still sealing. `wake` is called when its
     /// writer can go on. None before the first entry is applied, and after an error.
     pub fn checkpoint(&mut self, wake: Wake) -> Option<PendingCheckpoint> {
-        let Published { position, state, auth } = self.published.clone();
+        let Published { position, metadata, auth } = self.published.clone();
         let position = position.filter(|_| !self.stopped)?;
-        let contents = Contents { position, state, leases: self.reader.leases(), auth };
+        let (state, leases) = (metadata.encode(), self.reader.leases());
+        let contents = Contents { position, state, leases, auth };
         Some(PendingCheckpoint { contents, sealing: self.store.seal(wake) })
     }
 }

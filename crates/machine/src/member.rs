@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kvorum_proto::entry::{MemberAdd, MemberAttributes, MemberPromote, MemberRemove, MemberUpdate};
+use kvorum_proto::entry::{
+    MemberAdd, MemberAttributes, MemberObserve, MemberPromote, MemberRemove, MemberUpdate,
+};
 use kvorum_types::MemberId;
 
 use crate::command_error::CommandError;
@@ -21,6 +23,8 @@ pub struct Member {
     pub client_urls: Vec<String>,
     /// True for a learner, which follows the log without a vote.
     pub is_learner: bool,
+    /// True for a learner that serves all requests, and is not meant to get a vote.
+    pub is_observer: bool,
 }
 
 /// A member as described by a Raft membership entry.
@@ -60,6 +64,7 @@ impl Members {
             peer_urls: seed.peer_urls,
             client_urls: Vec::new(),
             is_learner: seed.is_learner,
+            is_observer: false,
         };
         let members: BTreeMap<_, _> =
             seeds.into_iter().map(|seed| (seed.id, member(seed))).collect();
@@ -67,7 +72,7 @@ impl Members {
         true
     }
 
-    /// Adds a member. A learner is refused if the cluster already has `learners_max` learners.
+    /// Adds a member. A learner is refused if the cluster already has `learners_max` learners, not counting observers.
     pub(crate) fn add(&mut self, add: MemberAdd) -> Result<(), CommandError> {
         let id = MemberId(add.member_id);
         if self.removed.contains(&id) {
@@ -76,7 +81,8 @@ impl Members {
         let Err(place) = self.place(id) else { return Err(CommandError::MemberExists) };
         self.check_urls(id, &add.peer_urls)?;
         let learners_max = usize::try_from(add.learners_max).unwrap_or(usize::MAX);
-        if add.is_learner && self.current.iter().filter(|m| m.is_learner).count() >= learners_max {
+        let learners = self.current.iter().filter(|m| m.is_learner && !m.is_observer);
+        if add.is_learner && learners.count() >= learners_max {
             return Err(CommandError::TooManyLearners);
         }
         let (peer_urls, is_learner) = (add.peer_urls, add.is_learner);
@@ -107,14 +113,16 @@ impl Members {
         Ok(())
     }
 
-    /// Promotes a learner to a voting member.
+    /// Promotes a learner to a voting member. An observer is promoted only when it is forced to form a new cluster.
     pub(crate) fn promote(&mut self, promote: MemberPromote) -> Result<(), CommandError> {
-        let id = MemberId(promote.member_id);
-        let place = self.place(id).map_err(|_| CommandError::MemberNotFound)?;
-        if !self.current.get(place).is_some_and(|member| member.is_learner) {
-            return Err(CommandError::MemberNotLearner);
-        }
-        self.known(id)?.is_learner = false;
+        let learner = self.learner(MemberId(promote.member_id))?;
+        (learner.is_learner, learner.is_observer) = (false, false);
+        Ok(())
+    }
+
+    /// Turns a learner into an observer.
+    pub(crate) fn observe(&mut self, observe: MemberObserve) -> Result<(), CommandError> {
+        self.learner(MemberId(observe.member_id))?.is_observer = true;
         Ok(())
     }
 
@@ -135,6 +143,10 @@ impl Members {
     fn known(&mut self, id: MemberId) -> Result<&mut Member, CommandError> {
         let place = self.place(id).map_err(|_| CommandError::MemberNotFound)?;
         Arc::make_mut(&mut self.current).get_mut(place).ok_or(CommandError::MemberNotFound)
+    }
+
+    fn learner(&mut self, id: MemberId) -> Result<&mut Member, CommandError> {
+        Some(self.known(id)?).filter(|it| it.is_learner).ok_or(CommandError::MemberNotLearner)
     }
 
     /// Returns an error if another member than `id` uses one of these peer URLs.

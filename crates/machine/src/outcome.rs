@@ -51,4 +51,6 @@ pub enum Reply {
     LevelRaised,
     /// Users, roles or permissions were changed.
     Auth,
+    /// A quota was set, deleted or prepared.
+    Quota,
 }

@@ -8,7 +8,11 @@ use kvorum_lease::LeaseView;
 use kvorum_mvcc::View;
 use kvorum_types::Position;
 
+use crate::quota::Quotas;
+use crate::state::{RestoredFrom, State};
+
 /// The whole state at one position, kept readable while it is written to a backup.
+#[derive(Clone)]
 pub struct Pin {
     pub(crate) view: View,
     pub(crate) position: Position,
@@ -21,5 +25,35 @@ impl Pin {
     /// The last log entry included in the pinned state.
     pub fn position(&self) -> Position {
         self.position
+    }
+
+    /// The keys and their history. No segment is rewritten while this view exists.
+    pub fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// The leases.
+    pub fn leases(&self) -> &LeaseView {
+        &self.leases
+    }
+
+    /// The users and roles.
+    pub fn auth(&self) -> &Arc<Rules> {
+        &self.auth
+    }
+
+    /// The quotas by prefix.
+    pub fn quotas(&self) -> Quotas {
+        State::decode(&self.state).map(|state| state.quotas).unwrap_or_default()
+    }
+
+    /// The number that tells this cluster from others with the same id.
+    pub fn history(&self) -> u64 {
+        State::decode(&self.state).map_or(0, |state| state.history)
+    }
+
+    /// The state in a backup location from which the cluster was restored.
+    pub fn restored_from(&self) -> Option<RestoredFrom> {
+        State::decode(&self.state).ok()?.restored_from
     }
 }

@@ -13,6 +13,7 @@ use crate::alarm::Alarm;
 use crate::auth_reader::AuthReader;
 use crate::counts::Counts;
 use crate::member::Member;
+use crate::quota::Quotas;
 use crate::state::State;
 
 /// The size of a lease for the quota: about what it takes in etcd's database.
@@ -35,6 +36,7 @@ struct Published {
     members: Arc<Vec<Member>>,
     removed: Arc<BTreeSet<MemberId>>,
     alarms: Arc<BTreeSet<Alarm>>,
+    quotas: Quotas,
     downgrade: Option<Arc<str>>,
     level: u32,
     leases: LeaseView,
@@ -56,6 +58,7 @@ impl MachineReader {
             members: state.members.current.clone(),
             removed: state.members.removed.clone(),
             alarms: state.alarms.shared(),
+            quotas: state.quotas.clone(),
             downgrade: state.downgrade.clone(),
             level: state.level,
             leases,
@@ -126,6 +129,11 @@ impl MachineReader {
     /// The alarms currently raised.
     pub fn alarms(&self) -> Arc<BTreeSet<Alarm>> {
         self.published.read().alarms.clone()
+    }
+
+    /// The quotas by prefix.
+    pub fn quotas(&self) -> Quotas {
+        self.published.read().quotas.clone()
     }
 
     /// The target version of a downgrade in progress. None if there is none.

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use kvorum_auth::Rules;
-use kvorum_types::{MemberId, Position};
+use kvorum_types::{ClusterId, MemberId, Position};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::alarm::{Alarm, AlarmKind, Alarms};
 use crate::level::LEVEL;
 use crate::member::{Member, Members};
+use crate::quota::Quotas;
 
 /// The format version of the small state while the cluster's level is 0. Version 0.1.0 refuses any other.
 const FORMAT_VERSION_WITHOUT_LEVEL: u32 = 1;
@@ -32,6 +33,7 @@ pub(crate) struct State {
     pub(crate) membership: Option<(Position, Bytes)>,
     pub(crate) members: Members,
     pub(crate) alarms: Alarms,
+    pub(crate) quotas: Quotas,
     /// The target version of a downgrade in progress.
     pub(crate) downgrade: Option<Arc<str>>,
     /// The last entry that changed a lease, a user or a role. Versions 0.1.0 and 0.2.0 need it in a snapshot: they replay
@@ -51,8 +53,30 @@ pub(crate) struct State {
     /// A random number that the first member drew when it announced itself; 0 if the cluster has none. It tells clusters
     /// apart that were founded with the same settings, and so have the same id.
     pub(crate) history: u64,
+    /// The state in a backup location from which the cluster was restored.
+    pub(crate) restored_from: Option<RestoredFrom>,
     /// The cached encoding of everything but `applied`, `lease_index` and `second`. Empty when it is out of date.
     settled: Bytes,
+}
+
+/// The encoding of a state, in two parts. Taking it costs no more with many quotas than with none.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Metadata {
+    settled: Bytes,
+    applied: Option<Position>,
+    lease_index: Option<u64>,
+    second: u64,
+}
+
+/// A state of an earlier cluster.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct RestoredFrom {
+    /// The id of that cluster.
+    pub cluster: ClusterId,
+    /// The number that tells it from other clusters with this id.
+    pub history: u64,
+    /// The index in its log.
+    pub index: u64,
 }
 
 /// The reason an encoded small state was rejected.
@@ -95,20 +119,16 @@ impl State {
         self.touch();
     }
 
-    pub(crate) fn encode(&mut self) -> Bytes {
+    pub(crate) fn metadata(&mut self) -> Metadata {
         if self.settled.is_empty() {
             self.settled = self.to_settled().encode_to_vec().into();
         }
-        let applied = EncodedState {
-            applied: self.applied.map(EncodedPosition::from),
-            lease_index: self.lease_index,
-            second: self.second,
-            ..EncodedState::default()
-        };
-        let mut bytes = BytesMut::with_capacity(self.settled.len() + applied.encoded_len());
-        bytes.extend_from_slice(&self.settled);
-        applied.encode_raw(&mut bytes);
-        bytes.freeze()
+        let State { applied, lease_index, second, .. } = *self;
+        Metadata { settled: self.settled.clone(), applied, lease_index, second }
+    }
+
+    pub(crate) fn encode(&mut self) -> Bytes {
+        self.metadata().encode()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<State, StateError> {
@@ -133,6 +153,7 @@ impl State {
                 .map(|m| (m.position.unwrap_or_default().into(), m.encoded)),
             members,
             alarms: encoded.alarms.into_iter().filter_map(EncodedAlarm::known).collect(),
+            quotas: Quotas::decode(&encoded.quotas)?,
             downgrade: encoded.downgrade.map(Arc::from),
             lease_index: encoded.lease_index,
             lease_floor: encoded.lease_floor,
@@ -141,6 +162,12 @@ impl State {
             level: encoded.level,
             first_version: encoded.first_version.into(),
             history: encoded.history,
+            restored_from: match encoded.restored_from.as_slice() {
+                &[cluster, history, index] => {
+                    Some(RestoredFrom { cluster: ClusterId(cluster), history, index })
+                }
+                _ => None,
+            },
             settled: Bytes::new(),
         })
     }
@@ -160,13 +187,34 @@ impl State {
             removed: self.members.removed.iter().map(|id| id.0).collect(),
             lease_index: None,
             alarms: self.alarms.shared().iter().copied().map(EncodedAlarm::from).collect(),
+            quotas: self.quotas.encode(),
             downgrade: self.downgrade.as_deref().map(str::to_owned),
             level: self.level,
             first_version: self.first_version.as_ref().to_owned(),
             lease_floor: self.lease_floor,
             history: self.history,
+            restored_from: self
+                .restored_from
+                .iter()
+                .flat_map(|it| [it.cluster.0, it.history, it.index])
+                .collect(),
             second: 0,
         }
+    }
+}
+
+impl Metadata {
+    pub(crate) fn encode(&self) -> Bytes {
+        let applied = EncodedState {
+            applied: self.applied.map(EncodedPosition::from),
+            lease_index: self.lease_index,
+            second: self.second,
+            ..EncodedState::default()
+        };
+        let mut bytes = BytesMut::with_capacity(self.settled.len() + applied.encoded_len());
+        bytes.extend_from_slice(&self.settled);
+        applied.encode_raw(&mut bytes);
+        bytes.freeze()
     }
 }
 
@@ -199,6 +247,10 @@ struct EncodedState {
     history: u64,
     #[prost(uint64, tag = "16")]
     second: u64,
+    #[prost(fixed64, repeated, tag = "20")]
+    restored_from: Vec<u64>,
+    #[prost(bytes = "bytes", tag = "21")]
+    quotas: Bytes,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -229,6 +281,8 @@ struct EncodedMember {
     client_urls: Vec<String>,
     #[prost(bool, tag = "5")]
     is_learner: bool,
+    #[prost(bool, tag = "6")]
+    is_observer: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -273,6 +327,7 @@ impl From<&Member> for EncodedMember {
             peer_urls: member.peer_urls.clone(),
             client_urls: member.client_urls.clone(),
             is_learner: member.is_learner,
+            is_observer: member.is_observer,
         }
     }
 }
@@ -285,6 +340,7 @@ impl From<EncodedMember> for Member {
             peer_urls: member.peer_urls,
             client_urls: member.client_urls,
             is_learner: member.is_learner,
+            is_observer: member.is_observer,
         }
     }
 }

@@ -23,6 +23,8 @@ pub(crate) struct Engine {
     pub seal_request: Mutex<Option<SealRequest>>,
     /// The newest compaction revision that the maintainer is done with.
     pub reclaimed_revision: AtomicI64,
+    /// The compaction revision of the last sweep that has ended.
+    pub swept_revision: AtomicI64,
     /// True when the last write of a segment failed on a full disk.
     pub lacks_room: AtomicBool,
 }
@@ -35,6 +37,7 @@ impl fmt::Debug for Engine {
 
 impl Engine {
     pub fn new(options: Options, state: State, writer: Writer) -> Engine {
+        let swept_revision = AtomicI64::new(state.compact_revision);
         Engine {
             options,
             state: ArcSwap::from_pointee(state),
@@ -42,6 +45,7 @@ impl Engine {
             writer: WriterSlot::new(writer),
             seal_request: Mutex::new(None),
             reclaimed_revision: AtomicI64::new(-1),
+            swept_revision,
             lacks_room: AtomicBool::new(false),
         }
     }

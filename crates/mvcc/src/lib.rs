@@ -52,11 +52,13 @@ mod state;
 mod writer;
 
 mod changes;
+mod compaction_gain;
 mod hash;
 mod read;
 mod timeline;
 mod txn;
 mod txn_point;
+mod usage;
 mod view;
 
 mod engine;
@@ -79,6 +81,7 @@ mod stream;
 
 pub use change::{Change, REVISION_MAX};
 pub use changes::Changes;
+pub use compaction_gain::CompactionGain;
 pub use damage::{DamageCounts, DamageStatus, MissingRecord};
 pub use error::{FileError, ReadError, RestoreError, StoreError};
 pub use follow::Follower;
@@ -104,4 +107,5 @@ pub use stream::{Export, HistoryPacker, Splice, changes_in, check_block};
 pub use timeline::TimeMark;
 pub use txn::{Committed, WriteTxn, Written};
 pub use txn_point::TxnPoint;
+pub use usage::{KeyChange, KeyUsage};
 pub use view::{NextView, View};

@@ -75,7 +75,16 @@ impl Loader {
         } else {
             let head = match slot.is_tombstone {
                 true => Head::tombstone(main, slot.change),
-                false => Head::live(main, fields.create_revision, fields.version, slot.change),
+                false => {
+                    let value_bytes = fields.value_bytes_in(slot.record_bytes);
+                    Head::live(
+                        main,
+                        fields.create_revision,
+                        fields.version,
+                        slot.change,
+                        value_bytes,
+                    )
+                }
             };
             self.tree.update(fields.key, |_| head).0
         };

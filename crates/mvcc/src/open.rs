@@ -43,6 +43,7 @@ fn start(directory: &SegmentDirectory, listing: &Listing, loader: Loader) -> Ope
         revision,
         compact_revision,
         deletions_after,
+        whole_after: compact_revision,
         dead_bytes: garbage.dead_bytes(),
     };
     let writer = Writer::new(tree, history, revision, compact_revision, next);

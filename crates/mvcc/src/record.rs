@@ -127,6 +127,16 @@ impl<'a> Fields<'a> {
             + varint_field_len(self.lease)
     }
 
+    /// The length of the value in a record of `record_bytes`, given all its other fields.
+    pub fn value_bytes_in(&self, record_bytes: u32) -> u32 {
+        let others = Fields { value: &[], ..*self }.encoded_len() as u64;
+        // What is left after the tag is the value and its length.
+        let left = u64::from(record_bytes).saturating_sub(others + 1);
+        let mut candidates = (1..=5).filter_map(|length_bytes| left.checked_sub(length_bytes));
+        let found = candidates.find(|bytes| bytes + varint::len(*bytes) as u64 == left);
+        found.and_then(|bytes| u32::try_from(bytes).ok()).unwrap_or(0)
+    }
+
     /// Appends the encoded message.
     pub fn encode(&self, into: &mut impl BufMut) {
         put_bytes_field(into, TAG_KEY, self.key);
@@ -197,6 +207,15 @@ fn take_signed(from: &mut &[u8]) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_length_of_a_value_follows_from_that_of_its_record() {
+        let value = vec![7; 1 << 22];
+        for bytes in [0, 1, 127, 128, 16_383, 16_384, (1 << 21) - 1, 1 << 21] {
+            let fields = Fields { value: &value[..bytes], lease: -1, ..Fields::tombstone(b"key") };
+            assert_eq!(fields.value_bytes_in(fields.encoded_len() as u32), bytes as u32);
+        }
+    }
 
     fn encode(fields: &Fields<'_>) -> Vec<u8> {
         let mut bytes = Vec::new();

@@ -16,6 +16,8 @@ pub(crate) struct State {
     pub compact_revision: i64,
     /// Every deletion after this revision still has its tombstone in a segment or in the tail.
     pub deletions_after: i64,
+    /// No change after this revision was dropped.
+    pub whole_after: i64,
     /// The logical size of the changes in segments that a sweep has found superfluous.
     pub dead_bytes: u64,
 }

@@ -115,6 +115,7 @@ impl Store {
                 revision: writer.revision,
                 compact_revision: writer.compact_revision,
                 deletions_after: before.deletions_after,
+                whole_after: before.whole_after,
                 dead_bytes: before.dead_bytes,
             }
         });

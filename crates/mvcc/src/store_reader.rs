@@ -77,6 +77,20 @@ impl StoreReader {
         self.hub.engine.load().reclaimed_revision.load(Ordering::Acquire) >= revision
     }
 
+    /// True if the sizes of the store no longer count what a compaction to `revision` has made superfluous.
+    pub fn is_swept(&self, revision: i64) -> bool {
+        self.hub.engine.load().swept_revision.load(Ordering::Acquire) >= revision
+    }
+
+    /// Keeps the changes after a revision for an [export](View::export_after), even if they are compacted. Their space is
+    /// freed once the hold has moved on, or is lifted with None.
+    pub fn hold_changes_after(&self, revision: Option<i64>) {
+        let before = std::mem::replace(&mut *self.hub.requests.held_after.lock(), revision);
+        if before != revision && before.is_some_and(|before| before < self.compact_revision()) {
+            self.wake_maintainer();
+        }
+    }
+
     /// True when write-behind has stopped because the disk is full.
     pub fn lacks_room(&self) -> bool {
         self.hub.engine.load().lacks_room.load(Ordering::Relaxed)
@@ -111,7 +125,7 @@ impl StoreReader {
 
     /// Makes maintenance run without pauses until the returned value is dropped, regardless of
     /// [`StoreReader::hurry_maintenance`].
-    pub fn hurry(&self) -> UnpausedMaintenance {
+    pub fn unpause(&self) -> UnpausedMaintenance {
         let unpaused = UnpausedMaintenance::new(self.hub.requests.clone());
         self.wake_maintainer();
         unpaused

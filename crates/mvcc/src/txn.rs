@@ -12,6 +12,7 @@ use crate::read::Lookup;
 use crate::record::Record;
 use crate::state::State;
 use crate::txn_point::TxnPoint;
+use crate::usage::{self, KeyChange, KeyUsage};
 use crate::writer::Writer;
 
 /// A write transaction. Its changes become visible together, at the next revision.
@@ -79,6 +80,20 @@ impl<'a> WriteTxn<'a> {
             self.writer.delete(revision, key);
         }
         keys
+    }
+
+    /// The changes so far, in order.
+    pub fn key_changes(&self) -> impl Iterator<Item = KeyChange<'_>> {
+        self.writer.key_changes(self.pending_before)
+    }
+
+    /// Visits the keys of a range in order, until `visit` returns `Break`.
+    pub fn visit_usage(
+        &self,
+        range: &KeyRange,
+        visit: impl FnMut(KeyUsage<'_>) -> ControlFlow<()>,
+    ) {
+        usage::visit_usage(self, range, visit);
     }
 
     /// The state that reads see now. See [`View::at_point`](crate::View::at_point).

@@ -7,6 +7,7 @@ use crate::change::RECORD_BYTES_MAX;
 use crate::index::{Head, History, Tree};
 use crate::record::{Fields, Record};
 use crate::tail::TailChange;
+use crate::usage::KeyChange;
 
 /// The size in bytes of one allocation for records.
 const ARENA_BYTES: usize = 64 << 10;
@@ -67,14 +68,25 @@ impl Writer {
         self.pending.get(place).map(|found| Record::from_checked(found.record.clone()))
     }
 
+    /// The unpublished changes, without the first `pending_before`.
+    pub fn key_changes(&self, pending_before: usize) -> impl Iterator<Item = KeyChange<'_>> {
+        let numbered = self.pending.iter().zip(self.published_end..).skip(pending_before);
+        numbered.map(|(pending, change)| {
+            let Fields { key, value, .. } = Fields::decode(&pending.record).unwrap_or_default();
+            let replaced = self.history.link(change).and_then(|link| link.replaced);
+            KeyChange::new(key, (!pending.is_tombstone).then_some(value.len()), replaced)
+        })
+    }
+
     /// Puts a value at a revision.
     pub fn put(&mut self, revision: Revision, key: &[u8], value: &[u8], lease: i64) {
         let change = self.next_change();
+        let value_bytes = u32::try_from(value.len()).expect("values are shorter than 4 GiB");
         let (old, head) = self.tree.update(key, |old| match old {
             Some(old) if !old.is_tombstone() => {
-                Head::live(revision.main, old.create, old.version + 1, change)
+                Head::live(revision.main, old.create, old.version + 1, change, value_bytes)
             }
-            _ => Head::live(revision.main, revision.main, 1, change),
+            _ => Head::live(revision.main, revision.main, 1, change, value_bytes),
         });
         let fields = Fields {
             key,

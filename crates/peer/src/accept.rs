@@ -102,20 +102,21 @@ async fn handle_connection<H: Host>(
         debug!(from, "peer connection closed: too many handshakes in progress");
         return;
     };
-    let (caller, _slot, tx, rx) = match met.unwrap_or(Err(HandshakeError::TimedOut)) {
-        Ok(met) => met,
-        Err(HandshakeError::Magic(first)) if is_tls(&first) => {
-            shared.transport.tls().log_tls_on_plain(&from);
-            return;
-        }
-        Err(error) => {
-            log_refusal(&shared.warnings, &from, &error);
-            return;
-        }
-    };
+    let Met { caller, has_certificate, _slot, tx, rx } =
+        match met.unwrap_or(Err(HandshakeError::TimedOut)) {
+            Ok(met) => met,
+            Err(HandshakeError::Magic(first)) if is_tls(&first) => {
+                shared.transport.tls().log_tls_on_plain(&from);
+                return;
+            }
+            Err(error) => {
+                log_refusal(&shared.warnings, &from, &error);
+                return;
+            }
+        };
     match caller {
         Caller::Member { member, lane } => shared.host.serve(lane, member, tx, rx).await,
-        Caller::Joining => discovery::answer(&shared.host, tx, rx).await,
+        Caller::Joining => discovery::answer(&shared.host, has_certificate, tx, rx).await,
     }
 }
 
@@ -139,11 +140,21 @@ fn log_refusal(warnings: &RepeatLimit, from: &str, error: &HandshakeError) {
     }
 }
 
+/// A connection after its handshake.
+struct Met {
+    caller: Caller,
+    /// True if the caller has shown a certificate, which was verified.
+    has_certificate: bool,
+    _slot: ConnectionSlot,
+    tx: PeerTx,
+    rx: PeerRx,
+}
+
 async fn shake_hands<H: Host>(
     shared: &Shared<H>,
     socket: Socket,
     tls: Option<Arc<Tls>>,
-) -> Result<(Caller, ConnectionSlot, PeerTx, PeerRx), HandshakeError> {
+) -> Result<Met, HandshakeError> {
     socket.set_nodelay()?;
     socket.set_liveness(DEAD_TIME_MAX)?;
     let local = shared.transport.local().ok_or(HandshakeError::Closed)?;
@@ -151,6 +162,7 @@ async fn shake_hands<H: Host>(
         Some(tls) => shared.transport.tls().accept(&tls, socket).await?,
         None => socket,
     };
+    let has_certificate = socket.peer_certificate().is_some();
     let (mut tx, mut rx) = pipe::pipe(socket, shared.transport.pool().clone());
     let admit = |caller: Caller| ConnectionSlot::wait(&shared.connections, caller.member());
     let is_removed = |member| shared.host.is_removed(member);
@@ -163,7 +175,7 @@ async fn shake_hands<H: Host>(
         Caller::Member { member, .. } => shared.transport.open(member, &mut tx, &mut rx),
         Caller::Joining => pipe::open(&mut tx, &mut rx, TrafficOf::default()),
     }
-    Ok((caller, slot, tx, rx))
+    Ok(Met { caller, has_certificate, _slot: slot, tx, rx })
 }
 
 /// Number of connections of each member; members without connections are not listed.

@@ -6,6 +6,8 @@
 //!   |-- Message: DiscoverRequest ---------->|  catches up with the leader, if there is time
 //!   |<------------ Message: DiscoverReply --|
 //! ```
+//!
+//! With autopilot it asks to [join] on such a connection instead.
 
 use std::io;
 use std::net::IpAddr;
@@ -15,13 +17,14 @@ use bytes::Bytes;
 use kvorum_consensus::{PipeRx, PipeTx};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::message::Body;
-use kvorum_proto::peer::{DiscoverReply, DiscoverRequest, Message};
+use kvorum_proto::peer::{DiscoverReply, DiscoverRequest, JoinReply, Message, Newcomer};
 use prost::Message as _;
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::handshake::{self, HANDSHAKE_TIME_MAX, HandshakeError};
 use super::host::Host;
+use super::join::{self, JoinCredentials};
 use super::pipe::{self, PeerRx, PeerTx};
 use super::tls::PeerTls;
 use super::transport::dial;
@@ -47,13 +50,37 @@ pub async fn discover_from(
     pool: &BufferPool,
     tls: &PeerTls,
 ) -> io::Result<DiscoverReply> {
+    let (mut tx, mut rx) = connect(local_address, url, pool, tls).await?;
+    within_limit(ask(&mut tx, &mut rx)).await
+}
+
+/// Asks the member at `url` to let a newcomer join.
+pub async fn ask_to_join(
+    (local_address, url): (Option<IpAddr>, &ServerUrl),
+    (pool, tls): (&BufferPool, &PeerTls),
+    credentials: &JoinCredentials,
+    newcomer: &Newcomer,
+) -> io::Result<JoinReply> {
+    let (mut tx, mut rx) = connect(local_address, url, pool, tls).await?;
+    within_limit(join::ask((&mut tx, &mut rx), credentials, newcomer)).await
+}
+
+async fn connect(
+    local_address: Option<IpAddr>,
+    url: &ServerUrl,
+    pool: &BufferPool,
+    tls: &PeerTls,
+) -> io::Result<(PeerTx, PeerRx)> {
     let socket = dial(local_address, url, tls).await?;
     let (mut tx, mut rx) = pipe::pipe(socket, pool.clone());
     let call = handshake::call_as_newcomer(&mut rx.frames, &mut tx.frames);
     timeout(HANDSHAKE_TIME_MAX, call).await.map_err(|_| HandshakeError::TimedOut)??;
     pipe::open(&mut tx, &mut rx, TrafficOf::default());
-    let asked = timeout(ANSWER_TIME_MAX, ask(&mut tx, &mut rx)).await;
-    asked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    Ok((tx, rx))
+}
+
+async fn within_limit<T>(talking: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(ANSWER_TIME_MAX, talking).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
 /// Sends the request on a connection after its handshake.
@@ -70,23 +97,37 @@ pub(crate) async fn ask(tx: &mut impl PipeTx, rx: &mut impl PipeRx) -> io::Resul
     }
 }
 
-/// Answers the single request of a discovery connection, and closes it.
-pub(super) async fn answer<H: Host>(host: &H, mut tx: PeerTx, mut rx: PeerRx) {
-    let answered = timeout(ANSWER_TIME_MAX, answer_one(host, &mut tx, &mut rx)).await;
-    if let Err(error) = answered.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+/// Answers the single request of a discovery connection, and closes it. `has_certificate` is true if the caller has shown
+/// a verified one.
+pub(super) async fn answer<H: Host>(
+    host: &H,
+    has_certificate: bool,
+    mut tx: PeerTx,
+    mut rx: PeerRx,
+) {
+    if let Err(error) = within_limit(answer_one(host, has_certificate, &mut tx, &mut rx)).await {
         debug!(%error, "cannot answer a discover request");
     }
 }
 
-async fn answer_one<H: Host>(host: &H, tx: &mut PeerTx, rx: &mut PeerRx) -> io::Result<()> {
+async fn answer_one<H: Host>(
+    host: &H,
+    has_certificate: bool,
+    tx: &mut PeerTx,
+    rx: &mut PeerRx,
+) -> io::Result<()> {
     let asked = rx.receive().await?.ok_or(io::ErrorKind::ConnectionReset)?;
-    let Message { id, body: Some(Body::DiscoverRequest(DiscoverRequest {})) } =
-        Message::decode(asked)?
-    else {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "expected a discover request"));
-    };
-    let reply = Message { id, body: Some(Body::DiscoverReply(host.members().await)) };
-    tx.send(&[Bytes::from(reply.encode_to_vec())]).await?;
+    match Message::decode(asked)? {
+        Message { id, body: Some(Body::DiscoverRequest(DiscoverRequest {})) } => {
+            let reply = Message { id, body: Some(Body::DiscoverReply(host.members().await)) };
+            tx.send(&[Bytes::from(reply.encode_to_vec())]).await?;
+        }
+        Message { body: Some(Body::JoinChallenge(_)), .. } => {
+            let proof = (host.join_credentials(), has_certificate);
+            join::answer((&mut *tx, &mut *rx), proof, |newcomer| host.join(newcomer)).await?;
+        }
+        _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "expected a discover request")),
+    }
     // Wait for the peer to close first: closing at once could discard the reply if the peer has sent more data.
     rx.receive().await.map(drop)
 }

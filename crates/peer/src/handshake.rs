@@ -242,12 +242,7 @@ pub(crate) async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin, F, P>(
 where
     F: Future<Output = Option<P>>,
 {
-    let magic = reader.preamble().await?;
-    if magic != MAGIC {
-        return Err(HandshakeError::Magic(magic));
-    }
-    let handshake = reader.next().await?.ok_or(HandshakeError::Closed)?;
-    let handshake = peer::Handshake::decode(handshake)?;
+    let handshake = read(reader).await?;
     let verdict = match check(local, &caller_checks, &handshake) {
         Ok(caller) => match admit(caller).await {
             Some(place) => Ok((caller, place)),
@@ -265,6 +260,32 @@ where
     };
     writer.send(&[Bytes::from(reply.encode_to_vec())]).await?;
     verdict.map_err(|refusal| HandshakeError::Refused { from: MemberId(handshake.from), refusal })
+}
+
+/// The callee's side before it is a member. It accepts a joining member. Any other caller gets no reply, and its id is
+/// returned with the one that it has called.
+pub(crate) async fn answer_as_newcomer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    reader: &mut FrameReader<R>,
+    writer: &mut FrameWriter<W>,
+) -> Result<Option<(MemberId, MemberId)>, HandshakeError> {
+    let handshake = read(reader).await?;
+    if handshake.lane() != peer::Lane::Discovery {
+        return Ok(Some((MemberId(handshake.from), MemberId(handshake.to))));
+    }
+    let reply = peer::HandshakeReply { accepted: true, ..peer::HandshakeReply::default() };
+    writer.send(&[Bytes::from(reply.encode_to_vec())]).await?;
+    Ok(None)
+}
+
+async fn read<R: AsyncRead + Unpin>(
+    reader: &mut FrameReader<R>,
+) -> Result<peer::Handshake, HandshakeError> {
+    let magic = reader.preamble().await?;
+    if magic != MAGIC {
+        return Err(HandshakeError::Magic(magic));
+    }
+    let handshake = reader.next().await?.ok_or(HandshakeError::Closed)?;
+    Ok(peer::Handshake::decode(handshake)?)
 }
 
 fn check(

@@ -3,9 +3,10 @@
 use std::future::Future;
 
 use kvorum_consensus::Lane;
-use kvorum_proto::peer::DiscoverReply;
+use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer};
 use kvorum_types::MemberId;
 
+use crate::join::JoinCredentials;
 use crate::pipe::{PeerRx, PeerTx};
 
 /// The member behind an [`Acceptor`](crate::Acceptor).
@@ -21,6 +22,12 @@ pub trait Host: Send + Sync + 'static {
 
     /// The cluster's members, for a joining member.
     fn members(&self) -> impl Future<Output = DiscoverReply> + Send;
+
+    /// The proof that a newcomer needs. None without autopilot.
+    fn join_credentials(&self) -> Option<&JoinCredentials>;
+
+    /// The answer to a newcomer whose proof holds.
+    fn join(&self, newcomer: Newcomer) -> impl Future<Output = JoinReply> + Send;
 
     /// True if the member was removed from the cluster.
     fn is_removed(&self, member: MemberId) -> bool;

@@ -3,7 +3,8 @@
 //! This crate must never know clients, or interpret the messages that it carries.
 //!
 //! A connection belongs to one lane and carries frames in both directions (`frame`). Before the first message both
-//! sides identify themselves (`handshake`). A joining member may only ask for the member list (`discovery`). `https`
+//! sides identify themselves (`handshake`). A joining member may only ask for the member list (`discovery`), or for
+//! an id (`join`); meanwhile its own port is a `lobby`. `https`
 //! URLs put TLS below all of that (`tls`). [`PeerTransport`] opens connections, trying several addresses in parallel
 //! (`attempts`), and [`Acceptor`] accepts them. All of this runs on the core runtime. [`CoreMember`] is
 //! the member that sends and answers the messages.
@@ -32,6 +33,8 @@ mod frame;
 mod handshake;
 mod hash;
 mod host;
+mod join;
+mod lobby;
 mod pipe;
 mod tls;
 mod transport;
@@ -47,9 +50,11 @@ pub mod hostile;
 
 pub use accept::Acceptor;
 pub use cuts::PeerCuts;
-pub use discovery::{discover, discover_from};
-pub use hash::{answer_hash, ask_hash};
+pub use discovery::{ask_to_join, discover, discover_from};
+pub use hash::{answer_hash, ask_hash, ask_report};
 pub use host::Host;
+pub use join::JoinCredentials;
+pub use lobby::LobbyPort;
 #[cfg(not(test))]
 pub use member::{CoreMember, serve, start, use_member};
 pub use pipe::{PeerRx, PeerTx};

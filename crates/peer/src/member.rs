@@ -47,6 +47,7 @@ pub async fn use_member(
     let _ = member.time_to_live(lease).await;
     let _ = member.backup(backup).await;
     let _ = member.discovery_reply().await;
+    let _ = member.answer_newcomer(Default::default()).await;
     let _ = member.change_members(change, rules).await;
     let _ = member.transfer_leadership(None).await;
     member.make_room(None).await;

@@ -93,6 +93,14 @@ where
         }
     }
 
+    fn join_credentials(&self) -> Option<&crate::JoinCredentials> {
+        None
+    }
+
+    async fn join(&self, _: kvorum_proto::peer::Newcomer) -> kvorum_proto::peer::JoinReply {
+        unreachable!("a newcomer needs credentials")
+    }
+
     fn is_removed(&self, member: MemberId) -> bool {
         member == REMOVED
     }

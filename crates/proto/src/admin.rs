@@ -1,4 +1,4 @@
-//! The admin API for operators: the allocator, memory limits, and comparing the data of all members.
+//! The admin API for operators: the allocator, history, usage and quotas, findings, and the data of members.
 
 pub use generated::*;
 

@@ -1,7 +1,7 @@
 //! A cluster for tests, whose members are started, killed and restarted one by one.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join_all;
 use kvorum_client::{Client, Config};
 use kvorum_disk::FaultyDisk;
-use kvorum_server::config::{ClusterState, InitialCluster};
+use kvorum_server::config::{Autopilot, ClusterState, InitialCluster};
 use kvorum_server::{Builder, PeerCuts, Server, StartError};
 use tempfile::TempDir;
 use tonic::{Code, Status};
@@ -30,6 +30,9 @@ use crate::wait::eventually;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The autopilot's secret, in the cluster's directory.
+const SECRET_FILE: &str = "secret";
+
 type Configure = Arc<dyn Fn(Builder) -> Builder + Send + Sync>;
 
 /// Settings of a test cluster. By default each member has real files in a temporary directory.
@@ -40,6 +43,7 @@ pub struct ClusterBuilder {
     has_faulty_disks: bool,
     has_links: bool,
     has_log_tails: bool,
+    pub(crate) has_autopilot: bool,
     configure: Configure,
     flags: Vec<String>,
 }
@@ -53,6 +57,12 @@ impl ClusterBuilder {
     /// If the test panics, prints the state of each member and its last log lines. Its log events then go nowhere else.
     pub fn dump_on_failure(mut self) -> ClusterBuilder {
         self.has_log_tails = true;
+        self
+    }
+
+    /// Starts the members with autopilot, so that one that is [wiped](Cluster::wipe) joins again by itself.
+    pub fn autopilot(mut self) -> ClusterBuilder {
+        self.has_autopilot = true;
         self
     }
 
@@ -116,6 +126,10 @@ impl ClusterBuilder {
         raise_limit();
         let dir =
             TempDir::with_prefix("kvorum-test-").expect("the temporary directory is writable");
+        if self.has_autopilot {
+            std::fs::write(dir.path().join(SECRET_FILE), "a secret for tests only")
+                .expect("the directory is writable");
+        }
         let members = (0..self.member_count).map(|number| self.member(number, dir.path()));
         Cluster { members: members.collect(), dir, description: self }
     }
@@ -142,6 +156,7 @@ impl ClusterBuilder {
             is_paused: false,
             joins: None,
             is_removed: false,
+            is_observer: false,
         }
     }
 }
@@ -191,6 +206,7 @@ impl Cluster {
             has_faulty_disks: false,
             has_links: false,
             has_log_tails: false,
+            has_autopilot: false,
             configure: Arc::new(|builder| builder),
             flags: Vec::new(),
         }
@@ -347,7 +363,7 @@ impl Cluster {
     }
 
     /// Returns the initial members of the cluster or, for a member added later, the member list at that time.
-    fn initial_cluster(&self, number: usize) -> InitialCluster {
+    pub(crate) fn initial_cluster(&self, number: usize) -> InitialCluster {
         match &self.members[number].joins {
             Some(members) => members.clone(),
             None => InitialCluster::new(
@@ -382,6 +398,11 @@ impl Cluster {
             Some(disk) => builder.disk(Arc::new(disk.clone())),
             None => builder,
         };
+        let builder = match self.secret_file() {
+            Some(path) => builder.autopilot(Autopilot::with_secret_file(path)),
+            None => builder,
+        };
+        let builder = if member.is_observer { builder.observer() } else { builder };
         let (clock, wall_time) = (member.clock.clone(), member.wall_time.clone());
         let builder = builder.wall_clock(move || {
             wall_time.lock().ok().and_then(|time| *time).unwrap_or_else(SystemTime::now)
@@ -416,7 +437,15 @@ impl Cluster {
             ("log-format", "console".to_owned()),
         ];
         let own = pairs.into_iter().flat_map(|(flag, value)| [format!("--{flag}"), value]);
-        own.chain(self.description.flags.iter().cloned()).collect()
+        let secret =
+            self.secret_file().map(|path| format!("--autopilot-secret-file={}", path.display()));
+        let autopilot = secret.into_iter().flat_map(|secret| ["--autopilot".to_owned(), secret]);
+        let observer = member.is_observer.then(|| "--observer".to_owned());
+        own.chain(autopilot).chain(observer).chain(self.description.flags.iter().cloned()).collect()
+    }
+
+    fn secret_file(&self) -> Option<PathBuf> {
+        self.description.has_autopilot.then(|| self.dir.path().join(SECRET_FILE))
     }
 
     /// Keeps clusters of different tests apart, even if one reuses a port of another.

@@ -85,6 +85,12 @@ impl Cluster {
         }
     }
 
+    /// Holds up a member's replies to its peers. The cluster must have been built
+    /// [`with_links`](crate::ClusterBuilder::with_links).
+    pub fn delay_replies(&self, member: usize, delay: Duration) {
+        self.link(member).set_delay(delay);
+    }
+
     pub(crate) fn link(&self, member: usize) -> &Link {
         self.members[member].link.as_ref().expect("the cluster has links")
     }

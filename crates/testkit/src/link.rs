@@ -5,6 +5,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{self, Handshake};
@@ -45,6 +46,8 @@ struct Cut {
     callers: BTreeSet<u64>,
     /// Member ids of callers whose offered connections are cut. On these the caller gets requests, and sends none.
     offerers: BTreeSet<u64>,
+    /// The time for which the member's replies are held up.
+    delay: Duration,
 }
 
 impl Cut {
@@ -72,6 +75,10 @@ impl Link {
 
     pub(crate) fn set_cut(&self, is_cut: bool) {
         self.cut.send_modify(|cut| cut.everyone = is_cut);
+    }
+
+    pub(crate) fn set_delay(&self, delay: Duration) {
+        self.cut.send_modify(|cut| cut.delay = delay);
     }
 
     /// Cuts the connections that the member behind `other` offers to this one, or allows them again.
@@ -140,9 +147,9 @@ async fn connect(
         // The proxy must not add a delay of its own.
         let _ = (from.set_nodelay(true), to.set_nodelay(true));
         to.write_all(&[&magic[..], &frame].concat()).await?;
-        let ((from_rx, mut from_tx), (mut to_rx, to_tx)) = (from.split(), to.split());
+        let ((from_rx, from_tx), (to_rx, to_tx)) = (from.split(), to.split());
         let requests = pass_requests((from_rx, to_tx), handshake.from, cut.clone());
-        let replies = async { copy(&mut to_rx, &mut from_tx).await.and(from_tx.shutdown().await) };
+        let replies = pass_replies((to_rx, from_tx), cut.clone());
         tokio::select! {
             _ = async { tokio::try_join!(requests, replies) } => {}
             _ = cut.wait_for(|cut| cut.stops(handshake.from)) => {}
@@ -151,6 +158,23 @@ async fn connect(
     };
     // An error needs no handling: both sides see that the connection has ended.
     let _ = passing.await;
+}
+
+async fn pass_replies(
+    (mut from, mut to): (ReadHalf<'_>, WriteHalf<'_>),
+    cut: watch::Receiver<Cut>,
+) -> io::Result<()> {
+    let mut buffer = vec![0; 8 << 10];
+    loop {
+        let (bytes, delay) = (from.read(&mut buffer).await?, cut.borrow().delay);
+        if bytes == 0 {
+            return to.shutdown().await;
+        }
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        to.write_all(&buffer[..bytes]).await?;
+    }
 }
 
 /// Forwards what a caller sends after its handshake. Fails if that is an offer which is cut.

@@ -43,6 +43,7 @@ pub(crate) struct Member {
     /// The member list at the time this member was added, including itself; `None` for an initial member.
     pub(crate) joins: Option<InitialCluster>,
     pub(crate) is_removed: bool,
+    pub(crate) is_observer: bool,
 }
 
 pub(crate) enum Running {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvorum_disk::FaultyDisk;
 use kvorum_server::config::InitialCluster;
 use tonic::{Code, Status};
 
@@ -13,6 +14,39 @@ use crate::wait::eventually;
 
 /// Time within which a removed member must have ended by itself.
 const END_TIME_MAX: Duration = Duration::from_secs(30);
+
+impl Cluster {
+    /// Kills a member if it runs, and erases its data. With [autopilot](crate::ClusterBuilder::autopilot),
+    /// [`Cluster::restart`] lets it join under a new id. Without, its peers refuse it.
+    pub fn wipe(&mut self, member: usize) {
+        if self.is_running(member) {
+            self.kill(member);
+        }
+        let member = &mut self.members[member];
+        if self.description.has_autopilot {
+            member.id.take();
+        }
+        match &mut member.disk {
+            Some(disk) => *disk = FaultyDisk::new(),
+            None if member.dir.exists() => {
+                std::fs::remove_dir_all(&member.dir).expect("its files can be removed")
+            }
+            None => {}
+        }
+    }
+
+    /// Starts a member that never votes and serves all requests, and waits until it is ready. Returns its number.
+    pub async fn add_observer(&mut self) -> usize {
+        let number = self.prepare_member();
+        self.members[number].is_observer = true;
+        match self.description.has_autopilot {
+            true => self.members[number].joins = Some(self.initial_cluster(0)),
+            false => self.announce(number, true).await,
+        }
+        self.restart(number).await;
+        number
+    }
+}
 
 #[doc(hidden)]
 impl Cluster {
@@ -103,6 +137,12 @@ impl Cluster {
         self.stop(member).await;
         self.members[member].peers = port;
         self.restart(member).await;
+    }
+
+    /// Gives a dead member another peer address, without telling the cluster.
+    pub fn readdress(&mut self, member: usize) {
+        assert!(!self.is_running(member), "member {member} runs");
+        self.members[member].peers = Port::reserve();
     }
 
     /// Returns a member's id, which is found by its peer URL. This also works for dead members.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::member::Running;
+use crate::member::{Member, Running};
 use crate::wait::{WAIT_MAX, eventually};
 
 /// Time limit for the status of a member that is a process.
@@ -26,12 +26,16 @@ impl Cluster {
     pub async fn wait_leader(&self) -> usize {
         eventually("a leader with a majority", async || {
             let known = self.progress().await;
-            let majority = self.members.iter().filter(|member| !member.is_removed).count() / 2 + 1;
+            let votes = |member: &Member| !member.is_removed && !member.is_observer;
+            let majority = self.members.iter().filter(|member| votes(member)).count() / 2 + 1;
             let is_followed = |leader: &&Progress| {
                 let id = self.member_id(leader.member);
                 let cut_off = &self.members[leader.member].divided_from;
-                let follow =
-                    |other: &&Progress| other.leader == id && !cut_off.contains(&other.member);
+                let follow = |other: &&Progress| {
+                    other.leader == id
+                        && votes(&self.members[other.member])
+                        && !cut_off.contains(&other.member)
+                };
                 leader.leader == id && known.iter().filter(follow).count() >= majority
             };
             known.iter().find(is_followed).map(|leader| leader.member).ok_or_else(|| known.clone())

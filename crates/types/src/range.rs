@@ -33,6 +33,16 @@ impl KeyRange {
         KeyRange { start: Bytes::new(), end: RangeEnd::Unbounded }
     }
 
+    /// The range of the keys that begin with `prefix`.
+    pub fn prefix(prefix: Bytes) -> KeyRange {
+        let end = prefix.iter().rposition(|byte| *byte != u8::MAX).map(|last| {
+            let mut end = prefix[..=last].to_vec();
+            end[last] += 1;
+            RangeEnd::Before(end.into())
+        });
+        KeyRange { start: prefix, end: end.unwrap_or(RangeEnd::Unbounded) }
+    }
+
     /// Interprets `key` and `range_end` as etcd does. An empty `range_end` selects the single key, and a `range_end` of
     /// one zero byte selects every key from `key` on. If `key` is one zero byte as well, that is all keys.
     pub fn from_wire(key: Bytes, range_end: Bytes) -> KeyRange {

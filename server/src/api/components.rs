@@ -11,6 +11,8 @@ use super::audit::AuditLog;
 use super::auth::Authenticator;
 use super::relay::Relay;
 use crate::config::MemberConfig;
+use crate::doctor::Doctor;
+use crate::limits::fairness::Clients;
 use crate::limits::memory::{Memory, MemoryLimit, Traffic};
 use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
@@ -18,6 +20,7 @@ use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::corruption::ChecksDone;
 use crate::tasks::scrubber::Scrubber;
 use crate::tasks::timeline::Timeline;
+use crate::tasks::usage::UsageLog;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
 use crate::telemetry::traces::Tracer;
@@ -30,6 +33,8 @@ pub(crate) struct Components<M = CoreMember, H = Hub> {
     pub(crate) config: Arc<MemberConfig>,
     /// True for a member that joins an existing cluster.
     pub(crate) is_joining: bool,
+    /// None without autopilot.
+    pub(crate) join_credentials: Option<Arc<kvorum_peer::JoinCredentials>>,
     /// Minimum rate at which a client must read a backup.
     pub(crate) backup_rate: MinRate,
     pub(crate) clock: Clock,
@@ -69,6 +74,12 @@ pub(crate) struct Components<M = CoreMember, H = Hub> {
     pub(crate) busy_poll: Option<Arc<BusyPoll>>,
     /// The etcd that requests go to during a live migration.
     pub(crate) relay: Arc<Relay>,
+    /// The usage by folder over time.
+    pub(crate) usage_log: Arc<UsageLog>,
+    /// Finds the faults of the cluster.
+    pub(crate) doctor: Arc<Doctor>,
+    /// The clients, and the load that each causes.
+    pub(crate) clients: Arc<Clients>,
 }
 
 impl Components {
@@ -81,6 +92,7 @@ impl Components {
         let Components {
             config,
             is_joining,
+            join_credentials,
             backup_rate,
             clock,
             warnings,
@@ -103,12 +115,16 @@ impl Components {
             timeline,
             busy_poll,
             relay,
+            usage_log,
+            doctor,
+            clients,
         } = self;
         Components {
             member: guard_member(member),
             hub: guard_hub(hub),
             config,
             is_joining,
+            join_credentials,
             backup_rate,
             clock,
             warnings,
@@ -129,6 +145,9 @@ impl Components {
             timeline,
             busy_poll,
             relay,
+            usage_log,
+            doctor,
+            clients,
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! | exit code | after |
 //! |---|---|
-//! | 0 | SIGTERM or SIGINT; a printed text such as `--help`; as in etcd, a member that was removed from the cluster |
+//! | 0 | SIGTERM or SIGINT; a printed text such as `--help`; as in etcd, a member without autopilot that was removed |
 //! | 1 | a member that did not start or that stopped because of an error; a damaged log |
 //! | 2 | an invalid command line |
 
@@ -19,11 +19,12 @@ use tokio::runtime;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use super::drill::Subject;
 use super::process::{Signals, exit, failed, raise_descriptor_limit, removed};
 use super::{dev, downgrade_layout, drill, snapshot, systemd, wal};
 use crate::api::relay::Relay;
 use crate::config::{
-    Action, Diagnostics, DrillSettings, FollowArguments, LogConfig, MemberConfig, Profile,
+    Action, Diagnostics, FollowArguments, LocationAction, LogConfig, MemberConfig, Profile,
     SnapshotAction, SourceSettings, parse_action, version,
 };
 use crate::embed::builder::Builder;
@@ -59,7 +60,13 @@ pub fn run(
             snapshot::run_status(&path, &others, output)
         }
         Action::Snapshot(SnapshotAction::Restore(arguments)) => snapshot::run_restore(&arguments),
-        Action::Snapshot(SnapshotAction::Drill(settings)) => on_runtime(run_drill(settings)),
+        Action::Snapshot(SnapshotAction::Drill(settings)) => {
+            on_runtime(run_drill(Subject::Files(settings)))
+        }
+        Action::Snapshot(SnapshotAction::Location(command)) => match command.action {
+            LocationAction::Drill => on_runtime(run_drill(Subject::Location(command))),
+            _ => snapshot::run_location(&command),
+        },
         Action::Snapshot(SnapshotAction::Salvage(settings)) => snapshot::salvage(&settings),
         Action::DowngradeLayout(settings) => on_runtime(downgrade_layout::run(&settings)),
         Action::Convert(arguments) => crate::migration::offline::run(&arguments),
@@ -131,9 +138,9 @@ fn on_runtime(command: impl Future<Output = ExitCode>) -> ExitCode {
     }
 }
 
-async fn run_drill(settings: DrillSettings) -> ExitCode {
+async fn run_drill(subject: Subject) -> ExitCode {
     match Signals::listen() {
-        Ok(mut signals) => drill::run(&settings, async { _ = signals.next().await }).await,
+        Ok(mut signals) => drill::run(subject, async { _ = signals.next().await }).await,
         Err(error) => failed(&format!("cannot listen for signals: {error}")),
     }
 }
@@ -143,8 +150,13 @@ async fn serve(config: &MemberConfig) -> ExitCode {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot listen for signals: {error}")),
     };
-    let served = serve_member(config, None, &mut signals).await;
-    served.unwrap_or_else(|error| failed(&error.to_string()))
+    loop {
+        match serve_member(config, None, &mut signals).await {
+            Ok(Served::Exit(code)) => return code,
+            Ok(Served::Rejoin) => {}
+            Err(error) => return failed(&error.to_string()),
+        }
+    }
 }
 
 /// Serves as a member that follows an etcd until it takes over from it.
@@ -166,7 +178,8 @@ async fn serve_after(settings: &FollowArguments) -> ExitCode {
             return failed(&error.to_string());
         }
         match serve_member(&settings.member, Some(&settings.source), &mut signals).await {
-            Ok(code) => return code,
+            Ok(Served::Exit(code)) => return code,
+            Ok(Served::Rejoin) => {}
             Err(reason) if reason.needs_backup() => {
                 warn!(%reason, "the new member starts again from another backup of the etcd");
                 if let Err(error) = live::delete_member(settings) {
@@ -178,13 +191,26 @@ async fn serve_after(settings: &FollowArguments) -> ExitCode {
     }
 }
 
+/// The end of a member.
+enum Served {
+    Exit(ExitCode),
+    /// It has autopilot, and starts again in this process.
+    Rejoin,
+}
+
+/// True if a member has others to join.
+fn can_rejoin(config: &MemberConfig) -> bool {
+    let mut listed = config.bootstrap.initial_cluster.members();
+    config.role.autopilot.is_some() && listed.any(|(name, _)| name != config.name)
+}
+
 /// Starts a member, and serves until it ends. `from` is the etcd that it follows. If a migration cannot go on, the member
 /// is stopped.
 async fn serve_member(
     config: &MemberConfig,
     from: Option<&SourceSettings>,
     signals: &mut Signals,
-) -> Result<ExitCode, MigrateError> {
+) -> Result<Served, MigrateError> {
     info!(
         name = config.name,
         data_dir = %config.storage.data_dir.display(),
@@ -204,8 +230,8 @@ async fn serve_member(
     let server = tokio::select! {
         started = starting => match started {
             Ok(server) => server,
-            Err(error) if error.is_removed() => return Ok(removed(&error.to_string())),
-            Err(error) => return Ok(failed(&error.to_string())),
+            Err(error) if error.is_removed() => return Ok(Served::Exit(removed(&error.to_string()))),
+            Err(error) => return Ok(Served::Exit(failed(&error.to_string()))),
         },
         // No request has been acknowledged yet, so there is nothing to shut down in order.
         name = signals.next() => {
@@ -216,9 +242,13 @@ async fn serve_member(
     let ended = tokio::select! {
         ended = server.wait() => {
             return Ok(match ended {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(error) if error.is_removed() => removed(&error.to_string()),
-                Err(error) => failed(&error.to_string()),
+                Ok(()) => Served::Exit(ExitCode::SUCCESS),
+                Err(error) if error.is_cured_by_restart() && can_rejoin(config) => {
+                    info!("autopilot: starting this member again, no action needed");
+                    Served::Rejoin
+                }
+                Err(error) if error.is_removed() => Served::Exit(removed(&error.to_string())),
+                Err(error) => Served::Exit(failed(&error.to_string())),
             });
         }
         never = systemd::run_watchdog(&server) => match never {},
@@ -230,7 +260,7 @@ async fn serve_member(
         }
     };
     match ended {
-        None => Ok(shut_down(server).await),
+        None => Ok(Served::Exit(shut_down(server).await)),
         Some(ended) => {
             // The reason to stop is the migration's, and more important than a failure on the way.
             let _ = server.stop().await;

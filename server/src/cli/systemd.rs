@@ -72,7 +72,9 @@ pub(crate) async fn extend_start(progress: Arc<StartProgress>) -> Infallible {
     while !last.is_open {
         sleep(EXTENSION_INTERVAL).await;
         let reached = progress.reached();
-        if reached != last {
+        if progress.is_waiting() {
+            extend(&progress.describe());
+        } else if reached != last {
             let (moved, data) = (reached.moved_bytes >> 20, reached.data_bytes >> 20);
             extend(&format!("opening the data: {moved} of {data} MiB"));
         }

@@ -45,10 +45,11 @@ pub(crate) use commands::follow::FollowArguments;
 pub use commands::follow::{
     BackSettings, BackTarget, FollowAction, FollowRequest, SourceSettings, SourceUser,
 };
+pub(crate) use commands::location::When;
 pub(crate) use commands::migrate::ConvertArguments;
 pub(crate) use commands::parse::{Action, parse_action};
-pub use commands::snapshot::{DrillSettings, SalvageSettings, SnapshotOutput};
-pub(crate) use commands::snapshot::{RestoreArguments, SnapshotAction};
+pub use commands::snapshot::{DrillSettings, LocationCommand, SalvageSettings, SnapshotOutput};
+pub(crate) use commands::snapshot::{LocationAction, RestoreArguments, SnapshotAction};
 pub use commands::wal::{WalAction, WalCommand};
 pub use compat::backend::{BackendKind, KeptStores};
 pub use compat::config::{Config, MemberOptions, Operations, ProcessOptions};
@@ -70,6 +71,8 @@ pub use kvorum_tls::{Allowed, KeyPair, Protocol, Settings as TlsSettings, Versio
 pub(crate) use model::MemberConfig;
 pub use model::audit::{AuditOptions, RequestKind};
 pub use model::auth::{AuthOptionError, AuthOptions, JwtOptions, TokenOptions};
+pub use model::autopilot::{Autopilot, Role};
+pub use model::backup::BackupOptions;
 pub(crate) use model::bootstrap::DEFAULT_TOKEN;
 pub use model::bootstrap::{ClusterState, SrvDiscovery};
 pub use model::clients::{Limits, WATCH_PROGRESS_INTERVAL, WATCH_PROGRESS_INTERVAL_MIN};

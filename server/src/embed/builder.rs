@@ -19,10 +19,10 @@ use tower::Service;
 use tracing::Dispatch;
 
 use crate::config::{
-    AuditOptions, AuthOptions, AutoCompaction, ClusterState, Config, CorruptionChecks,
-    GatewayOptions, InitialCluster, KeepAlive, LEASE_CHECKPOINT_INTERVAL_MIN, Limits, MemberConfig,
-    MemberOptions, MembershipRules, Profile, Security, ServerUrl, SlowRequests, SrvDiscovery,
-    TlsSettings, TraceOptions, WATCH_PROGRESS_INTERVAL_MIN,
+    AuditOptions, AuthOptions, AutoCompaction, Autopilot, BackupOptions, ClusterState, Config,
+    CorruptionChecks, GatewayOptions, InitialCluster, KeepAlive, LEASE_CHECKPOINT_INTERVAL_MIN,
+    Limits, MemberConfig, MemberOptions, MembershipRules, Profile, Security, ServerUrl,
+    SlowRequests, SrvDiscovery, TlsSettings, TraceOptions, WATCH_PROGRESS_INTERVAL_MIN,
 };
 use crate::member::spec::MemberSpec;
 use crate::telemetry::dispatch::Logs;
@@ -281,6 +281,31 @@ impl Builder {
         self
     }
 
+    /// Lets the member join, and replace its former self, without an operator. [`Builder::start`] then waits for the
+    /// cluster. Start the member again after an error for which [`FatalError::is_cured_by_restart`](crate::FatalError) holds.
+    pub fn autopilot(mut self, autopilot: Autopilot) -> Builder {
+        self.spec.config.role.autopilot = Some(autopilot);
+        self
+    }
+
+    /// Of the voters that keep up, one with the highest priority leads. 0: only if no other can. Default: 1.
+    pub fn leader_priority(mut self, priority: u32) -> Builder {
+        self.spec.config.role.leader_priority = priority;
+        self
+    }
+
+    /// Uploads backups to a location, or restores from one. Credentials come from the variables of the process.
+    pub fn backup(mut self, options: BackupOptions) -> Builder {
+        self.spec.config.backup = options;
+        self
+    }
+
+    /// Joins as a member that never votes, and serves all requests.
+    pub fn observer(mut self) -> Builder {
+        self.spec.config.role.is_observer = true;
+        self
+    }
+
     /// Interval between the leader's heartbeats.
     pub fn heartbeat_interval(mut self, interval: Duration) -> Builder {
         self.spec.config.raft.heartbeat_interval = interval;
@@ -359,6 +384,12 @@ impl Builder {
     /// Disarms the NOSPACE alarm automatically once there is space again.
     pub fn auto_disarm(mut self) -> Builder {
         self.spec.config.storage.auto_disarm = true;
+        self
+    }
+
+    /// Compacts history before the data reaches the quota, as `--compact-near-quota` does.
+    pub fn compact_near_quota(mut self) -> Builder {
+        self.spec.config.maintenance.compact_near_quota = true;
         self
     }
 

@@ -30,6 +30,7 @@ use kvorum_peer::{CoreMember, clock};
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType};
 use kvorum_proto::entry::CommandKind;
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -64,6 +65,7 @@ pub(crate) struct Space {
     /// Notified at the end of each check, after its alarms were proposed.
     checked: Notify,
     disks: Disks,
+    last_check: Mutex<Option<DiskCheck>>,
     warnings: RepeatLimit,
 }
 
@@ -75,6 +77,7 @@ impl Space {
             check: Notify::new(),
             checked: Notify::new(),
             disks,
+            last_check: Mutex::default(),
             warnings: clock::repeat_limit(),
         }
     }
@@ -90,6 +93,11 @@ impl Space {
     /// `None`: no limit but the disk.
     pub(crate) fn quota_bytes(&self) -> Option<u64> {
         self.quota_bytes
+    }
+
+    /// The state of the fuller disk, at most a second ago.
+    pub(crate) fn last_check(&self) -> Option<DiskCheck> {
+        self.last_check.lock().clone()
     }
 
     /// True when `bytes` more fit into the quota. If they do not, a check is triggered that raises the alarm.
@@ -167,13 +175,13 @@ impl FreeSpace {
 
 /// Result of checking a disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
-struct DiskCheck {
+pub(crate) struct DiskCheck {
     free_space: FreeSpace,
     /// A directory on the disk.
     path: PathBuf,
-    available_bytes: u64,
+    pub(crate) available_bytes: u64,
     /// Below this number of available bytes the disk is full.
-    needed_bytes: u64,
+    pub(crate) needed_bytes: u64,
 }
 
 impl DiskCheck {
@@ -222,6 +230,7 @@ pub(crate) async fn watch(member: CoreMember, space: Arc<Space>, auto_disarm: bo
         let _ = timeout(interval, space.check.notified()).await;
         let checking = space.clone();
         let Ok(check) = spawn_blocking(move || checking.disks.check()).await else { continue };
+        space.last_check.lock().clone_from(&check);
         // A disk that cannot be read counts as having some space, until a write of the store fails.
         let mut free_space = check.as_ref().map_or(FreeSpace::Some, |check| check.free_space);
         if member.reader().store().lacks_room() {

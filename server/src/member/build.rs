@@ -4,20 +4,24 @@ use std::io;
 use std::sync::Arc;
 
 use kvorum_catalog::Catalog;
-use kvorum_consensus::{Clock, Identity, Limits, RepeatLimit, Settings, Start, Workers};
+use kvorum_consensus::{Clock, RepeatLimit, Workers};
 use kvorum_disk::Disk;
-use kvorum_peer::{self as peer, CoreMember, PeerTls, PeerTransport, clock};
+use kvorum_peer::{CoreMember, PeerTransport, clock};
 use kvorum_pool::BufferPool;
 use tracing::warn;
 
+use super::autopilot;
 use super::dirs::Dirs;
 use super::error::StartError;
-use super::identity;
+use super::force;
+use super::open_member::{Opened, Opening};
 use super::spec::MemberSpec;
 use crate::api::audit::{AuditFile, AuditFileError, AuditLog};
 use crate::api::auth::{Authenticator, KeyError};
 use crate::api::components::Components;
 use crate::api::grpc::Watches;
+use crate::config::MemberConfig;
+use crate::doctor::{Doctor, Sources};
 use crate::limits::memory::{Memory, MemoryError, MemoryLimit, MemoryMonitor};
 use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
@@ -26,6 +30,7 @@ use crate::net::sockets::Sockets;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::scrubber::Scrubber;
 use crate::tasks::timeline::Timeline;
+use crate::tasks::usage::UsageLog;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::slow_requests::SlowRequests;
 use crate::telemetry::traces::Tracer;
@@ -46,46 +51,45 @@ pub(crate) async fn build(
     (sockets, tls): (&Sockets, &MemberTls),
     (metrics, memory_limit): (Arc<Metrics>, MemoryLimit),
 ) -> Result<Built, StartError> {
-    let is_forced = &mut spec.config.bootstrap.force_new_cluster;
-    *is_forced = *is_forced && can_force(&*disk, dirs);
-    let config = Arc::new(spec.config.clone());
-    let pool = BufferPool::new(spec.sizes.pool_bytes);
-    let network = (sockets, tls, &*metrics);
-    let (identity, transport) = identify(&spec, (&*disk, dirs), network, &pool).await?;
-    let is_joining = !identity.initialise;
+    force::check(&mut spec.config, &*disk, dirs).map_err(|source| dirs.unusable(source))?;
+    let (config, pool) = (Arc::new(spec.config.clone()), BufferPool::new(spec.sizes.pool_bytes));
+    let join_credentials = autopilot::credentials(&config)?;
     let (memory, memory_monitor) = start_memory(&spec, &disk, (&pool, &memory_limit))?.unzip();
-    let traffic = memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default();
     let clock = spec.clock.clone().unwrap_or_else(clock::machine);
-    let (backup_rate, busy_poll) = (spec.backup_rate, BusyPoll::of(&spec.config));
-    let (traces, relay) = (spec.config.telemetry.traces.clone(), spec.relay.clone());
     let slow_requests = Arc::new(SlowRequests::new(spec.config.telemetry.slow_requests));
     let authenticator = Arc::new(load_authenticator(&spec, &clock)?);
     let audit_file = open_audit_file(&spec, &metrics)?;
-    let disks = dirs.disks(disk.clone(), spec.wal.segment_bytes);
-    let space = Arc::new(Space::new(config.storage.quota_backend_bytes, disks));
-    let (catalog, wall_clock) = (catalog_of(&spec, dirs, &metrics), spec.wall_clock.clone());
-    let shared = (transport.clone(), pool.clone(), clock.clone());
-    let mut start = start_of(spec, identity, disk, dirs, shared);
-    start.settings.left_bytes = space.left_bytes();
-    let (member, mut workers) = peer::start(start).await?;
-    let scrubber = Scrubber::new(&member, catalog.clone(), (clock.clone(), wall_clock.clone()));
-    let timeline = Timeline::of(&member, catalog, (clock.clone(), wall_clock), &config);
-    metrics.features.show(&config.maintenance.corruption_checks);
+    let space = space_of(&spec, &disk, dirs);
+    let catalog = catalog_of(&spec, dirs, &metrics);
+    let opening = Opening {
+        spec: &spec,
+        disk,
+        dirs,
+        sockets,
+        tls,
+        credentials: join_credentials.as_deref(),
+        metrics: &metrics,
+        pool: &pool,
+        clock: &clock,
+        left_bytes: space.left_bytes(),
+    };
+    let Opened { member, mut workers, transport, is_joining } = opening.open().await?;
+    let (scrubber, usage_log, timeline) = catalog_users(&spec, &member, catalog, &clock);
     observe(&member, metrics.clone(), slow_requests.clone());
     let (watches, watching) = Watches::new(&member, &config);
     workers.all.push(watching);
-    let compaction_hashes = CompactionHashes::of(&member);
     let warnings = Arc::new(RepeatLimit::new(clock.clone()));
-    let dropped = metrics.events.trace_spans_dropped.clone();
-    let tracer = traces.map(|options| Arc::new(Tracer::new(options, dropped, warnings.clone())));
-    let own = member.status().id;
-    let audit = audit_file
-        .map(|file| AuditLog::new(file, own, member.reader().clone(), authenticator.clone()));
+    let audit = audit_file.map(|file| audit_log(file, &member, &authenticator));
+    let (served, peers) = ((&member, &watches), (&transport, tls));
+    let sources = doctor_sources(&spec, served, peers, (&space, &metrics), &clock);
     let components = Components {
+        tracer: tracer_of(&config, &metrics, &warnings),
         scrubber,
+        compaction_hashes: sources.hashes.clone(),
         config,
         is_joining,
-        backup_rate,
+        join_credentials,
+        backup_rate: spec.backup_rate,
         warnings,
         clock,
         member,
@@ -93,21 +97,77 @@ pub(crate) async fn build(
         transport,
         space,
         pool,
+        traffic: memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default(),
         memory,
         memory_limit,
-        traffic,
         authenticator,
-        audit: audit.map(Arc::new),
+        audit,
         metrics,
         checks_done: Arc::default(),
+        clients: sources.clients.clone(),
+        doctor: Doctor::new(sources),
+        usage_log,
         slow_requests,
-        tracer,
-        compaction_hashes,
         timeline,
-        busy_poll,
-        relay,
+        busy_poll: BusyPoll::of(&spec.config),
+        relay: spec.relay,
     };
     Ok(Built { components, watches, workers, memory_monitor })
+}
+
+fn space_of(spec: &MemberSpec, disk: &Arc<dyn Disk>, dirs: &Dirs) -> Arc<Space> {
+    let disks = dirs.disks(disk.clone(), spec.wal.segment_bytes);
+    Arc::new(Space::new(spec.config.storage.quota_backend_bytes, disks))
+}
+
+/// The components that keep rows in the catalog.
+fn catalog_users(
+    spec: &MemberSpec,
+    member: &CoreMember,
+    catalog: Option<Catalog>,
+    clock: &Clock,
+) -> (Arc<Scrubber>, Arc<UsageLog>, Arc<Timeline>) {
+    let clocks = || (clock.clone(), spec.wall_clock.clone());
+    (
+        Scrubber::new(member, catalog.clone(), clocks()),
+        UsageLog::new(member, catalog.clone(), clocks()),
+        Timeline::of(member, catalog, clocks(), &spec.config),
+    )
+}
+
+fn audit_log(
+    file: AuditFile,
+    member: &CoreMember,
+    authenticator: &Arc<Authenticator>,
+) -> Arc<AuditLog> {
+    Arc::new(AuditLog::new(
+        file,
+        member.status().id,
+        member.reader().clone(),
+        authenticator.clone(),
+    ))
+}
+
+fn doctor_sources(
+    spec: &MemberSpec,
+    (member, watches): (&CoreMember, &Watches),
+    (transport, tls): (&Arc<PeerTransport>, &MemberTls),
+    (space, metrics): (&Arc<Space>, &Arc<Metrics>),
+    clock: &Clock,
+) -> Sources {
+    Sources {
+        config: Arc::new(spec.config.clone()),
+        member: member.clone(),
+        transport: transport.clone(),
+        hub: watches.hub(),
+        space: space.clone(),
+        clients: Arc::default(),
+        hashes: CompactionHashes::of(member),
+        metrics: metrics.clone(),
+        tls: tls.clone(),
+        clock: clock.clone(),
+        wall_clock: spec.wall_clock.clone(),
+    }
 }
 
 /// Passes what the member measures on to its metrics, and to the warnings about slow requests.
@@ -119,34 +179,14 @@ fn observe(member: &CoreMember, metrics: Arc<Metrics>, slow_requests: Arc<SlowRe
     });
 }
 
-/// Finds the member's identity, and creates the transport that has it.
-async fn identify(
-    spec: &MemberSpec,
-    (disk, dirs): (&dyn Disk, &Dirs),
-    (sockets, tls, metrics): (&Sockets, &MemberTls, &Metrics),
-    pool: &BufferPool,
-) -> Result<(Identity, Arc<PeerTransport>), StartError> {
-    let tls = PeerTls::new(tls.peers.clone(), spec.config.security.skip_peer_addresses);
-    let local = spec.config.network.peer_local_address;
-    let identity = identity::find(&spec.config, disk, dirs, (sockets, &tls, local), pool).await?;
-    let traffic = metrics.traffic.clone();
-    let transport = PeerTransport::new(identity.cluster, identity.member, pool.clone(), traffic);
-    let transport = transport.with_tls(tls).with_local_address(local);
-    Ok((identity, Arc::new(transport.with_cuts(spec.cuts.clone()))))
-}
-
-/// True if there is a cluster to take over by force. Otherwise the flag is ignored, as in etcd.
-fn can_force(disk: &dyn Disk, dirs: &Dirs) -> bool {
-    // The start reports a log that cannot be read.
-    let is_unused = kvorum_wal::is_unused(disk, &dirs.wal).unwrap_or(false);
-    if is_unused {
-        warn!(
-            data_dir = %dirs.data.display(),
-            "--force-new-cluster is ignored: this member has no data; remove the flag, or the next start removes all \
-             other members"
-        );
-    }
-    !is_unused
+fn tracer_of(
+    config: &MemberConfig,
+    metrics: &Metrics,
+    warnings: &Arc<RepeatLimit>,
+) -> Option<Arc<Tracer>> {
+    let (options, dropped) =
+        (config.telemetry.traces.clone()?, metrics.events.trace_spans_dropped.clone());
+    Some(Arc::new(Tracer::new(options, dropped, warnings.clone())))
 }
 
 /// Starts the memory management, if the member was given the process's allocator.
@@ -197,39 +237,4 @@ fn open_audit_file(spec: &MemberSpec, metrics: &Metrics) -> Result<Option<AuditF
     opened
         .transpose()
         .map_err(|AuditFileError { path, source }| StartError::DataDir { path, source })
-}
-
-fn start_of(
-    spec: MemberSpec,
-    identity: Identity,
-    disk: Arc<dyn Disk>,
-    dirs: &Dirs,
-    (transport, pool, clock): (Arc<PeerTransport>, BufferPool, Clock),
-) -> Start<PeerTransport> {
-    let config = spec.config;
-    Start {
-        settings: Settings {
-            initialise: identity.initialise,
-            heartbeat_interval: config.raft.heartbeat_interval,
-            election_timeout: config.raft.election_timeout,
-            checkpoint_bytes: spec.checkpoint_bytes,
-            catchup_entries: config.raft.snapshot_catchup_entries,
-            catchup_bytes: spec.sizes.catchup_bytes,
-            limits: Limits { bytes: spec.sizes.request_bytes, ..Limits::default() },
-            lease_checkpoint_interval: config.raft.lease_checkpoint_interval,
-            force_new_cluster: config.bootstrap.force_new_cluster,
-            append_compression_bytes: config.raft.peer_append_compression_bytes,
-            pre_vote: config.raft.pre_vote,
-            auto_promote: config.raft.membership.auto_promote,
-            ..Settings::new(identity.member, identity.cluster, identity.initial_members)
-        },
-        disk,
-        data_dir: dirs.member.clone(),
-        wal_dir: dirs.wal.clone(),
-        mvcc: spec.mvcc,
-        wal: spec.wal,
-        transport,
-        pool,
-        clock: Some(clock),
-    }
 }

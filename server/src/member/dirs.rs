@@ -23,6 +23,10 @@ pub(crate) struct Dirs {
 }
 
 impl Dirs {
+    pub(crate) fn unusable(&self, source: std::io::Error) -> StartError {
+        StartError::DataDir { path: self.data.clone(), source }
+    }
+
     /// The disks that hold these directories.
     pub(crate) fn disks(&self, disk: Arc<dyn Disk>, segment_bytes: u64) -> Disks {
         Disks { disk, dirs: vec![self.member.clone(), self.wal.clone()], segment_bytes }

@@ -81,6 +81,11 @@ impl FatalError {
     pub fn is_removed(&self) -> bool {
         matches!(self, FatalError::Member(kvorum_consensus::FatalError::Removed))
     }
+
+    /// True when a member with autopilot only has to be started again. It then joins under a new id.
+    pub fn is_cured_by_restart(&self) -> bool {
+        matches!(self, FatalError::Member(error) if kvorum_consensus::is_cured_by_restart(error))
+    }
 }
 
 impl StartError {

@@ -4,22 +4,28 @@
 //! |---|---|
 //! | lock the directories, and open the ports | [`dirs`], [`open_ports`] |
 //! | convert the data of an etcd | [`etcd_data`] |
-//! | bootstrap a cluster, or join one | [`srv_discovery`], [`identity`], [`join`] |
-//! | open the data, and start the threads | [`build`], [`workers`] |
+//! | bootstrap a cluster, or join one | [`srv_discovery`], [`identity`], [`join`], [`autopilot`] |
+//! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
 //!
 //! [`lifecycle`] takes these steps, and those of the shutdown.
 //!
 //! It may use `api`, `net`, `telemetry`, `tasks`, `limits` and `config`.
 
+mod autopilot;
+#[cfg_attr(not(feature = "backup"), path = "backups/disabled.rs")]
+mod backups;
 mod build;
 pub(crate) mod dirs;
 pub(crate) mod error;
 pub(crate) mod etcd_data;
+mod force;
 mod identity;
 pub(crate) mod join;
 pub(crate) mod lifecycle;
+mod open_member;
 mod open_ports;
 pub(crate) mod pause;
+mod root_user;
 pub(crate) mod spec;
 #[cfg(feature = "srv")]
 mod srv_discovery;

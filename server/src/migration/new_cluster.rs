@@ -4,7 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kvorum_consensus::Founding;
+use kvorum_machine::InitialState;
 
+use super::prefixes::PrefixState;
 use crate::config::{MemberConfig, RestoreArguments, identity};
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
@@ -59,6 +61,47 @@ pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Founding {
         members: configured.initial_members,
         bump_revision: 0,
         mark_compacted: false,
+    }
+}
+
+/// Like [`bootstrap`], with the settings of a restore.
+pub(crate) fn restored(settings: &RestoreArguments, marks: &[u64]) -> Founding {
+    let prefixes = settings.prefixes.iter().flat_map(|it| it.bytes().map(u64::from).chain([256]));
+    let marks: Vec<u64> = marks.iter().copied().chain(prefixes).collect();
+    Founding {
+        bump_revision: settings.bump_revision,
+        mark_compacted: settings.mark_compacted,
+        ..bootstrap(&settings.member, &marks)
+    }
+}
+
+/// The part of a state that a restore takes.
+pub(crate) struct Part<'a> {
+    whole: &'a dyn InitialState,
+    prefixes: Option<PrefixState<'a>>,
+}
+
+impl<'a> Part<'a> {
+    pub(crate) fn of(
+        whole: &'a dyn InitialState,
+        settings: &'a RestoreArguments,
+    ) -> Result<Part<'a>, String> {
+        let prefixes = Some(&settings.prefixes).filter(|prefixes| !prefixes.is_empty());
+        let prefixes = prefixes.map(|prefixes| PrefixState::of(whole, prefixes)).transpose()?;
+        Ok(Part { whole, prefixes })
+    }
+
+    pub(crate) fn state(&self) -> &dyn InitialState {
+        self.prefixes.as_ref().map_or(self.whole, |state| state)
+    }
+
+    /// A line for people, unless this is the whole state.
+    pub(crate) fn describe(&self, settings: &RestoreArguments) -> String {
+        let line = |state: &PrefixState<'_>| {
+            let prefixes: Vec<_> = settings.prefixes.iter().map(|it| format!("{it:?}")).collect();
+            format!("  only       {}; leases {}\n", prefixes.join(", "), state.leases().len())
+        };
+        self.prefixes.as_ref().map(line).unwrap_or_default()
     }
 }
 

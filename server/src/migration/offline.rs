@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kvorum_consensus::{Founding, found};
+use kvorum_consensus::found;
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{EtcdData, ReadOptions};
 
-use super::new_cluster::{bootstrap, bumped_revision, dirs, names};
+use super::new_cluster::{Part, bootstrap, bumped_revision, dirs, names, restored};
 use super::progress_bar::WithProgress;
 use crate::config::{ConvertArguments, RestoreArguments};
 use crate::member::etcd_data::{
@@ -71,11 +71,11 @@ fn report(data: &EtcdData) {
         revision => format!("compacted at {revision}"),
     };
     eprintln!("  revision   {}, {compacted}", data.revision());
-    report_leases_and_alarm(data);
+    eprintln!("  leases     {}", data.leases().len());
+    report_alarm(data);
 }
 
-fn report_leases_and_alarm(data: &EtcdData) {
-    eprintln!("  leases     {}", data.leases().len());
+fn report_alarm(data: &EtcdData) {
     if data.is_corrupt() {
         eprintln!("  alarm      CORRUPT: {IS_CORRUPT}");
     }
@@ -109,21 +109,29 @@ pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
     let revision = bumped_revision(data.revision(), settings.bump_revision)?;
     let bump = [settings.bump_revision, settings.mark_compacted.into()];
     let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();
-    let bootstrap = Founding {
-        bump_revision: settings.bump_revision,
-        mark_compacted: settings.mark_compacted,
-        ..bootstrap(&settings.member, &marks)
-    };
+    let bootstrap = restored(settings, &marks);
     let members = names(&bootstrap);
     let source = Source(data);
     let member_dir = data_dir.join(MEMBER);
-    found(disk, &member_dir, &wal_dir, Default::default(), &WithProgress::new(&source), bootstrap)
-        .map_err(|error| describe(&error, &data_dir))?;
+    let part = Part::of(&source, settings)?;
+    found(
+        disk,
+        &member_dir,
+        &wal_dir,
+        Default::default(),
+        &WithProgress::new(part.state()),
+        bootstrap,
+    )
+    .map_err(|error| describe(&error, &data_dir))?;
     eprintln!("restored {}, a backup in etcd's format", settings.path.display());
     eprintln!("  member     {}", settings.member.name);
     eprintln!("  cluster    {members}");
     eprintln!("  revision   {revision}");
-    report_leases_and_alarm(&source.0);
+    match settings.prefixes.is_empty() {
+        true => eprintln!("  leases     {}", source.0.leases().len()),
+        false => eprint!("{}", part.describe(settings)),
+    }
+    report_alarm(&source.0);
     Ok(())
 }
 

@@ -59,6 +59,10 @@ impl InitialState for WithProgress<'_> {
         self.state.auth()
     }
 
+    fn quotas(&self) -> kvorum_machine::quota::Quotas {
+        self.state.quotas()
+    }
+
     fn alarms(&self) -> Vec<Alarm> {
         self.state.alarms()
     }

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use crate::limits::fairness::Client;
 use crate::limits::memory::Account;
 
 /// The other side of a client's connection.
@@ -31,6 +32,20 @@ impl Caller {
             account,
             address: address.map(|address| address.ip().to_canonical()),
             common_name: certificate.and_then(kvorum_tls::common_name).map(Into::into),
+        }
+    }
+
+    /// This connection, for the calls of this client.
+    pub(crate) fn with_client(&self, client: Client) -> Caller {
+        Caller { account: self.account.with_client(client), ..self.clone() }
+    }
+
+    /// The name of the client where there are no users.
+    pub(crate) fn name(&self) -> String {
+        match (&self.common_name, self.address) {
+            (Some(name), _) => format!("certificate {name}"),
+            (None, Some(address)) => address.to_string(),
+            (None, None) => "unix".to_owned(),
         }
     }
 }

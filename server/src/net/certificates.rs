@@ -70,6 +70,17 @@ impl MemberTls {
         Ok(MemberTls { clients, peers: load(&security.peers, "peer", peer_urls, &[])? })
     }
 
+    /// Each file, with the days until its first certificate expires.
+    pub(crate) fn days_left(&self) -> Vec<(String, i64)> {
+        let ports: Vec<Arc<Tls>> = self.clients.iter().chain(&self.peers).cloned().collect();
+        let mut firsts = in_order(&ports);
+        firsts.dedup_by(|one, before| one.file == before.file);
+        firsts
+            .iter()
+            .map(|it| (it.file.display().to_string(), it.days_left(SystemTime::now())))
+            .collect()
+    }
+
     /// Reads the files again and again, and reports how long the certificates are valid.
     pub(crate) async fn watch(self, days_left: Family<Gauge>) {
         let ports: Vec<Arc<Tls>> = [self.clients, self.peers].into_iter().flatten().collect();

@@ -12,7 +12,7 @@
 //! - Members hash the same history, however far each has freed its disk space. A member that was started since, or that
 //!   got its state as a snapshot, has no such hash; neither has one of version 0.1.0. They answer with the hash of what
 //!   is left, and with a higher compaction revision: hashes are comparable only if that is equal.
-//! - Members never compare these hashes with each other: see [`corruption`](crate::tasks::corruption).
+//! - Members compare these hashes with each other in `doctor/comparison.rs`. The checks that raise an alarm compute their own.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -96,6 +96,11 @@ impl CompactionHashes {
             }
             is_done.await;
         }
+    }
+
+    /// The remembered hashes, the oldest first.
+    pub(crate) fn all(&self) -> Vec<HashResult> {
+        self.state.lock().found.iter().copied().collect()
     }
 
     fn push(&self, revision: i64, view: View) {

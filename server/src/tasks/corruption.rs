@@ -31,7 +31,7 @@ use kvorum_peer::{CoreMember, PeerRx, PeerTransport, PeerTx, answer_hash, ask_ha
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType};
 use kvorum_proto::entry::CommandKind;
-use kvorum_proto::peer::HashReply;
+use kvorum_proto::peer::{HashReply, Report};
 use kvorum_types::MemberId;
 use prost::Message;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -382,8 +382,13 @@ async fn hash(member: &CoreMember, revision: i64) -> Option<(i64, MemberHash)> {
     Some((hashed.revision, MemberHash { newest_revision, compact_revision, hash }))
 }
 
-/// Answers the hash request of another member.
-pub(crate) async fn answer(member: &CoreMember, from: MemberId, tx: PeerTx, rx: PeerRx) {
+/// Answers another member's request for a hash, or for a `report`.
+pub(crate) async fn answer(
+    member: &CoreMember,
+    from: MemberId,
+    (tx, rx): (PeerTx, PeerRx),
+    report: impl FnOnce() -> Report,
+) {
     let find = async |revision: i64| {
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;
         while member.reader().store().revision() < revision && Instant::now() < deadline {
@@ -396,7 +401,7 @@ pub(crate) async fn answer(member: &CoreMember, from: MemberId, tx: PeerTx, rx: 
             None => HashReply::default(),
         }
     };
-    if let Err(error) = answer_hash(tx, rx, find).await {
+    if let Err(error) = answer_hash(tx, rx, find, report).await {
         debug!(%from, %error, "cannot answer a hash request");
     }
 }

@@ -1,5 +1,6 @@
-//! Work that a member does in the background, each as a future that runs until the member stops: [`auto_compaction`],
-//! [`corruption`] checks with their [`compaction_hashes`], indexing its [`timeline`], and publishing its [`attributes`].
+//! Work that a member does in the background, each as a future that runs until the member stops: [`auto_compaction`] and
+//! compaction [`near_quota`], [`corruption`] checks with their [`compaction_hashes`], indexing its [`timeline`], sampling its
+//! [`usage`], and publishing its [`attributes`].
 //! `member/lifecycle/start.rs` spawns them.
 //!
 //! It may use `config`.
@@ -9,5 +10,8 @@ pub(crate) mod auto_compaction;
 pub(crate) mod compaction_hashes;
 pub(crate) mod corruption;
 pub(crate) mod mended_read;
+pub(crate) mod near_quota;
+pub(crate) mod observer;
 pub(crate) mod scrubber;
 pub(crate) mod timeline;
+pub(crate) mod usage;

@@ -224,7 +224,7 @@ impl Scrubber {
     /// Waits until the damaged records are mended and rewritten, or lost, and adds those that are left to the report.
     async fn with_repairs(&self, mut report: Report) -> Report {
         let (store, repairs) = (self.member.reader().store(), self.member.repairs());
-        let _unpaused = store.hurry();
+        let _unpaused = store.unpause();
         let (mut last, mut changed_at) = (None, Instant::now());
         loop {
             let counts =

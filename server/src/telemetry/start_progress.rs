@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_disk::{Disk, OpenMode};
 use kvorum_etcd_data::database_in;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::info;
 
@@ -24,6 +25,8 @@ pub(crate) struct StartProgress {
     /// Size of the log and of a checkpoint to convert, once it is known.
     data_bytes: AtomicU64,
     is_open: AtomicBool,
+    /// The reason why a member with autopilot has no id yet.
+    wait: Mutex<Option<String>>,
 }
 
 /// Progress at one moment.
@@ -59,6 +62,28 @@ impl StartProgress {
         self.data_bytes.store(log + 2 * checkpoint.unwrap_or(0), Ordering::Relaxed);
     }
 
+    pub(crate) fn set_wait(&self, reason: Option<&str>) {
+        *self.wait.lock() = reason.map(str::to_owned);
+    }
+
+    /// The reason why the member serves nobody yet.
+    pub(crate) fn describe(&self) -> String {
+        let Reached { moved_bytes, data_bytes, .. } = self.reached();
+        match &*self.wait.lock() {
+            Some(reason) => format!("the member waits to join its cluster: {reason}"),
+            None => format!(
+                "the member opens its data: {} of {} MiB",
+                moved_bytes >> 20,
+                data_bytes >> 20
+            ),
+        }
+    }
+
+    /// True while the member waits for its peers. The autopilot logs that itself.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.wait.lock().is_some()
+    }
+
     /// Ends the count: the member has opened its data, or has failed.
     pub(crate) fn finish(&self) {
         self.is_open.store(true, Ordering::Relaxed);
@@ -82,6 +107,9 @@ impl StartProgress {
             let reached = self.reached();
             if reached.is_open {
                 return;
+            }
+            if self.is_waiting() {
+                continue;
             }
             info!(
                 seconds = begun.elapsed().as_secs(),

@@ -18,8 +18,19 @@ const PASSED_ON_MAX: usize = 8;
 
 /// The folder of the server's code, and all its modules. Each may use only those after it.
 const SERVER: &str = "server/src";
-const SERVER_LAYERS: [&str; 10] =
-    ["cli", "migration", "embed", "member", "api", "net", "telemetry", "tasks", "limits", "config"];
+const SERVER_LAYERS: [&str; 11] = [
+    "cli",
+    "migration",
+    "embed",
+    "member",
+    "api",
+    "doctor",
+    "net",
+    "telemetry",
+    "tasks",
+    "limits",
+    "config",
+];
 
 /// A path in a crate, without `crate`.
 type Path = Vec<String>;

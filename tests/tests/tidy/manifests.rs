@@ -104,7 +104,7 @@ const TESTING: &[&str] = &[
 ];
 
 /// Every package of the workspace, lowest first.
-const PACKAGES: [Package; 27] = [
+const PACKAGES: [Package; 28] = [
     Package { folder: "crates/types", workspace: &[], layers: &[CORE] },
     Package { folder: "crates/random", workspace: &[], layers: &[] },
     Package {
@@ -137,7 +137,7 @@ const PACKAGES: [Package; 27] = [
         workspace: &["disk", "types"],
         layers: &[CORE, &["arc-swap", "zstd"]],
     },
-    Package { folder: "crates/catalog", workspace: &["mvcc"], layers: &[CORE, &["sled"]] },
+    Package { folder: "crates/catalog", workspace: &["mvcc", "types"], layers: &[CORE, &["sled"]] },
     Package { folder: "crates/lease", workspace: &["types"], layers: &[CORE, &["imbl"]] },
     Package { folder: "crates/auth", workspace: &[], layers: &[CORE, &["imbl", "prost"]] },
     Package {
@@ -156,6 +156,15 @@ const PACKAGES: [Package; 27] = [
         layers: &[CORE, &["arc-swap", "prost", "sha2"]],
     },
     Package {
+        folder: "crates/backup",
+        workspace: &["auth", "disk", "lease", "machine", "mvcc", "types"],
+        layers: &[
+            CORE,
+            RUNTIME,
+            &["age", "chrono", "object_store", "prost", "sha2", "tempfile", "zstd"],
+        ],
+    },
+    Package {
         folder: "crates/consensus",
         workspace: &["disk", "lease", "machine", "mvcc", "pool", "proto", "types", "wal"],
         layers: &[CORE, RUNTIME, OPENRAFT, &["prost", "rand", "zstd"]],
@@ -163,12 +172,13 @@ const PACKAGES: [Package; 27] = [
     Package {
         folder: "crates/peer",
         workspace: &["consensus", "machine", "metrics", "pool", "proto", "tls", "types"],
-        layers: &[CORE, RUNTIME, &["hickory-resolver", "prost", "rustix", "socket2"]],
+        layers: &[CORE, RUNTIME, &["aws-lc-rs", "hickory-resolver", "prost", "rustix", "socket2"]],
     },
     Package {
         folder: "server",
         workspace: &[
             "auth",
+            "backup",
             "catalog",
             "client",
             "consensus",

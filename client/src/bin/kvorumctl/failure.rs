@@ -41,6 +41,16 @@ impl Failure {
         Failure { code, message: None }
     }
 
+    /// The failure of a call that only kvorum's servers know.
+    pub fn of_own_call(error: Error) -> Failure {
+        match error {
+            Error::Status(status) if status.message().starts_with("unknown service") => {
+                Failure::new(ERROR, "the server is an etcd, or a kvorum before 0.3.0")
+            }
+            other => other.into(),
+        }
+    }
+
     /// Adds the endpoint that the failure concerns to its message.
     pub fn at(self, endpoint: &str) -> Failure {
         let message = self.message.map(|message| format!("endpoint {endpoint}: {message}"));

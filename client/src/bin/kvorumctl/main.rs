@@ -14,7 +14,6 @@ mod paths;
 mod program;
 mod session;
 mod signals;
-mod time;
 
 use std::io::{Write, stdout};
 use std::process::ExitCode;

@@ -50,19 +50,31 @@ pub fn become_server(
     name: &str,
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<Infallible, Failure> {
-    let own = std::env::current_exe().unwrap_or_default();
-    let beside = own.with_file_name(SERVER);
+    Err(not_started(&server().arg0(name).args(arguments).exec()))
+}
+
+/// A command that runs `kvorum`.
+pub fn server() -> Command {
+    Command::new(server_path())
+}
+
+fn server_path() -> PathBuf {
+    let beside = std::env::current_exe().unwrap_or_default().with_file_name(SERVER);
     // Without a slash, the system looks for it in PATH.
-    let path = if beside.is_file() { beside } else { PathBuf::from(SERVER) };
-    let error = Command::new(&path).arg0(name).args(arguments).exec();
+    if beside.is_file() { beside } else { PathBuf::from(SERVER) }
+}
+
+/// The failure after `kvorum` could not be started.
+pub fn not_started(error: &std::io::Error) -> Failure {
+    let (own, path) = (std::env::current_exe().unwrap_or_default(), server_path());
     let text = match error.kind() {
         ErrorKind::NotFound => format!(
             "this command needs the program {SERVER}, which is neither in {} nor in PATH",
             own.parent().unwrap_or(&own).display()
         ),
-        _ => format!("cannot run the program {}: {}", path.display(), errno::text(&error)),
+        _ => format!("cannot run the program {}: {}", path.display(), errno::text(error)),
     };
-    Err(Failure::new(ERROR, text))
+    Failure::new(ERROR, text)
 }
 
 #[cfg(test)]

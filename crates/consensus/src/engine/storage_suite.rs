@@ -178,7 +178,7 @@ impl Bench {
         let reclaimer = Reclaimer::new(schedule.clone(), handle.clone(), store);
         let checkpointer = worker_steps.checkpointer(checkpointer, reclaimer);
         let threads = vec![
-            spawn("writer", &for_writer, worker_steps.writer(writer)),
+            spawn("writer", &for_writer, worker_steps.writer(writer, Arc::default())),
             spawn("reader", &for_reader, worker_steps.reader(reader)),
             spawn("applier", &for_applier, worker_steps.applier(applier)),
             spawn("store", &for_store, maintainer),

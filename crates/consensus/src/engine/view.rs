@@ -43,6 +43,12 @@ impl<R: Runtime> EngineView<R> {
         Some(VotedLeader { id: MemberId(leader), term: metrics.vote.leader_id.term })
     }
 
+    /// Waits until another leader has followed `leader`, or none.
+    pub(crate) async fn leader_is_replaced(&self, leader: VotedLeader) {
+        let mut metrics = self.engine.server_metrics();
+        while self.voted_leader() == Some(leader) && metrics.changed().await.is_ok() {}
+    }
+
     /// The term in which this member leads by the newest vote. None if it does not lead.
     pub(crate) fn leading_term(&self) -> Option<u64> {
         self.voted_leader().filter(|leader| leader.id == self.me).map(|leader| leader.term)

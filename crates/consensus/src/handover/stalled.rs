@@ -16,7 +16,7 @@ use openraft::async_runtime::Select2;
 
 use super::transfer;
 use crate::environment::{Environment, LOG_WRITER};
-use crate::health::HealthContext;
+use crate::health::{HealthContext, candidacies};
 
 /// The number of checks in a row, a heartbeat apart, that must find the log late. When a paused process resumes, all
 /// steps look late at once and need a moment to end.
@@ -66,6 +66,7 @@ async fn transfer_away<E: Environment>(shared: &HealthContext<E>, attempt: usize
             "the log's disk does not respond on this leader: transferring the leadership; check the disk"
         );
     }
+    candidacies::decline(shared);
     if transfer::start_transfer(shared, *to).await.is_ok() {
         E::sleep(shared.settings.election_timeout).await;
     }

@@ -3,6 +3,7 @@
 //! During a transfer no member can write, and an engine that has begun one does not take the leadership back. So the
 //! other member must hold nearly all of the log first. Writes go on while that is waited for.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -17,7 +18,7 @@ use crate::raft::progress;
 /// The interval for checking whether the other member has caught up, or leads.
 const INTERVAL: Duration = Duration::from_millis(5);
 
-/// Transfers the leadership to `to`, or to the voter that has the most of the log.
+/// Transfers the leadership to `to`, or to the first of the [`candidates`].
 pub(crate) async fn transfer<E: Environment>(
     shared: &HealthContext<E>,
     to: Option<MemberId>,
@@ -136,8 +137,8 @@ pub(crate) async fn start_transfer<E: Environment>(
     handed.map_err(|_| TransferError::Stopped)
 }
 
-/// The voters that can take over, because they have what this leader had at the time `within` before now. The one with
-/// the most of the log comes first.
+/// The voters that can take over, because they have what this leader had at the time `within` before now. They are
+/// sorted by their candidacy, and then by how much of the log they have.
 pub(crate) fn candidates<E: Environment>(
     shared: &HealthContext<E>,
     within: Duration,
@@ -148,7 +149,8 @@ pub(crate) fn candidates<E: Environment>(
         .filter(|id| progress::keeps_up(shared, *id, within))
         .filter_map(|id| Some((shared.view.matched(id)?.index, id)))
         .collect::<Vec<_>>();
-    candidates.sort_by(|a, b| b.0.cmp(&a.0).then(a.1.cmp(&b.1)));
+    candidates
+        .sort_by_key(|(index, id)| (Reverse((shared.candidacies.of(*id).rank(), *index)), *id));
     candidates.into_iter().map(|(_, id)| id).collect()
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::transfer;
 use crate::environment::Environment;
-use crate::health::HealthContext;
+use crate::health::{HealthContext, candidacies};
 
 /// The number of election timeouts for which a follower must have been unable to connect.
 const BLOCKED_ELECTIONS: u32 = 5;
@@ -44,6 +44,7 @@ async fn transfer_if_unreachable<E: Environment>(shared: &HealthContext<E>) {
              limit on open files"
         );
     }
+    candidacies::decline(shared);
     if transfer::start_transfer(shared, *to).await.is_ok() {
         E::sleep(timeout).await;
     }

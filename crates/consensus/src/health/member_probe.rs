@@ -8,7 +8,7 @@ use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use super::{HealthContext, full_disks, standings};
+use super::{HealthContext, candidacies, full_disks, lost_leader, standings};
 use crate::environment::Environment;
 use crate::messages::{codec, membership};
 
@@ -41,6 +41,9 @@ pub(crate) async fn send<E: Environment>(
     shared.one_way.record_reply(asked, reply.as_ref().is_some_and(|it| it.cannot_connect), now);
     let reply = reply?;
     shared.full_disks.record(asked, reply.is_disk_full, now);
+    if let Some(candidacy) = reply.candidacy {
+        shared.candidacies.record(asked, candidacy);
+    }
     shared.peer_health.clocks.record(asked, reply.unix_seconds, now);
     shared.peers.levels.announce(asked, reply.level, now);
     Some(reply)
@@ -75,7 +78,13 @@ pub(crate) async fn answer<E: Environment>(
     }
     shared.one_way.record_probe(from, shared.leadership.now());
     let cannot_connect = shared.peers.dialer.cannot_connect(from, connected_at);
-    let reply = peer::ProbeReply { cannot_connect, ..known_of(shared, id) };
+    let mut reply = peer::ProbeReply { cannot_connect, ..known_of(shared, id) };
+    if let Some(vote) = request.lost_leader
+        && lost_leader::confirm(shared, vote).await
+    {
+        reply.has_lost_leader = true;
+        reply.last = shared.log.last().or(shared.log.purged()).map(codec::position_to_wire);
+    }
     match request.first_start.filter(|_| from == id) {
         Some(start) => answer_first_start(shared, from, start, reply).await,
         None => reply,
@@ -113,6 +122,8 @@ pub(crate) fn has_seen_log<E: Environment>(shared: &HealthContext<E>, id: Member
 
 /// This member's knowledge of `id`.
 fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::ProbeReply {
+    let silence =
+        shared.peer_health.heard_at(id).map(|at| shared.leadership.now().saturating_sub(at));
     peer::ProbeReply {
         has_log: has_seen_log(shared, id),
         removed: shared.has_removed(id),
@@ -121,6 +132,8 @@ fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::Pr
         vote: shared.log.vote().as_ref().map(codec::log_vote_to_wire),
         seen: standings::seen(shared, id),
         is_disk_full: full_disks::is_own_full(shared),
+        candidacy: Some(candidacies::own(shared).to_wire()),
+        silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         level: LEVEL,
         unix_seconds: shared.peer_health.clocks.own().unwrap_or(0),
         ..peer::ProbeReply::default()

@@ -1,8 +1,10 @@
 //! Health reports between members: whether they answer, how new their disks are, whether these are full, and what
 //! their wall clocks show.
 
+pub(crate) mod candidacies;
 pub(crate) mod clocks;
 pub(crate) mod full_disks;
+pub(crate) mod lost_leader;
 pub(crate) mod member_probe;
 pub(crate) mod old_copy;
 mod one_way;
@@ -18,7 +20,9 @@ use crate::environment::Environment;
 use crate::observe::Observers;
 use crate::raft::RaftMember;
 
+pub(crate) use self::candidacies::Candidacies;
 pub(crate) use self::full_disks::{FullDisks, VoterDisk};
+pub(crate) use self::lost_leader::Inbound;
 pub(crate) use self::one_way::OneWayLinks;
 pub(crate) use self::peer_health::PeerHealth;
 pub(crate) use self::standings::Standings;
@@ -28,9 +32,11 @@ pub(crate) use self::start_records::StartRecords;
 pub(crate) struct HealthContext<E: Environment> {
     pub(crate) raft: Arc<RaftMember<E>>,
     pub(crate) peer_health: PeerHealth,
+    pub(crate) inbound: Inbound,
     pub(crate) one_way: OneWayLinks,
     pub(crate) full_disks: FullDisks,
     pub(crate) standings: Standings,
+    pub(crate) candidacies: Arc<Candidacies>,
     pub(crate) starts: Arc<StartRecords>,
     /// Reports to the server what it counts.
     pub(crate) observers: Arc<Observers>,

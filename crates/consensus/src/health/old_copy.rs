@@ -42,7 +42,7 @@ impl OwnDisk {
         let seen = reply.seen.as_ref()?;
         let (run, term) = (seen.incarnation, term_of(seen.vote.as_ref()));
         if run >= self.incarnation {
-            return Some(format!("run {run} was seen, this is run {}", self.incarnation));
+            return Some(format!("run {run}, this is run {}", self.incarnation));
         }
         if term > self.voted_term {
             return Some(format!("a vote in term {term}, the disk has {}", self.voted_term));
@@ -147,7 +147,7 @@ mod tests {
         let none = peer::Standing::default();
         for run in [5, 9] {
             let what = lacks(peer::Standing { incarnation: run, ..none });
-            assert_eq!(what, Some(format!("run {run} was seen, this is run 5")));
+            assert_eq!(what, Some(format!("run {run}, this is run 5")));
         }
         let what = lacks(peer::Standing { vote: vote(4), ..none });
         assert_eq!(what.as_deref(), Some("a vote in term 4, the disk has 3"));

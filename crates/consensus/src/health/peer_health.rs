@@ -64,6 +64,11 @@ impl PeerHealth {
         self.since.lock().contains_key(&id)
     }
 
+    /// The time for which a member has been in touch without a gap. None if it is not.
+    pub(crate) fn time_in_touch(&self, id: MemberId, now: Duration) -> Option<Duration> {
+        self.since.lock().get(&id).map(|period| now.saturating_sub(period.at))
+    }
+
     /// The time of a member's last answer. None if it has never answered.
     pub(crate) fn heard_at(&self, id: MemberId) -> Option<Duration> {
         self.heard_at.lock().get(&id).copied()
@@ -91,6 +96,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
             silent.log_changes(&shared, &others);
             shared.peer_health.retain(&others);
             shared.standings.retain(&others);
+            shared.candidacies.retain(&others);
             shared.one_way.retain(&others);
             shared.peers.dialer.retain(&others);
             // Each member is probed by a task of its own, so one that does not respond delays no other.

@@ -58,7 +58,7 @@ impl StartRecords {
         (is_new, is_needed): (bool, bool),
         random: u64,
     ) -> io::Result<StartRecords> {
-        let path = dir.join(FILE);
+        let path = path(dir);
         let (stored_id, records) = read(&*disk, &path)?.unzip();
         let kept_id = stored_id.filter(|_| !is_new);
         let (directory_id, records) =
@@ -128,6 +128,11 @@ impl StartRecords {
         self.saved.send_replace(records);
         Ok(())
     }
+}
+
+/// The file of the records. It is written before a member's first log.
+pub(crate) fn path(dir: &Path) -> PathBuf {
+    dir.join(FILE)
 }
 
 /// Saves the records whenever they change, on the checkpoint worker. Runs until the member stops.

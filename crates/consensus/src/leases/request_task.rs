@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::{LeaseId, MemberId, Position};
+use kvorum_types::{LeaseId, Position};
 use openraft::async_runtime::Select2;
 
 use super::LeaseContext;
 use super::lease_deadlines::Renewed;
 use super::requests::{Batch, PendingRequest, Remaining};
+use crate::engine::VotedLeader;
 use crate::environment::Environment;
 use crate::errors::LeaseError;
 use crate::messages::codec;
@@ -92,7 +93,7 @@ async fn answer_batch<E: Environment>(shared: &LeaseContext<E>, batch: &Batch) -
     let answers = if shared.is_me(leader.id) {
         answer_as_leader(shared, &renew, &look_up).await?
     } else {
-        ask_leader(shared, leader.id, &renew, &look_up).await?
+        ask_leader(shared, leader, &renew, &look_up).await?
     };
     let is_whole = answers.renewed.len() == renew.len() && answers.remaining.len() == look_up.len();
     is_whole.then_some(answers)
@@ -120,7 +121,7 @@ async fn answer_as_leader<E: Environment>(
 
 async fn ask_leader<E: Environment>(
     shared: &LeaseContext<E>,
-    leader: MemberId,
+    leader: VotedLeader,
     renew: &[LeaseId],
     look_up: &[LeaseId],
 ) -> Option<Answers> {
@@ -128,9 +129,7 @@ async fn ask_leader<E: Environment>(
         renew: renew.iter().map(|id| id.0).collect(),
         look_up: look_up.iter().map(|id| id.0).collect(),
     };
-    let peer = shared.peers.get(leader);
-    let asking = peer.forward.call::<E::Runtime>(Body::LeaseRequest(request));
-    let Body::LeaseReply(reply) = E::timeout(shared.peer_timeout(), asking).await.ok()?.ok()?
+    let Body::LeaseReply(reply) = shared.ask_leader(leader, Body::LeaseRequest(request)).await?
     else {
         return None;
     };

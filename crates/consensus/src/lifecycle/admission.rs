@@ -28,13 +28,23 @@ use crate::messages::{Membership, codec, membership};
 const RECORDING_LEVEL: u32 = 2;
 const _: () = assert!(RECORDING_LEVEL <= kvorum_machine::level::LEVEL);
 
+/// The number of election timeouts after which a member with autopilot looks for its cluster anew. The members that it
+/// waits for may have been wiped.
+const AUTOPILOT_ELECTIONS_MAX: u32 = 10;
+
 /// The peers that have answered a round, with their answers.
 pub(super) type Replies = Vec<(MemberId, peer::ProbeReply)>;
 
 /// Returns when the member is admitted, or stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
     let admitting = async {
-        let Some(replies) = record_start(&shared).await else { return };
+        let recording = Box::pin(record_start(&shared));
+        let recorded = match shared.settings.autopilot {
+            Some(_) => E::timeout(AUTOPILOT_ELECTIONS_MAX * shared.peer_timeout(), recording).await,
+            None => Ok(recording.await),
+        };
+        let Ok(recorded) = recorded else { return shared.stop.fail(FatalError::NotAdmitted) };
+        let Some(replies) = recorded else { return };
         match shared.settings.initialise {
             true => bootstrap::run(&shared, &replies).await,
             false => shared.set_admitted(),

@@ -17,12 +17,15 @@ use super::clients::Clients;
 use super::peer_list::PeerList;
 use super::startup_workers::StartupWorkers;
 use super::worker_steps::{StoreRoom, WorkerSteps};
+use crate::autopilot::PilotContext;
 use crate::engine::{Engine, EngineView, Voters};
 use crate::environment::{
     Bell, Clock, Environment, LOG_WRITER, OnHang, Step, Watchdog, Worker, Workers,
 };
 use crate::errors::FatalError;
-use crate::health::{FullDisks, HealthContext, OneWayLinks, PeerHealth, Standings, StartRecords};
+use crate::health::{
+    FullDisks, HealthContext, Inbound, OneWayLinks, PeerHealth, Standings, StartRecords,
+};
 use crate::leases::{LeaseContext, LeaseDeadlines, LeaseRequests};
 use crate::members::{ChangeContext, Configure, RemovalMarker};
 use crate::messages::vote_from_log;
@@ -120,6 +123,7 @@ impl Assembly {
             parts.bells.lease_deadlines.clone(),
         );
         let (store, timeout) = (reader.store().clone(), settings.request_timeout());
+        let listed = settings.autopilot.as_ref().map(|it| it.listed.clone()).unwrap_or_default();
         let assembly = Assembly {
             repairs: Repairs::new::<E::Runtime>(store, timeout, clock.clone(), parts.stop.clone()),
             voters: Arc::new(Voters::new(
@@ -132,7 +136,9 @@ impl Assembly {
             lease_requests: Arc::new(LeaseRequests::new(clock.clone())),
             clock,
             applier: ApplierHandle::new(parts.bells.applier.clone()),
-            addresses: Arc::new(Addresses::new(Some(reader.clone()), peer_list)),
+            addresses: Arc::new(
+                Addresses::new(Some(reader.clone()), peer_list).with_listed(listed),
+            ),
             reader,
             retention,
             store_room,
@@ -168,15 +174,25 @@ impl Assembly {
         let health = Arc::new(HealthContext {
             raft: raft.clone(),
             peer_health: PeerHealth::default(),
+            inbound: Inbound::default(),
             one_way: OneWayLinks::default(),
             full_disks: FullDisks::default(),
             standings: Standings::default(),
+            candidacies: Arc::default(),
             starts: parts.starts.clone(),
             observers: self.applier.observers.clone(),
         });
         let (reads, proposals) = (self.reads.clone(), self.proposals.clone());
         let (applier, transfers) = (self.applier.clone(), parts.transfers.clone());
         let (bells, repairs) = (parts.bells.clone(), self.repairs.clone());
+        let changes = Arc::new(ChangeContext {
+            health: health.clone(),
+            reads: reads.clone(),
+            proposals: proposals.clone(),
+            transfers: transfers.clone(),
+            configure: Configure::default(),
+            removal_marker,
+        });
         Arc::new(Shared {
             reading: Arc::new(ReadContext {
                 health: health.clone(),
@@ -187,14 +203,8 @@ impl Assembly {
                 health: health.clone(),
                 proposals: proposals.clone(),
             }),
-            changes: Arc::new(ChangeContext {
-                health: health.clone(),
-                reads: reads.clone(),
-                proposals: proposals.clone(),
-                transfers: transfers.clone(),
-                configure: Configure::default(),
-                removal_marker,
-            }),
+            piloting: Arc::new(PilotContext::new(changes.clone())),
+            changes,
             leasing: Arc::new(LeaseContext {
                 raft: raft.clone(),
                 reads,
@@ -246,6 +256,11 @@ impl Assembly {
     }
 }
 
+fn ring(bell: &Bell) -> Arc<dyn Fn() + Send + Sync> {
+    let bell = bell.clone();
+    Arc::new(move || bell.ring())
+}
+
 /// Makes the workers that the embedding program runs, from those that the start has stepped by hand.
 pub(super) fn build_workers<E: Environment>(
     shared: &Arc<Shared<E>>,
@@ -256,10 +271,6 @@ pub(super) fn build_workers<E: Environment>(
     assembly: &Assembly,
 ) -> Workers {
     let bells = &parts.bells;
-    let ring = |bell: &Bell| {
-        let bell = bell.clone();
-        Arc::new(move || bell.ring()) as Arc<dyn Fn() + Send + Sync>
-    };
     parts.log.set_wakes(ring(&bells.writer), ring(&bells.reader));
     machine.set_wake(ring(&bells.maintainer));
     let lease_deadlines = assembly.lease_deadlines.clone();
@@ -301,8 +312,9 @@ pub(super) fn build_workers<E: Environment>(
     let store = workers.maintainer(maintainer, assembly.store_room.clone(), parts.schedule.clone());
     let (report, stop) = (OnHang::Report, OnHang::Stop);
     let deadlines = workers.lease_deadlines(assembly.lease_deadlines.clone());
+    let writer = workers.writer(writer, shared.candidacies.clone());
     let mut all = vec![
-        worker(LOG_WRITER, &bells.writer, report, workers.writer(writer)),
+        worker(LOG_WRITER, &bells.writer, report, writer),
         worker("kv-wal-read", &bells.reader, report, workers.reader(reader)),
         worker("kv-apply", &bells.applier, report, workers.applier(applier)),
         worker("kv-store", &bells.maintainer, stop, store),

@@ -3,9 +3,9 @@
 //! Every initial member that finds no leader writes the same first entry, before it votes. So it does not matter who is
 //! first, and those who elect the first leader can elect another one if it dies before it has sent anything.
 //!
-//! A new cluster need not wait for an election timeout, since there is no leader whose silence it would measure. The
-//! member with the lowest id among those that answered stands for election at once. If it does not win, the next one
-//! follows after a heartbeat, and finally the timeouts decide as always.
+//! The engine stands for election as soon as it has that entry, so members that start together split the vote. They need
+//! not wait for an election timeout, since there is no leader whose silence it would measure. They stand again in the
+//! order of their ids, a heartbeat apart. After that the timeouts decide as always.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,9 +31,8 @@ pub(super) async fn run<E: Environment>(
         E::sleep(REPORT_INTERVAL).await;
     }
     shared.set_admitted();
-    if is_initialised && !replies.iter().any(|(_, reply)| reply.begun) {
-        let before = replies.iter().filter(|(peer, _)| *peer < shared.settings.id);
-        elect_first(shared, before.count()).await;
+    if is_initialised {
+        stand_again(shared).await;
     }
 }
 
@@ -47,13 +46,12 @@ async fn initialise<E: Environment>(shared: &HealthContext<E>) -> bool {
     initialised.inspect(|()| tracing::info!("initialized a new cluster")).is_ok()
 }
 
-/// Stands for the first election of the cluster, after `turn` heartbeats and unless there has been one by then. Several
-/// candidates at once would share the votes.
-async fn elect_first<E: Environment>(shared: &HealthContext<E>, turn: usize) {
-    for _ in 0..turn {
+/// Stands when it is this member's turn, unless the first election was won or a second has begun.
+async fn stand_again<E: Environment>(shared: &HealthContext<E>) {
+    for _ in shared.view.voters().into_iter().filter(|id| *id <= shared.settings.id) {
         E::sleep(shared.settings.heartbeat_interval).await;
     }
-    if shared.view.term() == 0 {
+    if shared.view.term() <= 1 && shared.view.voted_leader().is_none() {
         // The engine refuses only when it has stopped, which ends this task too.
         drop(shared.engine.trigger().elect(shared.settings.pre_vote).await);
     }

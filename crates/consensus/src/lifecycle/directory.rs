@@ -8,8 +8,8 @@ use std::sync::Arc;
 use kvorum_machine::LogEvidence;
 use kvorum_wal::{OpenError, Wal};
 
-use super::conversion;
 use super::peer_list::{self, PeerList};
+use super::{conversion, newcomer};
 use crate::environment::{Environment, random};
 use crate::errors::{FatalError, StartError};
 use crate::health::StartRecords;
@@ -45,6 +45,9 @@ pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
         kvorum_wal::discard_unused(&**disk, wal_dir)?;
     }
     marker.check()?;
+    if start.settings.force_new_cluster {
+        newcomer::clear_unusable(&**disk, data_dir).map_err(io_error)?;
+    }
     let peer_list = peer_list::load(start);
     // A new log gets its directory id first, so that no start finds it beside the id of a log that was wiped.
     let (needs, random) = ((owner.is_none(), is_blank), random::<E::Runtime>());

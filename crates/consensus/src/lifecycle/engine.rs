@@ -82,7 +82,7 @@ fn config(settings: &Settings) -> Config {
         heartbeat_interval: heartbeat.max(election * 3 / 10),
         heartbeat_min_interval: Some(heartbeat / 2),
         // A follower waits until its promise to the leader ends after `election_timeout_max`, then for a random time
-        // between the two.
+        // between the two. Usually `handover::failover` comes first.
         election_timeout_min: election / 2,
         election_timeout_max: election,
         enable_pre_vote: Some(settings.pre_vote),

@@ -45,6 +45,12 @@ impl LeadershipLog {
             return;
         }
         self.outage_since = Some(now);
+        if !voters.contains(&shared.settings.id) {
+            return tracing::warn!(
+                silent = silent.join(", "),
+                "this member without a vote reaches no quorum: check the network to the voters, and their logs"
+            );
+        }
         tracing::warn!(
             silent = silent.join(", "),
             voters = voters.len(),

@@ -12,6 +12,7 @@ mod founding;
 mod identity;
 mod leader_publisher;
 mod leadership_log;
+mod newcomer;
 mod peer_list;
 mod rebuild;
 mod replay;
@@ -24,5 +25,9 @@ pub(crate) mod worker_steps;
 pub use self::conversion::{OldLayoutError, write_old_layout};
 pub use self::founding::{FoundError, Founding, found};
 pub use self::identity::{Discovery, Identity, IdentityError, identify};
+pub use self::newcomer::{
+    Arrival, JoinPeers, Lobby, can_rejoin, identify_by_autopilot, is_cured_by_restart,
+    prepare_rejoin,
+};
 pub use self::salvage::salvage;
 pub(crate) use self::start::{Started, start};

@@ -25,7 +25,8 @@ pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
     let settings = &start.settings;
     let members = settings.initial_members.iter();
     let peer_list: PeerList = members.map(|member| (member.id, member.peer_urls.clone())).collect();
-    if settings.initialise {
+    // With autopilot, the settings of a later start have no ids.
+    if settings.initialise && settings.autopilot.is_none() {
         return peer_list;
     }
     let path = start.data_dir.join(FILE);

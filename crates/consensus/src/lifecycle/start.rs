@@ -23,7 +23,7 @@ use super::startup_workers::StartupWorkers;
 use super::worker_steps::StoreRoom;
 use super::{admission, conversion, force_new_cluster, rebuild, replay, tasks};
 use crate::environment::{Clock, Environment, Transport, Workers};
-use crate::errors::StartError;
+use crate::errors::{FatalError, StartError};
 use crate::health::old_copy;
 use crate::members::removal;
 use crate::settings::{Settings, Start};
@@ -43,7 +43,7 @@ pub(crate) async fn start<E: Environment>(
 ) -> Result<Started<E>, StartError> {
     check(&start.settings)?;
     let Directory { wal: opened, starts, peer_list, is_unused } = directory::open::<E>(&start)?;
-    let stop = Arc::new(Stop::new(start.settings.id));
+    let stop = Arc::new(stop_of(&start.settings));
     let bells = Bells::default();
     let Start { settings, wal, transport, .. } = &start;
     let Wal { log, writer, reader, recovered } = opened;
@@ -86,6 +86,16 @@ pub(crate) async fn start<E: Environment>(
         E::spawn(force_new_cluster::run(shared.raft.clone(), last));
     }
     Ok(Started { shared, workers })
+}
+
+fn stop_of(settings: &Settings) -> Stop {
+    let mut stop = Stop::new(settings.id);
+    if settings.autopilot.as_ref().is_some_and(|it| it.others().next().is_some()) {
+        // The texts of these errors tell an operator to replace the member.
+        stop.is_cured =
+            |error| matches!(error, FatalError::LogLost { .. } | FatalError::Outdated { .. });
+    }
+    stop
 }
 
 fn check(settings: &Settings) -> Result<(), StartError> {

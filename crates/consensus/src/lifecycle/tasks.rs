@@ -7,14 +7,14 @@ use openraft::async_runtime::Select2;
 
 use super::leader_publisher;
 use crate::environment::Environment;
-use crate::handover::{full_disk, stalled, unreachable};
+use crate::handover::{failover, full_disk, preferred, stalled, unreachable};
 use crate::health::{peer_health, start_records};
 use crate::members::{configure, removal};
 use crate::raft::progress;
 use crate::reads::{catch_up, rounds};
 use crate::shared::Shared;
 use crate::writes::proposer;
-use crate::{leases, offers, repair};
+use crate::{autopilot, leases, offers, repair};
 
 /// The interval for checking for requests that have timed out and workers that hang.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,11 +28,14 @@ pub(crate) fn spawn_all<E: Environment>(shared: &Arc<Shared<E>>) {
     E::spawn(leases::run_requests(shared.leasing.clone()));
     E::spawn(leases::run_jobs(shared.leasing.clone()));
     E::spawn(configure::run(shared.changes.clone()));
+    autopilot::spawn(&shared.piloting);
     E::spawn(peer_health::run(shared.health.clone()));
     E::spawn(removal::run(shared.changes.clone()));
+    E::spawn(failover::run(shared.health.clone()));
     E::spawn(stalled::run(shared.health.clone()));
     E::spawn(full_disk::run(shared.health.clone()));
     E::spawn(unreachable::run(shared.health.clone()));
+    E::spawn(preferred::run(shared.health.clone()));
     E::spawn(repair::run(
         shared.health.clone(),
         shared.reading.reads.clone(),

@@ -10,6 +10,7 @@ use kvorum_wal::{Log, Reader, Writer};
 
 use crate::environment::{Clock, Step};
 use crate::errors::FatalError;
+use crate::health::Candidacies;
 use crate::leases::LeaseDeadlines;
 use crate::observe::{Observation, Observers};
 use crate::state::checkpoints::STOP_INTERVAL;
@@ -57,9 +58,17 @@ pub(crate) struct WorkerSteps {
 }
 
 impl WorkerSteps {
-    pub(crate) fn writer(&self, mut writer: Writer) -> BoxStep {
-        let (stop, log) = (self.stop.clone(), self.log.clone());
-        Box::new(move || match writer.step() {
+    pub(crate) fn writer(&self, mut writer: Writer, candidacies: Arc<Candidacies>) -> BoxStep {
+        let (stop, log, clock) = (self.stop.clone(), self.log.clone(), self.clock.clone());
+        let timed_step = move |writer: &mut Writer| {
+            let begun = clock.now();
+            writer.step().inspect(|written| {
+                if written.synced {
+                    candidacies.record_sync(clock.now().saturating_sub(begun));
+                }
+            })
+        };
+        Box::new(move || match timed_step(&mut writer) {
             Ok(written) if !written.idle => Step::Again,
             Ok(_) if stop.are_workers_stopped() => {
                 // Without the mark, on a full disk for example, the next start finds the log as after a crash.

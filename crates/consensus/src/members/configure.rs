@@ -83,7 +83,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
             let called = Box::pin(shared.configure.wake.notified());
             drop(E::timeout(shared.interval(shared.settings.heartbeat_interval), called).await);
             while take_next_step(&shared).await {}
-            if shared.settings.auto_promote {
+            if shared.settings.auto_promote && shared.settings.autopilot.is_none() {
                 promote(&shared, &mut kept_up).await;
             }
         }
@@ -94,7 +94,9 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
 }
 
 /// openraft's configuration, if this member leads and may change it now.
-fn committed_config<E: Environment>(shared: &ChangeContext<E>) -> Option<Arc<StoredMembership>> {
+pub(crate) fn committed_config<E: Environment>(
+    shared: &ChangeContext<E>,
+) -> Option<Arc<StoredMembership>> {
     let term = shared.view.leading_term()?;
     let applied = shared.reader.applied()?;
     shared.view.settled_membership().filter(|_| applied.term == term)
@@ -233,7 +235,9 @@ async fn promote<E: Environment>(
     };
     let now = shared.leadership.now();
     let members = shared.reader.members();
-    let keeping_up = |member: &&machine::Member| member.is_learner && keeps_up(shared)(member.id.0);
+    let keeping_up = |member: &&machine::Member| {
+        member.is_learner && !member.is_observer && keeps_up(shared)(member.id.0)
+    };
     let since = |member: &machine::Member| kept_up.get(&member.id).copied().unwrap_or(now);
     *kept_up = members.iter().filter(keeping_up).map(|m| (m.id, since(m))).collect();
     let ready = kept_up.iter().find(|(_, since)| now - **since >= shared.settings.election_timeout);

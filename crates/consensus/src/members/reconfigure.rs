@@ -100,6 +100,19 @@ pub(crate) async fn change<E: Environment>(
         .collect())
 }
 
+/// Makes a change that this leader has decided and checked itself. No other leader is asked.
+pub(crate) async fn decide<E: Environment>(
+    shared: &ChangeContext<E>,
+    change: MemberChange,
+) -> Result<(), MemberChangeError> {
+    let rules = Reconfiguration { strict: false, learners_max: usize::MAX };
+    match change_as_leader(shared, &encode(change, rules), rules.strict).await {
+        Attempt::Done(_) => Ok(()),
+        Attempt::Refused(error) => Err(error),
+        Attempt::NotLeader => Err(ProposeError::NotLeader.into()),
+    }
+}
+
 /// Has the leader check and apply a change. Returns a position at which it is applied.
 async fn commit<E: Environment>(
     shared: &ChangeContext<E>,

@@ -4,6 +4,7 @@ use kvorum_machine as machine;
 use kvorum_types::MemberId;
 
 use super::change::MemberChangeError;
+use crate::errors::ProposeError;
 
 /// etcd's rules for changing the members.
 pub(super) struct ChangeRules<'a> {
@@ -76,10 +77,12 @@ impl ChangeRules<'_> {
 
     /// Checks the promotion of a learner.
     pub(super) fn promote(&self, id: MemberId, is_in_sync: bool) -> Result<(), MemberChangeError> {
-        let is_learner = self.members.iter().any(|member| member.id == id && member.is_learner);
-        if !is_learner {
+        let Some(learner) = self.members.iter().find(|it| it.id == id && it.is_learner) else {
             // The error for this is found when the change is applied.
             return Ok(());
+        };
+        if learner.is_observer {
+            return Err(ProposeError::Command(machine::CommandError::MemberNotLearner).into());
         }
         if !is_in_sync {
             return Err(MemberChangeError::LearnerNotReady);

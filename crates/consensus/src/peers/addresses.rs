@@ -12,6 +12,8 @@ pub(crate) struct Addresses {
     reader: Option<MachineReader>,
     /// URLs from openraft's configuration or the operator, for members that the state machine does not know.
     fallback: RwLock<BTreeMap<MemberId, Vec<String>>>,
+    /// The URLs that the operator lists now, by name. Only with autopilot.
+    listed: BTreeMap<String, Vec<String>>,
 }
 
 impl Addresses {
@@ -19,7 +21,23 @@ impl Addresses {
         reader: Option<MachineReader>,
         fallback: BTreeMap<MemberId, Vec<String>>,
     ) -> Addresses {
-        Addresses { reader, fallback: RwLock::new(fallback) }
+        Addresses { reader, fallback: RwLock::new(fallback), listed: BTreeMap::new() }
+    }
+
+    pub(crate) fn with_listed(self, listed: BTreeMap<String, Vec<String>>) -> Addresses {
+        Addresses { listed, ..self }
+    }
+
+    /// The peer URLs of a member, and then those that the operator lists under its name. Members that have all moved find each
+    /// other by these.
+    pub(crate) fn with_listed_of(&self, id: MemberId) -> Vec<String> {
+        let members = self.reader.as_ref().map(MachineReader::members).unwrap_or_default();
+        let listed = members.iter().find(|it| it.id == id).and_then(|it| self.listed.get(&it.name));
+        let mut urls = self.of(id);
+        let others: Vec<String> =
+            listed.into_iter().flatten().filter(|url| !urls.contains(url)).cloned().collect();
+        urls.extend(others);
+        urls
     }
 
     /// Sets the fallback URLs of a member.

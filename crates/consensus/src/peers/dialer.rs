@@ -148,7 +148,7 @@ impl<T: Transport> Dialer<T> {
     }
 
     async fn connect_directly(&self, to: MemberId, lane: Lane) -> io::Result<Pipe<T>> {
-        let urls = self.addresses.of(to);
+        let urls = self.addresses.with_listed_of(to);
         let connected = self.transport.connect(to, &urls, lane).await;
         let pipe = connected.inspect_err(|error| self.refusals.note(to, error))?;
         self.offers.lock().remove(&to);

@@ -26,6 +26,8 @@ pub(crate) struct LeadershipTracker {
     heard: AtomicU64,
     elected: Mutex<Elected>,
     published: watch::Sender<Leadership>,
+    /// The time at which a published leader was last followed by none.
+    lost_at: Mutex<Option<Duration>>,
 }
 
 #[derive(Default)]
@@ -42,6 +44,7 @@ impl LeadershipTracker {
             heard: AtomicU64::new(0),
             elected: Mutex::default(),
             published: watch::Sender::new(Leadership::default()),
+            lost_at: Mutex::default(),
         }
     }
 
@@ -89,11 +92,20 @@ impl LeadershipTracker {
             "{leadership:?} after {:?}",
             self.current()
         );
+        if leadership.leader.is_none() && self.current().leader.is_some() {
+            *self.lost_at.lock() = Some(self.clock.now());
+        }
         self.published.send_if_modified(|published| {
             let changed = *published != leadership;
             *published = leadership;
             changed
         });
+    }
+
+    /// The time since the last leader was lost. None while there is one, and before the first.
+    pub(crate) fn leaderless_time(&self) -> Option<Duration> {
+        let lost_at = self.lost_at.lock().filter(|_| self.current().leader.is_none())?;
+        Some(self.clock.now().saturating_sub(lost_at))
     }
 
     /// The error for a lease request that timed out, chosen as etcd does.
@@ -118,7 +130,7 @@ impl LeadershipTracker {
                 return ProposeError::TimeoutLeaderFailed;
             }
         }
-        if elected.leader.is_some() && self.current().leader.is_none() {
+        if elected.at.is_some() && self.current().leader.is_none() {
             return ProposeError::TimeoutConnectionLost;
         }
         ProposeError::Timeout

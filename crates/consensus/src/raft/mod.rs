@@ -4,12 +4,15 @@ pub(crate) mod confirmation;
 mod leadership;
 pub(crate) mod progress;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::MachineReader;
+use kvorum_proto::peer::message::Body;
 use kvorum_types::{Incarnation, MemberId};
 use kvorum_wal::Log;
+use openraft::async_runtime::Select2;
 use tokio::sync::watch;
 
 use crate::engine::{Engine, EngineView, VotedLeader, Voters};
@@ -65,6 +68,10 @@ impl<E: Environment> RaftMember<E> {
 
     pub(crate) fn is_me(&self, id: MemberId) -> bool {
         id == self.settings.id
+    }
+
+    pub(crate) fn is_observer(&self, id: MemberId) -> bool {
+        self.reader.members().iter().any(|member| member.id == id && member.is_observer)
     }
 
     /// True while there is no other member that would have to be asked, watched or told.
@@ -123,6 +130,16 @@ impl<E: Environment> RaftMember<E> {
     /// The time limit for a request to another member, before it is sent again.
     pub(crate) fn peer_timeout(&self) -> Duration {
         self.settings.election_timeout
+    }
+
+    /// Sends a request that may be repeated to the leader. None if it does not answer in time, or before it is replaced.
+    pub(crate) async fn ask_leader(&self, leader: VotedLeader, request: Body) -> Option<Body> {
+        let peer = self.peers.get(leader.id);
+        let asking = E::timeout(self.peer_timeout(), peer.forward.call::<E::Runtime>(request));
+        match E::select2(pin!(asking), pin!(self.view.leader_is_replaced(leader))).await {
+            Select2::First(reply) => reply.ok()?.ok(),
+            Select2::Second(()) => None,
+        }
     }
 
     /// True if `id` was removed, and its vote counts for no majority any more.

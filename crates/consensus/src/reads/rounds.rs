@@ -67,14 +67,9 @@ async fn ask_leader<E: Environment>(
     shared: &ReadContext<E>,
     leader: VotedLeader,
 ) -> Option<Position> {
-    let peer = shared.peers.get(leader.id);
     let vote = confirmation::answer(shared).vote.filter(|_| shared.is_admitted());
     let question = Body::ReadIndexRequest(peer::ReadIndexRequest { vote });
-    match E::timeout(shared.peer_timeout(), peer.forward.call::<E::Runtime>(question))
-        .await
-        .ok()?
-        .ok()?
-    {
+    match shared.ask_leader(leader, question).await? {
         Body::ReadIndexReply(peer::ReadIndexReply { confirmed: true, read }) => {
             read.map(codec::position_from_wire)
         }

@@ -18,7 +18,7 @@
 //! needs are withheld from its purge, and it learns of them at the next start. Entries that a follower still needs are
 //! purged later.
 //!
-//! While the disk is full, nothing is kept for lagging followers: they are sent a snapshot.
+//! Nothing is kept for a lagging observer, nor for any lagging follower while the disk is full: they are sent a snapshot.
 //!
 //! # Holes
 //!
@@ -182,7 +182,8 @@ pub(crate) async fn run<E: Environment>(shared: Arc<SnapshotContext<E>>) {
 /// Asks the engine to purge the entries that are no longer needed. False once the engine has stopped.
 async fn purge<E: Environment>(shared: &SnapshotContext<E>) -> bool {
     let matched = shared.view.matched_by_others().into_iter();
-    shared.retention.note_followers(matched.map(|(_, matched)| matched));
+    let followers = matched.filter(|(id, _)| !shared.is_observer(*id));
+    shared.retention.note_followers(followers.map(|(_, matched)| matched));
     let Some(index) = shared.retention.last_index_to_purge() else { return true };
     let is_running = shared.engine.trigger().purge_log(index).await.is_ok();
     end_lagging_streams(shared);
@@ -192,9 +193,11 @@ async fn purge<E: Environment>(shared: &SnapshotContext<E>) -> bool {
 /// Ends the append streams of followers that lag so far behind that the log would grow without end for them: they are
 /// alive, but slower than the writes. The engine sends them a snapshot instead.
 fn end_lagging_streams<E: Environment>(shared: &SnapshotContext<E>) {
-    let Some(last) = shared.retention.last_index_not_waited_for() else { return };
+    let (not_waited_for, limit) =
+        (shared.retention.last_index_not_waited_for(), shared.retention.purge_limit());
     for (id, matched) in shared.view.matched_by_others() {
-        let Some(matched) = matched else { continue };
+        let last = if shared.is_observer(id) { limit } else { not_waited_for };
+        let Some((matched, last)) = matched.zip(last) else { continue };
         if matched < last && shared.peers.get(id).drop_entries_up_to(last) {
             tracing::info!(
                 follower = %id,

@@ -146,6 +146,10 @@ impl Backups {
         Backups { applier, transfers, repairs, slots, open, reserved }
     }
 
+    pub(crate) async fn pin(&self) -> Result<Pin, BackupError> {
+        self.applier.pin().await.map_err(|_| BackupError::Stopped)
+    }
+
     /// Drops the backups that take up disk space. False if there were none.
     pub(crate) fn abort_all(&self) -> bool {
         let open: Vec<_> = self.open.lock().iter().filter_map(Weak::upgrade).collect();
@@ -327,18 +331,21 @@ impl Meter {
     }
 }
 
-/// Creates a backup of the current published state, or of a newer one.
+/// Creates a backup of a pinned state. Without one it is of the current published state, or of a newer one.
 pub(crate) async fn back_up<R: Runtime>(
     backups: &Backups,
     (reader, stop): (&MachineReader, &Stop),
-    cluster: ClusterId,
+    (cluster, pin): (ClusterId, Option<Pin>),
     rules: BackupRules,
 ) -> Result<Backup, BackupError> {
     let place = backups.slots.clone().try_acquire_owned();
     let place = place.map_err(|_| BackupError::TooManyRequests)?;
     let pace = BackupPace::new::<R>(reader, (*backups.transfers.clock).clone());
     let beginning = async {
-        let pin = backups.applier.pin().await.map_err(|_| BackupError::Stopped)?;
+        let pin = match pin {
+            Some(pin) => pin,
+            None => backups.pin().await?,
+        };
         match rules.format {
             BackupFormat::Kvorum => begin(backups, pin, cluster, rules.since.as_ref()).await,
             BackupFormat::Etcd => {

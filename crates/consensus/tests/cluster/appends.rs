@@ -62,9 +62,10 @@ async fn appends_of_one_connection_never_overtake_each_other() {
     let from = cluster.leader().await;
     let id = cluster.other_than(from).id;
     cluster.node(id).put("key", "value").await.expect("a put");
+    let third = cluster.third(from, id);
     let node = cluster.take(id);
-    let others = cluster.ids().into_iter().filter(|other| *other != id);
-    for other in others.collect::<Vec<MemberId>>() {
+    // Two followers would elect another leader at once.
+    for other in [third, from] {
         cluster.take(other).stop(&cluster.network).await;
     }
     let mut leader = Leader::of(&node, from);

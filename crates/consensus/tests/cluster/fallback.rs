@@ -215,8 +215,10 @@ async fn entries_kept_in_the_log_trigger_no_checkpoint_at_the_next_start() {
     // Writes until a checkpoint was written a few entries ago, so that the next one is far away.
     let value = "x".repeat(4 << 10);
     for number in 0.. {
-        let newest = *checkpoints(&node.disk).last().expect("there are two");
-        if node.member.status().applied_index <= Some(newest + 4) {
+        // There are three until the oldest is deleted.
+        if let [_, newest] = checkpoints(&node.disk)[..]
+            && node.member.status().applied_index <= Some(newest + 4)
+        {
             break;
         }
         assert!(number < 5_000, "no checkpoint is written");

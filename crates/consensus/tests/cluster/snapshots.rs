@@ -103,24 +103,29 @@ async fn a_broken_transfer_resumes_where_it_stopped() {
         cluster.node(leader).put(&format!("large{number}"), &value).await.expect("a put");
     }
     write_past_a_checkpoint(&cluster, "key").await;
-    let chunks = Arc::new(Mutex::new(Vec::new()));
-    let seen = chunks.clone();
+    // The index of the newest snapshot, and the chunks sent of it. A checkpoint may still replace it.
+    let sent = Arc::new(Mutex::new((0, Vec::new())));
+    let seen = sent.clone();
     cluster.network.set_filter(move |_, _, lane, message| {
-        if lane != Lane::Snapshot {
-            return true;
+        let (index, chunks) = &mut *seen.lock();
+        match (lane == Lane::Snapshot).then(|| body_of(message)) {
+            Some(Body::SnapshotHeader(header)) if header.index != *index => {
+                (*index, *chunks) = (header.index, Vec::new());
+                true
+            }
+            Some(Body::SnapshotChunk(chunk)) => {
+                chunks.push(chunk.number);
+                // The third chunk is lost on its way, and the connection with it.
+                chunks.len() != 3
+            }
+            _ => true,
         }
-        let Body::SnapshotChunk(chunk) = body_of(message) else { return true };
-        let mut seen = seen.lock();
-        seen.push(chunk.number);
-        // The third chunk is lost on its way, and the connection with it.
-        seen.len() != 3
     });
     cluster.restart(behind, disk).await;
-    let node = cluster.node(behind);
-    assert!(node.get("large3").await.is_some());
-    let chunks = chunks.lock().clone();
-    let again = chunks.iter().filter(|number| **number == 0).count();
-    assert_eq!(again, 1, "{chunks:?}");
+    assert!(cluster.node(behind).get("large3").await.is_some());
+    let (_, chunks) = sent.lock().clone();
+    let times_sent = |number| chunks.iter().filter(|it| **it == number).count();
+    assert_eq!((times_sent(0), times_sent(2)), (1, 2), "{chunks:?}");
     cluster.stop().await;
 }
 

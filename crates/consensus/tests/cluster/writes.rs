@@ -97,7 +97,7 @@ async fn no_acknowledged_write_is_lost_when_leaders_come_and_go() {
                     let key = format!("{round}.{writer}.{}", written.len());
                     match put(&member, &key, "value").await {
                         Ok(_) => written.push(key),
-                        Err(ProposeError::Stopped | ProposeError::LeaderChanged) => break,
+                        Err(ProposeError::Stopped) => break,
                         Err(error) => panic!("{error}"),
                     }
                 }
@@ -122,6 +122,24 @@ async fn no_acknowledged_write_is_lost_when_leaders_come_and_go() {
         }
     }
     assert!(acknowledged > 100, "only {acknowledged} writes");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_that_a_leader_could_not_commit_are_applied_once_under_the_next() {
+    let cluster = Cluster::start(Plan::members(3)).await;
+    let old = cluster.leader().await;
+    cluster.network.isolate(old, &cluster.ids());
+    let (at_leader, at_follower) = (cluster.node(old), cluster.other_than(old));
+    let healing = async {
+        let written = at_follower.put("follower", "value").await;
+        cluster.network.heal();
+        written
+    };
+    let (first, second) = tokio::join!(healing, at_leader.put("leader", "value"));
+    assert_eq!((first.expect("no error"), second.expect("no error")), (2, 3));
+    cluster.agree().await;
+    assert_eq!(at_leader.revision(), 3);
     cluster.stop().await;
 }
 

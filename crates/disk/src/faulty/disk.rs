@@ -49,6 +49,12 @@ impl FaultyDisk {
         self.shared.state.lock().faults.halt_after(changes);
     }
 
+    /// Like [`FaultyDisk::halt_after`], but reads go on. For a process that runs on for a moment, and must not take its
+    /// data for damaged.
+    pub fn freeze_after(&self, changes: u64) {
+        self.shared.state.lock().faults.freeze_after(changes);
+    }
+
     /// Loses the `nth` write from now, counted from 1 among the successful, non-empty writes to files that were opened
     /// under a name (the last component of the path) that begins with `prefix`. The write and its sync succeed, but the
     /// old bytes stay. Where the write makes the file longer, the file has zeroes.

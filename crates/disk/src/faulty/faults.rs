@@ -13,6 +13,8 @@ pub struct Faults {
     stray_writes: Vec<StrayWrite>,
     /// The number of modifying operations that still succeed before all operations fail.
     changes_left: Option<u64>,
+    /// True if only modifying operations fail then.
+    spares_reads: bool,
 }
 
 /// The destination of the bytes of a lost or misdirected write.
@@ -82,10 +84,15 @@ impl Faults {
 
     /// Makes every operation fail after `changes` more modifying ones.
     pub fn halt_after(&mut self, changes: u64) {
-        self.changes_left = Some(changes);
+        (self.changes_left, self.spares_reads) = (Some(changes), false);
     }
 
-    /// True if every operation fails from now on.
+    /// Makes every modifying operation fail after `changes` more.
+    pub fn freeze_after(&mut self, changes: u64) {
+        (self.changes_left, self.spares_reads) = (Some(changes), true);
+    }
+
+    /// True if every modifying operation fails from now on.
     pub fn is_halted(&self) -> bool {
         self.changes_left == Some(0)
     }
@@ -93,7 +100,7 @@ impl Faults {
     /// Returns the planned failure for an operation of this kind, if it is due, and counts the operation.
     pub fn check(&mut self, kind: OpKind) -> io::Result<()> {
         if let Some(left) = &mut self.changes_left {
-            if *left == 0 {
+            if *left == 0 && (kind.changes() || !self.spares_reads) {
                 return Err(io::Error::other("simulated power failure"));
             }
             *left -= u64::from(kind.changes());

@@ -106,6 +106,17 @@ fn every_operation_fails_after_halt_after() {
 }
 
 #[test]
+fn reads_go_on_after_freeze_after() {
+    let (disk, file) = disk_with_file();
+    disk.freeze_after(1);
+    file.write_all_at(3, &[b"d"]).expect("first");
+    assert!(file.sync_data().is_err());
+    assert_eq!(file.read_at(0, &mut [0; 4]).expect("reading changes nothing"), 4);
+    disk.power_loss_taking_all();
+    assert_eq!(contents(&disk), b"abc");
+}
+
+#[test]
 fn a_full_disk_refuses_growth_until_there_is_space_again() {
     let (disk, file) = disk_with_file();
     disk.set_capacity(Some(1000));

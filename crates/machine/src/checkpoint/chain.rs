@@ -24,6 +24,7 @@ use super::format::{CheckpointError, Kind};
 use super::metadata::{BackupDigest, BackupMetadata, NamedBase};
 use super::restore::{InitialBlocks, InitialLease, InitialState};
 use super::scanner::{Ending, Scanner};
+use crate::quota::Quotas;
 
 /// The header and the digest of a backup file. Nothing else of the file was read or verified.
 #[derive(Clone, Debug)]
@@ -119,6 +120,10 @@ impl InitialState for BackupChain {
 
     fn auth(&self) -> Arc<Rules> {
         self.last.auth()
+    }
+
+    fn quotas(&self) -> Quotas {
+        self.last.quotas()
     }
 
     fn time_marks(&self) -> Vec<TimeMark> {

@@ -25,7 +25,8 @@ use super::writer::{ManifestWriter, Segments};
 use crate::alarm::Alarm;
 use crate::level;
 use crate::member::{MemberSeed, Members};
-use crate::state::State;
+use crate::quota::Quotas;
+use crate::state::{RestoredFrom, State};
 
 /// The log position of a restored state.
 pub const RESTORED_AT: Position = Position { term: 0, index: 0 };
@@ -75,9 +76,19 @@ pub trait InitialState {
         Arc::default()
     }
 
+    /// The quotas by prefix.
+    fn quotas(&self) -> Quotas {
+        Quotas::default()
+    }
+
     /// The alarms that are raised from the beginning.
     fn alarms(&self) -> Vec<Alarm> {
         Vec::new()
+    }
+
+    /// The state in a backup location that this is.
+    fn restored_from(&self) -> Option<RestoredFrom> {
+        None
     }
 
     /// The times of the revisions.
@@ -135,13 +146,18 @@ fn initial_contents(
     state.applied = Some(RESTORED_AT);
     state.membership = Some((RESTORED_AT, membership));
     state.members = members;
+    state.restored_from = initial.restored_from();
     state.alarms = initial.alarms().into_iter().collect();
     let auth = initial.auth();
     let has_leases_or_users = !leases.view().is_empty() || !auth.is_untouched();
     state.lease_index = has_leases_or_users.then_some(RESTORED_AT.index);
-    if !auth.is_untouched() {
-        // Versions that do not know users must not join.
-        state.level = level::of_command(CommandKind::Auth);
+    state.quotas = initial.quotas();
+    // Versions that do not know users or quotas must not join.
+    let used =
+        [(CommandKind::Auth, !auth.is_untouched()), (CommandKind::Quota, !state.quotas.is_empty())];
+    let used = used.into_iter().filter(|(_, is_used)| *is_used);
+    if let Some(level) = used.map(|(kind, _)| level::of_command(kind)).max() {
+        state.level = level;
         state.first_version = level::first_version(state.level).into();
     }
     let revisions = Revisions { revision, compact_revision, deletions_after: compact_revision };
@@ -194,6 +210,10 @@ impl InitialState for BackupFile {
 
     fn auth(&self) -> Arc<Rules> {
         self.auth.clone()
+    }
+
+    fn quotas(&self) -> Quotas {
+        State::decode(&self.header.state).map(|state| state.quotas).unwrap_or_default()
     }
 
     fn time_marks(&self) -> Vec<TimeMark> {

@@ -372,6 +372,7 @@ fn the_fallback_stays_if_dropping_it_frees_no_segment() {
     assert!(stays(&fixture));
     let mut fixture = fixture.reopen().unwrap();
     assert!(stays(&fixture), "after a start");
+    assert!(!fixture.checkpoints.has_obsolete(), "before the maintainer's first step");
     fixture.compact(fixture.view().revision()).unwrap();
     fixture.maintain();
     assert!(fixture.checkpoints.has_obsolete());

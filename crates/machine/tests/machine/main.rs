@@ -16,6 +16,7 @@ mod levels;
 mod members;
 mod model;
 mod old_layout;
+mod quotas;
 mod random;
 mod regressions;
 mod salvage;

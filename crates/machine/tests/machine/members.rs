@@ -5,7 +5,8 @@ use kvorum_mvcc::Read;
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType};
 use kvorum_proto::entry::{
-    CommandKind, Downgrade, MemberAdd, MemberAttributes, MemberPromote, MemberRemove, MemberUpdate,
+    CommandKind, Downgrade, MemberAdd, MemberAttributes, MemberObserve, MemberPromote,
+    MemberRemove, MemberUpdate,
 };
 use kvorum_types::MemberId;
 use prost::Message;
@@ -104,6 +105,23 @@ fn issue_19563_a_promotion_outlives_checkpoint_and_restart() {
         assert_eq!(shown(&reader), (vec![1, 5], vec![2]));
         assert_eq!(reader.downgrade().as_deref(), Some("3.6.0"));
     }
+}
+
+#[test]
+fn an_observer_leaves_the_place_of_a_learner_free_and_outlives_a_restart() {
+    let mut fixture = founded();
+    let observe = |fixture: &mut Fixture, member_id| {
+        send(fixture, CommandKind::MemberObserve, &MemberObserve { member_id })
+    };
+    assert_eq!(observe(&mut fixture, 1), Err(CommandError::MemberNotLearner));
+    add(&mut fixture, 5, true).unwrap();
+    assert_eq!(observe(&mut fixture, 5), Ok(Reply::MembersChanged));
+    assert_eq!(add(&mut fixture, 6, true), Ok(Reply::MembersChanged));
+    fixture.checkpoint().unwrap();
+    let reader = fixture.restart().unwrap().machine.reader();
+    assert_eq!(shown(&reader), (vec![1, 2, -5, -6], vec![]));
+    let observers: Vec<bool> = reader.members().iter().map(|it| it.is_observer).collect();
+    assert_eq!(observers, [false, false, true, false]);
 }
 
 /// etcd's zombie members: members were stored in two places, and those removed from one came back from the other.

@@ -476,7 +476,7 @@ trait CopiedErr<'a, T> {
 
 impl<'a, T> CopiedErr<'a, T> for Result<&'a T, &'a CommandError> {
     fn copied_err(self) -> Result<&'a T, CommandError> {
-        self.map_err(|error| *error)
+        self.map_err(Clone::clone)
     }
 }
 

@@ -60,8 +60,8 @@ fn etcd_18799_a_txn_that_fails_in_its_middle_applies_nothing() {
         let nested = then(vec![operation.clone()]);
         let direct = then(vec![first.clone(), operation]);
         let inner = then(vec![first, op(Request::RequestTxn(nested))]);
-        assert_eq!(fixture.txn(&direct), Err(error));
-        assert_eq!(fixture.txn(&inner), Err(error));
+        assert_eq!(fixture.txn(&direct), Err(error.clone()));
+        assert_eq!(fixture.txn(&inner), Err(error.clone()));
         assert_eq!(everything(&fixture), before, "{error}");
     }
     // This error is found only while the operations run.

@@ -20,7 +20,9 @@ pub fn outcome(outcome: &Outcome) -> String {
         }
         Ok(Reply::LeaseRevoke(response)) => format!("revoked, {}\n", header(&response.header)),
         Ok(Reply::LeaseExpire | Reply::LeaseCheckpoint) => "noted\n".to_owned(),
-        Ok(Reply::MemberAttributes | Reply::Downgrade | Reply::LevelRaised) => "noted\n".to_owned(),
+        Ok(Reply::MemberAttributes | Reply::Downgrade | Reply::LevelRaised | Reply::Quota) => {
+            "noted\n".to_owned()
+        }
         Ok(Reply::MembersChanged | Reply::Auth) => "changed\n".to_owned(),
         Ok(Reply::Alarm(alarms)) => {
             let names: Vec<_> =

@@ -8,7 +8,7 @@
 //! change in O(log n) steps (jump pointers of skew-binary lists; Myers, "An applicative random-access stack", 1983).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use super::Head;
 
@@ -38,7 +38,14 @@ pub(crate) struct History {
 struct Chunks {
     /// The number of the first chunk: change number / [`CHUNK_CHANGES`].
     first: u64,
-    chunks: Vec<Arc<[AtomicU64]>>,
+    chunks: Vec<Chunk>,
+}
+
+#[derive(Clone, Debug)]
+struct Chunk {
+    words: Arc<[AtomicU64]>,
+    /// The length of each replaced value. As a word of the entry it would take twice the memory.
+    value_bytes: Arc<[AtomicU32]>,
 }
 
 /// The entry of one change.
@@ -60,13 +67,22 @@ impl History {
 
     /// The entry of a change. None if that part of the table was cut off.
     pub fn link(&self, change: u64) -> Option<Link> {
-        let words = self.words(change)?;
+        let (words, value_bytes) = self.entry(change)?;
         let [main, place, create, version, jump] =
             words.each_ref().map(|w| w.load(Ordering::Relaxed));
         let (main, replaced) = (main.cast_signed(), place & CHANGE_MASK);
         let replaced = match place & REPLACED_IS_TOMBSTONE {
             _ if main == 0 => None,
-            0 => Some(Head::live(main, create.cast_signed(), version.cast_signed(), replaced)),
+            0 => {
+                let (create, version) = (create.cast_signed(), version.cast_signed());
+                Some(Head::live(
+                    main,
+                    create,
+                    version,
+                    replaced,
+                    value_bytes.load(Ordering::Relaxed),
+                ))
+            }
             _ => Some(Head::tombstone(main, replaced)),
         };
         let distance = jump & JUMP_MAX;
@@ -94,7 +110,8 @@ impl History {
             replaced.map_or(0, |head| head.version.cast_unsigned()),
             jump | depth << JUMP_BITS,
         ];
-        let words = self.words(change).expect("the table was extended to hold the change");
+        let (words, value_bytes) = self.entry(change).expect("the table was extended to it");
+        value_bytes.store(replaced.map_or(0, |head| head.value_bytes), Ordering::Relaxed);
         for (word, value) in words.iter().zip(stored) {
             word.store(value, Ordering::Relaxed);
         }
@@ -122,7 +139,7 @@ impl History {
 
     /// The jump target of a change, if it has one, and its depth.
     fn jump(&self, change: u64) -> Option<(Option<u64>, u64)> {
-        let [.., jump] = self.words(change)?;
+        let ([.., jump], _) = self.entry(change)?;
         let jump = jump.load(Ordering::Relaxed);
         let distance = jump & JUMP_MAX;
         Some(((distance != 0).then(|| change - distance), jump >> JUMP_BITS))
@@ -155,16 +172,17 @@ impl History {
     fn extend_to(&mut self, change: u64) {
         let wanted = change / CHUNK_CHANGES;
         while self.chunks.first + self.chunks.chunks.len() as u64 <= wanted {
-            let chunk = (0..CHUNK_CHANGES as usize * WORDS).map(|_| AtomicU64::new(0)).collect();
-            Arc::make_mut(&mut self.chunks).chunks.push(chunk);
+            let words = (0..CHUNK_CHANGES as usize * WORDS).map(|_| AtomicU64::new(0)).collect();
+            let value_bytes = (0..CHUNK_CHANGES).map(|_| AtomicU32::new(0)).collect();
+            Arc::make_mut(&mut self.chunks).chunks.push(Chunk { words, value_bytes });
         }
     }
 
-    fn words(&self, change: u64) -> Option<&[AtomicU64; WORDS]> {
+    fn entry(&self, change: u64) -> Option<(&[AtomicU64; WORDS], &AtomicU32)> {
         let place = (change / CHUNK_CHANGES).checked_sub(self.chunks.first)?;
         let chunk = self.chunks.chunks.get(usize::try_from(place).ok()?)?;
-        let start = (change % CHUNK_CHANGES) as usize * WORDS;
-        chunk.get(start..start + WORDS)?.try_into().ok()
+        let index = (change % CHUNK_CHANGES) as usize;
+        Some((chunk.words.as_chunks().0.get(index)?, chunk.value_bytes.get(index)?))
     }
 }
 
@@ -188,7 +206,7 @@ mod tests {
             history.record(change + 1, false, None);
             head = Some(match is_tombstone {
                 true => Head::tombstone(main, change),
-                false => Head::live(main, main - (n % 5) as i64, (n % 5) as i64 + 1, change),
+                false => Head::live(main, main - (n % 5) as i64, (n % 5) as i64 + 1, change, 0),
             });
         }
         (history, head.unwrap())
@@ -234,9 +252,13 @@ mod tests {
         history.cut_off_before(20_000);
         assert_eq!(history.link(2), None);
         for at in [10_002, 10_003, 15_000, 20_001] {
-            assert_eq!(history.at(&head, at).unwrap().main, at);
+            assert_eq!(history.at(&head, at).map(|found| found.main), Some(at));
         }
-        assert_eq!(pinned.at(&head, 7).unwrap().main, 7, "a pinned table keeps all");
+        assert_eq!(
+            pinned.at(&head, 7).map(|found| found.main),
+            Some(7),
+            "a pinned table keeps all"
+        );
         history.record(40_000, false, Some(&head));
         assert_eq!(history.link(40_000).unwrap().replaced, Some(head));
     }

@@ -29,6 +29,7 @@ pub(crate) use tree::Tree;
 ///
 /// - A tombstone has create revision 0 and version 0. For any other change both are non-zero.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[repr(Rust, packed(4))]
 pub(crate) struct Head {
     /// The main revision of the change.
     pub main: i64,
@@ -38,21 +39,25 @@ pub(crate) struct Head {
     pub version: i64,
     /// The number of the change, with the tombstone bit.
     place: u64,
+    /// The length of the value.
+    pub value_bytes: u32,
 }
+
+const _: () = assert!(size_of::<Head>() == 36, "there is one for each key");
 
 impl Head {
     const TOMBSTONE_BIT: u64 = 1 << 63;
 
     /// Creates the head for a put.
-    pub fn live(main: i64, create: i64, version: i64, change: u64) -> Head {
+    pub fn live(main: i64, create: i64, version: i64, change: u64, value_bytes: u32) -> Head {
         debug_assert!(change < Head::TOMBSTONE_BIT && create != 0 && version != 0, "{change}");
-        Head { main, create, version, place: change }
+        Head { main, create, version, place: change, value_bytes }
     }
 
     /// Creates the head for a deletion.
     pub fn tombstone(main: i64, change: u64) -> Head {
         debug_assert!(change < Head::TOMBSTONE_BIT, "{change}");
-        Head { main, create: 0, version: 0, place: change | Head::TOMBSTONE_BIT }
+        Head { main, create: 0, version: 0, place: change | Head::TOMBSTONE_BIT, value_bytes: 0 }
     }
 
     /// The number of the change.

@@ -440,7 +440,7 @@ mod tests {
                 let main = step as i64 + 2;
                 let head = match random.below(4) {
                     0 => Head::tombstone(main, step),
-                    _ => Head::live(main, main, 1, step),
+                    _ => Head::live(main, main, 1, step, 0),
                 };
                 assert_eq!(tree.update(&key, |_| head), (old, head));
                 model.insert(key, head);
@@ -463,7 +463,7 @@ mod tests {
     fn keys_in_order_fill_the_leaves() {
         let mut tree = Tree::default();
         for number in 0..10_000u64 {
-            tree.set(format!("{number:08}").as_bytes(), Head::live(2, 2, 1, number), None);
+            tree.set(format!("{number:08}").as_bytes(), Head::live(2, 2, 1, number, 0), None);
         }
         let mut leaves = 0;
         let mut path = Vec::new();

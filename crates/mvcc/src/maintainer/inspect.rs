@@ -8,7 +8,7 @@ use kvorum_types::KeyRange;
 
 use crate::damage::Repair;
 use crate::maintainer::Core;
-use crate::record::Record;
+use crate::record::{Fields, Record};
 use crate::segment::{KeyTable, Segment, Slot, Wait};
 use crate::state::State;
 
@@ -46,7 +46,7 @@ impl Core {
         let read = segment.read(slots, Wait::Allowed, &source.decompressors, |slot, record| {
             let Some(record) = record else {
                 let _ = source.damage.report(&segment.file, slot);
-                unread.insert(slot.change, slot.revision);
+                unread.insert(slot.change, *slot);
                 return;
             };
             let record = Record::from_checked(Bytes::copy_from_slice(record.bytes()));
@@ -60,22 +60,23 @@ impl Core {
         let in_memory = self.open.as_ref().filter(|_| segment.seal.is_none());
         let table = stored.as_ref().or(in_memory.map(|open| open.table()));
         for entry in table.iter().flat_map(|table| table.entries()) {
-            let Some(revision) = unread.remove(&entry.slot.change) else { continue };
-            // A tombstone and a put of an empty value are wholly in the key table.
-            let record = entry.fields.to_record();
-            let repair = if record.bytes().len() == entry.slot.record_bytes as usize {
-                Repair::Mended(record)
-            } else {
-                let key = Bytes::copy_from_slice(entry.fields.key);
-                Repair::Missing { key, checksum: Some(entry.checksum) }
-            };
-            source.damage.set(revision, repair);
+            let Some(slot) = unread.remove(&entry.slot.change) else { continue };
+            source.damage.set(slot.revision, repair_of(&slot, entry.fields, Some(entry.checksum)));
         }
         let mut keys = keys_in_index(state, |change| unread.contains_key(&change), unread.len());
-        for (change, revision) in unread {
+        for (change, slot) in unread {
             let key = keys.remove(&change).unwrap_or_default();
-            source.damage.set(revision, Repair::Missing { key, checksum: None });
+            source.damage.set(slot.revision, repair_of(&slot, Fields::tombstone(&key), None));
         }
+    }
+}
+
+/// The repair of a record of which these fields are known. They may be all of it: the key of a tombstone, or the key
+/// table's entry for an empty value.
+fn repair_of(slot: &Slot, known: Fields<'_>, checksum: Option<u32>) -> Repair {
+    match known.encoded_len() == slot.record_bytes as usize {
+        true => Repair::Mended(known.to_record()),
+        false => Repair::Missing { key: Bytes::copy_from_slice(known.key), checksum },
     }
 }
 

@@ -14,6 +14,8 @@
 //! A superfluous version stays in its segment until that is rewritten. If its tombstone were dropped first, a reopened
 //! store would treat that version as live. So rewrites keep tombstones until there are many. A cleaning pass then
 //! rewrites every older segment that still has superfluous versions, and after that the tombstones can be dropped too.
+//!
+//! A kept tombstone that is missing starts such a pass at once. Peers may have dropped it, so no copy may ever come.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -32,9 +34,8 @@ const TOMBSTONE_PART: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Passes {
     reclamation: Option<Pass>,
-    /// A cleaning pass, and the change below which it lets tombstones be dropped.
-    cleaning: Option<(Pass, u64)>,
-    /// That change of the last cleaning pass, even of one that a missing record has stopped.
+    cleaning: Option<Cleaning>,
+    /// The `end` of the last cleaning pass, even of one that a missing record has stopped.
     cleaned_end: u64,
     defragmentation: Option<Requested>,
 }
@@ -45,6 +46,16 @@ struct Pass {
     last_serial: u64,
     /// The compaction revision that was swept at its start.
     revision: i64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Cleaning {
+    pass: Pass,
+    /// The pass lets the tombstones below this change be dropped.
+    end: u64,
+    /// It cleans the segments that begin below this change. That may leave out the last segment with such tombstones,
+    /// which drops them together with its own versions.
+    dirty_end: u64,
 }
 
 #[derive(Debug)]
@@ -62,10 +73,15 @@ impl Pass {
     }
 }
 
+fn first_change(segment: &Segment) -> Option<u64> {
+    segment.slots.starting_at(0).next().map(|slot| slot.change)
+}
+
 impl Core {
     /// True if a cleaning pass or a defragmentation needs the segment rewritten.
     pub(super) fn is_needed_by_pass(&self, segment: &Segment) -> bool {
-        self.is_dirty(segment) || self.is_fragmented(segment)
+        self.passes.cleaning.is_some_and(|cleaning| self.is_dirty(&cleaning, segment))
+            || self.is_fragmented(segment)
     }
 
     /// True once the pass of a defragmentation has begun.
@@ -95,8 +111,14 @@ impl Core {
     ) {
         let segments = || state.content.segments.iter().map(Arc::as_ref);
         self.begin_cleaning(state);
-        if let Some((pass, end)) = self.passes.cleaning {
-            let dirty = || segments().filter(|segment| self.is_dirty(segment));
+        if self.passes.cleaning.is_none() {
+            let is_possible = |cleaning: &Cleaning| {
+                !segments().any(|segment| self.is_dirty(cleaning, segment) && is_blocked(segment))
+            };
+            self.passes.cleaning = self.cleaning_for_missing(state).filter(is_possible);
+        }
+        if let Some(cleaning @ Cleaning { pass, end, .. }) = self.passes.cleaning {
+            let dirty = || segments().filter(|segment| self.is_dirty(&cleaning, segment));
             let is_clean = dirty().next().is_none();
             if is_clean || dirty().any(&is_blocked) {
                 (self.passes.cleaning, self.passes.cleaned_end) = (None, end);
@@ -136,11 +158,10 @@ impl Core {
         Pass { last_serial: last_serial.unwrap_or(0), revision: self.sweep.revision() }
     }
 
-    /// True if the cleaning pass needs the segment rewritten.
-    fn is_dirty(&self, segment: &Segment) -> bool {
-        let begins_before =
-            |end| segment.slots.starting_at(0).next().is_some_and(|first| first.change < end);
-        self.passes.cleaning.is_some_and(|(pass, end)| pass.covers(segment) && begins_before(end))
+    /// True if a cleaning pass needs the segment rewritten.
+    fn is_dirty(&self, cleaning: &Cleaning, segment: &Segment) -> bool {
+        cleaning.pass.covers(segment)
+            && first_change(segment).is_some_and(|first| first < cleaning.dirty_end)
             && self.garbage.sizes(segment).versions.disk_bytes > 0
     }
 
@@ -166,8 +187,23 @@ impl Core {
         let kept_bytes: u64 = sizes.map(|sizes| sizes.kept_tombstones.logical_bytes).sum();
         let least = self.engine.options.tombstone_bytes_min;
         if kept_bytes > least.max(state.in_use_bytes() / TOMBSTONE_PART) {
-            self.passes.cleaning = Some((self.new_pass(state), end));
+            self.passes.cleaning =
+                Some(Cleaning { pass: self.new_pass(state), end, dirty_end: end });
         }
+    }
+
+    /// The pass that ends the need for the missing, kept tombstones of the oldest segment that has any.
+    fn cleaning_for_missing(&self, state: &State) -> Option<Cleaning> {
+        let unmended = state.content.source.damage.unmended();
+        let missing = unmended.iter().filter(|(slot, is_new)| slot.is_tombstone && !is_new);
+        let located = missing.filter_map(|(slot, _)| state.content.segments.locate(slot.change));
+        let mut kept = located.filter(|(segment, slot)| {
+            self.garbage.is_dead(segment, slot) && !self.garbage.is_droppable(segment, slot)
+        });
+        let (segment, first) = kept.next()?;
+        let last = kept.take_while(|(other, _)| other.file.serial == segment.file.serial).last();
+        let end = last.map_or(first.change, |(_, slot)| slot.change) + 1;
+        Some(Cleaning { pass: self.new_pass(state), end, dirty_end: first_change(segment)? })
     }
 
     /// Lets rewrites drop the tombstones below a change, whose main revisions are at most `last_main`.
@@ -178,6 +214,8 @@ impl Core {
             ..state.clone()
         });
         self.garbage.set_clean_end(end, state.content.segments.iter().map(Arc::as_ref));
+        // A missing tombstone may be superfluous now.
+        state.content.source.damage.set_changed();
         // The segments that a defragmentation has written so far have such tombstones too.
         if let Some(requested) = &mut self.passes.defragmentation {
             requested.pass = None;

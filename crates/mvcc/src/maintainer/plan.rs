@@ -61,6 +61,12 @@ impl Planner {
     }
 }
 
+/// True if a rewrite has to wait for a long read, or for a hold on the changes after a revision.
+fn is_read_or_held(segment: &Segment, held_after: Option<i64>) -> bool {
+    let is_held = held_after.is_some_and(|held| segment.slots.last().revision.main > held);
+    (is_held || segment.file.is_read()) && !segment.file.is_damaged()
+}
+
 impl Core {
     /// Begins the next rewrite. Returns false if there is none, or if it has to wait.
     pub(super) fn plan(
@@ -92,7 +98,8 @@ impl Core {
             self.seal_open()?;
             return Ok(true);
         }
-        let is_read = |segment: &Segment| segment.file.is_read() && !segment.file.is_damaged();
+        let held_after = requests.held_after.lock().filter(|held| *held < self.sweep.revision());
+        let is_read = |segment: &Segment| is_read_or_held(segment, held_after);
         let sealed = segments.sealed();
         let put_off = sealed.iter().filter(|one| is_read(one) && self.is_segment_due(one));
         put_off.for_each(|segment| segment.file.set_due());
@@ -115,6 +122,7 @@ impl Core {
                     .all(|one| self.garbage.kept_size(one).disk_bytes == 0);
                 self.planner.is_next = is_free;
                 self.planner.prefers_oldest ^= !is_free;
+                self.note_dropping(&sealed[run.end - 1]);
                 self.begin_rewrite(run);
                 return Ok(true);
             }
@@ -129,6 +137,13 @@ impl Core {
         }
         // A sweep may have waited for this choice.
         Ok(!was_settled && self.sweep.revision() < state.compact_revision)
+    }
+
+    /// Publishes that compacted changes up to the end of this segment may go.
+    fn note_dropping(&self, last: &Segment) {
+        let end = last.slots.last().revision.main.min(self.sweep.revision());
+        self.engine
+            .update(|state| State { whole_after: state.whole_after.max(end), ..state.clone() });
     }
 
     /// The neighbours to rewrite next, given the indexes of the segments that are due. None if nothing is to be done.

@@ -18,6 +18,8 @@ pub(crate) struct Requests {
     is_hurried: AtomicBool,
     /// The number of existing [`UnpausedMaintenance`] values.
     hurry_count: AtomicUsize,
+    /// Changes after this revision are not dropped, even if they are compacted.
+    pub held_after: Mutex<Option<i64>>,
 }
 
 impl Requests {

@@ -1,5 +1,7 @@
 //! Finds the changes that a compaction made superfluous.
 
+use std::sync::atomic::Ordering;
+
 use kvorum_types::Revision;
 
 use crate::error::{FileError, ReadError};
@@ -86,6 +88,7 @@ impl Core {
             self.planner.is_next = true;
         }
         if self.sweep.is_done() {
+            self.engine.swept_revision.store(self.sweep.revision, Ordering::Release);
             return Ok(false);
         }
         let changes = self.engine.options.compaction_step_changes as u64;
@@ -94,6 +97,7 @@ impl Core {
         let dead_bytes = self.garbage.dead_bytes();
         self.engine.update(|state| State { dead_bytes, ..state.clone() });
         if self.sweep.is_done() {
+            self.engine.swept_revision.store(self.sweep.revision, Ordering::Release);
             // A missing record may be superfluous now.
             state.content.source.damage.set_changed();
         }

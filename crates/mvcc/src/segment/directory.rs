@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -38,6 +38,8 @@ struct Shared {
     next_serial: AtomicU64,
     /// Never locked during a disk operation.
     files: Mutex<BTreeMap<u64, Known>>,
+    /// True once a store has said which files are its own. Set while `files` is locked.
+    has_store: AtomicBool,
     removed: RemovedFiles,
 }
 
@@ -100,8 +102,8 @@ impl SegmentDirectory {
     ) -> Result<SegmentDirectory, FileError> {
         let last_serial = serials(&*disk, path)?.into_iter().max().unwrap_or(0);
         let (next_serial, path) = (AtomicU64::new(last_serial + 1), path.to_owned());
-        let (files, removed) = Default::default();
-        let shared = Shared { disk, path, options, next_serial, files, removed };
+        let (files, has_store, removed) = Default::default();
+        let shared = Shared { disk, path, options, next_serial, files, has_store, removed };
         Ok(SegmentDirectory { shared: Arc::new(shared) })
     }
 
@@ -119,9 +121,12 @@ impl SegmentDirectory {
         Ok(KeptFiles::of(files.iter()))
     }
 
-    /// True if some of these files are not part of the running store.
+    /// True if some of these files are not part of the running store. False until a store runs.
     pub fn has_obsolete(&self, kept: &KeptFiles) -> bool {
         let files = self.shared.files.lock();
+        if !self.shared.has_store.load(Ordering::Relaxed) {
+            return false;
+        }
         let usage = |file: &SegmentFile| files.get(&file.serial).map(|known| known.usage);
         kept.0.iter().any(|kept| usage(&kept.file) != Some(Usage::Current))
     }
@@ -187,6 +192,7 @@ impl SegmentDirectory {
         now: Duration,
     ) {
         let mut files = self.shared.files.lock();
+        self.shared.has_store.store(true, Ordering::Relaxed);
         for known in files.values_mut().filter(|known| known.usage == Usage::Current) {
             known.usage = Usage::Retired(now);
         }

@@ -54,6 +54,11 @@ impl View {
         self.pinned().deletions_after
     }
 
+    /// An export has every change after this main revision. It is at most the revision of the last compaction.
+    pub fn whole_after(&self) -> i64 {
+        self.pinned().whole_after
+    }
+
     /// The revisions of the view.
     pub fn revisions(&self) -> Revisions {
         self.pinned().revisions()

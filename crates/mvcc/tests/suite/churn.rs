@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::support::{Random, Rig, fresh, object, random_value, uncached_options};
-use kvorum_mvcc::{DefragmentationStatus, Opened, Options, Read, Sealed};
+use crate::support::{Random, Rig, blocks, fresh, object, random_value, uncached_options};
+use kvorum_mvcc::{DefragmentationStatus, Opened, Options, Read, Sealed, changes_in};
 use kvorum_types::KeyRange;
 
 const KEYS: u64 = 500;
@@ -213,4 +213,24 @@ fn compression_pays_on_similar_objects_and_is_off_for_random_values() {
     assert!((99..=103).contains(&random), "{random} %");
     let later = percent_on_disk(object, &mut rig, "object");
     assert!(later < 85, "the store follows its data: {later} %");
+}
+
+#[test]
+fn held_changes_outlast_a_compaction_until_the_hold_moves_on() {
+    let mut rig = Rig::new(options());
+    let (reader, held) = (rig.store.reader(), rig.put("key", &[0; 5000]).main);
+    reader.hold_changes_after(Some(held));
+    let last = (1..=20).map(|value| rig.put("key", &[value; 5000]).main).last().unwrap();
+    let exported = || {
+        blocks(reader.view().export_after(held))
+            .into_iter()
+            .map(|it| changes_in(it).unwrap().len())
+            .sum::<usize>()
+    };
+    rig.compact();
+    rig.settle();
+    assert_eq!((exported(), reader.view().whole_after() <= held), (20, true));
+    reader.hold_changes_after(Some(last));
+    rig.settle();
+    assert_eq!((exported(), reader.view().whole_after()), (1, last));
 }

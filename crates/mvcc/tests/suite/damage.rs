@@ -304,6 +304,46 @@ fn a_repair_brings_no_deleted_key_back() {
     assert_eq!(rig.reopened().view().get(b"deleted", 0).unwrap(), None);
 }
 
+/// A store whose second segment has a damaged tombstone and a damaged key table. Each segment has a dead version, but too
+/// few dead bytes to be due.
+fn with_damaged_tombstone(is_compacted: bool) -> Rig {
+    let mut rig = Rig::new(options());
+    rig.put("deleted", b"value");
+    rig.put("first", &[b'1'; 400]);
+    rig.seal();
+    rig.delete("deleted");
+    rig.put("second", b"old");
+    rig.put("second", &[b'2'; 400]);
+    rig.seal();
+    if is_compacted {
+        rig.compact();
+        rig.settle();
+    }
+    let path = rig.files.paths().pop().unwrap();
+    let bytes = rig.files.disk.contents(&path).unwrap();
+    let keys: Vec<usize> =
+        (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"deleted")).collect();
+    assert_eq!(keys.len(), 2, "in the record and in the key table");
+    keys.into_iter().for_each(|at| rig.files.disk.flip(&path, at as u64, 1).unwrap());
+    rig
+}
+
+/// Regression, seed 8910: peers drop a compacted tombstone, so waiting for their copy kept the segment damaged.
+#[test]
+fn a_damaged_tombstone_needs_no_copy_even_without_its_key_table() {
+    for is_compacted in [false, true] {
+        let mut rig = with_damaged_tombstone(is_compacted);
+        assert_eq!(rig.scrub(), 2);
+        rig.settle();
+        assert_eq!((rig.reader().damaged_segment_count(), rig.missing()), (0, Vec::new()));
+        let reopened = rig.reopened();
+        assert_eq!(reopened.scrub(), 0);
+        assert_eq!(reopened.view().get(b"deleted", 0).unwrap(), None);
+        assert_eq!(reopened.view().deletions_after() >= 4, is_compacted);
+        assert_eq!(contents(&reopened.view()).unwrap(), contents(&rig.view()).unwrap());
+    }
+}
+
 #[test]
 fn a_scrub_checks_every_byte_in_bounded_steps_and_can_be_resumed() {
     let (mut rig, mut random) = (Rig::new(uncached_options(128 * 100)), Random::new(1));

@@ -15,3 +15,4 @@ mod regressions;
 mod scripts;
 mod starvation;
 mod support;
+mod usage;

@@ -29,7 +29,7 @@ pub struct BoundListener {
 
 enum BoundSocket {
     Tcp(net::TcpListener),
-    Unix(unix::UnixListener, SocketFile),
+    Unix(unix::UnixListener, Arc<SocketFile>),
 }
 
 /// The file of a Unix socket, removed on drop.
@@ -76,6 +76,17 @@ impl BoundListener {
         Ok(BoundListener { socket, tls: None, accepts_plain: false, any_address: None })
     }
 
+    /// Another handle to the same socket. It stays open until both are dropped.
+    pub fn try_clone(&self) -> io::Result<BoundListener> {
+        let socket = match &self.socket {
+            BoundSocket::Tcp(listener) => BoundSocket::Tcp(listener.try_clone()?),
+            BoundSocket::Unix(listener, file) => {
+                BoundSocket::Unix(listener.try_clone()?, file.clone())
+            }
+        };
+        Ok(BoundListener { socket, tls: self.tls.clone(), ..*self })
+    }
+
     /// The URL of the bound address, with the port that the kernel chose for port 0.
     pub fn url(&self) -> io::Result<String> {
         self.url_with(self.tls.is_some())
@@ -95,9 +106,7 @@ impl BoundListener {
                 address.set_ip(self.any_address.unwrap_or(address.ip()));
                 format!("http{secured}://{address}")
             }
-            BoundSocket::Unix(_, SocketFile(path)) => {
-                format!("unix{secured}://{}", path.display())
-            }
+            BoundSocket::Unix(_, file) => format!("unix{secured}://{}", file.0.display()),
         })
     }
 }
@@ -157,7 +166,7 @@ fn bind_unix(path: &Path) -> io::Result<BoundSocket> {
         bound => bound,
     }?;
     listener.set_nonblocking(true)?;
-    Ok(BoundSocket::Unix(listener, SocketFile(path.to_owned())))
+    Ok(BoundSocket::Unix(listener, Arc::new(SocketFile(path.to_owned()))))
 }
 
 /// Removes the file of a Unix socket that has no listener any more.
@@ -179,7 +188,7 @@ pub struct Listener {
 
 enum ListeningSocket {
     Tcp(TcpListener),
-    Unix { listener: UnixListener, _file: SocketFile },
+    Unix { listener: UnixListener, _file: Arc<SocketFile> },
 }
 
 impl Listener {

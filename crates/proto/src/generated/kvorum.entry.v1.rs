@@ -136,11 +136,56 @@ pub struct MemberUpdate {
     #[prost(string, repeated, tag = "2")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Turns a learner into a voter.
+/// Turns a learner or an observer into a voter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberPromote {
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
+}
+/// Turns a learner into an observer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberObserve {
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+}
+/// Changes the quota of a prefix.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaChange {
+    #[prost(oneof = "quota_change::Change", tags = "1, 2, 3")]
+    pub change: ::core::option::Option<quota_change::Change>,
+}
+/// Nested message and enum types in `QuotaChange`.
+pub mod quota_change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        /// Sets a quota, in place of any with the same prefix.
+        #[prost(message, tag = "1")]
+        Set(super::Quota),
+        /// The prefix of a quota to delete.
+        #[prost(bytes, tag = "2")]
+        Delete(::prost::bytes::Bytes),
+        /// Counts the next keys of a quota that is about to be set, so that setting it takes no time. It changes no state.
+        #[prost(message, tag = "3")]
+        Prepare(super::Quota),
+    }
+}
+/// Limits on the keys with a prefix. One that is absent does not apply.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quota {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    #[prost(uint64, optional, tag = "2")]
+    pub key_count_max: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub live_bytes_max: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub history_bytes_max: ::core::option::Option<u64>,
+}
+/// All quotas of a cluster, sorted by prefix.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Quotas {
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<Quota>,
 }
 /// Sets or cancels the version to which the cluster is to be downgraded.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -287,6 +332,10 @@ pub enum CommandKind {
     RaiseLevel = 16,
     /// AuthChange, below. Supported from level 1 on.
     Auth = 17,
+    /// MemberObserve, below. Supported from level 2 on.
+    MemberObserve = 18,
+    /// QuotaChange, below. Supported from level 2 on.
+    Quota = 19,
 }
 impl CommandKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -313,6 +362,8 @@ impl CommandKind {
             Self::Downgrade => "COMMAND_KIND_DOWNGRADE",
             Self::RaiseLevel => "COMMAND_KIND_RAISE_LEVEL",
             Self::Auth => "COMMAND_KIND_AUTH",
+            Self::MemberObserve => "COMMAND_KIND_MEMBER_OBSERVE",
+            Self::Quota => "COMMAND_KIND_QUOTA",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -336,6 +387,8 @@ impl CommandKind {
             "COMMAND_KIND_DOWNGRADE" => Some(Self::Downgrade),
             "COMMAND_KIND_RAISE_LEVEL" => Some(Self::RaiseLevel),
             "COMMAND_KIND_AUTH" => Some(Self::Auth),
+            "COMMAND_KIND_MEMBER_OBSERVE" => Some(Self::MemberObserve),
+            "COMMAND_KIND_QUOTA" => Some(Self::Quota),
             _ => None,
         }
     }

@@ -40,7 +40,7 @@ pub struct Message {
     pub id: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -104,6 +104,16 @@ pub mod message {
         RecordsRequest(super::RecordsRequest),
         #[prost(message, tag = "29")]
         RecordsReply(super::RecordsReply),
+        #[prost(message, tag = "30")]
+        JoinChallenge(super::JoinChallenge),
+        #[prost(message, tag = "31")]
+        JoinRequest(super::JoinRequest),
+        #[prost(message, tag = "32")]
+        JoinReply(super::JoinReply),
+        #[prost(message, tag = "33")]
+        ReportRequest(super::ReportRequest),
+        #[prost(message, tag = "34")]
+        Report(::prost::alloc::boxed::Box<super::Report>),
     }
 }
 /// The first message on a connection of the control lane, by which the caller offers the connection to a callee that cannot
@@ -484,6 +494,9 @@ pub struct ProbeRequest {
     /// Sent by a member about itself while its log is unused and it may not vote yet.
     #[prost(message, optional, tag = "4")]
     pub first_start: ::core::option::Option<FirstStart>,
+    /// The vote of a leader that the requesting member has lost. Asks whether the peer has lost it too.
+    #[prost(message, optional, tag = "5")]
+    pub lost_leader: ::core::option::Option<Vote>,
 }
 /// The claim of a member that it has never voted or acknowledged an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -564,6 +577,31 @@ pub struct ProbeReply {
     /// The wall clock of the replying member, in seconds since the Unix epoch; 0 if it does not tell.
     #[prost(uint64, tag = "12")]
     pub unix_seconds: u64,
+    /// The replying member is a voter that follows the request's `lost_leader`, and has lost it too.
+    #[prost(bool, tag = "13")]
+    pub has_lost_leader: bool,
+    /// The last entry of the replying member's log. Only together with `has_lost_leader`.
+    #[prost(message, optional, tag = "14")]
+    pub last: ::core::option::Option<LogId>,
+    /// Absent before version 0.3.0.
+    #[prost(message, optional, tag = "15")]
+    pub candidacy: ::core::option::Option<Candidacy>,
+    /// The time since `member_id` last answered the replying member. Absent if it has not answered since the latter started.
+    #[prost(uint64, optional, tag = "16")]
+    pub silent_millis: ::core::option::Option<u64>,
+}
+/// How well a member is suited to lead.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Candidacy {
+    /// Of the voters that keep up, one with the highest priority leads.
+    #[prost(uint32, tag = "1")]
+    pub priority: u32,
+    /// The median time of the last syncs of its log; 0 if there were too few.
+    #[prost(uint64, tag = "2")]
+    pub sync_micros: u64,
+    /// It has lately handed the leadership over because of a fault of its own.
+    #[prost(bool, tag = "3")]
+    pub declines: bool,
 }
 /// Asks for the members of the cluster. Sent by a joining member that does not know its own id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -601,6 +639,116 @@ pub struct DiscoveredMember {
     /// True if it is a voter in that membership.
     #[prost(bool, tag = "7")]
     pub has_vote: bool,
+}
+/// Precedes a JoinRequest. The newcomer sends it empty, and the reply has the nonce.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinChallenge {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub nonce: ::prost::bytes::Bytes,
+}
+/// The request of a member with autopilot that has no usable log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinRequest {
+    /// An encoded Newcomer.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub newcomer: ::prost::bytes::Bytes,
+    /// HMAC-SHA256 of the nonce and `newcomer` under the autopilot's secret. Empty without a secret.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub proof: ::prost::bytes::Bytes,
+    /// The cluster's token. It must equal the peer's.
+    #[prost(string, tag = "3")]
+    pub token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Newcomer {
+    /// The id that it asks for: a random number.
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Present if it has data that it cannot use.
+    #[prost(message, optional, tag = "4")]
+    pub former: ::core::option::Option<FormerIdentity>,
+    /// The time for which it has been told that its name is in use.
+    #[prost(uint64, tag = "5")]
+    pub duplicate_millis: u64,
+}
+/// The ids in a data directory; 0 if they cannot be read.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormerIdentity {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JoinReply {
+    #[prost(oneof = "join_reply::Outcome", tags = "1, 2, 3, 4")]
+    pub outcome: ::core::option::Option<join_reply::Outcome>,
+}
+/// Nested message and enum types in `JoinReply`.
+pub mod join_reply {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(message, tag = "1")]
+        Offer(super::BootstrapOffer),
+        #[prost(message, tag = "2")]
+        Joined(super::Joined),
+        #[prost(message, tag = "3")]
+        Deferral(super::JoinDeferral),
+        /// The requested id was removed from the cluster. The newcomer has to draw another.
+        #[prost(bool, tag = "4")]
+        IsRemoved(bool),
+    }
+}
+/// The replying member is empty, and knows of no member with data.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BootstrapOffer {
+    /// Its id, name and peer URLs in a new cluster.
+    #[prost(message, optional, tag = "1")]
+    pub member: ::core::option::Option<Node>,
+    /// The names in its list of initial members, sorted.
+    #[prost(string, repeated, tag = "2")]
+    pub initial_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The new cluster is restored from a backup, by the first of these names.
+    #[prost(bool, tag = "3")]
+    pub restores: bool,
+}
+/// The newcomer is a member.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Joined {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    /// The requested id, or the one under which an operator has added the newcomer.
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
+    /// All members, by ascending id.
+    #[prost(message, repeated, tag = "3")]
+    pub members: ::prost::alloc::vec::Vec<Node>,
+    /// These are the initial members, so the newcomer writes the same first entry.
+    #[prost(bool, tag = "4")]
+    pub is_bootstrap: bool,
+}
+/// The newcomer has to ask again, or to ask another member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinDeferral {
+    /// The reason, for the newcomer's log. Empty if another member decides.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// The peer URLs of the leader.
+    #[prost(string, repeated, tag = "2")]
+    pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A member with the newcomer's name answers.
+    #[prost(bool, tag = "3")]
+    pub is_duplicate: bool,
+    /// The id of the replying member, if it has data.
+    #[prost(uint64, tag = "4")]
+    pub holder_id: u64,
+    /// The replying member has no data.
+    #[prost(bool, tag = "5")]
+    pub is_empty: bool,
 }
 /// A change of members, to be checked and proposed by the leader. The leader handles them one at a time, whoever sends
 /// them.
@@ -741,6 +889,129 @@ pub struct HashReply {
     #[prost(sint64, tag = "4")]
     pub revision: i64,
 }
+/// Asks a member for its state, to find faults.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Report {
+    /// The version of kvorum.
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub unix_seconds: u64,
+    #[prost(uint64, tag = "3")]
+    pub uptime_seconds: u64,
+    #[prost(bool, tag = "4")]
+    pub is_leader: bool,
+    #[prost(uint64, tag = "5")]
+    pub committed_index: u64,
+    #[prost(uint64, tag = "6")]
+    pub applied_index: u64,
+    /// A member whose disk hangs still applies the entries that others have synced.
+    #[prost(uint64, tag = "21")]
+    pub durable_index: u64,
+    /// Syncs of the log and round trips to peers, in the last minutes.
+    #[prost(message, optional, tag = "7")]
+    pub syncs: ::core::option::Option<Latency>,
+    #[prost(message, repeated, tag = "8")]
+    pub round_trips: ::prost::alloc::vec::Vec<PeerLatency>,
+    /// The data under --quota-backend-bytes, and the fuller disk. Absent if there is no limit.
+    #[prost(message, optional, tag = "9")]
+    pub quota: ::core::option::Option<Capacity>,
+    #[prost(message, optional, tag = "10")]
+    pub disk: ::core::option::Option<Capacity>,
+    /// True with --auto-compaction-retention, and with --compact-near-quota.
+    #[prost(bool, tag = "11")]
+    pub compacts_by_policy: bool,
+    #[prost(bool, tag = "20")]
+    pub compacts_near_quota: bool,
+    /// The first certificate of each file to expire.
+    #[prost(message, repeated, tag = "12")]
+    pub certificates: ::prost::alloc::vec::Vec<CertificateExpiry>,
+    #[prost(message, optional, tag = "13")]
+    pub backups: ::core::option::Option<BackupState>,
+    /// URLs beyond loopback that it listens on: those without TLS, and those for clients that need no certificate.
+    #[prost(string, repeated, tag = "14")]
+    pub plain_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "15")]
+    pub open_client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The least number of watchers that waited for their clients in the last samples.
+    #[prost(uint64, tag = "16")]
+    pub blocked_watchers: u64,
+    #[prost(uint64, tag = "17")]
+    pub unmended_records: u64,
+    /// The hashes at the last compactions, the oldest first.
+    #[prost(message, repeated, tag = "18")]
+    pub hashes: ::prost::alloc::vec::Vec<CompactionHash>,
+    /// The compaction at which its data differed from that of the voters, or 0.
+    #[prost(sint64, tag = "19")]
+    pub differs_at: i64,
+}
+/// Upper bounds of some durations.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Latency {
+    #[prost(uint64, tag = "1")]
+    pub count: u64,
+    #[prost(uint64, tag = "2")]
+    pub median_micros: u64,
+    #[prost(uint64, tag = "3")]
+    pub p99_micros: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeerLatency {
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub latency: ::core::option::Option<Latency>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Capacity {
+    /// The bytes until writes are refused, and the amount that these are measured against.
+    #[prost(uint64, tag = "1")]
+    pub free_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub scale_bytes: u64,
+    /// The decrease of `free_bytes` in the last `observed_seconds`.
+    #[prost(uint64, tag = "3")]
+    pub taken_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub observed_seconds: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateExpiry {
+    #[prost(string, tag = "1")]
+    pub file: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "2")]
+    pub days_left: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupState {
+    #[prost(bool, tag = "1")]
+    pub has_location: bool,
+    #[prost(bool, tag = "2")]
+    pub is_uploader: bool,
+    #[prost(sint64, tag = "3")]
+    pub saved_revision: i64,
+    /// The time since the location last held the current state.
+    #[prost(uint64, tag = "4")]
+    pub age_seconds: u64,
+    #[prost(uint64, tag = "5")]
+    pub failure_count: u64,
+    /// The time since a client took a backup. Absent if none has in this run.
+    #[prost(uint64, optional, tag = "6")]
+    pub snapshot_age_seconds: ::core::option::Option<u64>,
+}
+/// The hash of the history up to a compaction, as it was before.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompactionHash {
+    #[prost(sint64, tag = "1")]
+    pub revision: i64,
+    /// The compaction before. Hashes are comparable only if both revisions are equal.
+    #[prost(sint64, tag = "2")]
+    pub compact_revision: i64,
+    #[prost(fixed32, tag = "3")]
+    pub hash: u32,
+}
 /// The revision of one change.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Revision {
@@ -788,10 +1059,10 @@ pub enum Lane {
     Forward = 3,
     /// Snapshots, which are large and not urgent.
     Snapshot = 4,
-    /// A single DiscoverRequest, from a joining member that does not know its own id. Its handshake has 0 in every field
-    /// that it cannot know.
+    /// A single DiscoverRequest or JoinRequest, from a joining member. Its handshake has 0 in every field that it cannot
+    /// know.
     Discovery = 5,
-    /// A single HashRequest, which compares the history of two members.
+    /// A single HashRequest, which compares the history of two members, or a single ReportRequest.
     Hash = 6,
 }
 impl Lane {

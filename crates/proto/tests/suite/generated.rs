@@ -28,14 +28,16 @@ const GENERATED_DIR: &str = "src/generated";
 const PROTO_DIR: &str = "proto";
 
 /// All `.proto` files, in no particular order.
-const PROTO_FILES: [&str; 12] = [
+const PROTO_FILES: [&str; 14] = [
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
     "kvorum/admin/v1/backup.proto",
     "kvorum/admin/v1/data.proto",
+    "kvorum/admin/v1/doctor.proto",
     "kvorum/admin/v1/heap.proto",
     "kvorum/admin/v1/history.proto",
     "kvorum/admin/v1/migration.proto",
+    "kvorum/admin/v1/space.proto",
     "kvorum/entry.proto",
     "kvorum/peer.proto",
     "mvccpb/kv.proto",
@@ -130,6 +132,8 @@ fn write_descriptors(
 fn generate_plain(descriptors: FileDescriptorSet, out_dir: &Path) -> std::io::Result<()> {
     let mut config = Config::new();
     config.bytes(["."]);
+    // It is far larger than the messages that are frequent.
+    config.boxed(".kvorum.peer.v1.Message.body.report");
     for recursive in ["TxnRequest", "TxnResponse"] {
         config
             .extern_path(format!(".etcdserverpb.{recursive}"), format!("crate::txn::{recursive}"));

@@ -31,7 +31,7 @@ use crate::config::{AuthOptions, TokenOptions};
 
 pub(crate) use self::identity::{Credentials, Identity, InvalidToken};
 pub(crate) use self::jwt::KeyError;
-pub(crate) use self::passwords::{PasswordTooLong, Passwords};
+pub(crate) use self::passwords::{PASSWORD_BYTES_MAX, PasswordTooLong, Passwords};
 
 /// Finds out who a client is, and makes tokens.
 pub(crate) struct Authenticator {

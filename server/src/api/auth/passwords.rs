@@ -28,7 +28,7 @@ use super::guesses::{Digest, Guesses};
 const HASHES_MAX: usize = 2;
 
 /// The longest password that bcrypt takes in.
-const PASSWORD_BYTES_MAX: usize = 72;
+pub(crate) const PASSWORD_BYTES_MAX: usize = 72;
 
 /// The number of addresses from which those without requests are dropped.
 const ADDRESSES_KEPT: usize = 1024;

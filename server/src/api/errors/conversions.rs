@@ -57,6 +57,10 @@ impl From<CommandError> for CallError {
             CommandError::DowngradeInProcess => EtcdError::DowngradeInProcess,
             CommandError::NoDowngrade => EtcdError::NoInflightDowngrade,
             CommandError::TooManyAlarms => return CallError::TooManyAlarms,
+            CommandError::QuotaExceeded(_) | CommandError::TooManyQuotas => {
+                return CallError::Quota(error.to_string());
+            }
+            CommandError::QuotaNotFound => return CallError::QuotaNotFound,
             CommandError::Invalid(error) => return error.into(),
             CommandError::Auth(error) => return error.into(),
             // etcd has no error for this: there, the cluster would be gone.

@@ -72,6 +72,18 @@ pub(crate) enum CallError {
     /// The limit on alarms for ids that are not members is reached.
     #[error("etcdserver: too many alarms")]
     TooManyAlarms,
+    /// A write would exceed the quota of a prefix, or there are too many quotas.
+    #[error("etcdserver: {0}")]
+    Quota(String),
+    /// The prefix has no quota to delete.
+    #[error("etcdserver: this prefix has no quota")]
+    QuotaNotFound,
+    /// The call is not served during a live migration.
+    #[error("etcdserver: this call is not served during a live migration")]
+    WhileMigrating,
+    /// An observer has had no leader for a while. Unlike `no leader`, this makes etcd's clients resume their watches.
+    #[error("etcdserver: this observer is cut off from its cluster")]
+    ObserverCutOff,
     /// The limit on open watch streams is reached.
     #[error("etcdserver: too many watch streams")]
     TooManyWatchStreams,
@@ -130,6 +142,9 @@ pub(crate) enum CallError {
     /// request to its next endpoint.
     #[error("there is no connection available")]
     NoUpstream,
+    /// A member with autopilot has not joined its cluster yet. The text is that of [`CallError::NoUpstream`], for its effect.
+    #[error("there is no connection available")]
+    Joining,
     /// An error of the etcd that the cluster follows, which has no name in its API.
     #[error("{message}")]
     Upstream { code: Code, message: String },
@@ -251,6 +266,7 @@ impl CallError {
             CallError::Etcd(error) => code_sent(*error),
             CallError::StreamSortOrder
             | CallError::StreamRevisionFilter
+            | CallError::WhileMigrating
             | CallError::Method(_)
             | CallError::Message(MessageError::Compressed(_)) => Code::Unimplemented,
             CallError::Relayed(_)
@@ -272,10 +288,14 @@ impl CallError {
             | CallError::NoDiskCheck
             | CallError::MemberTooOld(_) => Code::FailedPrecondition,
             CallError::BadSetting(_) => Code::InvalidArgument,
-            CallError::HealthUnknown | CallError::TimeUnknown(_) => Code::NotFound,
-            CallError::NoUpstream | CallError::RulesChanged | CallError::Unmended(_) => {
-                Code::Unavailable
+            CallError::HealthUnknown | CallError::TimeUnknown(_) | CallError::QuotaNotFound => {
+                Code::NotFound
             }
+            CallError::NoUpstream
+            | CallError::Joining
+            | CallError::ObserverCutOff
+            | CallError::RulesChanged
+            | CallError::Unmended(_) => Code::Unavailable,
             CallError::DataLoss(_) => Code::DataLoss,
             CallError::Upstream { code, .. } => *code,
             CallError::Migration(Refusal::Unsupported) => Code::Unimplemented,
@@ -286,6 +306,7 @@ impl CallError {
             CallError::NotDefragmented { .. }
             | CallError::NoBackup { is_too_slow: false, .. }
             | CallError::TooManyAlarms
+            | CallError::Quota(_)
             | CallError::RulesTooLarge
             | CallError::TooManyWatchStreams
             | CallError::Message(

@@ -56,6 +56,9 @@ pub(super) async fn enable(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(super) async fn disable(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthDisableRequest {} = call.accept()?;
+    if call.context.components.config.auth.root_password_file.is_some() {
+        return Err(EtcdError::InvalidAuthMgmt.into());
+    }
     let header = if newest_rules(&call).await?.is_untouched() {
         // There is nothing to disable, and older members do not know the command.
         header(&call)

@@ -76,7 +76,7 @@ async fn run(context: &Context, permit: &Permit) -> Result<(), CallError> {
         }
     }
     let (store, since) = (context.reader().store(), Instant::now());
-    let _unpaused = store.hurry();
+    let _unpaused = store.unpause();
     while store.retired_bytes() > 0 && since.elapsed() < FREE_TIMEOUT && !member.is_stopped() {
         sleep(POLL_INTERVAL).await;
     }

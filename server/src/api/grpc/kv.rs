@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_machine::{AlarmKind, Reply, level, range, txn, validate};
+use kvorum_machine::{AlarmKind, PartialReply, Reply, level, range, txn, validate};
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{
@@ -79,7 +79,7 @@ pub(super) async fn put(call: Call<'_>) -> Result<Answered, CallError> {
         reads::kept_bytes(context.components.member.store(&call.permit), [&request].into_iter());
     let _kept = reserve(account, kept_bytes).await?;
     context.admit_bytes(encoded.len() + kept_bytes.unwrap_or(0)).await?;
-    let reply = context.propose_deferred(&call.permit, CommandKind::Put, encoded).await?;
+    let reply = propose(context, (&call.permit, account), CommandKind::Put, encoded).await?;
     let select = |reply| if let Reply::Put(response) = reply { Some(response) } else { None };
     written::answer((context, account), reply, select).await
 }
@@ -91,7 +91,8 @@ pub(super) async fn delete_range(call: Call<'_>) -> Result<Answered, CallError> 
     validate::delete_range(&request)?;
     let bytes = reads::previous_bytes(context.components.member.store(&call.permit), &request);
     admit_response(account, bytes).await?;
-    let reply = context.propose_deferred(&call.permit, CommandKind::DeleteRange, encoded).await?;
+    let reply =
+        propose(context, (&call.permit, account), CommandKind::DeleteRange, encoded).await?;
     let select =
         |reply| if let Reply::DeleteRange(response) = reply { Some(response) } else { None };
     written::answer((context, account), reply, select).await
@@ -134,9 +135,20 @@ pub(super) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
     }
     let bytes = reads::bytes_beside_writes(context.components.member.store(&call.permit), &request);
     admit_response(account, bytes).await?;
-    let reply = context.propose_deferred(&call.permit, CommandKind::Txn, encoded).await?;
+    let reply = propose(context, (&call.permit, account), CommandKind::Txn, encoded).await?;
     let select = |reply| if let Reply::Txn(response) = reply { Some(response) } else { None };
     written::answer((context, account), reply, select).await
+}
+
+/// Proposes a write when it is its client's turn.
+async fn propose(
+    context: &Context,
+    (permit, account): (&Permit, &Account),
+    kind: CommandKind,
+    request: Bytes,
+) -> Result<PartialReply, CallError> {
+    let _turn = context.turns.write(account.client(), request.len()).await?;
+    context.propose_deferred(permit, kind, request).await
 }
 
 /// Refuses a write whose response of about this many bytes would not fit into memory now. Once it is proposed, it is
@@ -195,7 +207,7 @@ pub(super) async fn compact(call: Call<'_>) -> Result<Bytes, CallError> {
     };
     if request.physical {
         let store = context.reader().store();
-        let _hurry = store.hurry();
+        let _unpaused = store.unpause();
         while !store.is_reclaimed_up_to(request.revision) {
             sleep(SCRUB_INTERVAL).await;
         }

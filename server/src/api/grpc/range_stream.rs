@@ -13,7 +13,7 @@ use kvorum_proto::wire::{RangeRequest, RangeStreamResponse};
 use super::call::Call;
 use super::context::{Context, Permit, requires_leader};
 use super::leader_watch::LeaderWatch;
-use super::reads::{self, FEW_KEYS};
+use super::reads::{self, FEW_KEYS, Size};
 use super::reply::Messages;
 use crate::api::errors::CallError;
 use crate::limits::memory::Account;
@@ -67,7 +67,10 @@ impl Streaming {
             Ok(charge) => charge,
             Err(shortage) => return Some(Err(shortage.into())),
         };
-        let read = self.context.read_blocking(self.is_large, chunks, Chunks::next_chunk);
+        let size =
+            if self.is_large { Size::Large { bytes: chunks.next_bytes() } } else { Size::Small };
+        let read =
+            self.context.read_blocking((self.account.client(), size), chunks, Chunks::next_chunk);
         let (mut chunk, chunks) = match read.await {
             Ok((chunk, chunks)) => (chunk?, chunks),
             Err(error) => return Some(Err(error)),

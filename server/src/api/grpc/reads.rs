@@ -13,13 +13,14 @@ use kvorum_proto::wire::{
 };
 use kvorum_types::KeyRange;
 use prost::Message;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::context::{Context, must_wait};
 use super::meters::{Allowance, MeteredCharge, READ_COPIES};
 use super::prefix::PREFIX_BYTES;
 use super::reply::frame_pooled;
+pub(super) use super::turns::Size;
 use crate::api::errors::CallError;
+use crate::limits::fairness::Turn;
 use crate::limits::memory::{Account, COVERED_BYTES, Charge, Use};
 
 /// Maximum number of keys for a read in the call's own task: well below a millisecond.
@@ -27,6 +28,9 @@ pub(super) const FEW_KEYS: usize = 256;
 
 /// Maximum number of bytes to read or encode in the call's own task.
 const FEW_BYTES: usize = 1024 * 1024;
+
+/// [`FEW_BYTES`] while several clients call. A longer read then waits for its turn, so that it holds up no other client.
+const SHARED_FEW_BYTES: usize = 64 * 1024;
 
 /// The response to a write is estimated before the write if it may be longer than this.
 const LARGE_BYTES: usize = 64 * 1024;
@@ -36,16 +40,6 @@ const FEW_OPERATIONS: usize = 8;
 
 /// Memory for each key of a read, beyond its record, before the copies that are reserved for both.
 const KEY_BYTES: u64 = 48;
-
-/// Estimated cost of a read.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Size {
-    Small,
-    /// Many keys, and a response of about this many bytes.
-    Large {
-        bytes: usize,
-    },
-}
 
 /// Estimates the cost of a range.
 pub(super) fn size_of_range(view: &View, request: &RangeRequest) -> Size {
@@ -62,23 +56,6 @@ pub(super) fn size_of_txn(view: &View, request: &TxnRequest) -> Size {
     }
     let bytes = ranges_of(request).map(|range| estimated_bytes(view, range));
     Size::Large { bytes: bytes.fold(0, usize::saturating_add) }
-}
-
-impl Size {
-    /// Cost of a read with a small response, which may take long.
-    pub(super) fn of(is_large: bool) -> Size {
-        if is_large { Size::Large { bytes: 0 } } else { Size::Small }
-    }
-
-    /// The cost of two reads together.
-    pub(super) fn plus(self, other: Size) -> Size {
-        match (self, other) {
-            (Size::Large { bytes }, Size::Large { bytes: more }) => {
-                Size::Large { bytes: bytes.saturating_add(more) }
-            }
-            (Size::Small, size) | (size, Size::Small) => size,
-        }
-    }
 }
 
 /// Estimated response bytes of a transaction that also writes, if they are many: ranges that it reads, and previous
@@ -201,8 +178,9 @@ pub(super) async fn answer_from<M: Message + 'static>(
 ) -> Result<Bytes, CallError> {
     let size = match size {
         Size::Small => {
-            view = view.metered(Arc::new(Allowance::of(FEW_BYTES)));
-            match answer_inline(context, account, work(context, &view))? {
+            let bytes_max = if context.turns.is_shared() { SHARED_FEW_BYTES } else { FEW_BYTES };
+            view = view.metered(Arc::new(Allowance::of(bytes_max)));
+            match answer_inline((context, account), bytes_max, work(context, &view))? {
                 InlineRead::Framed(framed) => return Ok(framed),
                 InlineRead::Waits => Size::Small,
                 InlineRead::Large { bytes } => Size::Large { bytes },
@@ -225,14 +203,14 @@ enum InlineRead {
 }
 
 fn answer_inline<M: Message>(
-    context: &Context,
-    account: &Account,
+    (context, account): (&Context, &Account),
+    bytes_max: usize,
     read: Result<M, RangeError>,
 ) -> Result<InlineRead, CallError> {
     let message = match read {
         Ok(message) => message,
         Err(error) if is_over_allowance(&error) => {
-            return Ok(InlineRead::Large { bytes: FEW_BYTES });
+            return Ok(InlineRead::Large { bytes: bytes_max });
         }
         Err(error) if must_wait(&error) => return Ok(InlineRead::Waits),
         Err(error) => return Err(context.range_error(error)),
@@ -285,13 +263,13 @@ async fn with_metered<T: 'static, R: Send + 'static>(
     mut work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
     finish: fn(&Context, T, &MeteredCharge) -> Result<R, CallError>,
 ) -> Result<R, CallError> {
-    let (is_large, bytes) = match size {
-        Size::Small => (false, 0),
-        Size::Large { bytes } => (true, bytes.saturating_mul(READ_COPIES + 1)),
+    let bytes = match size {
+        Size::Small => 0,
+        Size::Large { bytes } => bytes.saturating_mul(READ_COPIES + 1),
     };
     let mut waiter = context.repair_waiter();
     loop {
-        let (slot, charge) = enter(context, account, is_large, bytes).await?;
+        let (slot, charge) = enter(context, account, size, bytes).await?;
         let (shared, view) = (context.clone(), view.clone());
         let read = move || {
             let metered = Arc::new(MeteredCharge::new(charge));
@@ -316,17 +294,17 @@ async fn with_metered<T: 'static, R: Send + 'static>(
 async fn enter(
     context: &Context,
     account: &Account,
-    is_large: bool,
+    size: Size,
     bytes: usize,
-) -> Result<(OwnedSemaphorePermit, Charge), CallError> {
-    let slot = context.enter_read(is_large).await?;
+) -> Result<(Turn, Charge), CallError> {
+    let slot = context.turns.read(account.client(), size).await?;
     let mut charge = account.empty(Use::Reserved);
     if charge.try_grow(bytes).is_ok() {
         return Ok((slot, charge));
     }
     drop(slot);
     charge.grow_to(bytes).await?;
-    Ok((context.enter_read(is_large).await?, charge))
+    Ok((context.turns.read(account.client(), size).await?, charge))
 }
 
 fn is_over_allowance(error: &RangeError) -> bool {
@@ -352,7 +330,8 @@ async fn answer_blocking<M: Message + 'static>(
     bytes: usize,
     work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
 ) -> Result<Bytes, CallError> {
-    let (slot, mut charge) = enter(context, account, true, answer_bytes(bytes)).await?;
+    let (slot, mut charge) =
+        enter(context, account, Size::Large { bytes }, answer_bytes(bytes)).await?;
     run_with_slot(context, slot, move |context| {
         let message = work(context)?;
         charge.grow_now(answer_bytes(message.encoded_len()))?;
@@ -397,10 +376,15 @@ async fn encode_charged<M: Message + 'static>(
     bytes: usize,
     message: M,
 ) -> Result<Bytes, CallError> {
+    let client = charge.account().client().clone();
     let encode = move |context: &Context| {
         Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
     };
-    run(context, bytes > FEW_BYTES, encode).await
+    if bytes <= FEW_BYTES {
+        return encode(context);
+    }
+    let slot = context.turns.read(&client, Size::Large { bytes }).await?;
+    run_with_slot(context, slot, encode).await
 }
 
 /// Memory for a response: the data read, and the encoded bytes.
@@ -408,27 +392,9 @@ pub(super) fn answer_bytes(encoded_bytes: usize) -> usize {
     encoded_bytes.saturating_mul(2)
 }
 
-/// Runs `work` in the call's own task or, if it `is_large`, on a blocking thread.
-async fn run<T: Send + 'static>(
-    context: &Arc<Context>,
-    is_large: bool,
-    work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
-) -> Result<T, CallError> {
-    if is_large { Box::pin(run_blocking(context, work)).await } else { work(context) }
-}
-
-/// Waits for a slot, then runs `work` on a blocking thread.
-async fn run_blocking<T: Send + 'static>(
-    context: &Arc<Context>,
-    work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
-) -> Result<T, CallError> {
-    let slot = context.enter_read(true).await?;
-    run_with_slot(context, slot, work).await
-}
-
 async fn run_with_slot<T: Send + 'static>(
     context: &Arc<Context>,
-    slot: OwnedSemaphorePermit,
+    slot: Turn,
     work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
 ) -> Result<T, CallError> {
     let shared = context.clone();

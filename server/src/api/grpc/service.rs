@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Body;
+use parking_lot::Mutex;
 use tonic::Code;
 
 use super::call::Call;
@@ -45,6 +46,14 @@ const REQUEST_COPIES: usize = 4;
 pub(crate) struct GrpcService {
     shared: Arc<Shared>,
     caller: Caller,
+    /// The user of the last call that had one.
+    user: Arc<Mutex<Option<User>>>,
+}
+
+/// A token, and the caller as the user that it names.
+struct User {
+    token: Vec<u8>,
+    caller: Caller,
 }
 
 struct Shared {
@@ -68,6 +77,8 @@ struct CountedMethod {
     method: &'static Method,
     /// `None` if its calls are not counted.
     metrics: Option<MethodMetrics>,
+    /// True for reads, writes and transactions.
+    is_kv: bool,
 }
 
 impl GrpcService {
@@ -77,17 +88,18 @@ impl GrpcService {
         let counted = |method: &'static Method| {
             let is_counted = method.is_counted();
             let metrics = is_counted.then(|| calls.method(method.path, method.streams()));
-            CountedMethod { method, metrics }
+            CountedMethod { method, metrics, is_kv: method.path.starts_with("/etcdserverpb.KV/") }
         };
         let methods = METHODS.iter().map(counted).collect();
         let reflection = Reflection::new();
         let shared = Arc::new(Shared { context, reflection, host, methods });
-        GrpcService { shared, caller: Caller::default() }
+        GrpcService { shared, caller: Caller::default(), user: Arc::default() }
     }
 
     /// The service for the requests of `caller`.
     pub(crate) fn with_caller(&self, caller: Caller) -> GrpcService {
-        GrpcService { shared: self.shared.clone(), caller }
+        let caller = caller.with_client(self.context().components.clients.named(caller.name()));
+        GrpcService { shared: self.shared.clone(), caller, user: Arc::default() }
     }
 
     pub(crate) fn caller(&self) -> &Caller {
@@ -100,7 +112,7 @@ impl GrpcService {
 
     /// Lets the connection leave the share of clients that have not signed in, if a request names a user.
     pub(crate) fn note_user(&self, headers: &HeaderMap) {
-        let GrpcService { shared, caller } = self;
+        let GrpcService { shared, caller, .. } = self;
         let (components, auth) = (&shared.context.components, shared.context.reader().auth());
         components.memory_limit.set_has_users(auth.is_enabled());
         if caller.account.is_anonymous()
@@ -109,6 +121,19 @@ impl GrpcService {
         {
             caller.account.sign_in();
         }
+    }
+
+    /// The caller as the user that a request's token names. None without a valid token.
+    fn as_user(&self, headers: &HeaderMap) -> Option<Caller> {
+        let (components, auth) = (&self.context().components, self.context().reader().auth());
+        let credentials = auth.is_enabled().then(|| Credentials::of(headers, &self.caller))?;
+        let (token, mut last) = (credentials.token()?, self.user.lock());
+        if last.as_ref().is_none_or(|last| last.token != token) {
+            let user = components.authenticator.identify(&credentials, &auth.rules()).ok()??;
+            let client = components.clients.named(format!("user {}", user.name()));
+            *last = Some(User { token: token.to_vec(), caller: self.caller.with_client(client) });
+        }
+        last.as_ref().map(|last| last.caller.clone())
     }
 
     /// Answers one gRPC request, also one that the JSON gateway has made. A panic in its handler fails only this
@@ -120,7 +145,7 @@ impl GrpcService {
         B: Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
-        let GrpcService { shared, caller } = self;
+        let GrpcService { shared, caller, .. } = self;
         let (head, body) = request.into_parts();
         self.note_user(&head.headers);
         if Reflection::takes(head.uri.path()) {
@@ -131,6 +156,8 @@ impl GrpcService {
             let answer = host::answer(&shared.context, service, Request::from_parts(head, body));
             return Box::pin(charged(&caller.account, STREAM_BYTES, answer)).await;
         }
+        let user = self.as_user(&head.headers);
+        let caller = user.as_ref().unwrap_or(caller);
         let answered =
             AssertUnwindSafe(shared.call(head.uri.path(), (&head.headers, caller), body));
         let answered = answered.catch_unwind().await;
@@ -198,6 +225,7 @@ impl Shared {
     {
         let path = counted.method.path;
         let open = counted.begin_call(&self.context.components.metrics, headers);
+        self.context.components.clients.count_call(caller.account.client(), open.since());
         let client = || (Credentials::of(headers, caller), caller.address);
         let audited =
             Audited::begin(self.context.components.audit.as_ref(), counted.method.path, client);
@@ -209,7 +237,12 @@ impl Shared {
         audited.end(answered.as_ref().err());
         match answered {
             Ok(Answered::One(message)) => {
-                self.context.components.slow_requests.call(path, open.took(), message.len());
+                let took = open.took();
+                self.context.components.slow_requests.call(path, took, message.len());
+                caller.account.client().count_bytes(message.len());
+                if counted.is_kv {
+                    self.context.components.doctor.observe_call(took);
+                }
                 open.answered(&message);
                 let mut response = reply::with_message(message);
                 if path == table::STATUS {
@@ -243,6 +276,9 @@ impl Shared {
         if starting::must_wait(context, headers, method.serves_learner) {
             // Boxed, to keep the tasks of other calls small.
             Box::pin(starting::wait(context)).await?;
+        }
+        if context.awaits_auth() {
+            return Err(Box::pin(starting::refuse_later()).await);
         }
         let requester = || Requester::new((method.path, method.access), headers, caller);
         let account = &caller.account;
@@ -333,6 +369,7 @@ impl Shared {
             _ => None,
         };
         open.count_received(encoded.len());
+        caller.account.client().count_bytes(encoded.len());
         audited.received(|| encoded.clone());
         Ok(Received { encoded, decoded })
     }

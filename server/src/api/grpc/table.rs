@@ -10,8 +10,8 @@ use super::context::Keys;
 use super::context::Relayed::{self, Read, ReadWithAuth, Write};
 use super::method::{Handler, Method, ResponseStreamHandler, Unary, UnaryHandler};
 use super::{
-    alarm, auth, cluster, concurrency, defragment, disk, downgrade, health, heap, history,
-    maintenance, migration, range_stream, snapshot,
+    alarm, auth, cluster, concurrency, defragment, disk, doctor, downgrade, health, heap, history,
+    maintenance, migration, range_stream, snapshot, space,
 };
 use crate::api::errors::MethodError;
 
@@ -83,6 +83,14 @@ pub(crate) static METHODS: &[Method] = &[
 
     unary("/kvorum.admin.v1.History/RevisionAt", AnyUser, |call| history::revision_at(call).boxed()),
     unary("/kvorum.admin.v1.History/Changes", Access::Keys(Keys::History), |call| history::changes(call).boxed()),
+
+    unary("/kvorum.admin.v1.Space/Measure", AnyUser, |call| space::measure(call).boxed()).listing(),
+    unary("/kvorum.admin.v1.Space/SetQuota", Root, |call| space::set_quota(call).boxed()),
+    unary("/kvorum.admin.v1.Space/DeleteQuota", Root, |call| space::delete_quota(call).boxed()),
+    unary("/kvorum.admin.v1.Space/ListQuotas", Root, |call| space::list_quotas(call).boxed()),
+
+    unary("/kvorum.admin.v1.Doctor/Diagnose", Root, |call| doctor::diagnose(call).boxed()).for_learners().listing(),
+    unary("/kvorum.admin.v1.Doctor/Activity", Root, |call| doctor::activity(call).boxed()).for_learners().listing(),
 
     unary("/kvorum.admin.v1.Heap/Stats", Root, |call| heap::stats(call).boxed()).for_learners().listing(),
     unary("/kvorum.admin.v1.Heap/GetPolicy", Root, |call| heap::get_policy(call).boxed()).for_learners(),

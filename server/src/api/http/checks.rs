@@ -7,6 +7,7 @@ use std::fmt::Write;
 
 use http::{Response, StatusCode};
 use kvorum_machine::{Alarm, AlarmKind};
+use kvorum_proto::errors::EtcdError;
 use tracing::warn;
 
 use super::query::Query;
@@ -24,7 +25,7 @@ pub(super) enum Check {
     SerializableRead,
     /// A linearizable read succeeds, which needs a majority.
     LinearizableRead,
-    /// This member is a voter.
+    /// This member is a voter, an observer or a spare.
     NonLearner,
 }
 
@@ -47,7 +48,17 @@ impl Check {
                 if stands { Err(format!("alarm activated: {}", corrupt.name())) } else { Ok(()) }
             }
             Check::SerializableRead => read_check(context, true).await.map_err(shown),
-            Check::LinearizableRead => read_check(context, false).await.map_err(shown),
+            // A probe gives up long before the read does.
+            Check::LinearizableRead if is_cut_off(context) => {
+                Err(shown(EtcdError::NoLeader.into()) + quorum_advice(context))
+            }
+            Check::LinearizableRead if context.awaits_auth() => {
+                Err("authentication is not enabled yet".to_owned())
+            }
+            Check::LinearizableRead => read_check(context, false)
+                .await
+                .map_err(|error| shown(error) + quorum_advice(context)),
+            Check::NonLearner if context.is_observer() || is_spare(context) => Ok(()),
             Check::NonLearner if context.is_learner() => {
                 Err("not supported for learner".to_owned())
             }
@@ -56,6 +67,42 @@ impl Check {
             }
             Check::NonLearner => Ok(()),
         }
+    }
+}
+
+/// True if a member with autopilot, or an observer, has had no leader for an election timeout.
+fn is_cut_off(context: &Context) -> bool {
+    let config = &context.components.config;
+    (config.role.autopilot.is_some() || context.is_observer())
+        && context.components.member.leaderless_time() >= Some(config.raft.election_timeout)
+}
+
+/// True for a listed learner with autopilot for which no vote is free.
+fn is_spare(context: &Context) -> bool {
+    let (members, own) = (context.reader().members(), context.components.member.status().id);
+    let voter_count = members.iter().filter(|member| !member.is_learner).count();
+    members.iter().any(|member| member.id == own && member.is_learner)
+        && context
+            .components
+            .config
+            .autopilot(&[])
+            .is_some_and(|autopilot| voter_count >= autopilot.voters)
+}
+
+/// The next step if the autopilot cannot help, as a continuation of an error's text.
+fn quorum_advice(context: &Context) -> &'static str {
+    let member = &context.components.member;
+    let mut answering = member.reachable();
+    answering.push(member.status().id);
+    let lacks_quorum = member.voters().iter().any(|voters| {
+        answering.iter().filter(|id| voters.contains(id)).count() <= voters.len() / 2
+    });
+    match lacks_quorum && member.has_vote() && context.components.config.role.autopilot.is_some() {
+        true => {
+            "; no quorum answers, so the autopilot does nothing: start the other members or repair the network. If a \
+             majority has lost its data, start the member with the newest data once with --force-new-cluster"
+        }
+        false => "",
     }
 }
 

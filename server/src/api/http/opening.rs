@@ -6,7 +6,7 @@ use super::query::Query;
 use super::router::normalize;
 use super::{checks, health, respond};
 use crate::api::grpc::ReplyBody;
-use crate::telemetry::start_progress::Reached;
+use crate::telemetry::start_progress::StartProgress;
 
 /// Answers a health check. `None`: the request is for the open member.
 ///
@@ -14,16 +14,14 @@ use crate::telemetry::start_progress::Reached;
 /// `/livez`.
 pub(crate) fn answer_early<B>(
     request: &Request<B>,
-    reached: Reached,
+    progress: &StartProgress,
 ) -> Option<Response<ReplyBody>> {
     let path = normalize(request.uri().path());
     let query = Query::of(request.uri());
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return None;
     }
-    let Reached { moved_bytes, data_bytes, .. } = reached;
-    let reason =
-        format!("the member opens its data: {} of {} MiB", moved_bytes >> 20, data_bytes >> 20);
+    let reason = progress.describe();
     let answer = if checks::find(&path).is_some() {
         let is_live = checks::kind(&path) == "livez";
         let report = format!("[{}]start: {reason}", if is_live { '+' } else { '-' });
@@ -58,10 +56,10 @@ mod tests {
 
     #[test]
     fn a_member_that_starts_is_alive_and_not_ready() {
-        let reached = Reached { moved_bytes: 5 << 20, data_bytes: 9 << 20, is_open: false };
+        let progress = StartProgress::default();
         let status = |method: Method, path: &str| {
             let request = Request::builder().method(method).uri(path).body(()).unwrap();
-            answer_early(&request, reached).map(|answer| answer.status().as_u16())
+            answer_early(&request, &progress).map(|answer| answer.status().as_u16())
         };
         for (path, wanted) in [
             ("/livez", Some(200)),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use http::{Request, Response};
 use tokio::sync::{Semaphore, SetOnce};
 
-use crate::api::grpc::ReplyBody;
+use super::service::is_grpc;
+use crate::api::grpc::{JOIN_WAIT, ReplyBody, still_joining};
 use crate::api::http as plain;
 use crate::net::caller::Caller;
 use crate::net::listen::{Answer, Incoming};
@@ -58,10 +59,16 @@ impl<S: Answer<Body = ReplyBody>> StartGate<S> {
         if let Some(service) = service.get() {
             return service.on_connection(&self.caller).answer(request).await;
         }
-        if let Some(answer) = plain::answer_early(&request, progress.reached()) {
+        if let Some(answer) = plain::answer_early(&request, progress) {
             return answer;
         }
         let Ok(_permit) = permits.try_acquire() else { return plain::too_early() };
+        if progress.is_waiting() && is_grpc(&request) {
+            drop(tokio::time::timeout(JOIN_WAIT, service.wait()).await);
+            if progress.is_waiting() {
+                return still_joining();
+            }
+        }
         service.wait().await.on_connection(&self.caller).answer(request).await
     }
 }

@@ -72,7 +72,7 @@ impl Answer for PortService {
 }
 
 /// True for gRPC. Plain HTTP uses the same port, and is told apart by HTTP version and content type.
-fn is_grpc<B>(request: &Request<B>) -> bool {
+pub(super) fn is_grpc<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(CONTENT_TYPE);
     request.version() == Version::HTTP_2
         && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))

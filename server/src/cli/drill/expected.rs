@@ -6,17 +6,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use kvorum_disk::RealDisk;
-use kvorum_etcd_data::EtcdData;
-use kvorum_machine::{BackupChain, BackupCheck, InitialState};
-use kvorum_mvcc::{HashResult, changes_in};
-use kvorum_proto::wire::KeyValue;
+use kvorum_mvcc::HashResult;
 use kvorum_types::Revision;
 
-use crate::cli::snapshot::{BackupFiles, Progress};
-use crate::member::etcd_data;
+use crate::cli::snapshot::{Change, Source};
 
 /// The name of etcd's bucket for key-values, with which each hash begins.
 const BUCKET: &[u8] = b"key";
@@ -44,10 +38,10 @@ impl Expected {
         skip_hash_check: bool,
         at: i64,
     ) -> Result<Expected, String> {
-        let files = BackupFiles::find(&RealDisk::new(), given)?;
-        let progress = Arc::new(Progress::new(&files.all(), READING_COUNT));
-        files.all().iter().for_each(|path| progress.say(&format!("reading {}", path.display())));
-        let source = Source::open(&progress, &files, skip_hash_check)?;
+        Expected::of_source(&Source::of_files(given, skip_hash_check, READING_COUNT)?, at)
+    }
+
+    pub(super) fn of_source(source: &Source, at: i64) -> Result<Expected, String> {
         let (last, compact_revision) = source.revisions();
         // The texts are etcdutl's.
         let revision = match at {
@@ -59,77 +53,6 @@ impl Expected {
             _ => at,
         };
         hash(revision, compact_revision, |take| source.each_change(take))
-    }
-}
-
-/// A change as a backup holds it.
-struct Change<'a> {
-    revision: Revision,
-    is_tombstone: bool,
-    key: &'a [u8],
-    record: &'a [u8],
-}
-
-/// A backup in one of the two formats.
-enum Source {
-    Kvorum(Box<BackupChain>),
-    Etcd(Box<EtcdData>),
-}
-
-impl Source {
-    fn open(
-        disk: &Arc<Progress>,
-        files: &BackupFiles,
-        skip_hash_check: bool,
-    ) -> Result<Source, String> {
-        if etcd_data::is_database(&**disk, &files.last) {
-            let data = EtcdData::open(disk.clone(), &files.last, None);
-            return data.map(|data| Source::Etcd(Box::new(data))).map_err(|e| e.to_string());
-        }
-        let check = if skip_hash_check { BackupCheck::NoDigest } else { BackupCheck::Digest };
-        let backup = BackupChain::verify(&**disk, &files.earlier, &files.last, check);
-        Ok(Source::Kvorum(Box::new(backup.map_err(|error| error.to_string())?)))
-    }
-
-    /// The last revision, and that of the compaction.
-    fn revisions(&self) -> (i64, i64) {
-        match self {
-            Source::Kvorum(backup) => (backup.revision(), backup.compact_revision()),
-            Source::Etcd(data) => (data.revision(), data.compact_revision()),
-        }
-    }
-
-    /// Reads all changes, in the order of their revisions.
-    fn each_change(&self, take: &mut dyn FnMut(Change<'_>)) -> Result<(), String> {
-        match self {
-            Source::Kvorum(backup) => {
-                for block in backup.blocks().map_err(|error| error.to_string())? {
-                    let block = block.map_err(|error| error.to_string())?;
-                    for change in changes_in(block).map_err(|error| error.to_string())? {
-                        take(Change {
-                            revision: change.revision,
-                            is_tombstone: change.is_tombstone,
-                            key: change.record.key(),
-                            record: change.record.bytes(),
-                        });
-                    }
-                }
-            }
-            Source::Etcd(data) => {
-                for change in data.changes() {
-                    let change = change.map_err(|error| error.to_string())?;
-                    let record = KeyValue::from_encoded(change.record.clone());
-                    let record = record.map_err(|error| error.to_string())?;
-                    take(Change {
-                        revision: change.revision,
-                        is_tombstone: change.is_tombstone,
-                        key: record.key(),
-                        record: &change.record,
-                    });
-                }
-            }
-        }
-        Ok(())
     }
 }
 

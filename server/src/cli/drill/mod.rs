@@ -20,12 +20,15 @@ use kvorum_mvcc::HashResult;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::expected::Expected;
-use super::snapshot::restore;
-use crate::config::{DrillSettings, InitialCluster, MemberConfig, RestoreArguments, ServerUrl};
+use super::snapshot::{Progress, Source, install, location, restore};
+use crate::config::{
+    DrillSettings, InitialCluster, LocationCommand, MemberConfig, RestoreArguments, ServerUrl,
+};
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
 
@@ -39,30 +42,56 @@ const READ_TIME_MAX: Duration = Duration::from_secs(30);
 /// Size limit of the answer to a health check.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
+/// The subject of a drill.
+pub(crate) enum Subject {
+    Files(DrillSettings),
+    Location(Box<LocationCommand>),
+}
+
 /// Runs a drill until its end, or until `stop`.
-pub(crate) async fn run(settings: &DrillSettings, stop: impl Future<Output = ()>) -> ExitCode {
-    let started = Instant::now();
+pub(crate) async fn run(subject: Subject, stop: impl Future<Output = ()>) -> ExitCode {
     let dir = match TempDir::with_prefix("kvorum-drill-") {
         Ok(dir) => dir,
         Err(error) => return failed(&format!("cannot make a temporary directory: {error}")),
     };
+    let path = dir.path().to_owned();
+    let drilling = spawn_blocking(move || match subject {
+        Subject::Files(settings) => drill_files(settings, &path),
+        Subject::Location(command) => drill_location(&command, &path),
+    });
     let outcome = tokio::select! {
-        outcome = drill(settings, dir.path()) => outcome,
+        outcome = drilling => outcome.unwrap_or_else(|error| Err(error.to_string())),
         () = stop => {
             // The thread that reads the backup cannot be stopped, and must not outlive the directory.
             drop(dir);
             std::process::exit(1);
         }
     };
-    match outcome {
-        Ok(expected) => {
-            let text = passed(&settings.path, &expected, started.elapsed());
-            // A write error means that the reader has closed the pipe, which is fine.
-            let _ = io::stdout().write_all(text.as_bytes());
-            ExitCode::SUCCESS
-        }
-        Err(error) => failed(&format!("{} cannot be trusted: {error}", settings.path.display())),
-    }
+    outcome.map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS)
+}
+
+fn drill_files(
+    DrillSettings { path, others, skip_hash_check }: DrillSettings,
+    dir: &Path,
+) -> Result<(), String> {
+    drill(&path.display().to_string(), dir, |empty| {
+        let expected =
+            Expected::of(&[&others[..], std::slice::from_ref(&path)].concat(), skip_hash_check, 0)?;
+        restore(&RestoreArguments { path: path.clone(), others, skip_hash_check, ..empty })
+            .map(|()| expected)
+    })
+}
+
+fn drill_location(command: &LocationCommand, dir: &Path) -> Result<(), String> {
+    location::each_state(command, &mut |name, source| {
+        drill(&name, dir, |empty| {
+            let expected = Expected::of_source(&source, 0)?;
+            let Source::Kvorum(state) = source else {
+                unreachable!("a location has kvorum's format")
+            };
+            install(&empty, &*state, &[], &Progress::of_bytes(0)).map(|_| expected)
+        })
+    })
 }
 
 /// The HashKV of a backup at a revision, or at its last one for 0. As with etcdutl, the file needs no digest.
@@ -75,42 +104,50 @@ fn failed(error: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn passed(path: &Path, expected: &Expected, took: Duration) -> String {
+fn passed(name: &str, expected: &Expected, took: Duration) -> String {
     let HashResult { hash, compact_revision, revision } = expected.hash;
     let compacted = match compact_revision {
         ..=0 => "never compacted".to_owned(),
         revision => format!("compacted at {revision}"),
     };
     format!(
-        "{} can be trusted: a member was restored from it, serves, and holds the same\n  \
+        "{name} can be trusted: a member was restored from it, serves, and holds the same\n  \
          revision   {revision}, {compacted}\n  keys       {}\n  changes    {}\n  HashKV     {hash}\n  \
          took       {:.1}s\n",
-        path.display(),
         expected.key_count,
         expected.change_count,
         took.as_secs_f64(),
     )
 }
 
-/// Restores the backup below `dir`, and compares the member with the file.
-async fn drill(settings: &DrillSettings, dir: &Path) -> Result<Expected, String> {
-    let config = member(dir)?;
-    let DrillSettings { path, others, skip_hash_check } = settings.clone();
-    let restoring = RestoreArguments {
-        path: path.clone(),
-        others: others.clone(),
+/// Lets `restore` create a member below `dir`, compares it with the backup, and prints the result.
+fn drill(
+    name: &str,
+    dir: &Path,
+    restore: impl FnOnce(RestoreArguments) -> Result<Expected, String>,
+) -> Result<(), String> {
+    let (started, config) = (Instant::now(), member(dir)?);
+    let data_dir = config.storage.data_dir.clone();
+    let empty = RestoreArguments {
+        path: PathBuf::new(),
+        others: Vec::new(),
         member: Box::new(config.clone()),
-        skip_hash_check,
+        skip_hash_check: false,
         bump_revision: 0,
         mark_compacted: false,
+        prefixes: Default::default(),
     };
-    let read = spawn_blocking(move || {
-        let given = [&others[..], &[path]].concat();
-        let expected = Expected::of(&given, skip_hash_check, 0)?;
-        restore(&restoring)?;
-        Ok::<_, String>(expected)
-    });
-    let expected = read.await.map_err(|error| error.to_string())??;
+    let proven = restore(empty)
+        .and_then(|expected| Handle::current().block_on(prove(config, dir, expected)));
+    let expected = proven.map_err(|error| format!("{name} cannot be trusted: {error}"))?;
+    // A write error means that the reader has closed the pipe, which is fine.
+    let _ = io::stdout().write_all(passed(name, &expected, started.elapsed()).as_bytes());
+    std::fs::remove_dir_all(data_dir)
+        .map_err(|error| format!("cannot remove the temporary member: {error}"))
+}
+
+/// Starts the restored member, and compares it with the backup.
+async fn prove(config: MemberConfig, dir: &Path, expected: Expected) -> Result<Expected, String> {
     let server = Builder::of(config).start().await.map_err(|error| error.to_string())?;
     let ready = timeout(READY_TIME_MAX, server.ready()).await;
     ready

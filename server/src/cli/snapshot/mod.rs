@@ -1,12 +1,16 @@
-//! `kvorum snapshot status|restore|salvage`: inspects, restores and salvages backups, without a running member.
+//! `kvorum snapshot status|list|dump|restore|salvage`: inspects, restores and salvages backups, without a running member.
 //!
 //! Backups in etcd's format are recognised and taken too. A backup may consist of a full one and increments.
 //! `snapshot drill` runs a member, and is in [`drill`](super::drill).
 
+mod dump;
 mod files;
+#[cfg_attr(not(feature = "backup"), path = "no_location.rs")]
+pub(super) mod location;
 mod progress;
 mod restore;
 mod salvage;
+mod source;
 mod status;
 
 use std::fs;
@@ -16,12 +20,13 @@ use std::process::ExitCode;
 
 pub(crate) use files::BackupFiles;
 pub(crate) use progress::Progress;
-pub(crate) use restore::run as restore;
+pub(crate) use restore::{install, run as restore};
 pub(crate) use salvage::run as salvage;
+pub(crate) use source::{Change, Source};
 pub(crate) use status::table;
 
 use super::process::raise_descriptor_limit;
-use crate::config::{RestoreArguments, SnapshotOutput};
+use crate::config::{LocationAction, LocationCommand, RestoreArguments, SnapshotOutput};
 
 /// Runs `kvorum snapshot status`. `others` are further files of the same backup.
 pub(crate) fn run_status(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> ExitCode {
@@ -33,6 +38,17 @@ pub(crate) fn run_restore(arguments: &RestoreArguments) -> ExitCode {
     run("restore", (&arguments.path, &arguments.others), || restore::run(arguments))
 }
 
+/// Runs a command on a location, other than a drill.
+pub(crate) fn run_location(command: &LocationCommand) -> ExitCode {
+    raise_descriptor_limit();
+    exit_code(match &command.action {
+        LocationAction::Dump(prefix) => dump::run(command, prefix),
+        LocationAction::List(output) => location::list(command, *output),
+        LocationAction::Restore(arguments) => location::restore(command, arguments),
+        LocationAction::Drill => unreachable!("a drill needs a runtime"),
+    })
+}
+
 /// Runs a subcommand on the files of a backup. Errors go to standard error, in etcdutl's format.
 fn run(
     name: &str,
@@ -42,7 +58,10 @@ fn run(
     raise_descriptor_limit();
     let checked =
         others.iter().map(PathBuf::as_path).chain([path]).try_for_each(|path| check(name, path));
-    let done = checked.and_then(|()| command());
+    exit_code(checked.and_then(|()| command()))
+}
+
+fn exit_code(done: Result<(), String>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -20,17 +20,27 @@ pub(crate) struct Progress {
 impl Progress {
     /// For work that reads all of these files `reading_count` times.
     pub(crate) fn new(paths: &[&Path], reading_count: u64) -> Progress {
+        // Errors are reported by the code that reads the file.
+        let bytes_of = |path: &&Path| std::fs::metadata(path).map_or(0, |found| found.len());
+        let bytes: u64 = paths.iter().map(bytes_of).sum();
+        Progress::of_bytes(bytes.saturating_mul(reading_count))
+    }
+
+    pub(crate) fn of_bytes(bytes: u64) -> Progress {
         let disk = RealDisk::new();
         if !stderr().is_terminal() {
             return Progress { bar: ProgressBar::hidden(), disk };
         }
-        // Errors are reported by the code that reads the file.
-        let bytes_of = |path: &&Path| std::fs::metadata(path).map_or(0, |found| found.len());
-        let bytes: u64 = paths.iter().map(bytes_of).sum();
         let style = ProgressStyle::with_template(STYLE).expect("the template is one");
-        let bar = ProgressBar::new(bytes.saturating_mul(reading_count)).with_style(style);
+        let bar = ProgressBar::new(bytes).with_style(style);
         bar.enable_steady_tick(TICK);
         Progress { bar, disk }
+    }
+
+    /// For work that counts its bytes itself.
+    pub(crate) fn show(&self, done_bytes: u64, all_bytes: u64) {
+        self.bar.set_length(all_bytes);
+        self.bar.set_position(done_bytes);
     }
 
     /// Prints a line, above the progress bar if there is one.

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use kvorum_consensus::{Founding, found};
-use kvorum_disk::{Disk, RealDisk};
-use kvorum_machine::{BackupChain, BackupCheck, BackupSummary};
+use kvorum_consensus::found;
+use kvorum_disk::RealDisk;
+use kvorum_machine::{BackupChain, BackupCheck, BackupSummary, InitialState};
 
 use super::files::BackupFiles;
 use super::progress::Progress;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data;
-use crate::migration::new_cluster::{bootstrap, bumped_revision, dirs, names};
+use crate::migration::new_cluster::{Part, bumped_revision, dirs, names, restored};
 
 /// Creates the directories of a member from a backup. Everything is durable on return.
 /// After an error the operator must remove the incomplete directories, as with etcdutl.
@@ -20,38 +20,55 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     if others.is_empty() && etcd_data::is_database(&RealDisk::new(), &settings.path) {
         return crate::migration::offline::restore(settings);
     }
-    let (data_dir, wal_dir) = dirs(settings)?;
+    dirs(settings)?;
     let check = if settings.skip_hash_check { BackupCheck::NoDigest } else { BackupCheck::Digest };
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
-    let files =
-        BackupFiles::find(&*disk, &[others, std::slice::from_ref(&settings.path)].concat())?;
+    let disk = RealDisk::new();
+    let files = BackupFiles::find(&disk, &[others, std::slice::from_ref(&settings.path)].concat())?;
     // Each file is read once for its digest, once for a check of every block, and once for the copy.
     let progress = Progress::new(&files.all(), if settings.skip_hash_check { 2 } else { 3 });
     files.all().iter().for_each(|path| progress.say(&format!("verifying {}", path.display())));
     let backup = BackupChain::verify(&progress, &files.earlier, &files.last, check);
     let backup = backup.map_err(|error| error.to_string())?;
-    let revision = bumped_revision(backup.summary().revision, settings.bump_revision)?;
-    let bootstrap = Founding {
-        bump_revision: settings.bump_revision,
-        mark_compacted: settings.mark_compacted,
-        ..bootstrap(&settings.member, &marks(settings, &backup.summary()))
-    };
-    let (cluster, member) = (bootstrap.cluster, bootstrap.member);
-    let names = names(&bootstrap);
-    progress.say(&format!("restoring into {}", data_dir.display()));
-    found(disk, &data_dir.join("member"), &wal_dir, Default::default(), &backup, bootstrap)
-        .map_err(|error| error.to_string())?;
+    let described = install(settings, &backup, &marks(settings, &backup.summary()), &progress)?;
     drop(progress);
     let summary = backup.summary();
     eprintln!("restored {}", files.last.display());
     if let Some(full) = files.earlier.first() {
         eprintln!("  backup     {} and {}", full.display(), increments(backup.increment_count()));
     }
-    eprintln!("  member     {} {member}", settings.member.name);
-    eprintln!("  cluster    {cluster} of {names}");
-    eprintln!("  revision   {revision}");
-    eprintln!("  changes    {}, leases {}", summary.change_count, summary.lease_count);
+    eprint!("{described}");
+    if settings.prefixes.is_empty() {
+        eprintln!("  changes    {}, leases {}", summary.change_count, summary.lease_count);
+    }
     Ok(())
+}
+
+/// Writes a state into the empty directories of a new member. `marks` identify it. Returns lines that describe the member.
+pub(crate) fn install(
+    settings: &RestoreArguments,
+    state: &dyn InitialState,
+    marks: &[u64],
+    progress: &Progress,
+) -> Result<String, String> {
+    let (data_dir, wal_dir) = dirs(settings)?;
+    let revision = bumped_revision(state.revision(), settings.bump_revision)?;
+    let (bootstrap, part) = (restored(settings, marks), Part::of(state, settings)?);
+    let (cluster, member, name, names) =
+        (bootstrap.cluster, bootstrap.member, &settings.member.name, names(&bootstrap));
+    progress.say(&format!("restoring into {}", data_dir.display()));
+    found(
+        Arc::new(RealDisk::new()),
+        &data_dir.join("member"),
+        &wal_dir,
+        Default::default(),
+        part.state(),
+        bootstrap,
+    )
+    .map_err(|error| error.to_string())?;
+    Ok(format!(
+        "  member     {name} {member}\n  cluster    {cluster} of {names}\n  revision   {revision}\n{}",
+        part.describe(settings)
+    ))
 }
 
 fn increments(count: usize) -> String {

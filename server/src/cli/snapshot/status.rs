@@ -95,15 +95,27 @@ fn describe(status: &Status, output: SnapshotOutput) -> String {
 
 /// One row below its headings, for people.
 pub(crate) fn table(headings: &[&str], row: &[String]) -> String {
-    let widths: Vec<usize> =
-        headings.iter().zip(row).map(|(heading, cell)| heading.len().max(cell.len())).collect();
+    table_of(headings, &[row.to_vec()])
+}
+
+/// Rows below their headings.
+pub(super) fn table_of(headings: &[&str], rows: &[Vec<String>]) -> String {
+    let width = |(at, heading): (usize, &&str)| {
+        rows.iter().map(|row| row[at].len()).fold(heading.len(), usize::max)
+    };
+    let widths: Vec<usize> = headings.iter().enumerate().map(width).collect();
     let rule: String = widths.iter().map(|width| format!("+{}", "-".repeat(width + 2))).collect();
     let headings = headings.iter().zip(&widths);
     let headings: String =
         headings.map(|(heading, width)| format!("| {:^width$} ", heading.to_uppercase())).collect();
-    let cells: String =
-        row.iter().zip(&widths).map(|(cell, width)| format!("| {cell:>width$} ")).collect();
-    format!("{rule}+\n{headings}|\n{rule}+\n{cells}|\n{rule}+\n")
+    let line = |row: &Vec<String>| {
+        row.iter()
+            .zip(&widths)
+            .map(|(cell, width)| format!("| {cell:>width$} "))
+            .collect::<String>()
+            + "|\n"
+    };
+    format!("{rule}+\n{headings}|\n{rule}+\n{}{rule}+\n", rows.iter().map(line).collect::<String>())
 }
 
 /// A size in etcdutl's format: two digits, and units of 1,000.

@@ -11,8 +11,8 @@ use crate::config::flags::help;
 use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings};
 use crate::config::flags::table::find;
 use crate::config::model::{
-    MemberConfig, audit, auth, clients, feature_gates, gateway, logs, maintenance, raft, resources,
-    security, telemetry, traces,
+    MemberConfig, audit, auth, autopilot, backup, clients, feature_gates, gateway, logs,
+    maintenance, raft, resources, security, telemetry, traces,
 };
 use crate::config::no_effect;
 use crate::config::program::Program;
@@ -116,6 +116,10 @@ fn member(
     }
     config.telemetry.log = logs::with_outputs(settings, config.telemetry.log.options)?;
     config.audit = audit::audit(settings)?;
+    config.role = autopilot::read(settings, diagnostics)?;
+    config.check_role()?;
+    config.backup = backup::read(settings, diagnostics)?;
+    config.check_backup()?;
     Ok(config)
 }
 

@@ -1,7 +1,9 @@
 //! The arguments of `kvorum snapshot`, as in etcdutl.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use super::location::StateOptions;
 use crate::config::error::ConfigError;
 use crate::config::flags::arguments::{Asked, read_flags};
 use crate::config::flags::settings::Settings;
@@ -9,13 +11,18 @@ use crate::config::model::MemberConfig;
 
 pub(super) const USAGE: &str = "\
 usage: kvorum snapshot status FILE... [-w simple|json|table|fields]
-       kvorum snapshot restore FILE... [--name NAME] [--data-dir DIR] [--wal-dir DIR] [--initial-cluster NAME=URL,...]
+       kvorum snapshot restore FILE...|URL [--name NAME] [--data-dir DIR] [--wal-dir DIR] [--initial-cluster NAME=URL,...]
                                [--initial-cluster-token TOKEN] [--initial-advertise-peer-urls URL,...]
-                               [--skip-hash-check] [--bump-revision N --mark-compacted]
-       kvorum snapshot drill FILE... [--skip-hash-check]
+                               [--skip-hash-check] [--bump-revision N --mark-compacted] [--prefix PREFIX]...
+       kvorum snapshot drill FILE...|URL [--skip-hash-check]
+       kvorum snapshot list URL [-w simple|json|table]
+       kvorum snapshot dump FILE|URL [--prefix PREFIX]
        kvorum snapshot salvage DATA_DIR FILE [--wal-dir DIR]
 
-An increment needs the files that it continues: give them too, or keep them in its directory.";
+An increment needs the files that it continues: give them too, or keep them in its directory.
+
+A URL is a location of --backup-url. It takes [--to-time TIME | --to-revision N] [--backup-cluster ID]
+[--backup-identity FILE] [--backup-instance-credentials]. A dump takes a time or a revision for a file too.";
 
 /// The member flags that a restore accepts, with the same meaning.
 const MEMBER_FLAGS: [&str; 6] = [
@@ -39,6 +46,7 @@ pub(crate) enum SnapshotAction {
     Restore(RestoreArguments),
     Drill(DrillSettings),
     Salvage(SalvageSettings),
+    Location(Box<LocationCommand>),
 }
 
 /// Output format of `kvorum snapshot status`.
@@ -69,6 +77,26 @@ pub(crate) struct RestoreArguments {
     pub(crate) bump_revision: u64,
     /// Marks all history up to the raised revision as compacted.
     pub(crate) mark_compacted: bool,
+    /// Only the keys with these prefixes are restored. Empty: all keys.
+    pub(crate) prefixes: BTreeSet<String>,
+}
+
+/// A command of `kvorum snapshot` on a backup location. [`command::run`](crate::command::run) carries it out.
+#[derive(Clone, Debug)]
+pub struct LocationCommand {
+    /// A URL. For a dump, and for a restore of prefixes, it may be a file.
+    pub(crate) source: String,
+    pub(crate) state: StateOptions,
+    pub(crate) action: LocationAction,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum LocationAction {
+    List(SnapshotOutput),
+    Restore(RestoreArguments),
+    Drill,
+    /// Print the keys with this prefix.
+    Dump(Vec<u8>),
 }
 
 /// Arguments of `kvorum snapshot drill`.
@@ -97,17 +125,49 @@ pub struct SalvageSettings {
 
 pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotAction, ConfigError> {
     let mut arguments = arguments.into_iter().skip(1);
-    match arguments.next().as_deref() {
-        Some("status") => status(arguments.collect()),
-        Some("restore") => restore(arguments.collect()).map(SnapshotAction::Restore),
-        Some("drill") => drill(arguments.collect()).map(SnapshotAction::Drill),
-        Some("salvage") => salvage(arguments.collect()).map(SnapshotAction::Salvage),
-        Some(_) | None => Err(ConfigError::Usage(USAGE)),
+    let command = arguments.next().ok_or(ConfigError::Usage(USAGE))?;
+    let taken = Arguments::of(arguments.collect())?;
+    if matches!(&command[..], "list" | "dump")
+        || taken.files.iter().any(|file| file.contains("://"))
+    {
+        return location(&command, taken)
+            .map(|command| SnapshotAction::Location(Box::new(command)));
+    }
+    if taken.state != StateOptions::default() {
+        return Err(ConfigError::Usage(
+            "--to-time, --to-revision and --backup-... need the URL of a location, not a file",
+        ));
+    }
+    match &command[..] {
+        "status" => status(taken),
+        "restore" => restore(taken).map(SnapshotAction::Restore),
+        "drill" => drill(taken).map(SnapshotAction::Drill),
+        "salvage" => salvage(taken).map(SnapshotAction::Salvage),
+        _ => Err(ConfigError::Usage(USAGE)),
     }
 }
 
-fn status(arguments: Vec<String>) -> Result<SnapshotAction, ConfigError> {
-    let taken = Arguments::of(arguments)?;
+fn location(command: &str, mut taken: Arguments) -> Result<LocationCommand, ConfigError> {
+    let [source] =
+        <[String; 1]>::try_from(taken.files.clone()).map_err(|_| ConfigError::Usage(USAGE))?;
+    let state = std::mem::take(&mut taken.state);
+    let action = match (command, &taken.rest[..]) {
+        ("restore", _) => LocationAction::Restore(restore(taken)?),
+        _ if taken.is_for_restore() => return Err(ConfigError::Usage(USAGE)),
+        ("list", []) if state.when.is_none() => {
+            LocationAction::List(taken.output.unwrap_or(SnapshotOutput::Table))
+        }
+        ("drill", []) => LocationAction::Drill,
+        ("dump", []) => LocationAction::Dump(Vec::new()),
+        ("dump", [flag, prefix]) if flag == "--prefix" => {
+            LocationAction::Dump(prefix.clone().into())
+        }
+        _ => return Err(ConfigError::Usage(USAGE)),
+    };
+    Ok(LocationCommand { source, state, action })
+}
+
+fn status(taken: Arguments) -> Result<SnapshotAction, ConfigError> {
     let ((path, others), output) = (taken.paths()?, taken.output);
     let output = output.unwrap_or(SnapshotOutput::Simple);
     match taken.rest.is_empty() && !taken.is_for_restore() {
@@ -116,8 +176,7 @@ fn status(arguments: Vec<String>) -> Result<SnapshotAction, ConfigError> {
     }
 }
 
-fn restore(arguments: Vec<String>) -> Result<RestoreArguments, ConfigError> {
-    let taken = Arguments::of(arguments)?;
+fn restore(taken: Arguments) -> Result<RestoreArguments, ConfigError> {
     let (path, others) = taken.paths()?;
     // The error has etcdutl's text.
     if taken.bump_revision.is_some() != taken.mark_compacted {
@@ -126,17 +185,31 @@ fn restore(arguments: Vec<String>) -> Result<RestoreArguments, ConfigError> {
     }
     let (skip_hash_check, mark_compacted) = (taken.skip_hash_check, taken.mark_compacted);
     let bump_revision = taken.bump_revision.unwrap_or(0);
+    // The rest has a value after each flag.
+    let (prefixes, flags): (Vec<_>, Vec<_>) =
+        taken.rest.chunks(2).partition(|pair| pair[0] == "--prefix");
+    let prefixes: BTreeSet<String> = prefixes.iter().map(|pair| pair[1].clone()).collect();
+    if prefixes.contains("") {
+        return Err(ConfigError::Usage("--prefix is empty: leave it out to restore all keys"));
+    }
     let mut settings = Settings::default();
-    match read_flags(taken.rest, &mut settings, |flag| MEMBER_FLAGS.contains(&flag.name))? {
+    match read_flags(flags.concat(), &mut settings, |flag| MEMBER_FLAGS.contains(&flag.name))? {
         Asked::Help => return Err(ConfigError::Usage(USAGE)),
         Asked::Nothing => {}
     }
     let member = Box::new(MemberConfig::read_identity(&settings)?);
-    Ok(RestoreArguments { path, others, member, skip_hash_check, bump_revision, mark_compacted })
+    Ok(RestoreArguments {
+        path,
+        others,
+        member,
+        skip_hash_check,
+        bump_revision,
+        mark_compacted,
+        prefixes,
+    })
 }
 
-fn drill(arguments: Vec<String>) -> Result<DrillSettings, ConfigError> {
-    let taken = Arguments::of(arguments)?;
+fn drill(taken: Arguments) -> Result<DrillSettings, ConfigError> {
     let ((path, others), skip_hash_check) = (taken.paths()?, taken.skip_hash_check);
     let is_other = taken.mark_compacted || taken.bump_revision.is_some() || taken.output.is_some();
     match taken.rest.is_empty() && !is_other {
@@ -145,8 +218,7 @@ fn drill(arguments: Vec<String>) -> Result<DrillSettings, ConfigError> {
     }
 }
 
-fn salvage(arguments: Vec<String>) -> Result<SalvageSettings, ConfigError> {
-    let taken = Arguments::of(arguments)?;
+fn salvage(taken: Arguments) -> Result<SalvageSettings, ConfigError> {
     let wal_dir = match &taken.rest[..] {
         [] => None,
         [flag, dir] if flag == "--wal-dir" => Some(dir.into()),
@@ -168,6 +240,7 @@ struct Arguments {
     skip_hash_check: bool,
     bump_revision: Option<u64>,
     mark_compacted: bool,
+    state: StateOptions,
     rest: Vec<String>,
 }
 
@@ -188,6 +261,9 @@ impl Arguments {
             match name {
                 "skip-hash-check" => taken.skip_hash_check = is_on(value)?,
                 "mark-compacted" => taken.mark_compacted = is_on(value)?,
+                "backup-instance-credentials" => {
+                    taken.state.uses_instance_credentials = is_on(value)?
+                }
                 "help" | "h" => return Err(ConfigError::Usage(USAGE)),
                 _ => {
                     let value = value.or_else(|| arguments.next());
@@ -209,6 +285,7 @@ impl Arguments {
             }
             // This flag concerns only etcd's storage.
             "initial-memory-map-size" => {}
+            _ if self.state.take(name, &value)? => {}
             _ => self.rest.extend([format!("--{name}"), value]),
         }
         Ok(())
@@ -312,6 +389,9 @@ mod tests {
             "status f -w protobuf",
             "restore f --bump-revision -1 --mark-compacted",
             "save f",
+            "status s3://b",
+            "restore s3://a s3://b",
+            "list s3://b --to-revision 1",
         ] {
             assert_eq!(parsed(line).err(), Some(ConfigError::Usage(USAGE)), "{line}");
         }

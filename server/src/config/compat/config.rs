@@ -11,6 +11,8 @@ use crate::config::error::ConfigError;
 use crate::config::model::MemberConfig;
 use crate::config::model::audit::AuditOptions;
 use crate::config::model::auth::AuthOptions;
+use crate::config::model::autopilot::Role;
+use crate::config::model::backup::BackupOptions;
 use crate::config::model::bootstrap::{BootstrapConfig, ClusterState, SrvDiscovery};
 use crate::config::model::clients::{ClientConfig, Limits};
 use crate::config::model::gateway::GatewayOptions;
@@ -48,6 +50,12 @@ pub struct MemberOptions {
     pub auth: AuthOptions,
     /// The audit log. `None`: there is none.
     pub audit: Option<AuditOptions>,
+    /// Autopilot, priority as a leader, and observing.
+    pub role: Role,
+    /// Backups to a location, and the restore from one.
+    pub backup: BackupOptions,
+    /// Compacts history before the data reaches the quota.
+    pub compact_near_quota: bool,
 }
 
 /// Settings of a member. Fields have the meaning of etcd's flags of the same names.
@@ -234,12 +242,14 @@ impl MemberOptions {
             operations,
             auth: member.auth,
             audit: member.audit,
+            role: member.role,
+            backup: member.backup,
+            compact_near_quota: maintenance.compact_near_quota,
         }
     }
 
     pub(crate) fn into_model(self) -> MemberConfig {
-        let MemberOptions { config, operations, process, gateway, security, auth, audit, .. } =
-            self;
+        let MemberOptions { config, operations, process, .. } = self;
         let log = LogConfig {
             options: config.log,
             outputs: process.log_outputs,
@@ -247,6 +257,7 @@ impl MemberOptions {
             is_as_etcd: process.logs_as_etcd,
         };
         let Operations { slow_requests, traces, .. } = operations;
+        let Config { limits, watch_progress_notify_interval, .. } = config;
         MemberConfig {
             name: config.name,
             storage: StorageConfig {
@@ -283,12 +294,10 @@ impl MemberOptions {
                 membership: config.membership,
                 lease_checkpoint_interval: config.lease_checkpoint_interval,
             },
-            clients: ClientConfig {
-                limits: config.limits,
-                watch_progress_notify_interval: config.watch_progress_notify_interval,
-            },
+            clients: ClientConfig { limits, watch_progress_notify_interval },
             maintenance: MaintenanceConfig {
                 auto_compaction: config.auto_compaction,
+                compact_near_quota: self.compact_near_quota,
                 compaction_batch_limit: config.compaction_batch_limit,
                 compaction_sleep_interval: config.compaction_sleep_interval,
                 corruption_checks: config.corruption_checks,
@@ -300,10 +309,12 @@ impl MemberOptions {
                 busy_poll: operations.busy_poll,
             },
             telemetry: TelemetryConfig { log, slow_requests, traces },
-            gateway,
-            security,
-            auth,
-            audit,
+            gateway: self.gateway,
+            security: self.security,
+            auth: self.auth,
+            audit: self.audit,
+            role: self.role,
+            backup: self.backup,
         }
     }
 }
@@ -327,6 +338,8 @@ mod tests {
         for switch in [
             "--auto-disarm",
             "--busy-poll",
+            "--compact-near-quota",
+            "--leader-priority=7",
             "--force-new-cluster",
             "--import-etcd-data",
             "--logger=zap",

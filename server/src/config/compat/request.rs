@@ -12,7 +12,8 @@ use crate::config::commands::follow::{
 use crate::config::commands::migrate::ConvertArguments;
 use crate::config::commands::parse::{Action, parse_action};
 use crate::config::commands::snapshot::{
-    DrillSettings, RestoreArguments, SalvageSettings, SnapshotAction, SnapshotOutput,
+    DrillSettings, LocationAction, LocationCommand, RestoreArguments, SalvageSettings,
+    SnapshotAction, SnapshotOutput,
 };
 use crate::config::commands::wal::WalCommand;
 use crate::config::flags::settings::Diagnostics;
@@ -61,6 +62,8 @@ pub enum Command {
     Salvage(SalvageSettings),
     /// Rewrite a data directory in the layout of versions 0.1.0 and 0.2.0.
     DowngradeLayout(DowngradeLayoutSettings),
+    /// List, restore, prove or print the backups in a location; or restore some prefixes of a file.
+    Location(Box<LocationCommand>),
 }
 
 /// Arguments of `kvorum migrate` with the URLs of a running etcd.
@@ -179,8 +182,15 @@ fn snapshot(action: SnapshotAction) -> Command {
     let (command, others) = match action {
         SnapshotAction::Drill(settings) => return Command::Drill(settings),
         SnapshotAction::Salvage(settings) => return Command::Salvage(settings),
+        SnapshotAction::Location(command) => return Command::Location(command),
         SnapshotAction::Status { path, others, output } => {
             (SnapshotCommand::Status { path, output }, others)
+        }
+        // `RestoreSettings` cannot hold prefixes.
+        SnapshotAction::Restore(arguments) if !arguments.prefixes.is_empty() => {
+            let (source, state) = (arguments.path.display().to_string(), Default::default());
+            let action = LocationAction::Restore(arguments);
+            return Command::Location(Box::new(LocationCommand { source, state, action }));
         }
         SnapshotAction::Restore(arguments) => {
             let RestoreArguments {
@@ -190,6 +200,7 @@ fn snapshot(action: SnapshotAction) -> Command {
                 skip_hash_check,
                 bump_revision,
                 mark_compacted,
+                prefixes: _,
             } = arguments;
             let member = Box::new(MemberOptions::of(*member).config);
             let settings =

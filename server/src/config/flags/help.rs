@@ -43,7 +43,7 @@ ETCD_FLAG (upper case, underscores for dashes). If the sources of a flag differ,
 With a configuration file, flags and variables are ignored, except for those that are not in etcd.
 ";
 
-const GROUPS: [(Group, &str); 13] = [
+const GROUPS: [(Group, &str); 14] = [
     (Group::Member, "Member"),
     (Group::Clustering, "Clustering"),
     (Group::Limits, "Limits"),
@@ -51,6 +51,7 @@ const GROUPS: [(Group, &str); 13] = [
     (Group::Leases, "Leases"),
     (Group::Compaction, "Compaction"),
     (Group::Checks, "Checks"),
+    (Group::Backups, "Backups"),
     (Group::Memory, "Memory"),
     (Group::Security, "Security"),
     (Group::Monitoring, "Monitoring"),

@@ -38,6 +38,7 @@ pub(crate) enum Group {
     Leases,
     Compaction,
     Checks,
+    Backups,
     Memory,
     Security,
     Monitoring,
@@ -59,8 +60,8 @@ impl Flag {
 }
 
 use Group::{
-    Checks, Clustering, Compaction, Leases, Limits, Logging, Member, Memory, Monitoring, Other,
-    Security, Unsafe, Watches,
+    Backups, Checks, Clustering, Compaction, Leases, Limits, Logging, Member, Memory, Monitoring,
+    Other, Security, Unsafe, Watches,
 };
 use Kind::{Number, Switch, Text, Time, Urls};
 
@@ -158,6 +159,13 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Clustering, Number, MAX_LEARNERS[0], "1", "Maximum number of learners in the cluster."),
     Flag::new(Clustering, Number, MAX_LEARNERS[1], "1", "Name of --max-learners in etcd 3.5."),
     Flag::new(Clustering, Switch, "auto-promote", "false", "Promote learners to voters once they have caught up; not in etcd."),
+    Flag::new(Clustering, Switch, "autopilot", "false", "Join, replace, promote and remove members automatically; --initial-cluster-state is not used; not in etcd."),
+    Flag::new(Clustering, Text, "autopilot-secret-file", "", "File with a secret that all members share, as proof for joining without a peer certificate."),
+    Flag::new(Clustering, Number, "autopilot-voters", "", "Number of voters up to which learners are promoted; by default that of --initial-cluster."),
+    Flag::new(Clustering, Number, "autopilot-min-voters", "3", "Number of voters that must remain when a dead one is removed without a spare."),
+    Flag::new(Clustering, Time, "autopilot-remove-after", "10m", "Time after which a member that answers nobody is dead; raised to 5 election timeouts."),
+    Flag::new(Clustering, Number, "leader-priority", "1", "Of the voters that keep up, one with the highest priority leads; 0: only if no other can; not in etcd."),
+    Flag::new(Clustering, Switch, "observer", "false", "Join as a member that never votes, and serves all requests; not in etcd."),
     Flag::new(Clustering, Switch, "pre-vote", "true", "Run a pre-vote before an election, to avoid elections that cannot be won."),
     Flag::new(Limits, Number, "max-request-bytes", "1572864", "Maximum size of a client request in bytes; a value above 33554432 is capped at that."),
     Flag::new(Limits, Number, "max-txn-ops", "128", "Maximum number of operations in a transaction. Above 512 it allows no deeper nesting: that ends at 512 levels."),
@@ -167,6 +175,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Limits, Time, "grpc-keepalive-timeout", "20s", "Time that a client has to answer such a ping; 0: no pings."),
     Flag::new(Limits, Text, "quota-backend-bytes", "0", "Quota in bytes for keys and their history; 0: 2147483648, below 0: no limit."),
     Flag::new(Limits, Switch, "auto-disarm", "false", "Disarm the NOSPACE alarm automatically once there is space again; not in etcd."),
+    Flag::new(Limits, Switch, "compact-near-quota", "false", "Compact history at 90% of the quota, until a quarter is free; the last 10s stay; not in etcd."),
     Flag::new(Watches, Time, WATCH_PROGRESS[0], "10m", "Interval of progress notifications for idle watchers that asked for them; at least 100ms."),
     Flag::new(Watches, Time, WATCH_PROGRESS[1], "10m", "Name of --watch-progress-notify-interval in etcd 3.5."),
     Flag::new(Leases, Time, LEASE_CHECKPOINT, "5m", "Interval between checkpoints of the remaining TTL of leases; at least 1s."),
@@ -184,6 +193,16 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Checks, Time, COMPACT_HASH_CHECK[1], "1m", "Name of --compact-hash-check-time in etcd 3.5."),
     Flag::new(Checks, Switch, INITIAL_CORRUPT_CHECK[0], "false", "Compare this member's data with the other members' before serving clients."),
     Flag::new(Checks, Switch, INITIAL_CORRUPT_CHECK[1], "false", "Name of --initial-corrupt-check in etcd 3.5."),
+    Flag::new(Backups, Text, "backup-url", "", "Folder or bucket to which the leader uploads backups: file:///PATH, s3://BUCKET/PATH, gs://... or az://...; not in etcd."),
+    Flag::new(Backups, Time, "backup-interval", "5s", "Time between two uploads of changes."),
+    Flag::new(Backups, Time, "backup-retention", "24h", "Time of which every second can be restored."),
+    Flag::new(Backups, Number, "backup-days", "7", "Number of days of which one backup is kept."),
+    Flag::new(Backups, Text, "backup-recipients", "", "Public keys of age, separated by commas, to which backups are encrypted."),
+    Flag::new(Backups, Switch, "backup-instance-credentials", "false", "Ask the cloud's metadata address for credentials if no variable has them."),
+    Flag::new(Backups, Text, "restore-from", "", "Location, or absolute path of a backup file, from which --autopilot restores a cluster whose members are all empty."),
+    Flag::new(Backups, Switch, "allow-empty-start", "false", "Start an empty cluster if --restore-from has no backups."),
+    Flag::new(Backups, Text, "backup-cluster", "", "Id of the cluster to restore, if --restore-from has several."),
+    Flag::new(Backups, Text, "backup-identity", "", "File with the secret keys of age for --restore-from."),
     Flag::new(Memory, Text, "memory-soft-limit", "60% of total memory", "Process memory above which freed memory is returned to the system, in bytes or as 512MiB, 4GiB; 0: no limit; not in etcd."),
     Flag::new(Memory, Text, "memory-hard-limit", "75% of total memory", "Process memory above which large requests are refused, at least 64MiB; 0: no limit; not in etcd."),
     Flag::new(Memory, Text, "heap-policy", "balanced", "Policy for keeping freed memory: 'balanced', 'latency' or 'compact'; not in etcd."),
@@ -222,6 +241,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m."),
     Flag::new(Security, Number, "auth-token-ttl", "300", "Time in seconds after which an unused simple token is invalid."),
     Flag::new(Security, Number, "bcrypt-cost", "10", "Cost of hashing a password, from 4 to 31; each step doubles it."),
+    Flag::new(Security, Text, "root-password-file", "", "File with the password of the user root, who is added if missing. Keeps authentication on; not in etcd."),
     Flag::new(Security, Text, "cipher-suites", "", "Cipher suites of TLS 1.2, separated by commas, in the names of Go; empty: all that are safe."),
     Flag::new(Security, Text, "tls-min-version", "TLS1.2", "Lowest version of TLS: TLS1.2 or TLS1.3."),
     Flag::new(Security, Text, "tls-max-version", "", "Highest version of TLS: TLS1.2 or TLS1.3; empty: the highest."),
@@ -262,7 +282,8 @@ pub(crate) static FLAGS: &[Flag] = &[
 ];
 
 /// Flags that no etcd has. They count beside a configuration file too: its keys are etcd's.
-const OWN: [&str; 14] = [
+const OWN: [&str; 33] = [
+    "allow-empty-start",
     "audit-log",
     "audit-log-hash-keys",
     "audit-log-kinds",
@@ -271,12 +292,30 @@ const OWN: [&str; 14] = [
     "audit-log-users",
     "auto-disarm",
     "auto-promote",
+    "autopilot",
+    "autopilot-min-voters",
+    "autopilot-remove-after",
+    "autopilot-secret-file",
+    "autopilot-voters",
+    "backup-cluster",
+    "backup-days",
+    "backup-identity",
+    "backup-instance-credentials",
+    "backup-interval",
+    "backup-recipients",
+    "backup-retention",
+    "backup-url",
     "busy-poll",
+    "compact-near-quota",
     "console",
     "import-etcd-data",
+    "leader-priority",
     LEASE_CHECKPOINT,
+    "observer",
     "peer-append-compression-bytes",
     PROFILE,
+    "restore-from",
+    "root-password-file",
 ];
 
 impl Flag {

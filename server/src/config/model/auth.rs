@@ -34,6 +34,8 @@ pub struct AuthOptions {
     pub token_ttl: Duration,
     /// The cost of hashing a password, from 4 to 31. Each step doubles it.
     pub bcrypt_cost: u32,
+    /// A file with the password of the user `root`, who is added if missing. With it, authentication is always on.
+    pub root_password_file: Option<PathBuf>,
 }
 
 impl Default for AuthOptions {
@@ -42,6 +44,7 @@ impl Default for AuthOptions {
             tokens: TokenOptions::Simple,
             token_ttl: Duration::from_secs(300),
             bcrypt_cost: BCRYPT_COST,
+            root_password_file: None,
         }
     }
 }
@@ -117,7 +120,8 @@ pub(crate) fn auth(settings: &Settings) -> Result<(AuthOptions, Vec<String>), Au
             .push(format!("--bcrypt-cost must be from 4 to 31, not {given}: using {BCRYPT_COST}"));
     }
     let bcrypt_cost = cost.and_then(|cost| u32::try_from(cost).ok()).unwrap_or(BCRYPT_COST);
-    Ok((AuthOptions { tokens, token_ttl, bcrypt_cost }, warnings))
+    let root_password_file = settings.text("root-password-file").map(PathBuf::from);
+    Ok((AuthOptions { tokens, token_ttl, bcrypt_cost, root_password_file }, warnings))
 }
 
 fn tokens(text: &str) -> Result<TokenOptions, AuthOptionError> {

@@ -130,7 +130,7 @@ fn discovery(settings: &Settings) -> Option<SrvDiscovery> {
     settings.text("discovery-srv").map(|domain| SrvDiscovery { domain: domain.to_owned(), name })
 }
 
-fn check_advertised(
+pub(super) fn check_advertised(
     name: &str,
     listed: &[ServerUrl],
     advertised: &[ServerUrl],

@@ -13,7 +13,13 @@ struct Requirement {
     is_set: fn(&MemberConfig) -> bool,
 }
 
-const REQUIREMENTS: [Requirement; 6] = [
+const REQUIREMENTS: [Requirement; 7] = [
+    Requirement {
+        flags: "--backup-url and --restore-from",
+        feature: "backup",
+        is_compiled: cfg!(feature = "backup"),
+        is_set: |config| config.backup.url.is_some() || config.backup.restore_from.is_some(),
+    },
     Requirement {
         flags: "--console",
         feature: "console",
@@ -89,6 +95,7 @@ mod tests {
     #[test]
     fn a_setting_without_its_feature_is_refused_with_both_names() {
         for (line, flag, feature) in [
+            ("--backup-url file:///backups", "--backup-url", "backup"),
             ("--console read", "--console", "console"),
             ("--enable-grpc-gateway", "--enable-grpc-gateway", "gateway"),
             ("--memory-hard-limit 1GiB", "--memory-*-limit", "jemalloc"),

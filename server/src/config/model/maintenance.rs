@@ -20,6 +20,7 @@ const COMPACT_HASH_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct MaintenanceConfig {
     pub(crate) auto_compaction: AutoCompaction,
+    pub(crate) compact_near_quota: bool,
     /// Above 0.
     pub(crate) compaction_batch_limit: usize,
     pub(crate) compaction_sleep_interval: Duration,
@@ -30,6 +31,7 @@ impl Default for MaintenanceConfig {
     fn default() -> MaintenanceConfig {
         MaintenanceConfig {
             auto_compaction: AutoCompaction::Off,
+            compact_near_quota: false,
             compaction_batch_limit: kvorum_mvcc::Options::default().compaction_step_changes,
             compaction_sleep_interval: Duration::ZERO,
             corruption_checks: CorruptionChecks::default(),
@@ -62,6 +64,7 @@ pub struct CorruptionChecks {
 pub(crate) fn read(settings: &Settings) -> Result<MaintenanceConfig, ConfigError> {
     Ok(MaintenanceConfig {
         auto_compaction: auto_compaction(settings)?,
+        compact_near_quota: settings.switch("compact-near-quota")?,
         compaction_batch_limit: compaction_batch_limit(settings)?,
         compaction_sleep_interval: settings.time(COMPACTION_SLEEP)?.unwrap_or_default(),
         corruption_checks: corruption_checks(settings)?,

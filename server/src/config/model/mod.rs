@@ -5,6 +5,8 @@
 
 pub(super) mod audit;
 pub(super) mod auth;
+pub(super) mod autopilot;
+pub(super) mod backup;
 pub(super) mod bootstrap;
 pub(super) mod clients;
 pub(super) mod feature_gates;
@@ -38,6 +40,8 @@ pub(crate) struct MemberConfig {
     pub(crate) network: network::NetworkConfig,
     pub(crate) bootstrap: bootstrap::BootstrapConfig,
     pub(crate) raft: raft::RaftConfig,
+    pub(crate) role: autopilot::Role,
+    pub(crate) backup: backup::BackupOptions,
     pub(crate) clients: clients::ClientConfig,
     pub(crate) gateway: gateway::GatewayOptions,
     pub(crate) security: security::Security,
@@ -58,6 +62,8 @@ impl Default for MemberConfig {
             network: Default::default(),
             bootstrap: Default::default(),
             raft: Default::default(),
+            role: Default::default(),
+            backup: Default::default(),
             clients: Default::default(),
             gateway: Default::default(),
             security: Default::default(),

@@ -12,10 +12,11 @@ use parking_lot::Mutex;
 
 use super::holder::Holder;
 use super::memory_limit::{MemoryLimit, Shortage};
+use crate::limits::fairness::Client;
 
-/// The account of one connection. Clones share it.
+/// The account of one connection, with the client that its current call is from. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Account(pub(super) Arc<AccountState>);
+pub(crate) struct Account(pub(super) Arc<AccountState>, Client);
 
 #[derive(Debug)]
 pub(super) struct AccountState {
@@ -57,7 +58,7 @@ impl Account {
     }
 
     fn of(memory_limit: MemoryLimit, holder: Arc<Holder>) -> Account {
-        Account(Arc::new(AccountState {
+        let state = Arc::new(AccountState {
             memory_limit,
             is_signed_in: AtomicBool::new(holder.connection.is_none()),
             holder,
@@ -65,7 +66,17 @@ impl Account {
             waiting_charges: tokio::sync::Mutex::new(()),
             slowed_streams: tokio::sync::Mutex::new(()),
             slowed_watchers: tokio::sync::Mutex::new(()),
-        }))
+        });
+        Account(state, Client::default())
+    }
+
+    /// This account, for the calls of this client.
+    pub(crate) fn with_client(&self, client: Client) -> Account {
+        Account(self.0.clone(), client)
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.1
     }
 
     /// True while authentication is on and no request of this connection has named a user.

@@ -215,7 +215,7 @@ impl Charge {
             Use::Reserved => [Some(&sums.reserved_bytes), None],
             Use::Buffer | Use::Lasting => [Some(&sums.fresh_bytes), None],
             Use::Response => [Some(&sums.fresh_bytes), Some(&account.holder.response_bytes)],
-            Use::Events => [None, Some(&account.holder.event_bytes)],
+            Use::Events => [Some(&sums.event_bytes), Some(&account.holder.event_bytes)],
         };
         for sum in [&sums.held_bytes, &account.holder.held_bytes]
             .into_iter()

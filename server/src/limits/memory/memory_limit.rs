@@ -72,6 +72,8 @@ pub(super) struct Sums {
     pub(super) reserved_bytes: AtomicI64,
     /// The growth of the other charges since the last measurement.
     pub(super) fresh_bytes: AtomicI64,
+    /// Charges for events. Those that watchers share count once for each.
+    pub(super) event_bytes: AtomicI64,
     /// Charges of clients that have not signed in.
     pub(super) anonymous_bytes: AtomicI64,
     /// Number of large charges so far.

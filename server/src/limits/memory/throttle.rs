@@ -48,9 +48,13 @@ impl Account {
 
     /// True if more events may be queued for the connection's watchers.
     pub(crate) fn admits_events(&self) -> bool {
-        load(&self.0.holder.event_bytes) == 0
-            && load(&self.0.holder.response_bytes) <= ALLOWANCE_BYTES
-            || self.empty(Use::Events).check(0).is_ok()
+        let has_read_all = load(&self.0.holder.event_bytes) == 0
+            && load(&self.0.holder.response_bytes) <= ALLOWANCE_BYTES;
+        // One batch for each of many such connections must not add up beyond the limit.
+        let (memory_limit, totals) = (&self.0.memory_limit, self.0.memory_limit.totals());
+        let has_memory = totals.used_bytes <= totals.limit_bytes
+            || load(&memory_limit.sums().event_bytes) <= totals.reserve_bytes();
+        if has_read_all { has_memory } else { self.empty(Use::Events).check(0).is_ok() }
     }
 
     /// Waits until more events may be queued.
@@ -104,6 +108,18 @@ mod tests {
         drop(last_byte);
         poll_fn(|cx| throttle.poll(&account, cx)).await;
         assert!(account.admit_response(0).is_ok() && account.admits_events());
+    }
+
+    #[test]
+    fn beyond_the_limit_watchers_on_many_connections_take_turns_within_the_reserve() {
+        let memory_limit = MemoryLimit::using(101);
+        let accounts = (0..100).map(|_| Account::new(memory_limit.clone()));
+        let admitted = accounts.filter(Account::admits_events);
+        let batches: Vec<_> =
+            admitted.map(|it| it.hold_as(Use::Events, vec![0; MIB].into())).collect();
+        assert_eq!(batches.len(), 7);
+        drop(batches);
+        assert!(Account::new(memory_limit).admits_events());
     }
 
     #[test]

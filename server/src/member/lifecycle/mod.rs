@@ -20,13 +20,17 @@ mod start;
 mod stop;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use kvorum_consensus::prepare_rejoin;
 use kvorum_metrics::Gauge;
 use kvorum_peer::CoreMember;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
+use super::dirs::Dirs;
 use super::error::{FatalError, StartError};
 use super::open_ports::OpenPorts;
 use super::pause::Pause;
@@ -39,6 +43,9 @@ use crate::tasks::timeline::Timeline;
 use crate::telemetry::metrics::{MetricsThread, Pages};
 #[cfg(feature = "traces")]
 use crate::telemetry::traces::Exporter;
+
+/// The interval for checking whether a start that was dropped waits for its peers.
+const WAIT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Stop request for a member. Its value only ever increases.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -87,6 +94,7 @@ struct Running {
     _memory_monitor: Option<MemoryMonitor>,
     #[cfg(feature = "traces")]
     exporter: Option<Exporter>,
+    uploads: Option<super::backups::Uploads>,
     metrics: MetricsThread,
     pending_writes: Gauge,
     /// The factor for the time limits of a shutdown: the election timeout in seconds, at least 1.
@@ -99,15 +107,17 @@ pub(crate) fn run(
     started: oneshot::Sender<Result<Started, StartError>>,
     stop: watch::Receiver<Stop>,
 ) -> Result<(), FatalError> {
-    let logs = spec.logs.clone();
+    let (logs, disk, dirs) = (spec.logs.clone(), spec.open_disk(), Dirs::of(&spec.config));
+    let autopilot = spec.config.autopilot(&[]);
     let core = logs.on_runtime(&mut runtime::Builder::new_current_thread()).enable_all().build();
     let core = match core {
         Ok(core) => core,
         Err(error) => return refuse(started, StartError::Thread(error)),
     };
-    let (mut running, handle) = match core.block_on(Running::open(spec)) {
-        Ok(opened) => opened,
-        Err(error) => {
+    let (mut running, handle) = match core.block_on(open_unless_dropped(spec, stop.clone())) {
+        None => return Ok(()),
+        Some(Ok(opened)) => opened,
+        Some(Err(error)) => {
             // The caller must not find files or sockets still open when it gets the error.
             drop(core);
             return refuse(started, error);
@@ -117,7 +127,28 @@ pub(crate) fn run(
     core.block_on(running.run_until_stopped(stop));
     let ended = running.join_threads();
     drop(core);
+    if let (Err(FatalError::Member(error)), Some(autopilot)) = (&ended, autopilot) {
+        prepare_rejoin(&*disk, &dirs.member, &autopilot, error);
+    }
     ended
+}
+
+/// Opens the member. None if its start is dropped while it waits for its peers, which may take forever.
+async fn open_unless_dropped(
+    spec: MemberSpec,
+    mut stop: watch::Receiver<Stop>,
+) -> Option<Result<(Running, Started), StartError>> {
+    let progress = spec.progress.clone();
+    let dropped = async {
+        let _ = stop.wait_for(|stop| *stop > Stop::No).await;
+        while !progress.is_waiting() {
+            sleep(WAIT_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        opened = Box::pin(Running::open(spec)) => Some(opened),
+        () = dropped => None,
+    }
 }
 
 fn refuse(

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_metrics::Registry;
 use kvorum_peer::socket::BoundListener;
-use kvorum_peer::{Acceptor, CoreMember, PeerTransport};
+use kvorum_peer::{Acceptor, CoreMember};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -18,20 +18,21 @@ use super::{Running, Started};
 use crate::api::components::Components;
 use crate::api::grpc::{Context, Watches};
 use crate::api::relay::Phase;
-use crate::config::CorruptionChecks;
 use crate::limits::memory::{Memory, MemoryLimit, MemoryMonitor};
 use crate::limits::space;
+use crate::member::backups::PendingUploads;
 use crate::member::build::{Built, build};
 use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
 use crate::member::etcd_data;
 use crate::member::open_ports::OpenPorts;
 use crate::member::pause::Pause;
+use crate::member::root_user::RootPassword;
 use crate::member::spec::MemberSpec;
 use crate::member::workers::WorkerThreads;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::{Sockets, advertised, listen};
-use crate::tasks::{attributes, auto_compaction, corruption};
+use crate::tasks::{attributes, auto_compaction, corruption, near_quota, observer};
 use crate::telemetry::metrics::{
     Metrics, MetricsThread, ObservedDisk, Pages, Sources, follow_leaders,
 };
@@ -45,7 +46,12 @@ impl Running {
     #[cfg_attr(not(feature = "srv"), expect(unused_mut))]
     pub(super) async fn open(mut spec: MemberSpec) -> Result<(Running, Started), StartError> {
         spec.config.check_features()?;
+        spec.config.check_role()?;
+        spec.config.check_backup()?;
+        let uploads = PendingUploads::of(&spec)?;
+        let root_password = RootPassword::read(&spec.config.auth)?;
         let (metrics, registry) = Metrics::new();
+        metrics.features.show(&spec.config.maintenance.corruption_checks);
         let (dirs, progress) = (Dirs::of(&spec.config), spec.progress.clone());
         let disk = spec.open_disk();
         let disk = ObservedDisk::observe(disk, &dirs.wal, metrics.clone(), progress.clone());
@@ -77,9 +83,17 @@ impl Running {
         match opened {
             Ok(Built { components, watches, workers, memory_monitor }) => {
                 let threads = WorkerThreads::start(workers, &prefix, &logs, locks);
+                let (member, authenticator) =
+                    (components.member.clone(), components.authenticator.clone());
                 let (built, metrics) =
                     ((components, watches, memory_monitor), (metrics_thread, registry));
-                Running::start_serving(built, threads, (sockets, ports), metrics).await
+                let (mut running, started) =
+                    Running::start_serving(built, threads, (sockets, ports), metrics, uploads)
+                        .await?;
+                if let Some(password) = root_password {
+                    running.tasks.spawn(password.keep_enabled(member, authenticator));
+                }
+                Ok((running, started))
             }
             Err(error) => {
                 ports.close_connections().await;
@@ -94,6 +108,7 @@ impl Running {
         (workers, all_started): (WorkerThreads, io::Result<()>),
         (sockets, ports): (Sockets, OpenPorts),
         (metrics, registry): (MetricsThread, Registry),
+        uploads: Option<PendingUploads>,
     ) -> Result<(Running, Started), StartError> {
         let (ready_sender, ready) = watch::channel(false);
         let mut running = Running {
@@ -112,15 +127,18 @@ impl Running {
             _memory_monitor: memory_monitor,
             #[cfg(feature = "traces")]
             exporter: None,
+            uploads: None,
             metrics,
             pending_writes: components.metrics.events.proposals_pending.clone(),
             time_scale: components.config.raft.election_timeout.as_secs_f64().max(1.0),
         };
-        let checks = components.config.maintenance.corruption_checks;
+        let all_started = all_started.and_then(|()| {
+            running.uploads =
+                uploads.map(|it| it.start(&components, &mut running.tasks)).transpose()?;
+            Ok(())
+        });
         let opened = match all_started {
-            Ok(()) => {
-                running.accept_peers(components.transport.clone(), sockets.peers, checks).await
-            }
+            Ok(()) => running.accept_peers(&components, sockets.peers).await,
             Err(error) => Err(StartError::Thread(error)),
         };
         if let Err(error) = opened {
@@ -134,11 +152,7 @@ impl Running {
         running.spawn_on_metrics_thread(&components);
         let advertised =
             advertised(&components.config.network.advertise_client_urls, &running.endpoints);
-        running.publish(
-            components.transport,
-            (components.config.name.clone(), advertised),
-            ready_sender,
-        );
+        running.publish(&components, advertised, ready_sender);
         let started = running.started(pages);
         Ok((running, started))
     }
@@ -177,9 +191,16 @@ impl Running {
         let is_migrating =
             |member: &CoreMember| Phase::of(&member.reader().alarms()).is_migrating();
         let policy = config.maintenance.auto_compaction;
+        if let Some(quota_bytes) =
+            space.quota_bytes().filter(|_| config.maintenance.compact_near_quota)
+        {
+            self.tasks.spawn(near_quota::run(member(), clock.clone(), quota_bytes, is_migrating));
+        }
         self.tasks.spawn(auto_compaction::run(member(), timeline, clock, policy, is_migrating));
         self.tasks.spawn(space::watch(member(), space, config.storage.auto_disarm));
         self.tasks.spawn(components.scrubber.clone().run());
+        self.tasks.spawn(components.usage_log.clone().run());
+        self.tasks.spawn(components.doctor.clone().run());
         self.tasks.spawn(corruption::watch(
             member(),
             transport,
@@ -211,17 +232,23 @@ impl Running {
 
     async fn accept_peers(
         &mut self,
-        transport: Arc<PeerTransport>,
+        components: &Components,
         bound: Vec<BoundListener>,
-        checks: CorruptionChecks,
     ) -> Result<(), StartError> {
-        let acceptor = Arc::new(Acceptor::new(transport.clone(), PeerService(self.member.clone())));
+        let (transport, checks) =
+            (&components.transport, components.config.maintenance.corruption_checks);
+        let service = PeerService {
+            member: self.member.clone(),
+            doctor: components.doctor.clone(),
+            credentials: components.join_credentials.clone(),
+        };
+        let acceptor = Arc::new(Acceptor::new(transport.clone(), service));
         for bound in bound {
             let (acceptor, listener) = (acceptor.clone(), listen(bound)?);
             self.tasks.spawn(async move { acceptor.run(listener).await });
         }
         if checks.at_start {
-            let checked = corruption::check_at_start(&self.member, &transport).await;
+            let checked = corruption::check_at_start(&self.member, transport).await;
             checked.map_err(|others| StartError::Corrupt { others })?;
         }
         Ok(())
@@ -251,13 +278,25 @@ impl Running {
 
     fn publish(
         &mut self,
-        transport: Arc<PeerTransport>,
-        (name, client_urls): (String, Vec<String>),
+        components: &Components,
+        client_urls: Vec<String>,
         ready: watch::Sender<bool>,
     ) {
         let (member, endpoints) = (self.member.clone(), self.endpoints.clone());
+        let (transport, config) = (components.transport.clone(), components.config.clone());
         self.tasks.spawn(async move {
-            if attributes::publish(member, || transport.is_foreign(), name, client_urls).await {
+            // The autopilot promotes a learner once it has published itself.
+            if config.role.is_observer {
+                observer::declare(&member).await;
+            }
+            if attributes::publish(
+                member,
+                || transport.is_foreign(),
+                config.name.clone(),
+                client_urls,
+            )
+            .await
+            {
                 info!(?endpoints, "ready to serve client requests");
                 ready.send_replace(true);
             }

@@ -67,6 +67,7 @@ impl Running {
 
     /// Joins the threads. The result is known only now: the last sync may fail, and a thread may hang.
     pub(super) fn join_threads(self) -> Result<(), FatalError> {
+        drop(self.uploads);
         let Running { tasks, ports, member, timeline, workers, metrics, .. } = self;
         drop(tasks);
         metrics.shut_down(END_TIME_MAX);

@@ -232,6 +232,11 @@ impl OpenCall {
         OpenCall { method: None, since: Instant::now() }
     }
 
+    /// The time at which the call began.
+    pub(crate) fn since(&self) -> Instant {
+        self.since
+    }
+
     /// Time since the call began.
     pub(crate) fn took(&self) -> Duration {
         self.since.elapsed()

@@ -29,6 +29,7 @@ pub(crate) struct Events {
     /// By file.
     pub(crate) certificate_days: Family<Gauge>,
     pub(crate) audit_lines_dropped: Counter,
+    pub(crate) data_differs: Gauge,
 }
 
 impl Events {
@@ -98,6 +99,7 @@ impl Events {
                 "kvorum_audit_lines_dropped_total",
                 "Lines that are missing in the audit log because its disk was too slow or could not be written",
             ),
+            data_differs: registry.gauge("kvorum_data_differs", "1 if this member's data differed from the voters'"),
         }
     }
 

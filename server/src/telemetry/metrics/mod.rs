@@ -15,6 +15,7 @@
 //! and a test compares it with the page.
 
 mod alarms;
+mod backups;
 mod calls;
 mod catalog;
 mod clients;
@@ -47,6 +48,7 @@ use std::sync::Arc;
 use kvorum_metrics::Registry;
 use kvorum_peer::Traffic;
 
+use self::backups::BackupMetrics;
 use self::catalog::CatalogMetrics;
 use self::clients::ClientMetrics;
 use self::features::Features;
@@ -57,6 +59,7 @@ use crate::limits::alerts::LimitAlerts;
 /// Metrics that are updated when something happens.
 pub(crate) struct Metrics {
     pub(crate) calls: CallMetrics,
+    pub(crate) backups: BackupMetrics,
     pub(crate) catalog: CatalogMetrics,
     pub(crate) clients: ClientMetrics,
     pub(crate) events: Events,
@@ -74,6 +77,7 @@ impl Metrics {
         let mut registry = Registry::new();
         let metrics = Metrics {
             calls: CallMetrics::new(&mut registry),
+            backups: BackupMetrics::new(&mut registry),
             catalog: CatalogMetrics::new(&mut registry),
             clients: ClientMetrics::new(&mut registry),
             events: Events::new(&mut registry),

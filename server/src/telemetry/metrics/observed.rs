@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use kvorum_consensus::{Direction, Observation};
+use kvorum_consensus::{Decision, Direction, Observation};
 use kvorum_metrics::{Counter, Family, Gauge, Histogram, Registry, doubling};
 use kvorum_peer::PEERS_MAX;
 use kvorum_proto::entry::CommandKind;
@@ -11,6 +11,9 @@ use kvorum_types::MemberId;
 
 /// Maximum number of series of applied commands: each kind, with and without success.
 const APPLIED_MAX: usize = 128;
+
+/// Maximum number of series of the autopilot's decisions.
+const DECISIONS_MAX: usize = 16;
 
 /// Number of command kinds whose histograms are kept at hand. Others are looked up each time.
 const KINDS: usize = 32;
@@ -24,6 +27,7 @@ pub(crate) struct Observed {
     round_trips: Family<Histogram>,
     heartbeats_failed: Counter,
     disconnected: Family<Counter>,
+    decisions: Family<Counter>,
     sent: Snapshots,
     received: Snapshots,
 }
@@ -67,6 +71,12 @@ impl Observed {
                 &["Local", "Remote"],
                 PEERS_MAX,
             ),
+            decisions: registry.counters(
+                "kvorum_autopilot_decisions_total",
+                "Decisions of this member's autopilot, by kind",
+                &["decision"],
+                DECISIONS_MAX,
+            ),
             sent: Snapshots::sent(registry),
             received: Snapshots::received(registry),
         }
@@ -78,12 +88,13 @@ impl Observed {
             Observation::Applied { kind, is_ok, took } => self.record_applied(kind, is_ok, took),
             Observation::StoreWritten { took } => self.store_writes.observe(took),
             Observation::RoundTrip { peer, took } => {
-                self.round_trips.with(&[&id(peer)]).observe(took);
+                self.round_trips(peer).observe(took);
             }
             Observation::HeartbeatFailed { .. } => self.heartbeats_failed.increment(),
             Observation::Disconnected { peer } => {
                 self.disconnected.with(&[&id(own), &id(peer)]).increment();
             }
+            Observation::Decided(decision) => self.decisions.with(&[label(decision)]).increment(),
             Observation::SnapshotBegun { peer, direction } => {
                 self.snapshots(direction).in_flight.with(&[&id(peer)]).add(1);
             }
@@ -91,6 +102,10 @@ impl Observed {
                 self.snapshots(direction).record_end(&id(peer), took);
             }
         }
+    }
+
+    pub(crate) fn round_trips(&self, peer: MemberId) -> Histogram {
+        self.round_trips.with(&[&id(peer)])
     }
 
     fn record_applied(&self, kind: CommandKind, is_ok: bool, took: Duration) {
@@ -200,6 +215,19 @@ fn id(member: MemberId) -> String {
     format!("{:x}", member.0)
 }
 
+fn label(decision: Decision) -> &'static str {
+    match decision {
+        Decision::Bootstrap => "bootstrap",
+        Decision::Join => "join",
+        Decision::SetAside => "set_aside",
+        Decision::Move => "move",
+        Decision::Add => "add",
+        Decision::Replace => "replace",
+        Decision::Promote => "promote",
+        Decision::Remove => "remove",
+    }
+}
+
 /// The name of a command: etcd's, if etcd has the same one.
 fn operation(kind: CommandKind) -> &'static str {
     match kind {
@@ -218,8 +246,10 @@ fn operation(kind: CommandKind) -> &'static str {
         CommandKind::MemberRemove => "MemberRemove",
         CommandKind::MemberUpdate => "MemberUpdate",
         CommandKind::MemberPromote => "MemberPromote",
+        CommandKind::MemberObserve => "MemberObserve",
         CommandKind::RaiseLevel => "RaiseLevel",
         CommandKind::Auth => "Auth",
+        CommandKind::Quota => "Quota",
         other => other.as_str_name(),
     }
 }

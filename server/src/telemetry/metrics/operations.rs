@@ -20,7 +20,7 @@ pub(crate) struct Operations {
     pub(crate) hash: Histogram,
     pub(crate) hash_of_revision: Histogram,
     backup: Histogram,
-    backed_up: Gauge,
+    pub(crate) backed_up: Gauge,
     pub(crate) defragment: Histogram,
     pub(crate) defragmenting: Gauge,
     pub(crate) promoted: Counter,
@@ -75,8 +75,8 @@ impl Operations {
             ),
             backed_up: registry.gauge(
                 "kvorum_backup_completed_timestamp_seconds",
-                "Time of the last backup that a client got completely, in seconds since 1970; 0 if there was none \
-                 since the start",
+                "Time at which a client or the backup location last had the whole state, in seconds since 1970; 0 if \
+                 never since the start",
             ),
             defragmenting: registry
                 .gauge("etcd_disk_defrag_inflight", "1 during a defragmentation"),

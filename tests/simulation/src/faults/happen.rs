@@ -96,7 +96,7 @@ fn lose_power(
     }
     let changes = draws.below(10);
     world.note(format_args!("{id}: loses its power after {changes} more changes of its disk"));
-    world.plan_on_disk(id, |disk| disk.halt_after(changes));
+    world.plan_on_disk(id, |disk| disk.freeze_after(changes));
     later(world, draws.millis(20, 500), move |world| {
         world.note_fault(kind, format_args!("{id} for {time:?}"));
         // The disk may or may not have stopped by then.

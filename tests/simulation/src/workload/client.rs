@@ -44,7 +44,7 @@ const VERY_LONG: u64 = 9_000;
 const TXN_OPS_MAX: usize = 128;
 
 /// The reason why a request has no response.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Failed {
     /// The request was carried out and rejected.
     Rejected(CommandError),
@@ -368,7 +368,7 @@ impl<S: ClientWorld> Client<S> {
                 return Failed::Refused;
             }
         };
-        self.recorder.rejected(call, now, asked, rejected);
+        self.recorder.rejected(call, now, asked, rejected.clone());
         Failed::Rejected(rejected)
     }
 
@@ -389,7 +389,9 @@ impl<S: ClientWorld> Client<S> {
                 let failed = failed(&error);
                 match failed {
                     Failed::Unknown => self.recorder.unknown(asked, now, request),
-                    Failed::Rejected(error) => self.recorder.rejected(asked, now, request, error),
+                    Failed::Rejected(ref error) => {
+                        self.recorder.rejected(asked, now, request, error.clone())
+                    }
                     Failed::Refused => {}
                 }
                 self.move_on();
@@ -421,7 +423,7 @@ fn failed(error: &ProposeError) -> Failed {
         | ProposeError::MemberSilent { .. }
         | ProposeError::LeaderChanged
         | ProposeError::NotLeader => Failed::Refused,
-        ProposeError::Command(error) => Failed::Rejected(*error),
+        ProposeError::Command(error) => Failed::Rejected(error.clone()),
         ProposeError::Timeout
         | ProposeError::TimeoutLeaderFailed
         | ProposeError::TimeoutConnectionLost

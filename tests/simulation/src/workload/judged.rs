@@ -74,12 +74,12 @@ fn output(told: &ClientResponse) -> Output {
         ClientResponse::Kept { ttl } => Output::Kept { ttl: *ttl },
         ClientResponse::Left { ttl } => Output::Left { ttl: *ttl },
         ClientResponse::Revoked(_) => Output::Revoked { revision },
-        ClientResponse::Rejected(error) => Output::Rejected(refusal(*error)),
+        ClientResponse::Rejected(error) => Output::Rejected(refusal(error)),
         ClientResponse::Unknown => Output::Unknown,
     }
 }
 
-fn refusal(error: CommandError) -> Refusal {
+fn refusal(error: &CommandError) -> Refusal {
     match error {
         CommandError::Compacted => Refusal::Compacted,
         CommandError::FutureRevision => Refusal::FutureRevision,

@@ -44,6 +44,7 @@ pub(super) fn explains_stop(error: &FatalError) -> bool {
         | FatalError::LogLost { .. }
         | FatalError::Outdated { .. }
         | FatalError::NotAlone { .. }
+        | FatalError::NotAdmitted
         | FatalError::Removed => false,
     }
 }

@@ -4,6 +4,7 @@ mod audit;
 mod changes;
 mod client;
 mod hazards;
+mod root_password;
 mod service;
 mod tokens;
 mod watches;

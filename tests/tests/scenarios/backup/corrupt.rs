@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::backup::saved::{restore, save, start, token};
+use crate::operators::doctor::finding;
 
 const CHECKS: CorruptionChecks = CorruptionChecks {
     interval: Some(Duration::from_millis(100)),
@@ -113,7 +114,7 @@ async fn a_member_with_other_data_raises_an_alarm_that_stops_writes() {
     let read = endpoint.get("key").await.unwrap();
     assert_eq!(read.as_deref(), Some("good"));
 
-    // The operator stops the member and disarms the alarm.
+    // The operator stops the member and disarms the alarm: again, if a comparison from before the stop raises it once more.
     cluster.kill(1);
     eventually("the end of the alarm", async || {
         let request = pb::AlarmRequest {
@@ -123,10 +124,28 @@ async fn a_member_with_other_data_raises_an_alarm_that_stops_writes() {
         };
         let ended = endpoint.maintenance().alarm(request).await;
         ended.map_err(|status| status.to_string())?;
-        endpoint.put("key", "again").await.map(drop).map_err(|status| status.to_string())
+        endpoint.put("key", "again").await.map_err(|status| status.to_string())?;
+        tokio::time::sleep(4 * CHECKS.interval.unwrap()).await;
+        let left = alarms(&endpoint).await.map_err(|status| status.to_string())?;
+        if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     })
     .await;
-    tokio::time::sleep(4 * CHECKS.interval.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_any_flag_a_compaction_shows_the_difference_and_writes_go_on() {
+    let dir = TempDir::new().unwrap();
+    let mut cluster = with_a_bad_member(&dir, 1, NEVER).await;
+    start(&mut cluster).await;
+    let endpoint = cluster.endpoint(0);
+    endpoint.compact(4).await.unwrap();
+    let found = finding(&cluster, 2, "data-differs", async || {}).await;
+    assert!(found.member == "m1" && found.evidence.ends_with("at revision 4"), "{found:?}");
+    for member in 0..3 {
+        let line = format!("\nkvorum_data_differs {}\n", u8::from(member == 1));
+        assert!(cluster.server(member).metrics().await.unwrap().contains(&line), "{member}");
+    }
+    endpoint.put("key", "more").await.unwrap();
     assert_eq!(alarms(&endpoint).await.unwrap(), []);
 }
 

@@ -23,7 +23,7 @@ fn save(url: &str, path: &Path, since: Option<&Path>) -> Result<(), String> {
 }
 
 /// Writes, deletes, grants and compacts a little.
-async fn work(endpoint: &Endpoint, random: &mut Random) {
+pub(super) async fn work(endpoint: &Endpoint, random: &mut Random) {
     for _ in 0..60 {
         let (key, lease) = (format!("key{:03}", random.in_range(0..200)), random.in_range(1..9));
         // A lease may exist already, or not yet.
@@ -40,7 +40,7 @@ async fn work(endpoint: &Endpoint, random: &mut Random) {
 }
 
 /// A cluster's content: its leases, all keys now and ten revisions earlier, and the hash of its history.
-async fn content(endpoint: &Endpoint, revision: i64) -> String {
+pub(super) async fn content(endpoint: &Endpoint, revision: i64) -> String {
     let hash = endpoint.hash_kv(revision).await.unwrap();
     let mut leases = endpoint.leases().await.unwrap();
     leases.sort_unstable();

@@ -16,13 +16,13 @@ const CLIENT_COUNT: usize = 8;
 /// Acknowledged writes between two changes.
 const WRITES_BETWEEN: u64 = 50;
 
-fn count(variable: &str, usual: usize) -> usize {
+pub(super) fn count(variable: &str, usual: usize) -> usize {
     let given = std::env::var(variable).ok();
     given.map_or(usual, |count| count.parse().expect("it is a number"))
 }
 
 /// Prints a summary. The load panics if an acknowledged write is lost, so none was.
-fn tell(changes: usize, what: &str, began: Instant, report: Report) {
+pub(super) fn tell(changes: usize, what: &str, began: Instant, report: Report) {
     let seconds = began.elapsed().as_secs();
     let Report { acknowledged, unknown, reads, .. } = report;
     eprintln!(

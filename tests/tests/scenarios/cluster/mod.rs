@@ -1,6 +1,7 @@
 //! Scenarios over whole members: membership changes, transfers of leadership, and disk space.
 
 mod alerts;
+pub mod autopilot;
 mod errors;
 mod grow;
 mod hashes;
@@ -8,5 +9,7 @@ mod joins;
 mod leaders;
 mod learners;
 mod moves;
+mod observers;
 mod removed;
 mod space;
+mod wipes;

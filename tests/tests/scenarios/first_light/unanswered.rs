@@ -18,7 +18,6 @@ const LEADER_FAILED: &str =
 const CONNECTION_LOST: &str = "etcdserver: request timed out, possibly due to connection lost";
 const NOT_APPLIED: &str =
     "etcdserver: request timed out, waiting for the applied index took too long";
-const LEADER_CHANGED: &str = "etcdserver: leader changed";
 const STOPPED: &str = "etcdserver: server stopped";
 const TOO_MANY: &str = "etcdserver: too many requests";
 
@@ -217,7 +216,7 @@ async fn a_pending_write_gets_an_error_when_its_member_stops() {
 
 /// The leader freezes with a write that no other member has, and another leader is elected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_that_the_next_leader_lacks_fails_with_leader_changed() {
+async fn a_write_that_the_next_leader_lacks_is_applied_once_after_that_leaders_own() {
     let clocks: Arc<Mutex<Vec<Arc<HandClock>>>> = Arc::default();
     let made = clocks.clone();
     let with_clock = move |builder: Builder| {
@@ -232,7 +231,7 @@ async fn a_write_that_the_next_leader_lacks_fails_with_leader_changed() {
     // The followers only have the entry in memory, and lose it when they are killed.
     let closed: Vec<_> = others.iter().map(|member| gates[*member].close()).collect();
     let before = cluster.server(leader).status().last_index;
-    let write = tokio::spawn(async move { endpoint.put("a", "lost").await });
+    let write = tokio::spawn(async move { endpoint.put("a", "dropped").await });
     eventually("the write in the leader's log", async || {
         let last = cluster.server(leader).status().last_index;
         if last > before { Ok(()) } else { Err(last) }
@@ -259,7 +258,9 @@ async fn a_write_that_the_next_leader_lacks_fails_with_leader_changed() {
     eventually("a write without the leader", async || successor.put("b", "1").await).await;
     assert!(!write.is_finished());
     drop(stopped);
-    assert_refused(write.await.unwrap(), Code::Unavailable, LEADER_CHANGED);
-    assert_eq!(cluster.endpoint(leader).get("a").await.unwrap(), None);
+    write.await.unwrap().unwrap();
+    let found = cluster.endpoint(leader).range(everything()).await.unwrap().kvs;
+    assert_eq!((&found[0].value[..], found[0].version), (&b"dropped"[..], 1));
+    assert!(found[0].mod_revision > found[1].mod_revision, "{found:?}");
     cluster.assert_members_agree().await;
 }

@@ -1,13 +1,30 @@
-//! Tools for operators: `kvorumctl top` and `check`, `kvorum snapshot drill`, the dashboard and the alerts.
+//! Tools for operators: `kvorumctl doctor`, `du`, `quota`, `top` and `check`,
+//! `kvorum snapshot drill`, the dashboard and the alerts.
 
 mod check;
+pub mod doctor;
 mod drill;
+mod du;
+mod fairness;
 mod monitoring;
+mod quotas;
 mod top;
 
 use std::process::{Command, Output};
 
-use kvorum_testkit::executable;
+use kvorum_testkit::{Cluster, executable};
+
+/// Runs `kvorumctl` against one member, with the words of `line`.
+pub fn control(cluster: &Cluster, member: usize, line: &str) -> (i32, String, String) {
+    let line =
+        format!("--endpoints {} --command-timeout 60s {line}", cluster.client_urls()[member]);
+    run("kvorumctl", &line.split(' ').collect::<Vec<_>>(), &[])
+}
+
+/// The lines of a table, with single spaces between its cells.
+pub fn cells(table: &str) -> Vec<String> {
+    table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+}
 
 /// Runs a program of the workspace. Returns its exit code, standard output and standard error.
 pub fn run(program: &str, arguments: &[&str], variables: &[(&str, &str)]) -> (i32, String, String) {

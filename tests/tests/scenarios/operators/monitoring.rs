@@ -8,8 +8,8 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-const DASHBOARD: &str = include_str!("../../../../docs/monitoring/dashboard.json");
-const RULES: &str = include_str!("../../../../docs/monitoring/rules.yaml");
+const DASHBOARD: &str = include_str!("../../../../packaging/helm/files/dashboard.json");
+const RULES: &str = include_str!("../../../../packaging/helm/files/rules.yaml");
 
 /// The metrics on the dashboard that etcd ships in `contrib/mixin`, in both of its forms.
 const ETCD_DASHBOARD: &str = "etcd_server_has_leader grpc_server_started_total grpc_server_handled_total \

@@ -21,8 +21,8 @@ async fn one_frame_shows_members_rates_and_keys_as_text() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    let endpoints = cluster.client_urls().join(",");
-    let arguments = ["top", "--once", "--interval", "1500ms", "--endpoints", &endpoints];
+    let endpoint = &cluster.client_urls()[1];
+    let arguments = ["top", "--once", "--interval", "1500ms", "--endpoints", endpoint];
     let (code, frame, errors) = run("kvorumctl", &arguments, &[]);
     writing.abort();
     assert_eq!((code, errors.as_str()), (0, ""), "{frame}");
@@ -39,6 +39,7 @@ async fn one_frame_shows_members_rates_and_keys_as_text() {
     }
     let roles = ["m0", "m1", "m2"].map(|name| row(name)[1].to_owned());
     assert_eq!(roles.iter().filter(|role| *role == "leader").count(), 1, "{frame}");
+    assert_eq!(row("m2")[2..4], ["kvorum", env!("CARGO_PKG_VERSION")], "{frame}");
     let puts = |name: &str| row(name)[1].parse::<f64>().unwrap();
     let (plain, hostile) = (puts(r#""plain/""#), puts(r#""a/\x1b[2J\x00\xe2\x82/""#));
     assert!(hostile > 0.0 && plain > hostile, "{frame}");

@@ -8,6 +8,7 @@ use super::records::{
     all_keys, damage, fill, key, one_key, put_if_unchanged, read, replace, revision_of, run, store,
     stream, value, without_cache,
 };
+use crate::operators::doctor::finding;
 
 const KEY_COUNT: u64 = 10;
 const LOST: u64 = 4;
@@ -81,6 +82,14 @@ async fn only_calls_that_need_a_lost_record_fail_until_it_is_overwritten_and_com
     cluster.stop(0).await;
     cluster.restart(0).await;
     assert_eq!(cluster.endpoint(0).hash_kv(0).await.unwrap().hash, hash);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_record_is_a_finding() {
+    let cluster = cluster_with_lost_record(1).await;
+    assert_data_loss(read(&cluster.endpoint(0), one_key(LOST)).await);
+    let found = finding(&cluster, 0, "damaged-records", async || {}).await;
+    assert_eq!(found.evidence, "1 damaged record not mended");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,6 +91,23 @@ fn endpoints(places: &[Place], scheme: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn peer_certificates_are_proof_enough_for_the_autopilot() {
+    let files = Files::new();
+    files.valid("member", Purpose::Both);
+    let places = places();
+    let flags = ["--autopilot ", &initial_cluster(&places, "https"), &peer_flags(&files)].concat();
+    let start = |place: &Place| place.start(&files, ["http", "https"], &flags);
+    let mut members: Vec<Process> = places.iter().map(start).collect();
+    logged(&members[2], &["ready to serve"]).await;
+    client(endpoints(&places, "http"), None).put("key", "1").await.unwrap();
+    members.pop().unwrap().kill();
+    fs::remove_dir_all(files.path(&places[2].name)).unwrap();
+    members.push(start(&places[2]));
+    let alone = client(vec![places[2].client_url("http")], None);
+    assert!(eventually("its vote", async || alone.get("key").await).await.is_some());
+}
+
+#[tokio::test]
 async fn peers_move_from_http_to_https_one_after_the_other() {
     let files = Files::new();
     files.valid("member", Purpose::Both);

@@ -80,6 +80,7 @@ fn commands_may_be_shortened() {
     assert_eq!(chosen(&["down", "v", "3.6"]), ["downgrade", "validate"]);
     assert_eq!(chosen(&["del", "k"]), ["del"]);
     assert_eq!(chosen(&["t"]), ["txn"]);
+    assert_eq!(chosen(&["u", "list"]), ["user", "list"]);
     assert_eq!(chosen(&["he", "st"]), ["heap", "stats"]);
     assert_eq!(chosen(&["ch", "p"]), ["check", "perf"]);
     assert_eq!(chosen(&["ch", "d"]), ["check", "datascale"]);

@@ -8,13 +8,13 @@ use clap::{ArgMatches, Command};
 use kvorum_client::admin::RevisionAtRequest;
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvorum_client::times;
 use kvorum_client::{EVERY_KEY_AFTER, prefix_end};
 
 use super::{bytes, output};
 use crate::failure::{BAD_ARGUMENTS, BAD_FEATURE, ERROR, Failure};
 use crate::flags::{self, Flags};
 use crate::session::Session;
-use crate::time;
 
 pub fn command() -> Command {
     Command::new("get")
@@ -76,7 +76,7 @@ fn time_of(matches: &ArgMatches) -> Result<Option<DateTime<Local>>, Failure> {
     if matches.integer("rev").is_some_and(|revision| revision > 0) {
         return Err(bad("`--at` and `--rev` cannot be set at the same time, choose one"));
     }
-    let time = time::parse(matches.text("at"), &Local::now());
+    let time = times::parse(matches.text("at"), &Local::now());
     time.map(Some).map_err(|reason| bad(&format!("bad `--at`: {reason}")))
 }
 
@@ -86,7 +86,7 @@ async fn revision_at(
     time: &DateTime<Local>,
     serializable: bool,
 ) -> Result<i64, Failure> {
-    let (unix_seconds, shown) = (time.timestamp().max(0).unsigned_abs(), time::format(time));
+    let (unix_seconds, shown) = (time.timestamp().max(0).unsigned_abs(), times::format(time));
     let found = session.client.revision_at_with(RevisionAtRequest { unix_seconds, serializable });
     let revision = found
         .await

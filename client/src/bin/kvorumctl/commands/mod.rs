@@ -11,7 +11,9 @@ mod compare;
 mod completion;
 mod defrag;
 mod del;
+mod doctor;
 mod downgrade;
+mod du;
 mod elect;
 mod endpoint;
 mod get;
@@ -25,10 +27,12 @@ mod move_leader;
 mod options;
 mod page;
 mod put;
+mod quota;
 mod role;
 mod snapshot;
 mod top;
 mod txn;
+mod undo;
 mod usage;
 mod user;
 mod version;
@@ -54,10 +58,11 @@ pub fn all() -> Vec<Command> {
         get::command(),
         put::command(),
         del::command(),
-        // Letters that were enough before there were `top` and `help`.
+        // Letters that were enough before there were `top`, `help`, `undo` and `doctor`.
         txn::command().alias("t"),
         watch::command(),
         history::command(),
+        undo::command(),
         compaction::command(),
         lease::command(),
         lock::command(),
@@ -66,12 +71,15 @@ pub fn all() -> Vec<Command> {
         member::command(),
         move_leader::command(),
         alarm::command(),
+        doctor::command(),
+        du::command(),
+        quota::command(),
         defrag::command(),
         snapshot::command(),
         make_mirror::command(),
-        downgrade::command(),
+        downgrade::command().alias("do"),
         auth::command(),
-        user::command(),
+        user::command().alias("u"),
         role::command(),
         heap::command().aliases(["h", "he"]),
         top::command(),
@@ -94,6 +102,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         "txn" => txn::run(matches).await,
         "watch" => watch::run(matches).await,
         "history" => history::run(matches).await,
+        "undo" => undo::run(matches).await,
         "compaction" => compaction::run(matches).await,
         "lease" => lease::run(matches).await,
         "lock" => lock::run(matches).await,
@@ -102,6 +111,9 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         "member" => member::run(matches).await,
         "move-leader" => move_leader::run(matches).await,
         "alarm" => alarm::run(matches).await,
+        "doctor" => doctor::run(matches).await,
+        "du" => du::run(matches).await,
+        "quota" => quota::run(matches).await,
         "snapshot" => snapshot::run(matches).await,
         "make-mirror" => make_mirror::run(matches).await,
         "defrag" => defrag::run(matches).await,

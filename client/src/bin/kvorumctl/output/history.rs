@@ -4,12 +4,12 @@ use std::io::Write;
 
 use chrono::{Local, TimeZone};
 use kvorum_client::admin::{ChangesResponse, KeyChange};
+use kvorum_client::times;
 
 use super::{Format, Printer, json, protobuf, simple, table};
 use crate::failure::Failure;
 use crate::go::json::{Object, array};
 use crate::go::quote::quoted;
-use crate::time;
 
 const TITLES: [&str; 4] = ["TIME", "REVISION", "CHANGE", "VALUE"];
 
@@ -68,7 +68,7 @@ fn kind(change: &KeyChange) -> &'static str {
 
 fn time_of(change: &KeyChange, zone: &impl TimeZone) -> Option<String> {
     let seconds = i64::try_from(change.unix_seconds).ok().filter(|seconds| *seconds != 0)?;
-    zone.timestamp_opt(seconds, 0).single().as_ref().map(time::format)
+    zone.timestamp_opt(seconds, 0).single().as_ref().map(times::format)
 }
 
 #[cfg(test)]

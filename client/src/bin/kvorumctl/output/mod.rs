@@ -10,7 +10,9 @@
 
 mod admin;
 pub mod auth;
+mod doctor;
 mod fields;
+pub mod grid;
 pub mod heap;
 mod history;
 mod json;
@@ -18,6 +20,7 @@ mod lease;
 mod protobuf;
 mod rows;
 mod simple;
+mod space;
 mod table;
 pub mod terminal;
 

@@ -12,10 +12,11 @@
 //!
 //! **At most once.** A batch is sent again only after a reply that says it is not in the log. It names the term of the
 //! leader it is meant for, and no other leader accepts it, so a delayed copy cannot be appended later. When an entry of
-//! a newer term is applied here and the batch has not been, it never will be: its clients get `leader changed`. When a
+//! a newer term is applied here and the batch has not been, it never will be: its requests are proposed again. When a
 //! snapshot replaces entries that may have held the batch, its outcome is unknown, and its clients time out.
 
 mod encode;
+mod pending;
 mod queue;
 mod sender;
 
@@ -34,9 +35,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use self::encode::{encode_sent, merge, with_time_mark};
-use self::queue::{
-    Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Queue, Request, Taken, Waiter,
-};
+use self::pending::{Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Request, Waiter};
+use self::queue::{Queue, Taken};
 use crate::environment::{Clock, MESSAGE_BYTES_MAX, Runtime, random};
 use crate::errors::ProposeError;
 use crate::settings::Limits;
@@ -44,7 +44,7 @@ use crate::writes::milestones::MilestoneRecorder;
 use crate::writes::senders::{AppendRefusal, Forwarded, Parts};
 
 pub use self::encode::{BatchName, encode_entry};
-pub(crate) use self::queue::Answer;
+pub(crate) use self::pending::Answer;
 pub use self::sender::Sender;
 
 /// The most entries of this member in flight: one being written to the log, one being applied.
@@ -451,11 +451,7 @@ impl Proposals {
             queue.complete(outcome.sequence, outcome.outcomes, times, &mut answers);
         }
         if let Some(newer) = newer_term {
-            let overtaken = |batch: &Batch| match batch.state {
-                BatchState::Sent { term } if term < newer => Some(ProposeError::LeaderChanged),
-                BatchState::Sent { .. } | BatchState::ToSend => None,
-            };
-            queue.resolve(overtaken, &mut answers);
+            queue.requeue_overtaken(newer, &mut answers);
         }
         let call = queue.call();
         drop(queue);
@@ -476,6 +472,7 @@ impl Proposals {
             }
         };
         queue.resolve(swallowed, &mut answers);
+        queue.requeue_overtaken(end.term, &mut answers);
         self.call(queue.call());
         drop(queue);
         answers.give();

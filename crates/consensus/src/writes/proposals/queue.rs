@@ -3,94 +3,23 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_machine::{CommandError, PartialReply};
-use kvorum_proto::entry::{CommandKind, Entry};
-use kvorum_types::Position;
+use kvorum_proto::entry::Entry;
 use prost::Message;
-use tokio::sync::oneshot;
 
 use super::encode::COMMAND_OVERHEAD_BYTES;
+use super::pending::{Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Request};
 use super::sender::Sender;
 use super::{ENTRY_BYTES_MAX, ENTRY_REQUESTS_MAX, SLOTS};
 use crate::errors::ProposeError;
 use crate::settings::Limits;
-use crate::writes::milestones::{MilestoneRecorder, Milestones};
-use crate::writes::senders::{AppendRefusal, Forwarded};
-
-pub(crate) type Answer = Result<PartialReply, ProposeError>;
+use crate::writes::senders::AppendRefusal;
 
 /// The most waiting requests of this leader's own. Each of their sources waits for one to end before it makes the next.
 const LEADERS_REQUESTS_MAX: usize = 16;
-
-/// A write request from one of this member's clients.
-pub(super) struct Request {
-    pub(super) sender: Sender,
-    pub(super) kind: CommandKind,
-    pub(super) bytes: Bytes,
-    pub(super) waiter: Waiter,
-}
-
-/// A request of this leader's own: only for its own log, and only while it leads in this term.
-pub(super) struct LeadersRequest {
-    pub(super) term: u64,
-    pub(super) request: Request,
-}
-
-/// The client that waits for a request's outcome.
-pub(super) struct Waiter {
-    pub(super) answer: oneshot::Sender<Answer>,
-    /// The size of the request in bytes, counted against the limit.
-    pub(super) bytes: usize,
-    /// The arrival time of the request, on the member's clock.
-    pub(super) since: Duration,
-    /// Records the request's way, if someone wants to know it.
-    pub(super) milestones: Option<Arc<MilestoneRecorder>>,
-}
-
-impl Waiter {
-    /// Records that the request has reached a stage at `now`, on the member's clock.
-    pub(super) fn reach(&self, now: Duration, record: impl FnOnce(&mut Milestones, Duration)) {
-        if let Some(milestones) = &self.milestones {
-            milestones.record(|reached| record(reached, now.saturating_sub(self.since)));
-        }
-    }
-}
-
-/// A follower's forwarded entry that waits to be merged into one of this leader's entries.
-pub(super) struct FollowersEntry {
-    pub(super) entry: Bytes,
-    pub(super) term: u64,
-    pub(super) reply: oneshot::Sender<Forwarded>,
-}
-
-/// Requests of this member's clients that are sent as one batch.
-pub(super) struct Batch {
-    pub(super) entry: Bytes,
-    /// The clients, in the order of the commands. None for a client whose request has timed out.
-    pub(super) waiters: Vec<Option<Waiter>>,
-    /// True if a client's request is traced, so that the others cost nothing more.
-    pub(super) is_traced: bool,
-    pub(super) state: BatchState,
-    /// The position at which the leader appended the batch, once that is known.
-    pub(super) position: Option<Position>,
-    /// True while the batch takes one of this member's [`SLOTS`].
-    pub(super) holds_slot: bool,
-    /// True for a request of this leader's own, which is never sent again.
-    pub(super) is_leaders: bool,
-}
-
-/// The knowledge about a batch's place in the log.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum BatchState {
-    /// Sent to the leader of this term: the batch is in the log, or will never be, or that is not known.
-    Sent { term: u64 },
-    /// Known not to be in the log, so it is to be sent again.
-    ToSend,
-}
 
 /// The write requests of one member.
 ///
@@ -139,19 +68,6 @@ impl Taken {
             && self.fresh.is_none()
             && self.leaders.is_empty()
             && self.followers.is_empty()
-    }
-}
-
-/// Answers to clients, sent once the queue is unlocked.
-#[derive(Default)]
-pub(super) struct Answers(Vec<(oneshot::Sender<Answer>, Answer)>);
-
-impl Answers {
-    pub(super) fn give(self) {
-        for (sender, answer) in self.0 {
-            // Sending fails if the client has gone away.
-            let _ = sender.send(answer);
-        }
     }
 }
 
@@ -510,27 +426,53 @@ impl Queue {
         answers: &mut Answers,
     ) {
         let Some(batch) = self.batches.get(&sequence) else { return };
-        let entry = Entry::decode(batch.entry.clone()).unwrap_or_default();
-        let commands: Vec<_> = entry.batches.into_iter().flat_map(|batch| batch.commands).collect();
         let is_refused = |place: usize| refused.iter().any(|refused| *refused as usize == place);
-        let is_of_batch =
-            commands.len() == batch.waiters.len() && (0..commands.len()).any(is_refused);
-        if !is_of_batch {
+        if !(0..batch.waiters.len()).any(is_refused) {
             return self.fail(sequence, error, answers);
         }
-        let Some(batch) = self.remove(sequence) else { return };
-        for (place, (waiter, command)) in batch.waiters.into_iter().zip(commands).enumerate().rev()
-        {
-            let Some(waiter) = waiter else { continue };
+        for (place, request) in self.dissolve(sequence).into_iter().rev() {
             if is_refused(place) {
-                self.forget(waiter.bytes);
-                answers.0.push((waiter.answer, Err(error.clone())));
+                self.forget(request.waiter.bytes);
+                answers.0.push((request.waiter.answer, Err(error.clone())));
             } else {
-                let (sender, kind) = (Sender::of(&command), command.kind());
-                let bytes = command.request;
-                self.waiting.push_front(Request { sender, kind, bytes, waiter });
+                self.waiting.push_front(request);
             }
         }
+    }
+
+    /// Queues the requests again that were sent to a leader before `term`, and can no longer be committed. A leader's own
+    /// fail instead.
+    ///
+    /// They get a new sequence, so that a late reply of the old leader concerns no batch.
+    pub(super) fn requeue_overtaken(&mut self, term: u64, answers: &mut Answers) {
+        let is_overtaken =
+            |batch: &Batch| matches!(batch.state, BatchState::Sent { term: sent } if sent < term);
+        let overtaken = self.batches.iter().filter(|(_, batch)| is_overtaken(batch));
+        let overtaken: Vec<_> =
+            overtaken.map(|(sequence, it)| (*sequence, it.is_leaders)).collect();
+        for (sequence, is_leaders) in overtaken.into_iter().rev() {
+            if is_leaders {
+                self.fail(sequence, &ProposeError::LeaderChanged, answers);
+            }
+            for (_, request) in self.dissolve(sequence).into_iter().rev() {
+                self.waiting.push_front(request);
+            }
+        }
+    }
+
+    /// Removes a batch, and returns the requests whose clients still wait, each with its position.
+    fn dissolve(&mut self, sequence: u64) -> Vec<(usize, Request)> {
+        let Some(batch) = self.remove(sequence) else { return Vec::new() };
+        let entry = Entry::decode(batch.entry).expect("the batch was encoded here");
+        let commands: Vec<_> = entry.batches.into_iter().flat_map(|batch| batch.commands).collect();
+        assert_eq!(commands.len(), batch.waiters.len(), "batch {sequence}: one command a request");
+        let mut requests = Vec::with_capacity(commands.len());
+        for (place, (waiter, command)) in batch.waiters.into_iter().zip(commands).enumerate() {
+            let Some(waiter) = waiter else { continue };
+            let (sender, kind) = (Sender::of(&command), command.kind());
+            requests.push((place, Request { sender, kind, bytes: command.request, waiter }));
+        }
+        requests
     }
 
     /// Fails requests that arrived at `before` or earlier, with the error that `error` gives for their arrival time.

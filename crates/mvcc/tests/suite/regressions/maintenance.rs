@@ -36,7 +36,7 @@ fn maintenance_that_is_hurried_does_not_rest_until_it_is_no_more() {
     }
     store.reader().hurry_maintenance(false);
     assert!(step().pause.is_some());
-    let (one, other) = (store.reader().hurry(), store.reader().hurry());
+    let (one, other) = (store.reader().unpause(), store.reader().unpause());
     drop(one);
     store.reader().hurry_maintenance(false);
     assert!(!step().idle, "the other still waits");

@@ -1,12 +1,14 @@
 //! The member as the services see it: whatever reads or changes data takes a permit.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kvorum_consensus::{
     Backup, BackupError, BackupRules, FatalError, Leadership, LeaseError, MemberChange,
     MemberChangeError, ReadBarrierError, Reconfiguration, Status, TimeToLive, TransferError,
 };
 use kvorum_machine::Member;
+use kvorum_machine::quota::Quotas;
 use kvorum_mvcc::Defragmentation;
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
 use kvorum_peer::{CoreMember, PeerTransport};
@@ -33,6 +35,14 @@ impl GuardedMember {
 
     pub(crate) fn watch_status(&self) -> watch::Receiver<Leadership> {
         self.0.watch_status()
+    }
+
+    pub(crate) fn leaderless_time(&self) -> Option<Duration> {
+        self.0.leaderless_time()
+    }
+
+    pub(crate) fn voters(&self) -> Vec<BTreeSet<MemberId>> {
+        self.0.voters()
     }
 
     pub(crate) fn reachable(&self) -> Vec<MemberId> {
@@ -103,6 +113,10 @@ impl GuardedMember {
     /// All leases, sorted by expiry on the leader.
     pub(crate) fn leases(&self, _: &Permit) -> Vec<LeaseId> {
         self.0.leases()
+    }
+
+    pub(crate) fn quotas(&self, _: &Permit) -> Quotas {
+        self.0.reader().quotas()
     }
 
     pub(crate) fn has_lease(&self, _: &Permit, id: LeaseId) -> bool {

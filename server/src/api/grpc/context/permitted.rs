@@ -54,12 +54,13 @@ impl Permitted {
         self.permit.confirm(&self.context)
     }
 
-    /// Proposes a command for the request.
+    /// Proposes a command for the request, when it is its client's turn.
     pub(crate) async fn propose(
         &self,
         kind: CommandKind,
         request: Bytes,
     ) -> Result<Reply, CallError> {
+        let _turn = self.context.turns.write(self.account.client(), request.len()).await?;
         self.context.propose(&self.permit, kind, request).await
     }
 

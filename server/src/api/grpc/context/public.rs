@@ -83,8 +83,8 @@ impl StoreStats<'_> {
     }
 
     /// Makes maintenance run without pauses until the result is dropped.
-    pub(crate) fn hurry(self) -> UnpausedMaintenance {
-        self.0.hurry()
+    pub(crate) fn unpause(self) -> UnpausedMaintenance {
+        self.0.unpause()
     }
 
     /// True once the store has dropped what a compaction to this revision made due.

@@ -112,7 +112,7 @@ impl Context {
     ) -> Result<Option<Bytes>, CallError> {
         let class = match relayed {
             // The handler refuses it.
-            _ if self.is_learner() => return Ok(None),
+            _ if self.refuses_as_learner() => return Ok(None),
             // An operator can sign in at a member that was started without its etcd.
             _ if access == Access::Open && !self.has_upstream() => return Ok(None),
             Relayed::Never => return Ok(None),

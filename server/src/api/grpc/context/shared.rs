@@ -1,7 +1,6 @@
 //! The rules that all client calls have in common: which of them this member may answer, what
 //! must be known before a read, and which error a client gets.
 
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::{HeaderMap, HeaderName};
@@ -9,16 +8,18 @@ use kvorum_consensus::{FatalError, Leadership};
 use kvorum_machine::{Alarm, AlarmKind, Member, RangeError};
 use kvorum_mvcc as mvcc;
 use kvorum_mvcc::StoreError;
+use kvorum_proto::admin::DiagnoseResponse;
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::ResponseHeader;
 use kvorum_types::{ClusterId, MemberId};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::error;
 
 use super::super::queue_keys::QueueKeys;
 use super::super::shared_runs::SharedRuns;
+use super::super::turns::Turns;
 use super::member::GuardedMember;
 use super::public::PublicState;
 use super::watches::GuardedHub;
@@ -27,11 +28,6 @@ use crate::api::errors::CallError;
 use crate::tasks::corruption::Comparison;
 use crate::telemetry::metrics::Pages;
 use crate::telemetry::traces;
-
-/// Maximum number of concurrent reads of many keys. Each has its own thread.
-const LARGE_READS_MAX: usize = 8;
-/// Maximum number of concurrent reads of few keys that wait for the disk. They do not queue behind the large ones.
-const SMALL_READS_MAX: usize = 32;
 
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 pub(in super::super) const CLIENT_API_VERSION: HeaderName =
@@ -50,12 +46,13 @@ pub(crate) struct Context {
     pub(in super::super) core: Handle,
     /// Becomes true when the member stops accepting calls, and streams must end.
     pub(in super::super) is_closing: watch::Receiver<bool>,
-    large_reads: Arc<Semaphore>,
-    small_reads: Arc<Semaphore>,
+    pub(in super::super) turns: Turns,
     /// Defragmentations; concurrent calls share one.
     pub(in super::super) defragmentations: SharedRuns<Result<(), CallError>>,
     /// Comparisons of all members' data; concurrent calls share one.
     pub(in super::super) comparisons: SharedRuns<Option<Comparison>>,
+    /// Examinations of the cluster; concurrent calls share one.
+    pub(in super::super) diagnoses: SharedRuns<Option<DiagnoseResponse>>,
     /// The queue keys of this member's calls that wait for a lock or a leadership.
     pub(in super::super) queue_keys: QueueKeys,
     /// Changes with users, roles and permissions.
@@ -75,6 +72,8 @@ impl Context {
         let listener = Box::new(move || changed.send_replace(()));
         components.member.reader().auth().on_change(listener);
         components.memory_limit.set_has_users(components.member.reader().auth().is_enabled());
+        let (clients, alerts) = (components.clients.clone(), components.metrics.limits.clone());
+        let turns = Turns::new(clients, alerts, components.member.request_timeout());
         let components = components.guarded(GuardedMember, GuardedHub);
         Context {
             member_id: status.id,
@@ -82,10 +81,10 @@ impl Context {
             leadership: components.member.watch_status(),
             core,
             is_closing,
-            large_reads: Arc::new(Semaphore::new(LARGE_READS_MAX)),
-            small_reads: Arc::new(Semaphore::new(SMALL_READS_MAX)),
+            turns,
             defragmentations: SharedRuns::default(),
             comparisons: SharedRuns::default(),
+            diagnoses: SharedRuns::default(),
             queue_keys: QueueKeys::default(),
             rules_changed,
             components,
@@ -118,6 +117,25 @@ impl Context {
                 self.components.is_joining && !self.reader().removed().contains(&self.member_id)
             }
         }
+    }
+
+    /// True if this member is an observer, or is about to become one.
+    pub(crate) fn is_observer(&self) -> bool {
+        let own = self.known(self.member_id);
+        let is_declared = own.as_ref().is_some_and(|own| own.is_observer);
+        is_declared
+            || (self.components.config.role.is_observer && own.is_none_or(|own| own.is_learner))
+    }
+
+    /// True if this member refuses most calls, as etcd's learners do. With autopilot, clients do not choose who is one.
+    pub(crate) fn refuses_as_learner(&self) -> bool {
+        self.is_learner() && !self.is_observer() && self.components.config.role.autopilot.is_none()
+    }
+
+    /// True while authentication is off in spite of `--root-password-file`.
+    pub(crate) fn awaits_auth(&self) -> bool {
+        self.components.config.auth.root_password_file.is_some()
+            && !self.reader().auth().is_enabled()
     }
 
     /// Refuses a write that would exceed the quota.
@@ -154,22 +172,13 @@ impl Context {
         }
     }
 
-    /// Waits for a slot for one more read on a blocking thread.
-    pub(in super::super) async fn enter_read(
-        &self,
-        is_large: bool,
-    ) -> Result<OwnedSemaphorePermit, CallError> {
-        let slots = if is_large { &self.large_reads } else { &self.small_reads };
-        slots.clone().acquire_owned().await.map_err(|_| EtcdError::Stopped.into())
-    }
-
     /// Checks that etcd makes before any handler runs. `serves_learner` is true for calls that a learner may answer.
     pub(in super::super) fn admit(
         &self,
         headers: &HeaderMap,
         serves_learner: bool,
     ) -> Result<(), CallError> {
-        if !serves_learner && self.is_learner() {
+        if !serves_learner && self.refuses_as_learner() {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
         if let Some(version) = headers.get(CLIENT_API_VERSION)

@@ -10,13 +10,14 @@ use kvorum_machine::RangeError;
 use kvorum_mvcc::{MissingRecord, Read, ReadError, View};
 use kvorum_proto::errors::EtcdError;
 use kvorum_types::{KeyRange, Revision};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use super::super::meters::Allowance;
+use super::super::turns::Size;
 use super::permit::Permit;
 use super::shared::Context;
 use crate::api::errors::CallError;
+use crate::limits::fairness::{Client, Turn};
 
 /// The most missing records that a write is checked against.
 const CHECKED_RECORDS_MAX: usize = 4096;
@@ -35,20 +36,22 @@ impl Context {
                 read => return read.map_err(|error| self.range_error(error)),
             }
         }
-        let reading = self.read_blocking(is_large, (view, work), |(view, work)| work(view));
+        let own = Client::default();
+        let reading =
+            self.read_blocking((&own, Size::of(is_large)), (view, work), |(view, work)| work(view));
         Ok(Box::pin(reading).await?.0)
     }
 
     /// Runs `work` on a blocking thread, and again after each repair that it needs. Returns its state too.
     pub(in super::super) async fn read_blocking<S: Send + 'static, T: Send + 'static>(
         &self,
-        is_large: bool,
+        (client, size): (&Client, Size),
         mut state: S,
         work: fn(&mut S) -> Result<T, RangeError>,
     ) -> Result<(T, S), CallError> {
         let mut waiter = self.repair_waiter();
         loop {
-            let slot = self.enter_read(is_large).await?;
+            let slot = self.turns.read(client, size).await?;
             let read;
             (read, state) = self.run_with_slot(slot, move || (work(&mut state), state)).await?;
             match read {
@@ -61,7 +64,7 @@ impl Context {
     /// Runs `work` on a blocking thread. It continues, and keeps its slot, after its call was cancelled.
     pub(in super::super) async fn run_with_slot<T: Send + 'static>(
         &self,
-        slot: OwnedSemaphorePermit,
+        slot: Turn,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, CallError> {
         let running = spawn_blocking(move || {

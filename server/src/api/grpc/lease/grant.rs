@@ -66,8 +66,8 @@ fn random_id() -> i64 {
 /// Revokes a lease, and deletes its keys.
 pub(in super::super) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let LeaseRevokeRequest { .. } = call.accept()?;
-    let context = call.context;
-    match context.propose(&call.permit, CommandKind::LeaseRevoke, call.encoded).await? {
+    let context = call.permitted();
+    match context.propose(CommandKind::LeaseRevoke, call.encoded).await? {
         Reply::LeaseRevoke(mut response) => {
             context.fill(&mut response.header);
             frame(&response)

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{self, Poll, ready};
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{FutureExt, Stream};
 use http::HeaderMap;
 use http_body::Body;
 use kvorum_http2::StreamReset;
@@ -39,6 +39,12 @@ where
 {
     let timeout = deadline::timeout(headers)?;
     context.admit(headers, false)?;
+    let (requires_leader, is_observer) = (requires_leader(headers), context.is_observer());
+    if is_observer
+        && context.components.member.leaderless_time() >= Some(leaderless_time_max(&context))
+    {
+        return Err(CallError::ObserverCutOff);
+    }
     let account = requests.account().clone();
     let wakers = Arc::<Wakers>::default();
     let woken = wakers.clone();
@@ -53,7 +59,9 @@ where
         reset: StreamReset::of_this_request(),
         context: context.clone(),
     };
-    let leader_lost = leader_lost(&context, requires_leader(headers));
+    let error =
+        if requires_leader { EtcdError::NoLeader.into() } else { CallError::ObserverCutOff };
+    let leader_lost = leader_lost(&context, requires_leader || is_observer).map(|()| error);
     let request_task = tokio::spawn(request_task.run(leader_lost, timeout));
     let chunks = VecDeque::new();
     Ok(Box::pin(Call {

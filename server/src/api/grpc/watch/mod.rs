@@ -27,6 +27,7 @@
 //! | authentication is enabled, and the call has watchers from before | `etcdserver: user name is empty` |
 //! | the client's deadline | `context deadline exceeded` |
 //! | no leader for three election timeouts, if the client requires one (`hasleader`) | `etcdserver: no leader` |
+//! | the same on an observer, otherwise | `etcdserver: this observer is cut off from its cluster` |
 //! | the member stops | `etcdserver: server stopped` |
 //! | the connection has no memory for another stream | `etcdserver: too many requests`, for the new one |
 //! | an embedding program's limit on streams is reached | `etcdserver: too many watch streams`, for the new one |

@@ -17,7 +17,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http_body::Body;
 use kvorum_http2::StreamReset;
-use kvorum_proto::errors::EtcdError;
 use tokio::time::sleep;
 
 use super::super::context::Context;
@@ -45,7 +44,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin> RequestTask<B> {
     /// stream if it still reads, otherwise by a reset.
     pub(super) async fn run(
         self,
-        leader_lost: impl Future<Output = ()>,
+        leader_lost: impl Future<Output = CallError>,
         time_left: Option<Duration>,
     ) {
         let RequestTask { shared, requests, reset_delay, reset, context } = self;
@@ -58,7 +57,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin> RequestTask<B> {
             };
             tokio::select! {
                 biased;
-                () = leader_lost => EtcdError::NoLeader.into(),
+                error = leader_lost => error,
                 () = deadline => CallError::DeadlineExceeded,
                 error = read_requests(requests, &shared, &context) => error,
                 never = wake_for_rules(&shared, &context) => match never {},

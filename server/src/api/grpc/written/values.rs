@@ -87,7 +87,8 @@ impl Values {
         let DeferredRead { point, request, .. } = self.reads.reads()[read].clone();
         let view = self.reads.view().at_point(point);
         let filling = Filling { view, request, field, remaining, chunk: Vec::new() };
-        match self.context.read_blocking(true, filling, Filling::fill).await? {
+        let turn = (self.account.client(), reads::Size::of(true));
+        match self.context.read_blocking(turn, filling, Filling::fill).await? {
             (true, Filling { chunk, remaining, .. }) => Ok((chunk, remaining)),
             (false, _) => Err(CallError::Internal),
         }

@@ -1,4 +1,4 @@
-//! The console below `/console/`: a page for people, which shows members, keys, watches and leases.
+//! The console below `/console/`: a page for people, which shows findings, members, usage, keys, watches and leases.
 //!
 //! Its files are part of the program, and it loads nothing from elsewhere. It reads the member by the JSON gateway and
 //! `/metrics`, so a person sees and changes there what its user may. [`state`] adds what neither tells.
@@ -16,6 +16,8 @@ use crate::config::ConsoleAccess;
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 const WORDS: &str = include_str!("words.js");
+const HEALTH: &str = include_str!("health.js");
+const USAGE: &str = include_str!("usage.js");
 const SCRIPT: &str = include_str!("page.js");
 
 const POLICY: HeaderName = HeaderName::from_static("content-security-policy");
@@ -39,6 +41,8 @@ pub(super) fn answer(
         "" => ("text/html; charset=utf-8", PAGE),
         "page.css" => ("text/css; charset=utf-8", STYLE),
         "words.js" => ("text/javascript; charset=utf-8", WORDS),
+        "health.js" => ("text/javascript; charset=utf-8", HEALTH),
+        "usage.js" => ("text/javascript; charset=utf-8", USAGE),
         "page.js" => ("text/javascript; charset=utf-8", SCRIPT),
         "state" => return respond::json(state(context, access).to_string()),
         _ => return respond::not_found(),
@@ -93,11 +97,11 @@ mod tests {
 
     #[test]
     fn the_page_is_small_and_loads_nothing_from_elsewhere() {
-        let files = [PAGE, STYLE, WORDS, SCRIPT];
+        let files = [PAGE, STYLE, WORDS, HEALTH, USAGE, SCRIPT];
         assert!(files.iter().map(|file| file.len()).sum::<usize>() < 200_000);
         for file in files {
             assert!(!file.contains("http:") && !file.contains("https:") && !file.contains("url("));
+            assert!(!file.contains("innerHTML"), "users' text must stay text");
         }
-        assert!(!SCRIPT.contains("innerHTML"), "users' text must stay text");
     }
 }

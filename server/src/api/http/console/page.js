@@ -1,5 +1,6 @@
 // The console: reads the member that serves it, by the JSON gateway, /metrics and /console/state.
-"use strict";
+import { showHealth } from "./health.js";
+import { showUsage } from "./usage.js";
 
 const KEYS_A_PAGE = 200;
 const KEYS_A_READ = 50;
@@ -110,7 +111,11 @@ function button(text, action) {
 const hex = (id) => BigInt(id || 0).toString(16);
 const count = (number) => Number(number || 0).toLocaleString("en");
 const counted = (number, noun) => `${count(number)} ${noun}${Number(number) === 1 ? "" : "s"}`;
-const size = (bytes) => (bytes >= 1e9 ? `${(bytes / 1e9).toFixed(1)} GB` : `${(Number(bytes || 0) / 1e6).toFixed(1)} MB`);
+const UNITS = [[1e9, "GB"], [1e6, "MB"], [1e3, "kB"]];
+function size(bytes = 0) {
+  const [unit, name] = UNITS.find(([unit]) => bytes >= unit) || [];
+  return unit ? `${(bytes / unit).toFixed(1)} ${name}` : `${Math.round(bytes)} B`;
+}
 const bound = (seconds) =>
   seconds === undefined ? "–" : seconds === Infinity ? "longer" : seconds < 1 ? `≤ ${Number((seconds * 1000).toPrecision(3))} ms` : `≤ ${seconds} s`;
 
@@ -135,6 +140,7 @@ async function showCluster() {
     ["Version", `kvorum ${version.kvorum}, speaks etcd ${status.version}`],
   ]);
   showCalls(metrics);
+  await showHealth(helpers, token);
 }
 
 function showMembers(members, state) {
@@ -225,7 +231,7 @@ async function showFolder(folder) {
   listing = new AbortController();
   prefix = folder;
   $("prefix").value = shown(folder);
-  $("path").replaceChildren(...crumbs(folder));
+  $("path").replaceChildren(...crumbs(folder, "keys"));
   $("tree").replaceChildren();
   $("key").hidden = true;
   next = folder.length ? folder : Uint8Array.of(0);
@@ -237,13 +243,13 @@ async function showFolder(folder) {
   }
 }
 
-function crumbs(folder) {
-  const parts = [button("all keys", () => visit("keys", new Uint8Array()))];
+function crumbs(folder, page) {
+  const parts = [button("all keys", () => visit(page, new Uint8Array()))];
   let start = 0;
   for (let end = 1; end <= folder.length; end++) {
     if (folder[end - 1] !== 0x2f || end === 1) continue;
     const up_to = folder.subarray(0, end);
-    parts.push(" › ", button(shown(folder.subarray(start, end)), () => visit("keys", up_to)));
+    parts.push(" › ", button(shown(folder.subarray(start, end)), () => visit(page, up_to)));
     start = end;
   }
   return parts;
@@ -501,10 +507,11 @@ async function showLeases() {
 
 // ---- Pages ----
 
-const PAGES = { cluster: showCluster, keys: showKeys, watch: () => {}, leases: showLeases };
+const helpers = { $, base64Of, button, bytesOf, call, count, counted, crumbs, element, fill, row, shown, size, timeOf, utf8, visit };
+const PAGES = { cluster: showCluster, usage: () => showUsage(helpers, place().bytes), keys: showKeys, watch: () => {}, leases: showLeases };
 const REPEATED = ["cluster", "leases"];
 
-// The address names what is shown, so that one can go back to it: #leases, #keys=FOLDER, #key=KEY.
+// The address names what is shown, so that one can go back to it: #leases, #usage=FOLDER, #keys=FOLDER, #key=KEY.
 function place() {
   const [, kind, rest] = location.hash.match(/^#([a-z]*)=?(.*)$/) || [];
   const name = kind === "key" ? "keys" : kind;

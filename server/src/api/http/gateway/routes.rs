@@ -71,9 +71,12 @@ const PATHS: [(&str, &str); 51] = [
 ];
 
 /// Methods that etcd does not have, with their paths.
-const OWN_PATHS: [(&str, &str); 2] = [
+const OWN_PATHS: [(&str, &str); 5] = [
     ("/kvorum.admin.v1.History/RevisionAt", "/v3/kvorum/history/revision"),
     ("/kvorum.admin.v1.History/Changes", "/v3/kvorum/history/changes"),
+    ("/kvorum.admin.v1.Space/Measure", "/v3/kvorum/space/measure"),
+    ("/kvorum.admin.v1.Doctor/Diagnose", "/v3/kvorum/doctor/diagnose"),
+    ("/kvorum.admin.v1.Doctor/Activity", "/v3/kvorum/doctor/activity"),
 ];
 
 /// Empty only if the descriptors were broken, which a test rules out.

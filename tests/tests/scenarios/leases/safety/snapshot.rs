@@ -37,12 +37,20 @@ async fn write_past(cluster: &Cluster, members: [usize; 2]) {
     .await;
 }
 
-/// Kills leaders until `member` leads.
+/// Kills the leader while `member` has a newer log than the third, so that it is elected.
 async fn make_leader(world: &mut World, member: usize) {
-    while world.cluster.leader().await != member {
-        let killed = world.kill_leader().await;
-        world.cluster.restart(killed).await;
+    let leader = world.cluster.leader().await;
+    if leader == member {
+        return;
     }
+    let third = 3 - leader - member;
+    world.cluster.kill(third);
+    world.cluster.endpoint(member).put("newer", "log").await.unwrap();
+    let lost = world.clients.now();
+    world.cluster.kill(leader);
+    world.cluster.launch(third).await;
+    world.clients.settled(lost, led_by(&world.cluster, &[member, third]).await).await;
+    world.cluster.restart(leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -159,7 +159,8 @@ mod tests {
 
     fn sample(at: Instant, page: &str) -> Sample {
         let (endpoint, page) = ("a:1".to_owned(), Some(Page::parse(page)));
-        let answers = Answers { endpoint, status: Err("not asked".into()), page, at };
+        let answers =
+            Answers { endpoint, status: Err("not asked".into()), kvorum_version: None, page, at };
         Sample { names: BTreeMap::new(), answers: vec![answers] }
     }
 

@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 
-use console::{Alignment, measure_text_width, pad_str, truncate_str};
 use kvorum_client::api::etcdserverpb::StatusResponse;
 
 use super::changes::Changes;
@@ -10,6 +9,7 @@ use super::figures::{Busy, Figures, addresses, clients, methods};
 use super::sample::{Answers, Sample};
 use crate::go::quote::quoted;
 use crate::go::size;
+use crate::output::grid::{self, text};
 
 /// Rows of the lists of prefixes, calls and clients.
 const ROWS_MAX: usize = 10;
@@ -24,6 +24,7 @@ const MEMBERS: [&str; 15] = [
 /// Renders a frame: members, then the busiest prefixes, calls and clients, with rates since `before`.
 pub fn render(before: Option<&Sample>, now: &Sample, changes: Option<&Changes>) -> String {
     let mut frame = summary(now);
+    frame.extend(backups(now).map(|state| format!("\nbackups: {state}")));
     frame.push_str("\n\n");
     let newest = statuses(now).map(|status| status.raft_applied_index).max().unwrap_or(0);
     let rows = now.answers.iter().map(|answers| {
@@ -86,6 +87,28 @@ fn summary(sample: &Sample) -> String {
     if parts.is_empty() { "no member answers".to_owned() } else { parts.join(", ") }
 }
 
+/// The state of the backups in a location. None if no member has one.
+fn backups(sample: &Sample) -> Option<String> {
+    let pages = || sample.answers.iter().filter_map(|answers| answers.page.as_ref());
+    let with = |name| pages().find(|page| page.sum(name, &[]) == Some(1.0));
+    with("kvorum_backup_configured")?;
+    let Some(page) = with("kvorum_backup_uploader") else {
+        return Some("none of these endpoints uploads".to_owned());
+    };
+    let [revision, age, failures] = ["saved_revision", "age_seconds", "failures_total"]
+        .map(|name| page.sum(&format!("kvorum_backup_{name}"), &[]).unwrap_or(0.0));
+    let saved = if revision > 0.0 {
+        format!("revision {revision} saved {age} s ago")
+    } else {
+        format!("nothing saved for {age} s")
+    };
+    Some(if failures > 0.0 {
+        format!("{saved}; {failures} failures, see the leader's log")
+    } else {
+        saved
+    })
+}
+
 /// The name of a member, or its id if it has none.
 fn name_of(sample: &Sample, id: u64) -> String {
     let name = sample.names.get(&id).filter(|name| !name.is_empty());
@@ -112,7 +135,10 @@ fn member(
     vec![
         Some(id.map_or_else(|| text(&answers.endpoint), |id| name_of(sample, id))),
         Some(role.to_owned()),
-        status.map(|status| text(&status.version)),
+        match &answers.kvorum_version {
+            Some(version) => Some(format!("kvorum {}", text(version))),
+            None => status.map(|status| text(&status.version)),
+        },
         figures.calls.map(rate),
         figures.puts.map(rate),
         figures.reads.map(rate),
@@ -158,32 +184,8 @@ fn busy(title: &str, list: &[Busy]) -> String {
     grid(&[title, "CALLS/S", "FAILED/S"], 1, &rows.collect::<Vec<_>>())
 }
 
-/// Aligns rows below their titles: the first `left_count` columns to the left, the others to the right. A column without
-/// any value is left out.
 fn grid(titles: &[&str], left_count: usize, rows: &[Vec<Option<String>>]) -> String {
-    let mut lines = vec![String::new(); rows.len() + 1];
-    for (column, title) in titles.iter().enumerate() {
-        let cells = || rows.iter().map(|row| row.get(column).and_then(Option::as_deref));
-        if !rows.is_empty() && cells().all(|cell| cell.is_none()) {
-            continue;
-        }
-        let cells = cells().map(|cell| truncate_str(cell.unwrap_or("-"), NAME_COLUMNS_MAX, "..."));
-        let cells: Vec<_> = std::iter::once((*title).into()).chain(cells).collect();
-        let width = cells.iter().map(|cell| measure_text_width(cell)).max().unwrap_or(0);
-        let side = if column < left_count { Alignment::Left } else { Alignment::Right };
-        for (line, cell) in lines.iter_mut().zip(&cells) {
-            let gap = if line.is_empty() { "" } else { "  " };
-            line.push_str(gap);
-            line.push_str(&pad_str(cell, width, side, None));
-        }
-    }
-    lines.iter().map(|line| format!("{}\n", line.trim_end())).collect()
-}
-
-/// A text of a server, with everything escaped that a terminal might obey.
-fn text(found: &str) -> String {
-    let quoted = quoted(found.as_bytes());
-    quoted.get(1..quoted.len() - 1).unwrap_or_default().to_owned()
+    grid::grid(titles, left_count, rows, NAME_COLUMNS_MAX)
 }
 
 fn rate(per_second: f64) -> String {
@@ -217,7 +219,8 @@ mod tests {
             db_size_in_use: 10_000,
             ..Default::default()
         };
-        Answers { endpoint: endpoint.into(), status: Ok(status), page: None, at: Instant::now() }
+        let (endpoint, at) = (endpoint.into(), Instant::now());
+        Answers { endpoint, status: Ok(status), kvorum_version: None, page: None, at }
     }
 
     #[test]

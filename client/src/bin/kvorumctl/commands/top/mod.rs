@@ -44,7 +44,7 @@ pub fn command() -> Command {
         .about("Shows members, rates, latencies, and the busiest keys and clients, live")
         .long_about(
             "Shows members, rates, latencies, and the busiest keys and clients, live, until it is stopped.\n\n\
-             Figures come from the status and the metrics of each endpoint. The busiest prefixes come from a watch, which takes \
+             With one endpoint it shows all members. Figures come from the status and the metrics of each. The busiest prefixes come from a watch, which takes \
              at most 10000 changes from one endpoint for each frame. Without a terminal, one frame is printed.",
         )
         .arg(flags::arguments())
@@ -86,7 +86,11 @@ impl Options {
 pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let options = Options::read(matches)?;
     let session = Session::open(matches).await?;
-    let members = targets(&session, endpoint::endpoints(&session, matches).await?)?;
+    let mut endpoints = endpoint::endpoints(&session, matches).await?;
+    if session.endpoints.len() == 1 && !matches.is_on("cluster") {
+        endpoints.extend(other_members(&session.client).await);
+    }
+    let members = targets(&session, endpoints)?;
     let cluster = &session.client;
     let first = Sample::take(cluster, &members).await;
     if options.is_once || !Term::stdout().is_term() {
@@ -106,6 +110,15 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         screen.draw(&frame::render(Some(&before), &sample, Some(&changes)))?;
         before = sample;
     }
+}
+
+/// One client URL of each member but the one that answers. Empty if that does not list them.
+async fn other_members(client: &Client) -> Vec<String> {
+    let listed = client.with_timeout(sample::TIME_MAX).member_list(false).await.unwrap_or_default();
+    let own = listed.header.map(|header| header.member_id);
+    let others = listed.members.into_iter().filter(|member| Some(member.id) != own);
+    let urls = others.filter_map(|member| member.client_ur_ls.into_iter().next());
+    urls.filter(|url| client.at(url).is_ok()).collect()
 }
 
 fn targets(session: &Session, endpoints: Vec<String>) -> Result<Vec<Target>, Failure> {

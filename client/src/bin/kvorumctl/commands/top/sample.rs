@@ -10,7 +10,7 @@ use kvorum_client::api::etcdserverpb::StatusResponse;
 use kvorum_client::metrics::{Page, fetch};
 
 /// Time limit for the answers of one endpoint, so that a lost member does not stop the others' figures.
-const TIME_MAX: Duration = Duration::from_secs(2);
+pub const TIME_MAX: Duration = Duration::from_secs(2);
 
 /// An endpoint, with a client for it alone.
 pub struct Target {
@@ -24,6 +24,8 @@ pub struct Answers {
     pub endpoint: String,
     /// The status, or the reason why there is none.
     pub status: Result<StatusResponse, String>,
+    /// `None` for an etcd.
+    pub kvorum_version: Option<String>,
     /// `None` if the endpoint serves no metrics, for example because they have a port of their own.
     pub page: Option<Page>,
     /// The time at which the page was read.
@@ -44,9 +46,17 @@ impl Sample {
     pub async fn take(cluster: &Client, members: &[Target]) -> Sample {
         let asked = members.iter().map(|Target { endpoint, client }| async move {
             let client = client.with_timeout(TIME_MAX);
-            let (status, page) = tokio::join!(client.status(), fetch(&client, endpoint));
-            let status = status.map_err(|error| error.to_string());
-            Answers { endpoint: endpoint.clone(), status, page: page.ok(), at: Instant::now() }
+            let (status, page) =
+                tokio::join!(client.status_with_version(), fetch(&client, endpoint));
+            let kvorum_version = status.as_ref().ok().and_then(|(_, version)| version.clone());
+            let status = status.map(|(status, _)| status).map_err(|error| error.to_string());
+            Answers {
+                endpoint: endpoint.clone(),
+                status,
+                kvorum_version,
+                page: page.ok(),
+                at: Instant::now(),
+            }
         });
         let cluster = cluster.with_timeout(TIME_MAX);
         let (answers, listed) = tokio::join!(join_all(asked), cluster.member_list(false));

@@ -16,6 +16,16 @@ groups:
             The last complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old, or there was none within a week.
             Save one with `kvorumctl snapshot save`, and look at why the regular ones have stopped.
 
+      - alert: KvorumBackupBehind
+        expr: |
+          max by (job) (kvorum_backup_age_seconds) > 300
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup location lacks the newest changes.
+          description: >-
+            The newest saved revision of {{ $labels.job }} is {{ $value | humanizeDuration }} old. The leader's log has the cause.
+
       - alert: KvorumAlarm
         expr: |
           max by (job) (kvorum_alarms) > 0

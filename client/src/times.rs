@@ -1,9 +1,7 @@
 //! Points in time, as people type and read them.
 
 use chrono::{DateTime, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone};
-
-use crate::go::duration;
-use crate::go::quote::quoted;
+use kvorum_types::{BadDuration, parse_go_duration};
 
 /// Reads a time that is not after `now`. One without an offset is in the time zone of `now`.
 ///
@@ -26,8 +24,7 @@ pub fn parse<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTim
         })?
     } else {
         return Err(format!(
-            "{} is no time: use 10:05, \"10m ago\" (in quotes), \"2026-12-26 10:05\" or 2026-12-26T10:05:00Z",
-            quoted(text.as_bytes())
+            "{text:?} is no time: use 10:05, \"10m ago\" (in quotes), \"2026-12-26 10:05\" or 2026-12-26T10:05:00Z"
         ));
     };
     if time > *now {
@@ -37,10 +34,14 @@ pub fn parse<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTim
 }
 
 /// Reads a duration that may begin with whole days. `None` if it is too long.
-fn parse_age(text: &str) -> Result<Option<TimeDelta>, String> {
+pub fn parse_age(text: &str) -> Result<Option<TimeDelta>, String> {
     let with_days = text.split_once('d').and_then(|(days, rest)| Some((days.parse().ok()?, rest)));
     let (days, rest): (u32, _) = with_days.unwrap_or((0, text));
-    let rest = duration::parse(if with_days.is_some() && rest.is_empty() { "0" } else { rest })?;
+    let rest = if with_days.is_some() && rest.is_empty() { "0" } else { rest };
+    let rest = parse_go_duration(rest).map_err(|error| match error {
+        BadDuration::MissingUnit => format!("missing unit in duration {text:?}"),
+        BadDuration::Invalid | BadDuration::UnknownUnit(_) => format!("invalid duration {text:?}"),
+    })?;
     Ok(TimeDelta::from_std(rest)
         .ok()
         .and_then(|rest| rest.checked_add(&TimeDelta::days(days.into()))))

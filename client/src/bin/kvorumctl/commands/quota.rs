@@ -1,0 +1,101 @@
+//! `quota`: limits the keys and bytes of prefixes. Only kvorum's servers support it, not etcd's.
+
+use std::io::Write;
+
+use bytes::Bytes;
+use clap::{Arg, ArgMatches, Command};
+use kvorum_client::admin::{Quota, QuotaUsage};
+
+use super::{bytes, help, output};
+use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::flags::{self, Flags};
+use crate::go::size;
+use crate::session::Session;
+
+pub fn command() -> Command {
+    let size = |name, help| flags::text(name, help).value_name("SIZE").value_parser(size::parse);
+    let set = Command::new("set")
+        .about("Sets the quota of a prefix, in place of any that it has")
+        .override_usage("kvorumctl quota set [OPTIONS] <prefix>")
+        .arg(flags::arguments())
+        .arg(size("bytes", "limit on the lengths of live keys and values, such as 1GiB"))
+        .arg(Arg::value_parser(
+            flags::integer("keys", "limit on the number of keys"),
+            clap::value_parser!(u64),
+        ))
+        .arg(size(
+            "history-bytes",
+            "limit on the lengths of all changes since the last compaction",
+        ));
+    let list =
+        Command::new("list").about("Lists the quotas, with their use").arg(flags::arguments());
+    let delete = Command::new("delete")
+        .about("Deletes the quota of a prefix, and no key")
+        .override_usage("kvorumctl quota delete <prefix>")
+        .arg(flags::arguments());
+    Command::new("quota")
+        .about("Limits the keys and bytes of prefixes")
+        .long_about(
+            "Sets, lists and deletes quotas. A write beyond the quota of any of its key's prefixes fails, and other \
+             prefixes go on. Deletes always pass.\n\n\
+             All members must run kvorum 0.3.0 or newer. After the first quota, older ones cannot join.",
+        )
+        .infer_subcommands(true)
+        .disable_help_subcommand(true)
+        .subcommands([set, list, delete])
+}
+
+pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    match matches.subcommand() {
+        Some(("set", matches)) => set(matches).await,
+        Some(("delete", matches)) => {
+            let (prefix, session) = (prefix(matches)?, Session::open(matches).await?);
+            session.client.delete_quota(prefix).await.map_err(Failure::of_own_call)?;
+            Ok(writeln!(
+                output(),
+                "{}",
+                if session.printer.is_json() { "{}" } else { "Quota deleted" }
+            )?)
+        }
+        Some((_, matches)) if !matches.arguments().is_empty() => {
+            Err(Failure::new(BAD_ARGUMENTS, "quota list takes no arguments"))
+        }
+        Some((_, matches)) => {
+            let session = Session::open(matches).await?;
+            let quotas = session.client.quotas().await.map_err(Failure::of_own_call)?;
+            session.printer.quotas(&mut output(), quotas)
+        }
+        None => help(&["quota"]),
+    }
+}
+
+async fn set(matches: &ArgMatches) -> Result<(), Failure> {
+    let limits =
+        ["keys", "bytes", "history-bytes"].map(|name| matches.get_one::<u64>(name).copied());
+    let ([key_count_max, live_bytes_max, history_bytes_max], prefix) = (limits, prefix(matches)?);
+    if limits == [None; 3] {
+        return Err(Failure::new(
+            BAD_ARGUMENTS,
+            "quota set needs --bytes, --keys or --history-bytes",
+        ));
+    }
+    let quota = Quota { prefix, key_count_max, live_bytes_max, history_bytes_max };
+    let session = Session::open(matches).await?;
+    let usage = session.client.set_quota(quota.clone()).await.map_err(Failure::of_own_call)?;
+    let mut used = limits.into_iter().zip([usage.key_count, usage.live_bytes, usage.history_bytes]);
+    if used.any(|(limit, used)| limit.is_some_and(|limit| used > limit)) {
+        eprintln!("Warning: the prefix is above this quota already, so writes that add to it fail");
+    }
+    session
+        .printer
+        .quotas(&mut output(), vec![QuotaUsage { quota: Some(quota), usage: Some(usage) }])
+}
+
+fn prefix(matches: &ArgMatches) -> Result<Bytes, Failure> {
+    match <[_; 1]>::try_from(matches.arguments()) {
+        Ok([prefix]) => Ok(bytes(prefix)),
+        Err(_) => {
+            Err(Failure::new(BAD_ARGUMENTS, "one prefix is needed; \"\" stands for all keys"))
+        }
+    }
+}

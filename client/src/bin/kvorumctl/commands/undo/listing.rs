@@ -1,0 +1,177 @@
+//! The keys of a prefix at one revision, in order: from the cluster, or from a backup.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+use std::ffi::OsStr;
+use std::io::{BufRead, BufReader, Lines};
+use std::process::{Child, ChildStdout, Stdio};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use chrono::{DateTime, Local};
+use clap::ArgMatches;
+use kvorum_client::api::etcdserverpb::RangeRequest;
+use kvorum_client::api::mvccpb::KeyValue;
+use kvorum_client::{Client, Error, EtcdError, Pages, prefix_request, times};
+
+use crate::failure::{ERROR, Failure};
+use crate::flags::Flags;
+use crate::program;
+
+const PAGE_KEYS: usize = 200;
+
+#[derive(Clone, Copy)]
+pub enum When {
+    Revision(i64),
+    Time(DateTime<Local>),
+}
+
+pub struct Listing {
+    pub revision: i64,
+    ready: VecDeque<KeyValue>,
+    rest: Option<Rest>,
+}
+
+enum Rest {
+    Pages(Box<Pages>),
+    Dump(Dump),
+}
+
+/// A running `kvorum snapshot dump`, which knows the formats of backups. Its errors go to standard error.
+struct Dump {
+    child: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Listing {
+    pub async fn of_present(client: &Client, prefix: Bytes) -> Result<Listing, Failure> {
+        let counting = RangeRequest { count_only: true, ..prefix_request(prefix.clone()) };
+        let revision = client.range(counting).await?.header.unwrap_or_default().revision;
+        Listing::of_history(client, prefix, When::Revision(revision)).await
+    }
+
+    pub async fn of_history(
+        client: &Client,
+        prefix: Bytes,
+        when: When,
+    ) -> Result<Listing, Failure> {
+        let revision = match when {
+            When::Revision(revision) => revision,
+            When::Time(time) => client.revision_at(time.into()).await.map_err(explained)?,
+        };
+        let pages = client.pages(RangeRequest { revision, ..prefix_request(prefix) }, PAGE_KEYS);
+        Ok(Listing { revision, ready: VecDeque::new(), rest: Some(Rest::Pages(Box::new(pages))) })
+    }
+
+    pub fn of_backup(
+        (source, own_cluster): (&str, u64),
+        prefix: &OsStr,
+        when: When,
+        matches: &ArgMatches,
+    ) -> Result<Listing, Failure> {
+        let mut command = program::server();
+        command.args(["snapshot", "dump", source, "--prefix"]).arg(prefix).stdout(Stdio::piped());
+        match when {
+            When::Revision(revision) => command.arg(format!("--to-revision={revision}")),
+            When::Time(time) => command.arg(format!("--to-time={}", times::format(&time))),
+        };
+        // A later one overrides this.
+        command.arg(format!("--backup-cluster={own_cluster:x}"));
+        let given = ["backup-identity", "backup-cluster"]
+            .into_iter()
+            .filter(|flag| !matches.text(flag).is_empty());
+        command.args(given.map(|flag| format!("--{flag}={}", matches.text(flag))));
+        command.args(
+            matches.is_on("backup-instance-credentials").then_some("--backup-instance-credentials"),
+        );
+        let mut child = command.spawn().map_err(|error| program::not_started(&error))?;
+        let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        let mut dump = Dump { child, lines };
+        let revision = dump
+            .line()?
+            .and_then(|line| line.strip_prefix("revision ")?.parse().ok())
+            .ok_or_else(unreadable)?;
+        Ok(Listing { revision, ready: VecDeque::new(), rest: Some(Rest::Dump(dump)) })
+    }
+
+    async fn peek(&mut self) -> Result<Option<&Bytes>, Failure> {
+        while let Some(rest) = self.rest.as_mut().filter(|_| self.ready.is_empty()) {
+            let more = match rest {
+                Rest::Pages(pages) => {
+                    pages.next().await.transpose().map_err(explained)?.map(|page| page.kvs)
+                }
+                Rest::Dump(dump) => dump
+                    .line()?
+                    .map(|line| parse(&line).ok_or_else(unreadable))
+                    .transpose()?
+                    .map(|it| vec![it]),
+            };
+            match more {
+                Some(more) => self.ready.extend(more),
+                None => self.rest = None,
+            }
+        }
+        Ok(self.ready.front().map(|first| &first.key))
+    }
+}
+
+/// The next key, as each of two listings has it.
+pub async fn next_pair(
+    one: &mut Listing,
+    other: &mut Listing,
+) -> Result<Option<(Option<KeyValue>, Option<KeyValue>)>, Failure> {
+    let order = match (one.peek().await?, other.peek().await?) {
+        (None, None) => return Ok(None),
+        (Some(one), Some(other)) => one.cmp(other),
+        (Some(_), None) => Ordering::Less,
+        (None, Some(_)) => Ordering::Greater,
+    };
+    Ok(Some((
+        one.ready.pop_front_if(|_| order.is_le()),
+        other.ready.pop_front_if(|_| order.is_ge()),
+    )))
+}
+
+impl Dump {
+    /// The end counts only after a success: otherwise the missing keys would look newer.
+    fn line(&mut self) -> Result<Option<String>, Failure> {
+        match self.lines.next() {
+            Some(line) => line.map(Some).map_err(|_| unreadable()),
+            None if self.child.wait().is_ok_and(|status| status.success()) => Ok(None),
+            None => Err(unreadable()),
+        }
+    }
+}
+
+impl Drop for Dump {
+    fn drop(&mut self) {
+        // It has ended already, unless the undo has failed.
+        drop(self.child.kill().and_then(|()| self.child.wait()));
+    }
+}
+
+fn parse(line: &str) -> Option<KeyValue> {
+    let [key, value, lease] = line.split(' ').collect::<Vec<_>>().try_into().ok()?;
+    let decode = |text| STANDARD.decode(text).ok().map(Bytes::from);
+    Some(KeyValue {
+        key: decode(key)?,
+        value: decode(value)?,
+        lease: lease.parse().ok()?,
+        ..KeyValue::default()
+    })
+}
+
+fn unreadable() -> Failure {
+    Failure::new(ERROR, "cannot read the keys of the backup")
+}
+
+fn explained(error: Error) -> Failure {
+    match error.etcd() {
+        Some(EtcdError::Compacted) => Failure::new(
+            ERROR,
+            format!("{error}: repeat the command with --from and a backup or its location"),
+        ),
+        _ => error.into(),
+    }
+}

@@ -1,0 +1,109 @@
+//! Keys of `age`: public ones to write objects, secret ones to read them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use age::{Encryptor, pq, x25519};
+
+use crate::error::Error;
+
+type Recipient = Arc<dyn age::Recipient + Send + Sync>;
+type Identity = Arc<dyn age::Identity + Send + Sync>;
+
+/// The public keys to which objects are encrypted. Without any, they are plain.
+#[derive(Clone, Default)]
+pub struct Recipients(pub(crate) Vec<Recipient>);
+
+/// The secret keys with which objects are decrypted.
+#[derive(Clone, Default)]
+pub struct Identities(pub(crate) Vec<Identity>);
+
+impl Recipients {
+    /// Reads keys such as `age1...`. An error does not repeat the text, which may be a secret key.
+    pub fn parse(texts: &[String]) -> Result<Recipients, Error> {
+        let parse = |(number, text): (usize, &String)| {
+            recipient(text.trim()).ok_or_else(|| {
+                Error::Setting(format!("recipient {number} is no public key: `age-keygen -y FILE` prints one, as age1..."))
+            })
+        };
+        let recipients = (1..).zip(texts).map(parse).collect::<Result<_, _>>().map(Recipients)?;
+        recipients.encryptor().transpose().map(|_| recipients)
+    }
+
+    /// None without keys. Post-quantum keys cannot be mixed with others.
+    pub(crate) fn encryptor(&self) -> Option<Result<Encryptor, Error>> {
+        let encryptor = (!self.0.is_empty())
+            .then(|| Encryptor::with_recipients(self.0.iter().map(|it| &**it as _)))?;
+        Some(encryptor.map_err(|error| Error::Setting(error.to_string())))
+    }
+}
+
+#[expect(deprecated, reason = "most keys in use are classic ones")]
+fn recipient(text: &str) -> Option<Recipient> {
+    let classic = text.parse().map(|key: x25519::Recipient| Arc::new(key) as Recipient);
+    classic.or_else(|_| text.parse().map(|key: pq::Recipient| Arc::new(key) as Recipient)).ok()
+}
+
+fn identity(text: &str) -> Option<Identity> {
+    let classic = text.parse().map(|key: x25519::Identity| Arc::new(key) as Identity);
+    classic.or_else(|_| text.parse().map(|key: pq::Identity| Arc::new(key) as Identity)).ok()
+}
+
+impl Identities {
+    /// Reads a file of `age-keygen`, which may have several keys.
+    pub fn read(path: &Path) -> Result<Identities, Error> {
+        let refuse = |what: String| {
+            Error::Setting(format!("cannot use the identity file {}: {what}", path.display()))
+        };
+        let bytes = std::fs::read(path).map_err(|error| refuse(error.to_string()))?;
+        Identities::parse(&String::from_utf8_lossy(&bytes)).map_err(refuse)
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Identities, String> {
+        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+        let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+        let keys = keys.map(|(number, line)| {
+            identity(line).ok_or_else(|| format!("line {number} is no AGE-SECRET-KEY-..."))
+        });
+        match keys.collect::<Result<Vec<_>, _>>()? {
+            keys if keys.is_empty() => Err("it has no key".to_owned()),
+            keys => Ok(Identities(keys)),
+        }
+    }
+}
+
+#[cfg(test)]
+#[expect(deprecated, reason = "most keys in use are classic ones")]
+mod tests {
+    use age::secrecy::ExposeSecret;
+
+    use super::*;
+
+    #[test]
+    fn a_key_file_works_however_it_was_saved_and_no_error_shows_a_key() {
+        let key = x25519::Identity::generate().to_string();
+        let key = key.expose_secret();
+        assert_eq!(
+            Identities::parse(&format!("\u{feff}# created\r\n{key} \r\n\r\n{key}"))
+                .unwrap()
+                .0
+                .len(),
+            2
+        );
+        assert_eq!(
+            Identities::parse(&format!("#\n{key}X")).err().unwrap(),
+            "line 2 is no AGE-SECRET-KEY-..."
+        );
+        assert!(Identities::parse("# nothing").is_err());
+        assert!(!Recipients::parse(&[key.to_owned()]).err().unwrap().to_string().contains(key));
+    }
+
+    #[test]
+    fn post_quantum_keys_work_but_not_beside_others() {
+        let (key, classic) =
+            (pq::Identity::generate(), x25519::Identity::generate().to_public().to_string());
+        assert!(Identities::parse(key.to_string().expose_secret()).is_ok());
+        assert!(Recipients::parse(&[key.to_public().to_string()]).is_ok());
+        assert!(Recipients::parse(&[key.to_public().to_string(), classic]).is_err());
+    }
+}

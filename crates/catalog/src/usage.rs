@@ -1,0 +1,100 @@
+//! Samples of the usage by folder: all of the last two hours, and the first of each hour for eight days.
+
+use kvorum_types::{ByteCursor, NamedUsage, UnexpectedEnd, Usage};
+
+use crate::database::{Batch, Database, Key};
+use crate::error::Failure;
+use crate::rows::{BATCH_ROWS_MAX, encode, key};
+
+const HOUR: u64 = 60 * 60;
+
+/// For each kind of row: its byte, the time in which it has at most one row, and the time for which that stays.
+const KINDS: [(u8, u64, u64); 2] = [(0x12, 1, 2 * HOUR), (0x13, HOUR, 8 * 24 * HOUR)];
+
+/// The usage of a store at one time.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct UsageSample {
+    /// The time, in seconds since the Unix epoch.
+    pub unix_seconds: u64,
+    /// No folder that is left out had more [bytes](Usage::rank_bytes).
+    pub omitted_bytes_max: u64,
+    /// The largest folders. That with the empty name is the whole store.
+    pub folders: Vec<NamedUsage>,
+}
+
+pub(crate) fn record(database: &Database, sample: &UsageSample) -> Result<(), Failure> {
+    let (now, mut batch) = (sample.unix_seconds, Batch::default());
+    for (kind, interval, retention) in KINDS {
+        if database.range(key(kind, now - now % interval)..=key(kind, now)).next().is_none() {
+            batch.insert(key(kind, now), to_row(sample));
+        }
+        // The newest of the old ones stays: an idle member takes no samples, so it may still be the right one.
+        let old = database.range(key(kind, 0)..=key(kind, now.saturating_sub(retention)));
+        for row in old.rev().skip(1).take(BATCH_ROWS_MAX) {
+            batch.remove(row?.0);
+        }
+    }
+    database.apply(batch)
+}
+
+pub(crate) fn at(database: &Database, second: u64) -> Result<Option<UsageSample>, Failure> {
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    for (kind, ..) in KINDS {
+        before.extend(database.range(key(kind, 0)..=key(kind, second)).next_back().transpose()?);
+        after.extend(database.range(key(kind, second)..=key(kind, u64::MAX)).next().transpose()?);
+    }
+    let time = |([_, time @ ..], _): &(Key, Vec<u8>)| u64::from_be_bytes(*time);
+    let row = before.into_iter().max_by_key(time).or_else(|| after.into_iter().min_by_key(time));
+    row.map(|row| from_row(time(&row), &row.1).map_err(|_| Failure::UnknownFormat)).transpose()
+}
+
+fn to_row(sample: &UsageSample) -> Vec<u8> {
+    let mut row = encode(&[sample.omitted_bytes_max]);
+    for NamedUsage { name, usage } in &sample.folders {
+        row.extend(encode(&[
+            usage.key_count,
+            usage.live_bytes,
+            usage.history_bytes,
+            name.len() as u64,
+        ]));
+        row.extend_from_slice(name);
+    }
+    row
+}
+
+fn from_row(unix_seconds: u64, row: &[u8]) -> Result<UsageSample, UnexpectedEnd> {
+    let mut cursor = ByteCursor::new(row);
+    let (omitted_bytes_max, mut folders) = (cursor.take_u64()?, Vec::new());
+    while !cursor.is_at_end() {
+        let mut number = || cursor.take_u64();
+        let usage = Usage { key_count: number()?, live_bytes: number()?, history_bytes: number()? };
+        let name_bytes = usize::try_from(number()?).unwrap_or(usize::MAX);
+        folders.push(NamedUsage { name: cursor.take(name_bytes)?.to_vec().into(), usage });
+    }
+    Ok(UsageSample { unix_seconds, omitted_bytes_max, folders })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_thin_out_with_their_age_and_the_last_before_a_pause_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let database = Database::open(dir.path()).unwrap();
+        let sample = |unix_seconds| {
+            let usage = Usage { key_count: 1, live_bytes: unix_seconds, history_bytes: 3 };
+            let folders = vec![NamedUsage { name: "a/".into(), usage }];
+            UsageSample { unix_seconds, omitted_bytes_max: 7, folders }
+        };
+        let found = |second| at(&database, second).unwrap();
+        assert_eq!(found(HOUR), None);
+        (4..=40).for_each(|quarter| record(&database, &sample(quarter * HOUR / 4)).unwrap());
+        assert_eq!(found(1), Some(sample(HOUR)));
+        assert_eq!(found(4 * HOUR - 1), Some(sample(3 * HOUR)));
+        assert_eq!(found(10 * HOUR - 1), Some(sample(10 * HOUR - HOUR / 4)));
+        record(&database, &sample(1000 * HOUR)).unwrap();
+        assert_eq!(found(999 * HOUR), Some(sample(10 * HOUR)));
+        assert_eq!(database.range([0; 9]..=[0xff; 9]).count(), 4);
+    }
+}

@@ -1,0 +1,105 @@
+//! Changes of the members without an operator.
+//!
+//! | module | runs on | does |
+//! |---|---|---|
+//! | `joins` | any member; the leader decides | answers a newcomer, removes the member that it replaces, and adds it |
+//! | `maintenance` | the leader | promotes learners, and removes dead members |
+//! | `address` | every member | keeps its own peer URLs listed |
+//!
+//! The newcomer's side is `lifecycle::newcomer`. Every decision is an ordinary change of the members, so it needs a quorum.
+//! It is made from the current list, and nothing is left to finish for the next leader.
+
+mod address;
+mod joins;
+mod maintenance;
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_types::MemberId;
+use parking_lot::Mutex;
+
+use crate::environment::Environment;
+use crate::health::member_probe;
+use crate::members::{ChangeContext, MemberChange, MemberChangeError, reconfigure};
+use crate::observe::{Decision, Observation};
+
+pub(crate) use self::joins::{answer, deferral};
+
+/// Shared state of the autopilot's tasks.
+pub(crate) struct PilotContext<E: Environment> {
+    changes: Arc<ChangeContext<E>>,
+    /// Held from the checks of a leader's decision until it is applied.
+    turn: tokio::sync::Mutex<()>,
+    /// The time at which this member first saw each other one in the list.
+    listed_at: Mutex<BTreeMap<MemberId, Duration>>,
+}
+
+impl<E: Environment> Deref for PilotContext<E> {
+    type Target = ChangeContext<E>;
+
+    fn deref(&self) -> &ChangeContext<E> {
+        &self.changes
+    }
+}
+
+/// The time since a member last answered.
+#[derive(Clone, Copy, Debug)]
+struct Silence {
+    time: Duration,
+    /// False if it is only known since when the member has been listed.
+    has_answered: bool,
+}
+
+impl<E: Environment> PilotContext<E> {
+    pub(crate) fn new(changes: Arc<ChangeContext<E>>) -> PilotContext<E> {
+        PilotContext { changes, turn: Default::default(), listed_at: Mutex::default() }
+    }
+
+    /// The silence of a member towards this one.
+    fn own_silence(&self, id: MemberId) -> Silence {
+        let (now, heard_at) = (self.leadership.now(), self.peer_health.heard_at(id));
+        let since = heard_at.unwrap_or(*self.listed_at.lock().entry(id).or_insert(now));
+        Silence { time: now.saturating_sub(since), has_answered: heard_at.is_some() }
+    }
+
+    /// The silence of a member towards all that answer. This one may have been cut off from it alone.
+    async fn silence(&self, id: MemberId) -> Silence {
+        let others = self.peer_health.reachable().into_iter().filter(|other| *other != id);
+        let replies = member_probe::ask_all(self, others, id).await;
+        let theirs = replies.iter().filter_map(|(_, reply)| reply.silent_millis).min();
+        let own = self.own_silence(id);
+        let time = theirs.map_or(own.time, |millis| own.time.min(Duration::from_millis(millis)));
+        Silence { time, has_answered: own.has_answered || theirs.is_some() }
+    }
+
+    /// Carries out a decision of this leader, and counts it.
+    async fn carry_out(
+        &self,
+        decision: Decision,
+        change: MemberChange,
+    ) -> Result<(), MemberChangeError> {
+        reconfigure::decide(self, change).await?;
+        self.observers.report(Observation::Decided(decision));
+        Ok(())
+    }
+}
+
+/// Starts the tasks, if this member has autopilot. They end when it stops.
+pub(crate) fn spawn<E: Environment>(shared: &Arc<PilotContext<E>>) {
+    let Some(autopilot) = shared.settings.autopilot.clone() else { return };
+    let shared = shared.clone();
+    E::spawn(async move {
+        let (maintenance, address) =
+            (maintenance::run(&shared, &autopilot), address::run(&shared, &autopilot));
+        let working = E::select2(Box::pin(maintenance), Box::pin(address));
+        E::select2(Box::pin(shared.stop.stopped()), Box::pin(working)).await;
+    });
+}
+
+/// True if two lists have the same URLs, in any order.
+fn are_same(these: &[String], those: &[String]) -> bool {
+    these.iter().all(|url| those.contains(url)) && those.iter().all(|url| these.contains(url))
+}

@@ -1,0 +1,133 @@
+//! How well each member is suited to lead: its priority, the speed of its disk, and its recent faults.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use kvorum_proto::peer;
+use kvorum_types::MemberId;
+use parking_lot::Mutex;
+
+use super::{HealthContext, full_disks};
+use crate::environment::Environment;
+use crate::settings::DEFAULT_LEADER_PRIORITY;
+
+/// The number of syncs of which the median is taken.
+pub(crate) const SYNC_SAMPLES: usize = 16;
+
+/// The number of election timeouts for which a member declines to lead after a fault of its own.
+const DECLINED_ELECTIONS: u32 = 20;
+
+/// One member's suitability.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Candidacy {
+    pub(crate) priority: u32,
+    /// The median time of the last syncs of its log. None if there were too few.
+    pub(crate) sync_time: Option<Duration>,
+    /// True while its disk is full, and for a while after it has handed over because of a fault of its own.
+    pub(crate) declines: bool,
+}
+
+impl Candidacy {
+    /// Higher for a member that is preferred.
+    pub(crate) fn rank(&self) -> (bool, u32) {
+        (!self.declines, self.priority)
+    }
+
+    pub(super) fn to_wire(self) -> peer::Candidacy {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
+        let Candidacy { priority, sync_time, declines } = self;
+        peer::Candidacy { priority, sync_micros: sync_time.map_or(0, micros), declines }
+    }
+
+    fn from_wire(
+        peer::Candidacy { priority, sync_micros, declines }: peer::Candidacy,
+    ) -> Candidacy {
+        let sync_time = (sync_micros > 0).then(|| Duration::from_micros(sync_micros));
+        Candidacy { priority, sync_time, declines }
+    }
+}
+
+/// The last report of each other member, and the measurements of this one.
+#[derive(Default)]
+pub(crate) struct Candidacies {
+    reported: Mutex<BTreeMap<MemberId, Candidacy>>,
+    syncs: Mutex<Syncs>,
+    declines_until: Mutex<Duration>,
+}
+
+#[derive(Default)]
+struct Syncs {
+    last_times: VecDeque<Duration>,
+    count: u64,
+}
+
+impl Candidacies {
+    /// Records the time that a batch of this member's log took to write and sync.
+    pub(crate) fn record_sync(&self, took: Duration) {
+        let mut syncs = self.syncs.lock();
+        if syncs.last_times.len() == SYNC_SAMPLES {
+            syncs.last_times.pop_front();
+        }
+        syncs.last_times.push_back(took);
+        syncs.count += 1;
+    }
+
+    pub(crate) fn sync_count(&self) -> u64 {
+        self.syncs.lock().count
+    }
+
+    fn sync_time(&self) -> Option<Duration> {
+        let mut times: Vec<Duration> = self.syncs.lock().last_times.iter().copied().collect();
+        times.sort_unstable();
+        (times.len() == SYNC_SAMPLES).then(|| times[SYNC_SAMPLES / 2])
+    }
+
+    pub(super) fn record(&self, id: MemberId, reported: peer::Candidacy) {
+        self.reported.lock().insert(id, Candidacy::from_wire(reported));
+    }
+
+    /// The candidacy of another member. One of an older version reports none, and has the defaults.
+    pub(crate) fn of(&self, id: MemberId) -> Candidacy {
+        let unknown =
+            Candidacy { priority: DEFAULT_LEADER_PRIORITY, sync_time: None, declines: false };
+        self.reported.lock().get(&id).copied().unwrap_or(unknown)
+    }
+
+    /// Forgets all members but these.
+    pub(super) fn retain(&self, ids: &[MemberId]) {
+        self.reported.lock().retain(|id, _| ids.contains(id));
+    }
+}
+
+/// The candidacy of this member.
+pub(crate) fn own<E: Environment>(shared: &HealthContext<E>) -> Candidacy {
+    let has_had_fault = shared.leadership.now() < *shared.candidacies.declines_until.lock();
+    Candidacy {
+        priority: shared.settings.leader_priority,
+        sync_time: shared.candidacies.sync_time(),
+        declines: has_had_fault || full_disks::is_own_full(shared),
+    }
+}
+
+/// Keeps the leadership from coming back at once, whatever this member's priority is.
+pub(crate) fn decline<E: Environment>(shared: &HealthContext<E>) {
+    let time = DECLINED_ELECTIONS * shared.settings.election_timeout;
+    *shared.candidacies.declines_until.lock() = shared.leadership.now() + time;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sync_time_ignores_outliers_and_follows_a_recovery() {
+        let (candidacies, millis) = (Candidacies::default(), Duration::from_millis);
+        let record = |count, time| (0..count).for_each(|_| candidacies.record_sync(millis(time)));
+        record(SYNC_SAMPLES - 1, 40);
+        assert_eq!(candidacies.sync_time(), None);
+        record(1, 5_000);
+        assert_eq!(candidacies.sync_time(), Some(millis(40)));
+        record(SYNC_SAMPLES / 2 + 1, 1);
+        assert_eq!(candidacies.sync_time(), Some(millis(1)));
+    }
+}

@@ -1,0 +1,130 @@
+//! The evidence that a follower has lost its leader.
+//!
+//! | the leader is | evidence |
+//! |---|---|
+//! | silent | the engine has had no message from it for an election timeout |
+//! | dead | none of its connections to this member is open, and its port refuses a new one |
+//!
+//! Both are judged anew for each question, so an answer is never older than its request. One member's evidence starts no
+//! election: see `handover::failover`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use kvorum_proto::peer;
+use kvorum_types::MemberId;
+use openraft::{Instant, RaftState};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::HealthContext;
+use crate::environment::{Environment, Lane};
+use crate::messages::{TypeConfig, Vote, codec};
+
+/// The connections on which a leader could send to this member.
+#[derive(Default)]
+pub(crate) struct Inbound {
+    open_counts: Mutex<BTreeMap<MemberId, usize>>,
+    /// Notified when the last one of a peer has closed.
+    pub(crate) closed: Notify,
+    /// The time before which silence proves nothing, because this process was paused and has yet to read its sockets.
+    unread_until: Mutex<Duration>,
+}
+
+/// Counts a connection as open until it is dropped.
+pub(crate) struct OpenConnection<'a>(&'a Inbound, MemberId);
+
+impl Inbound {
+    /// Registers a connection of a peer, if a leader sends heartbeats or entries on its lane.
+    pub(crate) fn open(&self, from: MemberId, lane: Lane) -> Option<OpenConnection<'_>> {
+        matches!(lane, Lane::Append | Lane::Control).then(|| {
+            *self.open_counts.lock().entry(from).or_default() += 1;
+            OpenConnection(self, from)
+        })
+    }
+
+    pub(crate) fn has_any(&self, from: MemberId) -> bool {
+        self.open_counts.lock().contains_key(&from)
+    }
+
+    pub(crate) fn excuse_silence_until(&self, time: Duration) {
+        *self.unread_until.lock() = time;
+    }
+}
+
+impl Drop for OpenConnection<'_> {
+    fn drop(&mut self) {
+        let OpenConnection(inbound, from) = *self;
+        let mut counts = inbound.open_counts.lock();
+        let count = counts.get_mut(&from).expect("the connection was counted");
+        *count -= 1;
+        if *count == 0 {
+            counts.remove(&from);
+            inbound.closed.notify_one();
+        }
+    }
+}
+
+/// The leader that this voter follows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Followed {
+    pub(crate) leader: MemberId,
+    pub(crate) vote: Vote,
+    /// The time since the engine's last message from it.
+    pub(crate) silence: Duration,
+}
+
+/// The way in which a leader was lost.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Loss {
+    Silent,
+    Dead,
+}
+
+/// None unless this member follows a leader, and may stand for election.
+pub(crate) async fn followed<E: Environment>(shared: &HealthContext<E>) -> Option<Followed> {
+    let leader = shared.voted_leader().filter(|leader| !shared.is_me(leader.id))?;
+    if !shared.is_admitted() || !shared.view.voters().contains(&shared.settings.id) {
+        return None;
+    }
+    // The engine notes a message when it arrives, not when its entries are synced.
+    let read = |state: &RaftState<TypeConfig<E::Runtime>>| {
+        Some((*state.vote_ref(), state.vote_last_modified()?.elapsed()))
+    };
+    let (vote, silence) = shared.engine.with_raft_state(read).await.ok()??;
+    (vote.leader_id.term == leader.term).then_some(Followed { leader: leader.id, vote, silence })
+}
+
+/// Judges whether the leader is lost. `silence_min` is the silence from which on it is.
+pub(crate) async fn loss<E: Environment>(
+    shared: &HealthContext<E>,
+    followed: &Followed,
+    silence_min: Duration,
+) -> Option<Loss> {
+    let has_read = shared.leadership.now() >= *shared.inbound.unread_until.lock();
+    if followed.silence >= silence_min && has_read {
+        return Some(Loss::Silent);
+    }
+    let is_closed = || !shared.inbound.has_any(followed.leader);
+    (is_closed() && refuses(shared, followed.leader).await && is_closed()).then_some(Loss::Dead)
+}
+
+/// True if nothing listens at a member's address. A member that refuses a handshake gives a reason.
+async fn refuses<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> bool {
+    let dialing = Box::pin(shared.peers.dialer.dial::<E::Runtime>(id, Lane::Control));
+    match E::timeout(2 * shared.settings.heartbeat_interval, dialing).await {
+        Ok(Err(error)) => {
+            error.kind() == io::ErrorKind::ConnectionRefused && error.get_ref().is_none()
+        }
+        Ok(Ok(_)) | Err(_) => false,
+    }
+}
+
+/// Answers a peer that has lost the leader with this vote: true if this member has lost it too.
+pub(super) async fn confirm<E: Environment>(shared: &HealthContext<E>, vote: peer::Vote) -> bool {
+    match followed(shared).await.filter(|it| codec::vote_to_wire(&it.vote) == vote) {
+        Some(followed) => loss(shared, &followed, shared.settings.election_timeout).await.is_some(),
+        None => false,
+    }
+}

@@ -1,0 +1,65 @@
+//! The members with data that a newcomer has heard of. While there is one, it takes part in no bootstrap.
+//!
+//! Silence does not end that: a disaster recovery stops the very member that has the data. A holder is forgotten when its
+//! address answers as empty, or when the newcomer is wiped again.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use kvorum_types::MemberId;
+
+/// The most holders that are remembered. Anybody can call a plain port.
+const HOLDERS_MAX: usize = 16;
+
+/// Each holder with its peer URL, which is empty if it has only called.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub(super) struct Holders(BTreeMap<MemberId, String>);
+
+impl Holders {
+    /// Reads the lines that [`fmt::Display`] writes.
+    pub(super) fn parse(text: &str) -> Holders {
+        let holder = |(id, url): (&str, &str)| {
+            Some((MemberId(u64::from_str_radix(id, 16).ok()?), url.to_owned()))
+        };
+        Holders(text.lines().filter_map(|line| holder(line.split_once(' ')?)).collect())
+    }
+
+    pub(super) fn note(&mut self, id: MemberId, url: Option<&str>) {
+        if self.0.len() < HOLDERS_MAX || self.0.contains_key(&id) {
+            let known = self.0.entry(id).or_default();
+            url.into_iter().for_each(|url| url.clone_into(known));
+        }
+    }
+
+    pub(super) fn note_empty(&mut self, url: &str) {
+        self.0.retain(|_, known| known != url);
+    }
+
+    pub(super) fn first(&self) -> Option<MemberId> {
+        self.0.keys().next().copied()
+    }
+}
+
+impl fmt::Display for Holders {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(id, url)| writeln!(f, "{id} {url}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_holder_is_remembered_until_its_own_address_is_empty() {
+        let mut holders = Holders::default();
+        [(10, None), (10, Some("http://a")), (10, None), (11, None)]
+            .into_iter()
+            .for_each(|(id, url)| holders.note(MemberId(id), url));
+        let mut holders = Holders::parse(&holders.to_string());
+        holders.note_empty("http://b");
+        assert_eq!(holders.first(), Some(MemberId(10)));
+        holders.note_empty("http://a");
+        assert_eq!(holders.first(), Some(MemberId(11)));
+    }
+}

@@ -1,0 +1,184 @@
+//! Decides under which ids a member with autopilot starts.
+//!
+//! A member with a usable log keeps its ids. Any other is a **newcomer**. It draws a random id, and asks its peers until one
+//! of these holds:
+//!
+//! | the peers' answer | the newcomer |
+//! |---|---|
+//! | its id is listed | starts under it. The leader lists it in place of its predecessor (`autopilot::joins`) |
+//! | every initial member is empty, and offers its id | bootstraps a cluster of these ids |
+//!
+//! If the cluster is to be restored, the first name alone bootstraps it, from a backup. The others then find their ids listed.
+//!
+//! A wiped member draws another id, so it never votes under one whose votes it has forgotten. Data that it cannot use stays
+//! untouched until its new id is listed. Until then it counts as a member with data, which rules a bootstrap out.
+//!
+//! The id of a new cluster follows from the offers. So all initial members reach the same result without a coordinator, and
+//! the next bootstrap at the same addresses has another one.
+
+mod holders;
+mod lobby;
+mod own_data;
+mod search;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_disk::Disk;
+use kvorum_proto::peer::{self, JoinReply, Joined, Newcomer};
+use kvorum_types::{ClusterId, MemberId};
+
+use self::holders::Holders;
+use self::own_data::{Found, OwnData};
+use self::search::{Conclusion, Search};
+use super::Identity;
+use crate::environment::{Runtime, random};
+use crate::errors::{FatalError, StartError};
+use crate::observe::Decision;
+use crate::settings::{Autopilot, InitialMember};
+
+pub use self::lobby::Lobby;
+pub(super) use self::own_data::clear_unusable;
+pub use self::own_data::{can_rejoin, is_cured_by_restart, prepare_rejoin};
+
+/// The number of election timeouts after which a failed restore is repeated.
+const RESTORE_RETRY_ELECTIONS: u32 = 10;
+
+/// A starting member with autopilot.
+pub struct Arrival<'a> {
+    /// Its disk.
+    pub disk: &'a dyn Disk,
+    /// The directory of its state.
+    pub member_dir: &'a Path,
+    /// The directory of its log.
+    pub wal_dir: &'a Path,
+    /// Its settings.
+    pub autopilot: &'a Autopilot,
+    /// Its election timeout.
+    pub election_timeout: Duration,
+    /// The error of its start on this data, if [`can_rejoin`] holds for it.
+    pub failure: Option<&'a StartError>,
+    /// Answers its peers meanwhile.
+    pub lobby: &'a Lobby,
+}
+
+/// The way to the peers of a newcomer, and to its operator.
+pub trait JoinPeers: Sync {
+    /// Sends the request to the member at a URL, with a time limit.
+    fn ask(
+        &self,
+        url: &str,
+        newcomer: Newcomer,
+    ) -> impl Future<Output = io::Result<JoinReply>> + Send;
+
+    /// Creates the files of this member of a new cluster from a backup, if [`Autopilot::restores`]. Fails with the reason.
+    fn restore(&self, _identity: &Identity) -> impl Future<Output = Result<(), String>> + Send {
+        async { Err("this program reads no backups".to_owned()) }
+    }
+
+    /// Counts a decision.
+    fn count(&self, decision: Decision);
+
+    /// Shows what the newcomer waits for.
+    fn show_wait(&self, reason: &str);
+}
+
+/// Decides the identity of a member with autopilot. For a newcomer that takes until its peers agree.
+pub async fn identify_by_autopilot<R: Runtime>(
+    arrival: &Arrival<'_>,
+    peers: &impl JoinPeers,
+) -> Result<Identity, StartError> {
+    let own = OwnData::of(arrival);
+    own.discard_unfinished_restore().map_err(disk_error)?;
+    let (unusable, id) = match own.examine(arrival)? {
+        Found::Usable(cluster, member) => {
+            tracing::info!(%cluster, %member, "starting a member that has a log");
+            return Ok(Identity {
+                cluster,
+                member,
+                initial_members: Vec::new(),
+                initialise: false,
+            });
+        }
+        Found::Empty => (None, own.id(new_id::<R>()).map_err(disk_error)?),
+        Found::Unusable(unusable) => (Some(unusable), new_id::<R>()),
+    };
+    if let Some(unusable) = &unusable {
+        tracing::warn!(
+            reason = unusable.reason,
+            "autopilot: this member's data cannot be used: asking to join under a new id, no action needed"
+        );
+    }
+    let Autopilot { name, peer_urls, .. } = arrival.autopilot.clone();
+    let former = unusable.as_ref().map(|it| it.former);
+    let newcomer = Newcomer { member_id: id.0, name, peer_urls, former, duplicate_millis: 0 };
+    let identity = loop {
+        let search =
+            Search::new::<R>(arrival, newcomer.clone(), own.holders().map_err(disk_error)?);
+        match search.run::<R>(peers).await.map_err(disk_error)? {
+            Conclusion::AllEmpty(joined) if arrival.autopilot.restores => {
+                if let Some(restored) = restore::<R>(arrival, peers, identity_of(joined)).await? {
+                    return Ok(restored);
+                }
+            }
+            Conclusion::AllEmpty(joined) | Conclusion::Listed(joined) => break identity_of(joined),
+        }
+    };
+    let Identity { cluster, member, initialise: is_bootstrap, .. } = identity;
+    if let Some(unusable) = unusable {
+        own.set_aside(&unusable).map_err(disk_error)?;
+        peers.count(Decision::SetAside);
+    }
+    own.save_id(member).and_then(|()| own.save_holders(&Holders::default())).map_err(disk_error)?;
+    if is_bootstrap {
+        tracing::info!(%cluster, %member, "autopilot: bootstrapping a new cluster: all initial members are empty");
+    } else {
+        tracing::info!(%cluster, %member, "autopilot: joining the cluster: it has listed this member");
+    }
+    peers.count(if is_bootstrap { Decision::Bootstrap } else { Decision::Join });
+    Ok(identity)
+}
+
+/// Restores a new cluster. None after a failure and a pause: the peers are asked again then.
+async fn restore<R: Runtime>(
+    arrival: &Arrival<'_>,
+    peers: &impl JoinPeers,
+    identity: Identity,
+) -> Result<Option<Identity>, StartError> {
+    let own = OwnData::of(arrival);
+    own.save_id(identity.member).and_then(|()| own.begin_restore()).map_err(disk_error)?;
+    if let Err(error) = peers.restore(&identity).await {
+        own.discard_unfinished_restore().map_err(disk_error)?;
+        tracing::error!(
+            error,
+            "autopilot: all initial members are empty, and no backup can be restored: retrying; see the error"
+        );
+        peers.show_wait(&format!("no backup can be restored: {error}"));
+        R::sleep(RESTORE_RETRY_ELECTIONS * arrival.election_timeout).await;
+        return Ok(None);
+    }
+    own.end_restore().map_err(disk_error)?;
+    peers.count(Decision::Bootstrap);
+    Ok(Some(Identity { initial_members: Vec::new(), initialise: false, ..identity }))
+}
+
+fn identity_of(joined: Joined) -> Identity {
+    let (cluster, member) = (ClusterId(joined.cluster_id), MemberId(joined.member_id));
+    let initial = |it: peer::Node| InitialMember {
+        id: MemberId(it.id),
+        name: it.name,
+        peer_urls: it.peer_urls,
+    };
+    let initial_members = joined.members.into_iter().map(initial).collect();
+    Identity { cluster, member, initial_members, initialise: joined.is_bootstrap }
+}
+
+fn new_id<R: Runtime>() -> MemberId {
+    MemberId(random::<R>().max(1))
+}
+
+fn disk_error(error: io::Error) -> StartError {
+    StartError::Fatal(FatalError::Log(Arc::new(error)))
+}

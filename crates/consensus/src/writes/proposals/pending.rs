@@ -1,0 +1,96 @@
+//! Write requests and batches that wait for their outcome, and the answers to their clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_machine::PartialReply;
+use kvorum_proto::entry::CommandKind;
+use kvorum_types::Position;
+use tokio::sync::oneshot;
+
+use super::sender::Sender;
+use crate::errors::ProposeError;
+use crate::writes::milestones::{MilestoneRecorder, Milestones};
+use crate::writes::senders::Forwarded;
+
+pub(crate) type Answer = Result<PartialReply, ProposeError>;
+
+/// A write request from one of this member's clients.
+pub(super) struct Request {
+    pub(super) sender: Sender,
+    pub(super) kind: CommandKind,
+    pub(super) bytes: Bytes,
+    pub(super) waiter: Waiter,
+}
+
+/// A request of this leader's own: only for its own log, and only while it leads in this term.
+pub(super) struct LeadersRequest {
+    pub(super) term: u64,
+    pub(super) request: Request,
+}
+
+/// The client that waits for a request's outcome.
+pub(super) struct Waiter {
+    pub(super) answer: oneshot::Sender<Answer>,
+    /// The size of the request in bytes, counted against the limit.
+    pub(super) bytes: usize,
+    /// The arrival time of the request, on the member's clock.
+    pub(super) since: Duration,
+    /// Records the request's way, if someone wants to know it.
+    pub(super) milestones: Option<Arc<MilestoneRecorder>>,
+}
+
+impl Waiter {
+    /// Records that the request has reached a stage at `now`, on the member's clock.
+    pub(super) fn reach(&self, now: Duration, record: impl FnOnce(&mut Milestones, Duration)) {
+        if let Some(milestones) = &self.milestones {
+            milestones.record(|reached| record(reached, now.saturating_sub(self.since)));
+        }
+    }
+}
+
+/// A follower's forwarded entry that waits to be merged into one of this leader's entries.
+pub(super) struct FollowersEntry {
+    pub(super) entry: Bytes,
+    pub(super) term: u64,
+    pub(super) reply: oneshot::Sender<Forwarded>,
+}
+
+/// Requests of this member's clients that are sent as one batch.
+pub(super) struct Batch {
+    pub(super) entry: Bytes,
+    /// The clients, in the order of the commands. None for a client whose request has timed out.
+    pub(super) waiters: Vec<Option<Waiter>>,
+    /// True if a client's request is traced, so that the others cost nothing more.
+    pub(super) is_traced: bool,
+    pub(super) state: BatchState,
+    /// The position at which the leader appended the batch, once that is known.
+    pub(super) position: Option<Position>,
+    /// True while the batch takes one of this member's [`SLOTS`](super::SLOTS).
+    pub(super) holds_slot: bool,
+    /// True for a request of this leader's own, which is never sent again.
+    pub(super) is_leaders: bool,
+}
+
+/// The knowledge about a batch's place in the log.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum BatchState {
+    /// Sent to the leader of this term: the batch is in the log, or will never be, or that is not known.
+    Sent { term: u64 },
+    /// Known not to be in the log, so it is to be sent again.
+    ToSend,
+}
+
+/// Answers to clients, sent once the queue is unlocked.
+#[derive(Default)]
+pub(super) struct Answers(pub(super) Vec<(oneshot::Sender<Answer>, Answer)>);
+
+impl Answers {
+    pub(super) fn give(self) {
+        for (sender, answer) in self.0 {
+            // Sending fails if the client has gone away.
+            let _ = sender.send(answer);
+        }
+    }
+}

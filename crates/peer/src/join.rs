@@ -1,0 +1,157 @@
+//! Joins: a member with autopilot proves that it may join, and asks for an id.
+//!
+//! ```text
+//! newcomer                                 member, or another newcomer
+//!   |== handshake for discovery ===========|
+//!   |-- JoinChallenge --------------------->|
+//!   |<---------------- JoinChallenge: nonce |
+//!   |-- JoinRequest: with the proof ------->|
+//!   |<-------------------------- JoinReply -|
+//! ```
+//!
+//! The proof is a verified peer certificate, or an HMAC of the nonce and the request. The secret itself is never sent.
+
+use std::io;
+
+use aws_lc_rs::{hmac, rand};
+use bytes::Bytes;
+use kvorum_consensus::{PipeRx, PipeTx};
+use kvorum_proto::peer::join_reply::Outcome;
+use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::{JoinChallenge, JoinDeferral, JoinReply, JoinRequest, Message, Newcomer};
+use prost::Message as _;
+
+const NONCE_BYTES: usize = 32;
+
+/// The largest request that is read: a name and some URLs.
+const NEWCOMER_BYTES_MAX: usize = 16 << 10;
+
+/// The token and the secret that the members of a cluster with autopilot share.
+pub struct JoinCredentials {
+    token: String,
+    secret: Option<hmac::Key>,
+}
+
+impl JoinCredentials {
+    /// Without a secret, only a peer certificate is proof.
+    pub fn new(token: String, secret: Option<&[u8]>) -> JoinCredentials {
+        JoinCredentials { token, secret: secret.map(|it| hmac::Key::new(hmac::HMAC_SHA256, it)) }
+    }
+
+    fn request(&self, nonce: &[u8], newcomer: &Newcomer) -> JoinRequest {
+        let newcomer = Bytes::from(newcomer.encode_to_vec());
+        let sign =
+            |key| Bytes::copy_from_slice(hmac::sign(key, &[nonce, &newcomer].concat()).as_ref());
+        let proof = self.secret.as_ref().map(sign).unwrap_or_default();
+        JoinRequest { newcomer, proof, token: self.token.clone() }
+    }
+
+    /// Returns the newcomer, or the reason for its refusal.
+    fn check(
+        &self,
+        nonce: &[u8],
+        request: &JoinRequest,
+        has_certificate: bool,
+    ) -> Result<Newcomer, &'static str> {
+        let signed = [nonce, &request.newcomer].concat();
+        let is_signed = |key| hmac::verify(key, &signed, &request.proof).is_ok();
+        if !has_certificate && !self.secret.as_ref().is_some_and(is_signed) {
+            return Err("it has another --autopilot-secret-file, or asks for a peer certificate");
+        }
+        if request.token != self.token {
+            return Err("it has another --initial-cluster-token");
+        }
+        let encoded = Some(request.newcomer.clone()).filter(|it| it.len() <= NEWCOMER_BYTES_MAX);
+        encoded.and_then(|it| Newcomer::decode(it).ok()).ok_or("it cannot read the request")
+    }
+}
+
+/// The newcomer's side, on a connection after its handshake.
+pub(crate) async fn ask(
+    (tx, rx): (&mut impl PipeTx, &mut impl PipeRx),
+    credentials: &JoinCredentials,
+    newcomer: &Newcomer,
+) -> io::Result<JoinReply> {
+    send(tx, Body::JoinChallenge(JoinChallenge::default())).await?;
+    let too_old = |_| {
+        io::Error::new(
+            io::ErrorKind::Unsupported,
+            "it does not answer a join: is it older than 0.3.0?",
+        )
+    };
+    let Body::JoinChallenge(challenge) = receive(rx).await.map_err(too_old)? else {
+        return Err(unexpected());
+    };
+    send(tx, Body::JoinRequest(credentials.request(&challenge.nonce, newcomer))).await?;
+    let Body::JoinReply(reply) = receive(rx).await? else { return Err(unexpected()) };
+    Ok(reply)
+}
+
+/// The other side, after the newcomer's challenge. Without `credentials` every newcomer is refused.
+pub(crate) async fn answer<F: Future<Output = JoinReply>>(
+    (tx, rx): (&mut impl PipeTx, &mut impl PipeRx),
+    (credentials, has_certificate): (Option<&JoinCredentials>, bool),
+    decide: impl FnOnce(Newcomer) -> F,
+) -> io::Result<()> {
+    let mut nonce = [0; NONCE_BYTES];
+    rand::fill(&mut nonce).map_err(|_| io::Error::other("no random numbers"))?;
+    send(tx, Body::JoinChallenge(JoinChallenge { nonce: Bytes::copy_from_slice(&nonce) })).await?;
+    let Body::JoinRequest(request) = receive(rx).await? else { return Err(unexpected()) };
+    let credentials = credentials.ok_or("it runs without --autopilot");
+    let reply = match credentials.and_then(|it| it.check(&nonce, &request, has_certificate)) {
+        Ok(newcomer) => decide(newcomer).await,
+        Err(reason) => {
+            let deferral = JoinDeferral { reason: reason.to_owned(), ..JoinDeferral::default() };
+            JoinReply { outcome: Some(Outcome::Deferral(deferral)) }
+        }
+    };
+    send(tx, Body::JoinReply(reply)).await
+}
+
+async fn send(tx: &mut impl PipeTx, body: Body) -> io::Result<()> {
+    tx.send(&[Bytes::from(Message { id: 1, body: Some(body) }.encode_to_vec())]).await
+}
+
+pub(crate) async fn receive(rx: &mut impl PipeRx) -> io::Result<Body> {
+    let message = rx.receive().await?.ok_or(io::ErrorKind::ConnectionReset)?;
+    Message::decode(message)?.body.ok_or_else(unexpected)
+}
+
+fn unexpected() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "unexpected message during a join")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn credentials(token: &str, secret: Option<&str>) -> JoinCredentials {
+        JoinCredentials::new(token.to_owned(), secret.map(str::as_bytes))
+    }
+
+    #[test]
+    fn a_newcomer_needs_the_token_and_a_certificate_or_the_secret() {
+        let (own, newcomer) =
+            (credentials("t", Some("s")), Newcomer { member_id: 7, ..Newcomer::default() });
+        let passes = |theirs: JoinCredentials, has_certificate| {
+            own.check(b"nonce", &theirs.request(b"nonce", &newcomer), has_certificate).is_ok()
+        };
+        assert!(passes(credentials("t", Some("s")), false));
+        assert!(passes(credentials("t", None), true));
+        assert!(!passes(credentials("t", None), false));
+        assert!(!passes(credentials("t", Some("other")), false));
+        assert!(!passes(credentials("other", Some("s")), true));
+        let without = credentials("t", None);
+        assert!(without.check(b"nonce", &without.request(b"nonce", &newcomer), false).is_err());
+    }
+
+    #[test]
+    fn a_proof_holds_for_one_nonce_and_one_request() {
+        let (own, newcomer) =
+            (credentials("t", Some("s")), Newcomer { member_id: 7, ..Newcomer::default() });
+        let request = own.request(b"nonce", &newcomer);
+        assert!(own.check(b"another", &request, false).is_err());
+        let newcomer = Newcomer { member_id: 8, ..newcomer }.encode_to_vec().into();
+        assert!(own.check(b"nonce", &JoinRequest { newcomer, ..request }, false).is_err());
+    }
+}

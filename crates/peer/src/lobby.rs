@@ -1,0 +1,75 @@
+//! The peer port of a newcomer: it answers other newcomers, and closes the connections of members.
+
+use std::future::ready;
+use std::io;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use kvorum_consensus::Lobby;
+use kvorum_pool::BufferPool;
+use kvorum_proto::peer::message::Body;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+
+use crate::handshake::{self, HANDSHAKE_TIME_MAX};
+use crate::join::{self, JoinCredentials};
+use crate::socket::{Listener, Socket};
+use crate::tls::PeerTls;
+use crate::traffic::TrafficOf;
+use crate::{HANDSHAKES_MAX, pipe};
+
+/// Pause after a failed accept.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Serves a [`Lobby`] on listeners.
+pub struct LobbyPort<'a> {
+    /// Gives the answers.
+    pub lobby: &'a Lobby,
+    /// The proof that other newcomers need.
+    pub credentials: &'a JoinCredentials,
+    /// The rules for connections with TLS.
+    pub tls: &'a PeerTls,
+    /// The pool for received messages.
+    pub pool: &'a BufferPool,
+}
+
+impl LobbyPort<'_> {
+    /// Accepts connections on one listener until dropped, which closes them.
+    pub async fn run(&self, listener: &Listener) {
+        let mut open = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                accepted = listener.accept(), if open.len() < HANDSHAKES_MAX => match accepted {
+                    Ok(socket) => open.push(timeout(HANDSHAKE_TIME_MAX, self.serve(listener, socket))),
+                    Err(_) => sleep(ACCEPT_PAUSE).await,
+                },
+                Some(served) = open.next() => {
+                    if let Ok(Err(error)) = served {
+                        debug!(%error, "cannot answer a peer before this member has joined");
+                    }
+                }
+            }
+        }
+    }
+
+    async fn serve(&self, listener: &Listener, socket: Socket) -> io::Result<()> {
+        socket.set_nodelay()?;
+        let socket = match listener.tls() {
+            Some(tls) => self.tls.accept(tls, socket).await?,
+            None => socket,
+        };
+        let proof = (Some(self.credentials), socket.peer_certificate().is_some());
+        let (mut tx, mut rx) = pipe::pipe(socket, self.pool.clone());
+        if let Some((from, to)) =
+            handshake::answer_as_newcomer(&mut rx.frames, &mut tx.frames).await?
+        {
+            self.lobby.note_call(from, to);
+            return Ok(());
+        }
+        pipe::open(&mut tx, &mut rx, TrafficOf::default());
+        if let Body::JoinChallenge(_) = join::receive(&mut rx).await? {
+            join::answer((&mut tx, &mut rx), proof, |it| ready(self.lobby.answer(&it))).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! Settings of a member that looks after itself: the autopilot, its priority as a leader, and whether it only observes.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kvorum_consensus::DEFAULT_LEADER_PRIORITY;
+use kvorum_peer::url::ServerUrl;
+
+use super::MemberConfig;
+use super::bootstrap::{ClusterState, check_advertised};
+use crate::config::error::{BadValue, ConfigError};
+use crate::config::flags::settings::{Diagnostics, Settings};
+use crate::config::flags::table::DEFAULT_PEER_URL;
+use crate::config::flags::time::parse_time;
+
+/// The number of election timeouts for which a member must at least be dead before it is removed.
+const REMOVE_AFTER_ELECTIONS_MIN: u32 = 5;
+
+/// The most members that the autopilot admits.
+const VOTERS_MAX: usize = 32;
+
+const SECRET_FILE: &str = "autopilot-secret-file";
+const VOTERS: &str = "autopilot-voters";
+const MIN_VOTERS: &str = "autopilot-min-voters";
+const REMOVE_AFTER: &str = "autopilot-remove-after";
+
+/// Settings of the autopilot, which joins, promotes and removes members.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Autopilot {
+    /// A file with a secret that all members share. `None`: peers prove themselves by certificates.
+    pub secret_file: Option<PathBuf>,
+    /// The number of voters up to which learners are promoted. `None`: that of the initial members.
+    pub voters: Option<usize>,
+    /// The number of voters that must remain when a dead one is removed without a spare.
+    pub min_voters: usize,
+    /// The time after which a member that answers nobody is dead; at least five election timeouts.
+    pub remove_after: Duration,
+}
+
+impl Default for Autopilot {
+    fn default() -> Autopilot {
+        Autopilot {
+            secret_file: None,
+            voters: None,
+            min_voters: 3,
+            remove_after: Duration::from_secs(10 * 60),
+        }
+    }
+}
+
+impl Autopilot {
+    /// The defaults, for peers without certificates.
+    pub fn with_secret_file(path: impl Into<PathBuf>) -> Autopilot {
+        Autopilot { secret_file: Some(path.into()), ..Autopilot::default() }
+    }
+}
+
+/// The part that a member plays in its cluster.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Role {
+    /// `None`: an operator manages the members.
+    pub autopilot: Option<Autopilot>,
+    /// Of the voters that keep up, one with the highest priority leads. With 0 this member leads only if no other can.
+    pub leader_priority: u32,
+    /// True for a member that never votes, and serves all requests.
+    pub is_observer: bool,
+}
+
+impl Default for Role {
+    fn default() -> Role {
+        Role { autopilot: None, leader_priority: DEFAULT_LEADER_PRIORITY, is_observer: false }
+    }
+}
+
+pub(crate) fn read(
+    settings: &Settings,
+    diagnostics: &mut Diagnostics,
+) -> Result<Role, ConfigError> {
+    let count = |flag| {
+        settings.read(flag, |text| {
+            text.parse()
+                .ok()
+                .filter(|count| (1..=VOTERS_MAX).contains(count))
+                .ok_or(BadValue::NumberRange(1, VOTERS_MAX as u64))
+        })
+    };
+    let unset = Autopilot::default();
+    let autopilot = Autopilot {
+        secret_file: settings.text(SECRET_FILE).map(PathBuf::from),
+        voters: count(VOTERS)?,
+        min_voters: count(MIN_VOTERS)?.unwrap_or(unset.min_voters),
+        remove_after: settings.read(REMOVE_AFTER, parse_time)?.unwrap_or(unset.remove_after),
+    };
+    let has_autopilot = settings.switch("autopilot")?;
+    let unused =
+        [SECRET_FILE, VOTERS, MIN_VOTERS, REMOVE_AFTER].into_iter().filter(|_| !has_autopilot);
+    for flag in unused.filter(|flag| settings.is_set(flag)) {
+        diagnostics.warnings.push(format!("--{flag} has no effect without --autopilot"));
+    }
+    let priority = settings.number("leader-priority")?;
+    Ok(Role {
+        autopilot: has_autopilot.then_some(autopilot),
+        leader_priority: priority
+            .map_or(DEFAULT_LEADER_PRIORITY, |it| u32::try_from(it).unwrap_or(u32::MAX)),
+        is_observer: settings.switch("observer")?,
+    })
+}
+
+impl MemberConfig {
+    /// Checks the role against the other settings.
+    pub(crate) fn check_role(&self) -> Result<(), ConfigError> {
+        let refuse = |text| Err(ConfigError::Usage(text));
+        let listed = self.bootstrap.initial_cluster.urls_of(&self.name);
+        let Some(autopilot) = &self.role.autopilot else {
+            return match self.role.is_observer
+                && self.bootstrap.initial_cluster_state == ClusterState::New
+            {
+                true => refuse(
+                    "--observer needs --autopilot, or `member add --learner` and --initial-cluster-state existing",
+                ),
+                false => Ok(()),
+            };
+        };
+        let peers = self.security.peers.tls.as_ref();
+        let has_certificates = peers.is_some_and(|tls| tls.requires_client_certificate())
+            && self.network.listen_peer_urls.iter().all(ServerUrl::is_tls);
+        if autopilot.secret_file.is_none() && !has_certificates {
+            return refuse(
+                "--autopilot needs proof of who may join: set --autopilot-secret-file, or use https peer URLs with \
+                 --peer-trusted-ca-file",
+            );
+        }
+        if self.bootstrap.discovery.is_some() {
+            return refuse("--autopilot needs a fixed --initial-cluster, not --discovery-srv");
+        }
+        if self.role.is_observer
+            && (listed.is_some() || self.bootstrap.initial_cluster.members().next().is_none())
+        {
+            return refuse(
+                "--observer needs an --initial-cluster that lists the voters, and not the observer",
+            );
+        }
+        // The list of a member that has moved may be outdated, but the default URL is a forgotten flag.
+        let advertised = &self.network.initial_advertise_peer_urls;
+        match listed.filter(|_| advertised.iter().any(|url| url.as_str() == DEFAULT_PEER_URL)) {
+            Some(listed) => check_advertised(&self.name, listed, advertised),
+            None => Ok(()),
+        }
+    }
+
+    /// The autopilot's settings for consensus. `bound` are the URLs at which this member listens for peers.
+    pub(crate) fn autopilot(&self, bound: &[String]) -> Option<kvorum_consensus::Autopilot> {
+        let autopilot = self.role.autopilot.as_ref()?;
+        let texts = |urls: &[ServerUrl]| urls.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let peer_urls = match &self.network.initial_advertise_peer_urls[..] {
+            [] => bound.to_vec(),
+            advertised => texts(advertised),
+        };
+        let listed = self.bootstrap.initial_cluster.members();
+        let mut listed: BTreeMap<_, _> =
+            listed.map(|(name, urls)| (name.to_owned(), texts(urls))).collect();
+        if listed.is_empty() {
+            listed.insert(self.name.clone(), peer_urls.clone());
+        }
+        Some(kvorum_consensus::Autopilot {
+            name: self.name.clone(),
+            peer_urls,
+            voters: autopilot.voters.unwrap_or(listed.len()),
+            voters_min: autopilot.min_voters,
+            remove_after: autopilot
+                .remove_after
+                .max(REMOVE_AFTER_ELECTIONS_MIN * self.raft.election_timeout),
+            listed,
+            restores: self.backup.restore_from.is_some(),
+        })
+    }
+}

@@ -1,0 +1,163 @@
+//! The doctor of a member: takes its samples, compares its data, and examines the cluster when it is asked to.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvorum_machine::{Alarm, Member};
+use kvorum_metrics::Histogram;
+use kvorum_mvcc::Read;
+use kvorum_peer::ask_report;
+use kvorum_proto::admin::{ActivityResponse, ClientActivity, DiagnoseResponse};
+use kvorum_proto::peer::Report;
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tracing::{error, info};
+
+use super::comparison::Comparison;
+use super::findings::{self, Facts, MemberFacts};
+use super::report::Sources;
+use super::samples::{self, Samples};
+use crate::limits::fairness::ClientLoad;
+use crate::tasks::usage;
+
+/// The interval between two looks at the member's clock, which may jump.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The least time between two comparisons.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(2);
+
+const BUSIEST_COUNT: usize = 10;
+
+/// The doctor of a member.
+pub(crate) struct Doctor {
+    sources: Sources,
+    started_at: Duration,
+    /// The durations of reads, writes and transactions. Those on the page of metrics begin at 5 ms.
+    calls: Histogram,
+    samples: Mutex<Samples>,
+    busiest: Mutex<Vec<ClientLoad>>,
+    comparison: Mutex<Comparison>,
+}
+
+impl Doctor {
+    pub(crate) fn new(sources: Sources) -> Arc<Doctor> {
+        // From 50 microseconds to 13 seconds, two buckets for each doubling.
+        let bounds: Vec<f64> =
+            (0..37).map(|step| 50e-6 * 2_f64.powf(f64::from(step) / 2.0)).collect();
+        let (started_at, (busiest, comparison)) = (sources.clock.now(), Default::default());
+        let (calls, samples) = (Histogram::new(&bounds), Mutex::new(Samples::new(started_at)));
+        Arc::new(Doctor { sources, started_at, calls, samples, busiest, comparison })
+    }
+
+    /// Records the duration of a read, a write or a transaction.
+    pub(crate) fn observe_call(&self, took: Duration) {
+        self.calls.observe(took);
+    }
+
+    /// Takes samples and compares the data until the member stops.
+    pub(crate) async fn run(self: Arc<Doctor>) {
+        tokio::join!(self.sample(), self.compare());
+    }
+
+    pub(crate) fn report(&self) -> Report {
+        let report = self.sources.report(&self.samples.lock(), &self.sources.totals(&self.calls));
+        Report {
+            uptime_seconds: self.sources.clock.now().saturating_sub(self.started_at).as_secs(),
+            differs_at: self.comparison.lock().differs_at.unwrap_or(0),
+            ..report
+        }
+    }
+
+    pub(crate) fn activity(&self) -> ActivityResponse {
+        let busiest = self.busiest.lock().clone().into_iter();
+        let clients = busiest.map(|ClientLoad { name, call_count, bytes }| ClientActivity {
+            name,
+            call_count,
+            bytes,
+        });
+        ActivityResponse { samples: self.samples.lock().activity(), clients: clients.collect() }
+    }
+
+    /// Asks all members for their reports, and judges them. `alarms` are those that report a fault.
+    pub(crate) async fn diagnose(&self, alarms: Vec<Alarm>) -> DiagnoseResponse {
+        let Sources { member, config, .. } = &self.sources;
+        let (reader, listed) = (member.reader(), member.reader().members());
+        let reports = join_all(listed.iter().map(|member| self.report_of(member))).await;
+        let reachable = member.reachable();
+        let members = listed.iter().zip(reports).map(|(member, report)| MemberFacts {
+            is_up: report.is_some() || reachable.contains(&member.id),
+            member: member.clone(),
+            report,
+        });
+        let (view, quotas) = (reader.store().view(), reader.quotas());
+        let (revision, compact_revision) = (view.revision(), view.compact_revision());
+        // Revision 1 is the empty store, and has no time.
+        let oldest_second = view.time_of(compact_revision.max(1) + 1);
+        let measuring = spawn_blocking(move || {
+            quotas
+                .iter()
+                .map(|(prefix, limits)| (prefix.clone(), *limits, usage::total(&view, prefix)))
+                .collect()
+        });
+        findings::of(&Facts {
+            members: members.collect(),
+            has_leader: member.status().leader.is_some(),
+            alarms,
+            quotas: measuring.await.unwrap_or_default(),
+            revision,
+            compact_revision,
+            history_seconds: oldest_second
+                .map(|it| self.sources.wall_clock.unix_seconds().saturating_sub(it)),
+            has_users: reader.auth().is_enabled(),
+            heartbeat_interval: config.raft.heartbeat_interval,
+            backup_interval: config.backup.interval,
+        })
+    }
+
+    async fn report_of(&self, member: &Member) -> Option<Report> {
+        if member.id == self.sources.member.status().id {
+            return Some(self.report());
+        }
+        ask_report(&self.sources.transport, member).await.ok()
+    }
+
+    async fn sample(&self) {
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            let mut samples = self.samples.lock();
+            if self.sources.clock.now() + LOOK_INTERVAL / 2 >= samples.last_at + samples::INTERVAL {
+                samples.add(self.sources.gauges(), self.sources.totals(&self.calls));
+                *self.busiest.lock() = self.sources.clients.take_busiest(BUSIEST_COUNT);
+            }
+        }
+    }
+
+    async fn compare(&self) {
+        loop {
+            sleep(COMPARISON_INTERVAL).await;
+            let own = self.sources.hashes();
+            if !self.comparison.lock().is_due(&own) {
+                continue;
+            }
+            let members = self.sources.member.reader().members();
+            let voters = members.iter().filter(|member| !member.is_learner);
+            let reports = join_all(voters.map(|member| self.report_of(member))).await;
+            let hashes: Vec<_> =
+                reports.into_iter().map(|it| it.unwrap_or_default().hashes).collect();
+            let mut comparison = self.comparison.lock();
+            let before = comparison.differs_at;
+            comparison.judge(&own, &hashes);
+            self.sources.metrics.events.data_differs.set(comparison.differs_at.is_some());
+            match (before, comparison.differs_at) {
+                (None, Some(revision)) => error!(
+                    revision,
+                    "this member's data differs from the other voters': run kvorumctl doctor, and replace the member"
+                ),
+                (Some(_), None) => info!("this member's data agrees with the other voters' again"),
+                (None, None) | (Some(_), Some(_)) => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The thresholds of the rules. The scenarios bring each finding about in a running cluster.
+
+use std::time::Duration;
+
+use kvorum_machine::Member;
+use kvorum_proto::peer::{BackupState, Capacity, Latency, PeerLatency, Report};
+use kvorum_types::MemberId;
+
+use super::words::{DAY, HOUR, shell_word};
+use super::{Facts, MemberFacts, of};
+
+fn healthy(member_count: u64) -> Facts {
+    let member = |id| MemberFacts {
+        member: Member { id: MemberId(id), name: format!("m{id}"), ..Member::default() },
+        is_up: true,
+        report: Some(Report {
+            version: "0.3.0".to_owned(),
+            is_leader: id == 0,
+            ..Report::default()
+        }),
+    };
+    let (members, heartbeat_interval) =
+        ((0..member_count).map(member).collect(), Duration::from_millis(100));
+    Facts { members, has_leader: true, revision: 9, heartbeat_interval, ..Facts::default() }
+}
+
+fn found(facts: &Facts) -> String {
+    let findings = of(facts).findings.into_iter();
+    let lines = findings
+        .map(|it| format!("{:?} {} {}: {}", it.severity(), it.kind, it.member, it.evidence));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// The findings of three members, after a change to the report of the second.
+fn with(change: impl FnOnce(&mut Report)) -> String {
+    let mut facts = healthy(3);
+    change(facts.members[1].report.as_mut().unwrap());
+    found(&facts)
+}
+
+#[test]
+fn tolerance_counts_the_voters_that_answer_and_the_worst_comes_first() {
+    let without = |member_count, down_count| {
+        let mut facts = healthy(member_count);
+        facts
+            .members
+            .iter_mut()
+            .rev()
+            .take(down_count)
+            .for_each(|it| (it.is_up, it.report) = (false, None));
+        of(&facts)
+            .findings
+            .iter()
+            .map(|it| format!("{:?} {};", it.severity(), it.kind))
+            .collect::<String>()
+    };
+    assert_eq!([without(3, 0), without(4, 0)], ["", ""]);
+    assert_eq!([without(1, 0), without(2, 0)], ["Warning no-tolerance;"; 2]);
+    assert_eq!(without(5, 1), "Warning member-down;");
+    assert_eq!(without(3, 1), "Critical no-tolerance;Warning member-down;");
+}
+
+#[test]
+fn a_member_that_applies_without_syncing_is_behind() {
+    let mut facts = healthy(3);
+    for (member, durable_index) in facts.members.iter_mut().zip([1500, 500, 501]) {
+        let report = member.report.as_mut().unwrap();
+        (report.committed_index, report.applied_index) = (1500, 1500);
+        report.durable_index = durable_index;
+    }
+    assert_eq!(
+        found(&facts),
+        "Warning member-behind m1: has yet to sync or apply 1000 committed entries"
+    );
+}
+
+#[test]
+fn space_is_a_finding_when_little_is_left_or_a_lasting_trend_ends_it_soon() {
+    let capacity = |free_bytes, taken_bytes, observed_seconds| {
+        Some(Capacity { free_bytes, scale_bytes: 1000, taken_bytes, observed_seconds })
+    };
+    assert_eq!(with(|it| it.quota = capacity(201, 0, HOUR)), "");
+    assert_eq!(with(|it| it.quota = capacity(400, 100, 600)), "", "a burst");
+    assert_eq!(
+        with(|it| (it.quota, it.compacts_near_quota) = (capacity(110, 500, HOUR), true)),
+        ""
+    );
+    assert_eq!(
+        with(|it| it.quota = capacity(400, 100, HOUR)),
+        "Warning quota-nearly-full m1: 600 B of 1.0 kB are in use (60%); full in 4 hours at the rate of the last 60 minutes"
+    );
+    assert!(with(|it| it.quota = capacity(50, 0, 0)).starts_with("Critical quota-nearly-full"));
+    assert_eq!(with(|it| it.disk = capacity(2000, 300, HOUR)), "");
+    assert!(with(|it| it.disk = capacity(2000, 400, HOUR)).contains("full in 5 hours"));
+    assert!(with(|it| it.disk = capacity(0, 400, HOUR)).starts_with("Critical disk-nearly-full"));
+}
+
+#[test]
+fn a_few_slow_syncs_or_round_trips_are_no_finding() {
+    let latency =
+        |count, median_micros, p99_micros| Some(Latency { count, median_micros, p99_micros });
+    assert_eq!(with(|it| it.syncs = latency(4, 64_000, 1_024_000)), "");
+    assert_eq!(with(|it| it.syncs = latency(199, 32_000, 1_024_000)), "");
+    assert!(
+        with(|it| it.syncs = latency(200, 1000, 1_024_000)).starts_with("Warning slow-sync m1")
+    );
+    let link = |median| vec![PeerLatency { member_id: 2, latency: latency(9, median, median) }];
+    assert_eq!(with(|it| it.round_trips = link(102_400)), "");
+    assert!(
+        with(|it| it.round_trips = link(204_800)).contains("a round trip to m2 takes up to 205 ms")
+    );
+}
+
+#[test]
+fn other_versions_are_named_whether_they_report_or_not() {
+    let expected = "Warning member-version : m0 runs 0.3.0, m1 runs 0.2.9, m2 runs 0.3.0";
+    assert_eq!(with(|it| it.version = "0.2.9".to_owned()), expected);
+    let mut facts = healthy(3);
+    facts.members[2].report = None;
+    assert!(
+        found(&facts).starts_with("Warning member-version m2: takes part, but sends no report")
+    );
+}
+
+#[test]
+fn a_daily_snapshot_counts_as_a_backup() {
+    let after = |age| Some(BackupState { snapshot_age_seconds: age, ..BackupState::default() });
+    assert_eq!(with(|it| (it.uptime_seconds, it.backups) = (9 * DAY, after(Some(DAY)))), "");
+    assert!(
+        with(|it| (it.uptime_seconds, it.backups) = (9 * DAY, after(Some(2 * DAY))))
+            .contains("2 days ago")
+    );
+    let uploads = |age_seconds| BackupState {
+        is_uploader: true,
+        saved_revision: 7,
+        age_seconds,
+        ..Default::default()
+    };
+    assert_eq!(with(|it| it.backups = Some(uploads(300))), "");
+    assert_eq!(
+        with(|it| it.backups = Some(uploads(2 * HOUR))),
+        "Critical no-backup m1: revision 7 saved 2 hours ago"
+    );
+}
+
+#[test]
+fn a_prefix_in_a_remedy_is_one_word_of_a_shell() {
+    let words = [&b"/a-b/"[..], b"", b"-x", b"a'; rm $x\n"].map(shell_word);
+    assert_eq!(words, ["/a-b/", "-- $''", "-- $'-x'", r"-- $'a\'; rm $x\n'"]);
+}

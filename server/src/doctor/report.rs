@@ -1,0 +1,147 @@
+//! A member's report on itself.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use kvorum_consensus::{Clock, WallClock};
+use kvorum_metrics::Histogram;
+use kvorum_peer::{CoreMember, PeerTransport};
+use kvorum_proto::peer::{BackupState, CertificateExpiry, CompactionHash, PeerLatency, Report};
+use kvorum_watch::Hub;
+
+use super::samples::{Buckets, Gauges, Samples, Totals};
+use crate::config::version::VERSIONS;
+use crate::config::{Address, AutoCompaction, MemberConfig, ServerUrl};
+use crate::limits::fairness::Clients;
+use crate::limits::space::Space;
+use crate::net::certificates::MemberTls;
+use crate::tasks::compaction_hashes::CompactionHashes;
+use crate::telemetry::metrics::Metrics;
+
+/// The components that a member's doctor reads.
+pub(crate) struct Sources {
+    pub(crate) config: Arc<MemberConfig>,
+    pub(crate) member: CoreMember,
+    pub(crate) transport: Arc<PeerTransport>,
+    pub(crate) hub: Hub,
+    pub(crate) space: Arc<Space>,
+    pub(crate) clients: Arc<Clients>,
+    pub(crate) hashes: Arc<CompactionHashes>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) tls: MemberTls,
+    pub(crate) clock: Clock,
+    pub(crate) wall_clock: WallClock,
+}
+
+impl Sources {
+    pub(super) fn gauges(&self) -> Gauges {
+        Gauges {
+            at: self.clock.now(),
+            unix_seconds: self.wall_clock.unix_seconds(),
+            in_use_bytes: self.member.reader().in_use_bytes(),
+            available_bytes: self.space.last_check().map(|check| check.available_bytes),
+            blocked_watchers: self.hub.figures().blocked,
+        }
+    }
+
+    pub(super) fn totals(&self, calls: &Histogram) -> Totals {
+        let peers = self.member.reachable().into_iter();
+        let round_trips =
+            peers.map(|id| (id, Buckets(self.metrics.observed.round_trips(id).buckets())));
+        Totals {
+            calls: Buckets(calls.buckets()),
+            syncs: Buckets(self.metrics.events.wal_sync.buckets()),
+            round_trips: round_trips.collect(),
+        }
+    }
+
+    /// The report, without its uptime and the result of the comparison.
+    pub(super) fn report(&self, samples: &Samples, totals: &Totals) -> Report {
+        let (config, status, now) = (&self.config, self.member.status(), self.gauges());
+        let (baseline, none) = (samples.baseline(), Buckets::default());
+        let round_trips = totals.round_trips.iter().map(|(id, buckets)| PeerLatency {
+            member_id: id.0,
+            latency: Some(buckets.since(baseline.round_trips.get(id).unwrap_or(&none))),
+        });
+        let quota = self.space.quota_bytes().and_then(|quota| {
+            samples.capacity(&now, quota, |it| Some(quota.saturating_sub(it.in_use_bytes)))
+        });
+        let disk = self.space.last_check().and_then(|check| {
+            let needed = check.needed_bytes;
+            samples.capacity(&now, needed, |it| Some(it.available_bytes?.saturating_sub(needed)))
+        });
+        let (plain_urls, open_client_urls) = exposed_urls(config);
+        let certificates = self.tls.days_left().into_iter();
+        Report {
+            version: VERSIONS.kvorum.to_owned(),
+            unix_seconds: now.unix_seconds,
+            is_leader: status.is_leader,
+            committed_index: status.committed_index.unwrap_or(0),
+            applied_index: status.applied_index.unwrap_or(0),
+            durable_index: self.member.durable_index().unwrap_or(0),
+            syncs: Some(totals.syncs.since(&baseline.syncs)),
+            round_trips: round_trips.collect(),
+            quota,
+            disk,
+            compacts_by_policy: config.maintenance.auto_compaction != AutoCompaction::Off,
+            compacts_near_quota: config.maintenance.compact_near_quota,
+            certificates: certificates
+                .map(|(file, days_left)| CertificateExpiry { file, days_left })
+                .collect(),
+            backups: Some(self.backups()),
+            plain_urls,
+            open_client_urls,
+            blocked_watchers: samples.blocked_watchers(&now),
+            unmended_records: self.member.reader().store().damage_counts().unmended,
+            hashes: self.hashes(),
+            ..Report::default()
+        }
+    }
+
+    pub(super) fn hashes(&self) -> Vec<CompactionHash> {
+        let hashes = self.hashes.all().into_iter();
+        hashes
+            .map(|it| CompactionHash {
+                revision: it.revision,
+                compact_revision: it.compact_revision,
+                hash: it.hash,
+            })
+            .collect()
+    }
+
+    fn backups(&self) -> BackupState {
+        let metrics = &self.metrics.backups;
+        let taken_at = self.metrics.operations.backed_up.value().unsigned_abs();
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        BackupState {
+            has_location: metrics.is_configured.value() == 1,
+            is_uploader: metrics.is_uploader.value() == 1,
+            saved_revision: metrics.saved_revision.value(),
+            age_seconds: metrics.age_seconds.value().unsigned_abs(),
+            failure_count: metrics.failures.total(),
+            snapshot_age_seconds: (taken_at > 0).then(|| now.saturating_sub(taken_at)),
+        }
+    }
+}
+
+/// The URLs that other machines may reach: those without TLS, and those for clients that need no certificate.
+fn exposed_urls(config: &MemberConfig) -> (Vec<String>, Vec<String>) {
+    let is_exposed = |url: &&ServerUrl| match url.address() {
+        Address::Tcp { host, .. } => {
+            host != "localhost"
+                && !host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
+        }
+        Address::Unix(_) => false,
+    };
+    let network = &config.network;
+    let clients = || network.listen_client_urls.iter().chain(&config.gateway.listen_http_urls);
+    let tls = config.security.clients.tls.as_ref();
+    let needs_certificate = tls.is_some_and(|tls| tls.requires_client_certificate());
+    let plain = clients().chain(&network.listen_peer_urls).filter(|url| !url.is_tls());
+    let open = clients().filter(|url| !(url.is_tls() && needs_certificate));
+    (
+        plain.filter(is_exposed).map(ToString::to_string).collect(),
+        open.filter(is_exposed).map(ToString::to_string).collect(),
+    )
+}

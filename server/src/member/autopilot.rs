@@ -1,0 +1,135 @@
+//! The identity of a member with autopilot: its sockets and its secret, given to [`identify_by_autopilot`].
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use kvorum_consensus::{
+    Arrival, Autopilot, Decision, Identity, JoinPeers, Lobby, Observation, TokioRuntime,
+    identify_by_autopilot,
+};
+use kvorum_disk::Disk;
+use kvorum_peer::socket::{BoundListener, Listener};
+use kvorum_peer::{JoinCredentials, LobbyPort, PeerTls, ask_to_join};
+use kvorum_pool::BufferPool;
+use kvorum_proto::peer::{JoinReply, Newcomer};
+use kvorum_types::MemberId;
+
+use super::dirs::Dirs;
+use super::error::StartError;
+use super::spec::MemberSpec;
+use crate::config::MemberConfig;
+use crate::telemetry::metrics::Metrics;
+
+/// The shortest secret, in bytes.
+const SECRET_BYTES_MIN: usize = 16;
+
+/// Reads the secret, if the member has autopilot.
+pub(crate) fn credentials(
+    config: &MemberConfig,
+) -> Result<Option<Arc<JoinCredentials>>, StartError> {
+    let Some(autopilot) = &config.role.autopilot else { return Ok(None) };
+    let read = |path: &Path| {
+        let secret = std::fs::read(path).and_then(|bytes| secret_in(&bytes));
+        secret.map_err(|source| StartError::DataDir { path: path.to_owned(), source })
+    };
+    let secret = autopilot.secret_file.as_deref().map(read).transpose()?;
+    let token = config.bootstrap.initial_cluster_token.clone();
+    Ok(Some(Arc::new(JoinCredentials::new(token, secret.as_deref()))))
+}
+
+/// The secret in a file, without what an editor puts around it.
+fn secret_in(bytes: &[u8]) -> io::Result<Vec<u8>> {
+    let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
+    match secret.len() >= SECRET_BYTES_MIN {
+        true => Ok(secret.to_vec()),
+        false => Err(io::Error::other(format!(
+            "the autopilot's secret needs at least {SECRET_BYTES_MIN} bytes: make one with `openssl rand -hex 32`"
+        ))),
+    }
+}
+
+/// A starting member with autopilot, and its way to its peers.
+pub(crate) struct Pilot<'a> {
+    pub(crate) spec: &'a MemberSpec,
+    pub(crate) disk: &'a Arc<dyn Disk>,
+    pub(crate) dirs: &'a Dirs,
+    pub(crate) autopilot: &'a Autopilot,
+    pub(crate) credentials: &'a JoinCredentials,
+    pub(crate) tls: &'a PeerTls,
+    pub(crate) pool: &'a BufferPool,
+    pub(crate) metrics: &'a Metrics,
+}
+
+impl Pilot<'_> {
+    /// Determines the identity, and answers other newcomers on the peer port meanwhile. `failure` is the error of a start
+    /// under the stored one.
+    pub(crate) async fn identify(
+        &self,
+        peer_ports: &[BoundListener],
+        failure: Option<&kvorum_consensus::StartError>,
+    ) -> Result<Identity, StartError> {
+        let listen = |bound: &BoundListener| {
+            let listener = bound.try_clone().and_then(Listener::new);
+            listener.map_err(|source| StartError::Listen {
+                url: bound.url().unwrap_or_default(),
+                source,
+            })
+        };
+        let listeners = peer_ports.iter().map(listen).collect::<Result<Vec<_>, _>>()?;
+        let Pilot { dirs, autopilot, credentials, tls, pool, .. } = *self;
+        let disk = &**self.disk;
+        let lobby = &Lobby::default();
+        let port = LobbyPort { lobby, credentials, tls, pool };
+        let (member_dir, wal_dir, election_timeout) =
+            (&dirs.member, &dirs.wal, self.spec.config.raft.election_timeout);
+        let arrival =
+            Arrival { disk, member_dir, wal_dir, autopilot, election_timeout, failure, lobby };
+        let identity = tokio::select! {
+            // A member with a log needs no wait, and its callers stay in the queue of the socket.
+            biased;
+            identity = identify_by_autopilot::<TokioRuntime>(&arrival, self) => identity,
+            _ = join_all(listeners.iter().map(|listener| port.run(listener))), if !listeners.is_empty() => {
+                unreachable!("the lobby runs until it is dropped")
+            }
+        };
+        self.spec.progress.set_wait(None);
+        Ok(identity?)
+    }
+}
+
+impl JoinPeers for Pilot<'_> {
+    async fn ask(&self, url: &str, newcomer: Newcomer) -> io::Result<JoinReply> {
+        let url = url.parse().map_err(io::Error::other)?;
+        let from = self.spec.config.network.peer_local_address;
+        ask_to_join((from, &url), (self.pool, self.tls), self.credentials, &newcomer).await
+    }
+
+    #[cfg(feature = "backup")]
+    async fn restore(&self, identity: &Identity) -> Result<(), String> {
+        super::backups::restore::run(self.spec, (self.disk, self.dirs), identity).await
+    }
+
+    fn count(&self, decision: Decision) {
+        self.metrics.observed.record(MemberId::default(), Observation::Decided(decision));
+    }
+
+    fn show_wait(&self, reason: &str) {
+        self.spec.progress.set_wait(Some(reason));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_the_same_however_its_file_was_saved() {
+        for saved in ["0123456789abcdef", "0123456789abcdef\n", "\u{feff}0123456789abcdef \r\n\r\n"]
+        {
+            assert_eq!(secret_in(saved.as_bytes()).unwrap(), b"0123456789abcdef");
+        }
+        assert!(secret_in(b"0123456789abcde\n").is_err());
+    }
+}

@@ -1,0 +1,141 @@
+//! The usage of the store by folder, and its samples in the catalog.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_catalog::{Catalog, UsageSample};
+use kvorum_consensus::{Clock, WallClock};
+use kvorum_mvcc::{StoreReader, View};
+use kvorum_peer::CoreMember;
+use kvorum_types::{KeyRange, NamedUsage, Usage, UsageCounter, UsageSummary};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+/// The time from a member's start to its first sample, and between two samples. None is taken while nothing changes.
+const FIRST_SAMPLE_AFTER: Duration = Duration::from_secs(60);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5 * 60);
+
+/// The interval between two looks at the member's clock, which may jump.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The levels of folders in a sample, the most folders, and the longest name.
+const SAMPLE_DEPTH: usize = 4;
+const SAMPLE_FOLDERS_MAX: usize = 200;
+const NAME_BYTES_MAX: usize = 512;
+
+/// A folder that a sample has left out counts as new if it is now this many times as large as it can have been.
+const NEW_FACTOR: u64 = 20;
+
+/// Takes samples of the usage, and finds them again.
+pub(crate) struct UsageLog {
+    catalog: Option<Catalog>,
+    store: StoreReader,
+    clock: Clock,
+    wall_clock: WallClock,
+}
+
+impl UsageLog {
+    pub(crate) fn new(
+        member: &CoreMember,
+        catalog: Option<Catalog>,
+        (clock, wall_clock): (Clock, WallClock),
+    ) -> Arc<UsageLog> {
+        Arc::new(UsageLog { catalog, store: member.reader().store().clone(), clock, wall_clock })
+    }
+
+    /// Takes samples until the member stops.
+    pub(crate) async fn run(self: Arc<UsageLog>) {
+        let Some(catalog) = &self.catalog else { return };
+        let (mut due_at, mut sampled) = (self.clock.now() + FIRST_SAMPLE_AFTER, (1, -1));
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            let revisions = (self.store.revision(), self.store.compact_revision());
+            if self.clock.now() < due_at || revisions == sampled {
+                continue;
+            }
+            let (catalog, view, second) =
+                (catalog.clone(), self.store.view(), self.wall_clock.unix_seconds());
+            let recorded =
+                spawn_blocking(move || catalog.record_usage(sample(&view, second))).await;
+            // A catalog that was discarded has been logged.
+            if matches!(recorded, Ok(Ok(()))) {
+                sampled = revisions;
+            }
+            due_at = self.clock.now() + SAMPLE_INTERVAL;
+        }
+    }
+
+    /// The last sample at or before a second since the Unix epoch, or else the first one. It may block for a second.
+    pub(crate) fn at(&self, second: u64) -> Option<UsageSample> {
+        self.catalog.as_ref()?.usage_at(second).ok()?
+    }
+}
+
+/// Sums up the keys with a prefix for which `counts` is true.
+pub(crate) fn summarize(
+    view: &View,
+    prefix: Bytes,
+    mut counter: UsageCounter,
+    counts: impl Fn(&[u8]) -> bool,
+) -> UsageSummary {
+    view.visit_usage(&KeyRange::prefix(prefix), |key| {
+        if counts(key.key) {
+            counter.add(key.key, key.usage());
+        }
+        ControlFlow::Continue(())
+    });
+    counter.finish()
+}
+
+/// The usage of all keys with a prefix.
+pub(crate) fn total(view: &View, prefix: &Bytes) -> Usage {
+    summarize(view, prefix.clone(), UsageCounter::new(prefix, 0, 0, 0), |_| true).total
+}
+
+/// The usage that a folder had in a sample. None if that does not tell.
+pub(crate) fn earlier(sample: &UsageSample, now: &NamedUsage) -> Option<Usage> {
+    let found = sample.folders.iter().find(|folder| folder.name == now.name);
+    let depth = now.name.iter().skip(1).filter(|byte| **byte == b'/').count();
+    let is_sampled = now.name.ends_with(b"/") && (1..=SAMPLE_DEPTH).contains(&depth);
+    let is_new = is_sampled
+        && now.name.len() <= NAME_BYTES_MAX
+        && sample.omitted_bytes_max.saturating_mul(NEW_FACTOR) <= now.usage.rank_bytes();
+    found.map(|folder| folder.usage).or_else(|| is_new.then(Usage::default))
+}
+
+fn sample(view: &View, unix_seconds: u64) -> UsageSample {
+    let counter = UsageCounter::new(b"", SAMPLE_DEPTH, SAMPLE_FOLDERS_MAX, 0);
+    let UsageSummary { total, mut folders, folder_count, .. } =
+        summarize(view, Bytes::new(), counter, |_| true);
+    let least = folders.last().filter(|_| folder_count > SAMPLE_FOLDERS_MAX as u64);
+    let omitted_bytes_max = least.map_or(0, |least| least.usage.rank_bytes());
+    folders.retain(|folder| folder.name.len() <= NAME_BYTES_MAX);
+    // As a prefix, a single slash selects the whole store of most users, but it is no folder.
+    let slash = Bytes::from_static(b"/");
+    let slash = NamedUsage { usage: self::total(view, &slash), name: slash };
+    folders.extend([NamedUsage { name: Bytes::new(), usage: total }, slash]);
+    UsageSample { unix_seconds, omitted_bytes_max, folders }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_that_a_sample_lacks_is_new_only_if_it_was_too_small_to_matter() {
+        let named = |name: &'static str, live_bytes| NamedUsage {
+            name: name.into(),
+            usage: Usage { live_bytes, ..Usage::default() },
+        };
+        let sample =
+            UsageSample { unix_seconds: 1, omitted_bytes_max: 10, folders: vec![named("/a/", 10)] };
+        let bytes = |name, now| earlier(&sample, &named(name, now)).map(|usage| usage.live_bytes);
+        assert_eq!(
+            (bytes("/a/", 1), bytes("/b/", 200), bytes("/b/", 199)),
+            (Some(10), Some(0), None)
+        );
+        assert_eq!((bytes("/b", 999), bytes("/a/b/c/d/e/", 999)), (None, None));
+    }
+}
