@@ -40,7 +40,8 @@ def make_certificates(store_addresses: Sequence[str]) -> None:
 class ApiServer:
     """One API server. As behind a load balancer, it gets no requests from the test while it restarts."""
 
-    def __init__(self, number: int, store_urls: str) -> None:
+    def __init__(self, number: int, store_urls: str, flags: Sequence[str] = ()) -> None:
+        self.flags = flags
         self.name = f"kube-apiserver-{number}"
         self.api = Api(ADDRESSES[number - 1], credentials(Path("super-admin.conf")))
         # Guards the next two fields.
@@ -75,6 +76,7 @@ class ApiServer:
             "--service-cluster-ip-range=10.96.0.0/16",
             "--shutdown-watch-termination-grace-period=2s",
             "--shutdown-send-retry-after",
+            *self.flags,
         ]
         # An API server names its lease after the host.
         return Server(self.name, ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', self.name, *command])
@@ -85,11 +87,15 @@ class ApiServer:
         with self.condition:
             self.is_in_service = True
 
-    def restart(self, store_urls: str) -> None:
-        """Lets the test's requests end, and restarts the server with these endpoints."""
+    def take_out_of_service(self) -> None:
+        """Lets the test's requests end."""
         with self.condition:
             self.is_in_service = False
             self.condition.wait_for(lambda: self.request_count == 0)
+
+    def restart(self, store_urls: str) -> None:
+        """Restarts the server with these endpoints."""
+        self.take_out_of_service()
         self.restart_count += 1
         self.server.stop()
         self.server = self.start(store_urls)
@@ -112,10 +118,10 @@ class ApiServer:
 class ControlPlane:
     """All servers of Kubernetes. The controller manager and the scheduler use the first API server."""
 
-    def __init__(self, store_urls: str) -> None:
+    def __init__(self, store_urls: str, server_count: int = 2, flags: Sequence[str] = ()) -> None:
         self.api_servers = []
-        for number in (1, 2):
-            self.api_servers.append(ApiServer(number, store_urls))
+        for number in range(1, server_count + 1):
+            self.api_servers.append(ApiServer(number, store_urls, flags))
             self.api_servers[-1].await_ready()
         manager = [
             "kube-controller-manager",

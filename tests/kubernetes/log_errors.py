@@ -16,7 +16,7 @@ KLOG = re.compile(r"[WEF]\d{4} \S+ +\d+ (\S+):\d+\] (.*)")
 # The parts of a message that vary, and their replacements.
 VARIABLE = [
     (r' logger="UnhandledError"| reflector="[^"]*"| type="[^"]*"', ""),
-    (r"\[core\].*createTransport failed.* desc = ", "cannot connect to the store: "),
+    (r"\[core\].*createTransport failed.* (desc =|Err:) ", "cannot connect to the store: "),
     (r'https://[^\s"\\]+', "URL"),
     (r"\d+\.\d+\.\d+\.\d+:6443", "API_SERVER"),
     (r"\d+\.\d+\.\d+\.\d+(:\d+)?", "ADDRESS"),

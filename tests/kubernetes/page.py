@@ -1,4 +1,4 @@
-"""Reads the code blocks of docs/kubernetes.md, and types them into a shell."""
+"""Reads the code blocks of a page in docs/, and types them into a shell."""
 
 import re
 import shlex
@@ -7,15 +7,15 @@ from pathlib import Path
 
 from processes import attempt, expect
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/kubernetes.md"
+DOCS = Path(__file__).resolve().parents[2] / "docs"
 
 
-def blocks(heading: str, count: int) -> list[str]:
+def blocks(heading: str, count: int, name: str = "kubernetes.md") -> list[str]:
     """The code blocks between `heading` and the next heading. There must be `count`, so that a new one is not overlooked."""
-    found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", (DOCS / name).read_text(), re.MULTILINE | re.DOTALL)
     text = found[1] if found else ""
     code = [textwrap.dedent(block).strip() for block in re.findall(r"^ *```\w+\n(.*?)^ *```$", text, re.MULTILINE | re.DOTALL)]
-    expect(len(code) == count, f'{PAGE.name} has {len(code)} code blocks below "{heading}", and the test types {count}')
+    expect(len(code) == count, f'{name} has {len(code)} code blocks below "{heading}", and the test types {count}')
     return code
 
 

@@ -2,7 +2,9 @@
 
 import signal
 import subprocess
+import threading
 import time
+import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import ClassVar
@@ -63,6 +65,7 @@ class Server:
     """A running server. It appends its output to NAME.log in the test's folder."""
 
     running: ClassVar[set["Server"]] = set()
+    crashes: ClassVar[list[str]] = []
 
     def __init__(self, name: str, command: Sequence[str]) -> None:
         self.log = Path(f"{name}.log")
@@ -82,8 +85,24 @@ class Server:
         wait_for(f"the end of {self.log.stem}", lambda: self.process.poll() is not None)
 
     @staticmethod
+    def watch(work: Callable[[], None]) -> None:
+        """Runs `work` in a thread. An exception there fails the test."""
+
+        def run() -> None:
+            has_ended = False
+            try:
+                work()
+                has_ended = True
+            finally:
+                if not has_ended:
+                    Server.crashes.append(traceback.format_exc())
+
+        threading.Thread(target=run, daemon=True).start()
+
+    @staticmethod
     def check_all() -> None:
-        """Fails if a server has ended by itself."""
+        """Fails if a server has ended by itself, or a thread has crashed."""
+        expect(not Server.crashes, "\n".join(Server.crashes))
         for server in list(Server.running):
             if server.process.poll() is not None and server in Server.running:
                 tail = "\n".join(server.log.read_text(errors="replace").splitlines()[-15:])

@@ -23,10 +23,13 @@ FOLDER_VARIABLE = "KUBERNETES_TEST_SANDBOX"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def run(test: Callable[[Path], None], addresses: Iterable[str]) -> None:
-    """Starts this script again in the namespaces, and there calls `test` with its folder, which stays after a failure."""
+def run(test: Callable[[Path], None], addresses: Iterable[str], tools: str = "") -> None:
+    """Starts this script again in the namespaces, and there calls `test` with its folder, which stays after a failure.
+
+    `tools` names a script that installs further programs.
+    """
     if FOLDER_VARIABLE not in os.environ or os.getpid() != 1:
-        sys.exit(enter())
+        sys.exit(enter(tools))
     folder = Path(os.environ[FOLDER_VARIABLE])
     isolate(folder, addresses)
     began = time.monotonic()
@@ -40,10 +43,10 @@ def run(test: Callable[[Path], None], addresses: Iterable[str]) -> None:
     os._exit(0)
 
 
-def enter() -> int:
+def enter(tools: str) -> int:
     """Runs this script in new namespaces, with the programs under test in PATH. Returns its exit code."""
     etcd = os.environ.get("ETCD_DIR") or fetch(ROOT / "tests/compat/fetch-etcd")
-    kubernetes = fetch(HERE / "fetch-kubernetes")
+    kubernetes = ":".join(fetch(HERE / script) for script in ("fetch-kubernetes", tools) if script)
     programs = [Path(os.environ.get("KVORUM_DIR", ROOT / "target/debug"), name) for name in ("kvorum", "kvorumctl")]
     for program in programs:
         if not os.access(program, os.X_OK):

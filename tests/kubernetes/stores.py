@@ -3,6 +3,7 @@
 import json
 import shutil
 import signal
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from api import Object
@@ -85,8 +86,9 @@ class Member:
 class Store:
     """A cluster of `program`, which is etcd or kvorum."""
 
-    def __init__(self, program: str, addresses: list[str]) -> None:
+    def __init__(self, program: str, addresses: list[str], flags: Sequence[str] = ()) -> None:
         self.program = program
+        self.flags = flags
         self.members = [Member(f"{program[0]}{number}", address) for number, address in enumerate(addresses, 1)]
 
     @property
@@ -108,7 +110,8 @@ class Store:
     def start_member(self, member: Member, state: str = "existing") -> None:
         """Starts one member."""
         cluster = [f"--initial-cluster={self.initial_cluster()}", f"--initial-cluster-state={state}"]
-        member.server = Server(member.name, [self.program, f"--data-dir={member.data_dir}", *member.flags(), *cluster])
+        flags = [f"--data-dir={member.data_dir}", *member.flags(), *cluster, *self.flags]
+        member.server = Server(member.name, [self.program, *flags])
 
     def stop(self) -> None:
         """Stops all members, and deletes their data."""

@@ -37,6 +37,7 @@ class Workload:
         self.problems: list[str] = []
         self.counts: collections.Counter[str] = collections.Counter()
         self.may_fail = False
+        self.is_stopped = False
         # The last value that was sent, and all values whose write succeeded, in ascending order.
         self.sent = 0
         self.acknowledged = [0]
@@ -59,11 +60,11 @@ class Workload:
             self.repeat(partial(self.watch, server), NODE_PAUSE_SECONDS)
 
     def repeat(self, step: Callable[[], None], pause_seconds: float) -> None:
-        """Repeats `step` in a thread until the test ends."""
+        """Repeats `step` in a thread until `stop`."""
 
         def loop() -> None:
             try:
-                while True:
+                while not self.is_stopped:
                     try:
                         step()
                     except ApiError as error:
@@ -72,9 +73,16 @@ class Workload:
                             self.report(f"failed request: {error}")
                     time.sleep(pause_seconds)
             finally:
-                self.report(f"a client has crashed: {traceback.format_exc()}")
+                if not self.is_stopped:
+                    self.report(f"a client has crashed: {traceback.format_exc()}")
 
         threading.Thread(target=loop, daemon=True).start()
+
+    def stop(self) -> None:
+        """Ends the clients, and waits for their writes."""
+        self.is_stopped = True
+        for server in self.api_servers:
+            server.take_out_of_service()
 
     def report(self, problem: str) -> None:
         """Records a problem, which fails the next `verify`."""
