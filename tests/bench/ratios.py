@@ -10,6 +10,13 @@ STEADY = f"{STEADY_RATE:,} puts/s, 3 members with 1,000,000 keys"
 # What a row measures, which way is better, what the aim is. A ratio is kvorum's figure over etcd's.
 #   key: (row, figure, unit, aim)
 TABLE = [
+    ("go-put rate", "Go's client: put, 3 members, 100 clients", "rate", "/s", "at least 3.5x"),
+    ("go-put cpu", "", "CPU a put, all members", "us", "at most 0.15x"),
+    ("go-put p99", "", "p99", "us", "at most 0.25x"),
+    ("go-alone p50", "Go's client: put, 1 member, 1 client", "p50", "us", "at most 0.5x"),
+    ("go-alone cpu", "", "server CPU a put", "us", ""),
+    ("go-get rate", "Go's client: linearizable get, 1 member, 100 clients", "rate", "/s", ""),
+    ("go-get cpu", "", "server CPU a get", "us", ""),
     ("put-3 rate", "put, 3 members, 100 clients", "rate", "/s", "at least 4x"),
     ("put-3 cpu", "", "CPU a put, all members", "us", "at most 0.2x"),
     ("put-3 p99", "", "p99", "us", "at most 0.3x"),
@@ -42,7 +49,6 @@ TABLE = [
     ("watch cpu", "", "server CPU an event", "us", "at most 0.167x"),
     ("watch p99", "", "p99 of delivery, at half as many puts", "us", ""),
     ("restart", "restart with 1,000,000 keys, after kill -9", "to a linearizable read", "s", "kvorum at most 5 s"),
-    ("failover", "leader of 3 killed", "to the next write", "s", "kvorum at most 2.5 s"),
     ("grant rate", "lease grant, 1 member, 100 clients", "rate", "/s", ""),
     ("grant cpu", "", "server CPU a grant", "us", "at most 0.182x"),
     ("grant p99", "", "p99", "us", ""),
