@@ -52,7 +52,7 @@ semver: ## Checks that programs written for the last release still compile (need
 
 ##@ Comparisons with etcd
 
-.PHONY: compat hash-lists auth-matrix etcd-versions migrations take-overs kubernetes kubeadm clean-peers
+.PHONY: compat hash-lists auth-matrix etcd-versions migrations take-overs kubernetes helm helm-lint kubeadm clean-peers
 
 compat: ## Runs etcdctl, kvorumctl and foreign clients against kvorum and a real etcd (ETCD=3.5.1 for an older one).
 	tests/compat/run
@@ -90,6 +90,16 @@ kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real c
 	$(CARGO) build --workspace --bins
 	tests/kubernetes/run
 	tests/kubernetes/moves
+	tests/kubernetes/quota
+	tests/kubernetes/recovery
+
+helm: helm-lint ## Puts the Helm chart through its life on a real control plane, and runs compose.yaml, as root.
+	$(CARGO) build --workspace --bins
+	tests/kubernetes/helm
+	tests/kubernetes/compose
+
+helm-lint: ## Checks the Helm chart (needs micromamba).
+	tools=$$(tests/kubernetes/fetch-helm) && $$tools/helm lint --strict packaging/helm --set image=kvorum
 
 kubeadm: ## Types the steps for kubeadm in docs/kubernetes.md, with the real kubeadm, as root (needs micromamba).
 	$(CARGO) build --workspace --bins
@@ -100,11 +110,15 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 
 ##@ What operators do
 
-.PHONY: operations upgrade console
+.PHONY: operations upgrade console s3
 
 operations: ## Types the commands of docs/operations.md, with a real etcd for the migrations.
 	$(CARGO) build --workspace --bins --examples
 	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operations/run
+
+s3: ## Backs up to SeaweedFS through a proxy with faults, and restores (fetches it with micromamba if there is none).
+	$(CARGO) build --workspace --bins --examples
+	weed=$$(tests/backups/fetch-seaweedfs) && PATH="$$PATH:$$weed" $(ISOLATE) tests/backups/run
 
 upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
 	tests/upgrade/run
@@ -115,7 +129,7 @@ console: ## Clicks through the console in a real browser (fetches Debian's Chrom
 
 ##@ Long tests with faults
 
-.PHONY: kill-test power-test members snapshot-kills outside planted watch-faults watch-zero readers fuzz
+.PHONY: kill-test power-test members wipes snapshot-kills outside planted watch-faults watch-zero readers fuzz
 
 kill-test: ## Kills and restarts members N times under load (N=1000).
 	$(CARGO) build --release --workspace --bins
@@ -128,6 +142,12 @@ members: N = 20
 members: ## Grows to five and shrinks to one under load N times, and replaces members 50 times (N=20).
 	$(CARGO) build --release --workspace --bins
 	KVORUM_TEST_MEMBER_ROUNDS=$(N) KVORUM_TEST_MEMBER_REPLACEMENTS=50 $(CARGO) test --release -p kvorum-tests --test scenarios -- cluster::grow --nocapture
+
+wipes: N = 200
+wipes: ## Wipes members with autopilot and 100 MB under load N times, and runs 1,000 seeds of the autopilot (N=200).
+	$(CARGO) build --release --workspace --bins
+	KVORUM_TEST_WIPES=$(N) KVORUM_TEST_WIPE_MB=100 $(CARGO) test --release -p kvorum-tests --test scenarios -- cluster::wipes --nocapture
+	KVORUM_TEST_AUTOPILOT_SEEDS=1000 $(CARGO) test --release -p kvorum-simulation --test suite -- autopilot
 
 snapshot-kills: N = 50
 snapshot-kills: ## Kills followers while they install snapshots, and their senders, N times each (N=50).
