@@ -44,6 +44,12 @@ impl FaultyDisk {
         self.shared.state.lock().faults.fail_nth(kind, nth, error);
     }
 
+    /// Makes the next operation of `kind` fail on a file whose name (the last component of the path) begins with
+    /// `prefix`. Unlike with [`FaultyDisk::fail_nth`], other threads' work on other files cannot take the failure.
+    pub fn fail_next_on(&self, prefix: &str, kind: OpKind, error: io::ErrorKind) {
+        self.shared.state.lock().faults.fail_next_on(prefix, kind, error);
+    }
+
     /// Lets `changes` more modifying operations succeed, then makes every operation fail until the next power loss.
     pub fn halt_after(&self, changes: u64) {
         self.shared.state.lock().faults.halt_after(changes);

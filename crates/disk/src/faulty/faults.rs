@@ -40,6 +40,8 @@ struct StrayWrite {
 
 #[derive(Clone, Debug)]
 struct Planned {
+    /// Only operations on files whose name begins with this are counted; `None` counts all.
+    prefix: Option<String>,
     /// The kind of operation that is counted; `None` counts all.
     kind: Option<OpKind>,
     /// The number of these operations that still succeed.
@@ -51,7 +53,13 @@ impl Faults {
     /// Makes the `nth` operation from now (of a kind, or of all), counted from 1, fail once.
     pub fn fail_nth(&mut self, kind: Option<OpKind>, nth: u64, error: io::ErrorKind) {
         assert!(nth > 0, "operations are counted from 1");
-        self.planned.push(Planned { kind, skip: nth - 1, error });
+        self.planned.push(Planned { prefix: None, kind, skip: nth - 1, error });
+    }
+
+    /// Makes the next operation of a kind on a file whose name has `prefix` fail.
+    pub fn fail_next_on(&mut self, prefix: &str, kind: OpKind, error: io::ErrorKind) {
+        let (prefix, kind) = (Some(prefix.to_owned()), Some(kind));
+        self.planned.push(Planned { prefix, kind, skip: 0, error });
     }
 
     /// Sends the `nth` write from now to files whose name has `prefix`, counted from 1, to `destination`.
@@ -97,8 +105,8 @@ impl Faults {
         self.changes_left == Some(0)
     }
 
-    /// Returns the planned failure for an operation of this kind, if it is due, and counts the operation.
-    pub fn check(&mut self, kind: OpKind) -> io::Result<()> {
+    /// Returns the planned failure for an operation, if it is due, and counts the operation.
+    pub fn check(&mut self, kind: OpKind, path: &Path) -> io::Result<()> {
         if let Some(left) = &mut self.changes_left {
             if *left == 0 && (kind.changes() || !self.spares_reads) {
                 return Err(io::Error::other("simulated power failure"));
@@ -107,7 +115,8 @@ impl Faults {
         }
         let mut failure = None;
         self.planned.retain_mut(|planned| {
-            if planned.kind.is_some_and(|wanted| wanted != kind) {
+            let is_other_file = planned.prefix.as_ref().is_some_and(|p| !has_name_prefix(path, p));
+            if is_other_file || planned.kind.is_some_and(|wanted| wanted != kind) {
                 return true;
             }
             if planned.skip == 0 {

@@ -54,7 +54,7 @@ impl Shared {
             hook(&op);
         }
         let mut state = self.state.lock();
-        let planned = state.faults.check(op.kind);
+        let planned = state.faults.check(op.kind, &op.path);
         op.failed = planned.is_err();
         state.trace.add(&op);
         act(&mut state, planned)

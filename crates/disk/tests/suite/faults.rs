@@ -92,6 +92,17 @@ fn the_nth_operation_of_a_kind_fails_once() {
 }
 
 #[test]
+fn a_failure_planned_for_one_file_spares_the_others() {
+    let (disk, file) = disk_with_file();
+    let other = disk.open(Path::new("/data/other"), OpenMode::Create).expect("create");
+    disk.fail_next_on("file", OpKind::Sync, ErrorKind::TimedOut);
+    other.sync_data().expect("another file");
+    file.write_all_at(3, &[b"def"]).expect("another kind of operation");
+    assert_eq!(file.sync_data().expect_err("it is due").kind(), ErrorKind::TimedOut);
+    file.sync_data().expect("it fails once");
+}
+
+#[test]
 fn every_operation_fails_after_halt_after() {
     let (disk, file) = disk_with_file();
     disk.halt_after(2);
