@@ -36,7 +36,7 @@ impl DiskFaults {
         self.0.sync_delay_micros.store(micros, Ordering::Relaxed);
     }
 
-    /// Makes the next sync of a file fail.
+    /// Makes the next sync of a log file fail. A member survives a failed sync of some other files.
     pub(crate) fn fail_next_sync(&self) {
         self.0.fails_next_sync.store(true, Ordering::Relaxed);
     }
@@ -45,12 +45,12 @@ impl DiskFaults {
         &self.0.read_gate
     }
 
-    fn before_sync(&self) -> io::Result<()> {
+    fn before_sync(&self, is_log: bool) -> io::Result<()> {
         let delay = Duration::from_micros(self.0.sync_delay_micros.load(Ordering::Relaxed));
         if !delay.is_zero() {
             thread::sleep(delay);
         }
-        if self.0.fails_next_sync.swap(false, Ordering::Relaxed) {
+        if is_log && self.0.fails_next_sync.swap(false, Ordering::Relaxed) {
             return Err(io::Error::other("the test made this sync fail"));
         }
         Ok(())
@@ -65,7 +65,8 @@ struct TestedDisk {
 impl Disk for TestedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let file = self.disk.open(path, mode)?;
-        Ok(Box::new(TestedFile { file, faults: self.faults.clone() }))
+        let is_log = path.extension().is_some_and(|extension| extension == "wal");
+        Ok(Box::new(TestedFile { file, is_log, faults: self.faults.clone() }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -111,6 +112,7 @@ impl Disk for TestedDisk {
 
 struct TestedFile {
     file: Box<dyn DiskFile>,
+    is_log: bool,
     faults: DiskFaults,
 }
 
@@ -149,11 +151,30 @@ impl DiskFile for TestedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.faults.before_sync()?;
+        self.faults.before_sync(self.is_log)?;
         self.file.sync_data()
     }
 
     fn start_writing(&self, offset: u64, bytes: u64) {
         self.file.start_writing(offset, bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_disk::FaultyDisk;
+
+    use super::*;
+
+    #[test]
+    fn only_the_log_takes_a_failed_sync() {
+        let faults = DiskFaults::default();
+        let disk = faults.of(Arc::new(FaultyDisk::new()));
+        disk.create_dir_all(Path::new("/member")).unwrap();
+        let sync = |path: &str| disk.open(Path::new(path), OpenMode::Replace)?.sync_data();
+        faults.fail_next_sync();
+        sync("/member/starts").unwrap();
+        sync("/member/0000000000000001.wal").unwrap_err();
+        sync("/member/0000000000000001.wal").unwrap();
     }
 }

@@ -113,7 +113,7 @@ impl Cluster {
         self.members[member].disk_faults.set_sync_delay(sync_delay);
     }
 
-    /// Makes the next sync of a member's disk fail. The member then stops, since it no longer knows what is on the disk:
+    /// Makes the next sync of a member's log fail. The member then stops, since it no longer knows what is on the disk:
     /// [`Cluster::wait_stopped`] waits for that, and [`Cluster::restart`] starts it again. A sync follows each write.
     pub fn fail_next_sync(&self, member: usize) {
         self.assert_in_process(member);
