@@ -37,7 +37,7 @@ async fn a_fatal_error_ends_one_member_and_nothing_else() {
         .await
         .unwrap();
     let leader = cluster.leader().unwrap();
-    disks[leader].fail_nth(Some(OpKind::Sync), 1, ErrorKind::Other);
+    disks[leader].fail_next_on("0000000000000001.wal", OpKind::Sync, ErrorKind::Other);
     // The write may be lost with its leader.
     let _ = endpoints(&cluster)[leader].put("a", "1").await;
     let ended = cluster.wait().await.unwrap_err();

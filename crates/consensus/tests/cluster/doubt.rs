@@ -7,6 +7,7 @@ use kvorum_consensus::{FatalError, ProposeError, ReadBarrierError};
 use kvorum_disk::OpKind;
 use kvorum_mvcc::{FileError, StoreError};
 
+use crate::harness::files::FIRST_LOG_FILE;
 use crate::harness::{Cluster, PATIENCE, Plan, TestMember};
 
 async fn fatal(member: &TestMember) -> FatalError {
@@ -19,7 +20,7 @@ async fn a_sync_that_fails_stops_the_member() {
         let cluster = Cluster::start(Plan::members(1)).await;
         let node = &cluster.nodes[0];
         node.put("before", "value").await.expect("a put");
-        node.disk.fail_nth(Some(kind), 1, ErrorKind::Other);
+        node.disk.fail_next_on(FIRST_LOG_FILE, kind, ErrorKind::Other);
         let error = node.put("key", "value").await.expect_err("the disk failed");
         assert!(matches!(error, ProposeError::Stopped), "{error}");
         let fatal = fatal(&node.member).await;
@@ -37,7 +38,7 @@ async fn two_members_go_on_without_one_that_failed() {
     let mut cluster = Cluster::start(Plan::members(3)).await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader);
-    node.disk.fail_nth(Some(OpKind::Sync), 1, ErrorKind::Other);
+    node.disk.fail_next_on(FIRST_LOG_FILE, OpKind::Sync, ErrorKind::Other);
     // The other two may get the write before this member's own disk fails.
     drop(node.put("key", "value").await);
     fatal(&node.member).await;

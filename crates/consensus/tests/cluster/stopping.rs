@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_consensus::{FatalError, ProposeError};
 use kvorum_disk::OpKind;
 
+use crate::harness::files::FIRST_LOG_FILE;
 use crate::harness::{Cluster, Gate, PATIENCE, Plan, put};
 
 /// The last batch is on its way to the disk when the member is asked to stop, and its sync fails after that.
@@ -19,7 +20,7 @@ async fn a_failed_last_sync_is_reported_after_a_requested_stop() {
     let (gate, is_held) = (Arc::new(Gate::default()), Arc::new(AtomicBool::new(false)));
     let (hold, held) = (gate.clone(), is_held.clone());
     node.disk.set_hook(move |op| {
-        if op.kind == OpKind::Sync {
+        if op.kind == OpKind::Sync && op.path.ends_with(FIRST_LOG_FILE) {
             held.store(true, Ordering::SeqCst);
             hold.pass();
         }
@@ -31,7 +32,7 @@ async fn a_failed_last_sync_is_reported_after_a_requested_stop() {
     let stopping = tokio::spawn(async move { stopping.shutdown().await });
     let refused = last.await.expect("no panic").expect_err("it was never synced");
     assert!(matches!(refused, ProposeError::Stopped), "{refused}");
-    node.disk.fail_nth(Some(OpKind::Sync), 1, ErrorKind::Other);
+    node.disk.fail_next_on(FIRST_LOG_FILE, OpKind::Sync, ErrorKind::Other);
     gate.open();
     stopping.await.expect("no panic");
     let fatal = tokio::time::timeout(PATIENCE, fatal).await.expect("in time");

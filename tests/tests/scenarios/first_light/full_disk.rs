@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use kvorum_disk::OpKind;
 use kvorum_testkit::{Cluster, eventually};
 
+use crate::first_light::FIRST_LOG_FILE;
 use crate::first_light::api::*;
 
 /// A member that disarms its own alarms: on a slow machine the full disk may raise one, and nobody else would disarm
@@ -48,7 +49,7 @@ async fn a_write_or_sync_that_fails_stops_the_member_until_it_is_started_again()
     for (kind, error) in [(OpKind::Sync, ErrorKind::Other), (OpKind::Write, ErrorKind::Other)] {
         let endpoint = cluster.endpoint(0);
         endpoint.put("a", "1").await.unwrap();
-        cluster.disk(0).fail_nth(Some(kind), 1, error);
+        cluster.disk(0).fail_next_on(FIRST_LOG_FILE, kind, error);
         let status = endpoint.put("a", "2").await.unwrap_err();
         assert_eq!(status.code(), Code::Unavailable, "{kind:?} {error}: {status:?}");
         let ended = cluster.server(0).wait().await;
@@ -76,7 +77,7 @@ async fn a_write_or_sync_that_finds_no_room_is_done_again() {
     for (kind, error) in failures {
         // Writes are refused for a moment after the previous failure.
         eventually("a write", async || endpoint.put("a", "1").await).await;
-        cluster.disk(0).fail_nth(Some(kind), 1, error);
+        cluster.disk(0).fail_next_on(FIRST_LOG_FILE, kind, error);
         eventually("the next write", async || endpoint.put("a", "2").await).await;
         assert_eq!(endpoint.get("a").await.unwrap().as_deref(), Some("2"), "{kind:?} {error}");
     }
@@ -87,7 +88,7 @@ async fn a_follower_whose_disk_fails_stops_and_the_others_go_on() {
     let mut cluster = Cluster::of(3).on_faulty_disks().start().await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    cluster.disk(follower).fail_nth(Some(OpKind::Sync), 1, ErrorKind::Other);
+    cluster.disk(follower).fail_next_on(FIRST_LOG_FILE, OpKind::Sync, ErrorKind::Other);
     cluster.endpoint(leader).put("a", "1").await.unwrap();
     assert!(cluster.server(follower).wait().await.is_err());
     cluster.kill(follower);

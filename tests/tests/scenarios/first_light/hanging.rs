@@ -9,6 +9,7 @@ use kvorum_disk::OpKind;
 use kvorum_server::StartError;
 use kvorum_testkit::{Cluster, Gate, eventually};
 
+use crate::first_light::FIRST_LOG_FILE;
 use crate::first_light::api::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,7 +67,7 @@ async fn a_stop_whose_last_sync_fails_says_so() {
     let closed = gate.close();
     let held = is_held.clone();
     disk.set_hook(move |op| {
-        if op.kind == OpKind::Sync {
+        if op.kind == OpKind::Sync && op.path.ends_with(FIRST_LOG_FILE) {
             held.store(true, Ordering::SeqCst);
             gate.pass();
         }
@@ -76,7 +77,7 @@ async fn a_stop_whose_last_sync_fails_says_so() {
     eventually("the last sync", held).await;
     let stopping = tokio::spawn(async move { cluster.try_stop(0).await });
     last.await.unwrap().unwrap_err();
-    disk.fail_nth(Some(OpKind::Sync), 1, ErrorKind::Other);
+    disk.fail_next_on(FIRST_LOG_FILE, OpKind::Sync, ErrorKind::Other);
     drop(closed);
     let failure = stopping.await.unwrap().unwrap_err().to_string();
     assert!(failure.starts_with("the write-ahead log failed"), "{failure}");

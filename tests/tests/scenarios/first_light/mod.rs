@@ -26,3 +26,7 @@ mod lifecycle;
 mod power;
 mod rebuild;
 mod unanswered;
+
+/// The file that takes a member's first entries. Other threads sync other files at any time, so a fault
+/// that is meant for an entry names this one.
+const FIRST_LOG_FILE: &str = "0000000000000001.wal";

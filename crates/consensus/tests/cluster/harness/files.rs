@@ -12,6 +12,10 @@ pub const MEMBER: &str = "/data/member";
 pub const STATE: &str = "/data/member/state";
 pub const WAL: &str = "/data/member/wal";
 
+/// The file that takes a member's first entries. Other threads sync other files at any time, so a fault
+/// that is meant for an entry names this one.
+pub const FIRST_LOG_FILE: &str = "0000000000000001.wal";
+
 /// The names of the files below a directory.
 pub fn files_in(disk: &FaultyDisk, dir: &str) -> Vec<String> {
     disk.list(Path::new(dir)).unwrap_or_default()
