@@ -14,21 +14,27 @@ CONNECTIONS = 12
 
 
 @functools.cache
-def program() -> Path:
-    """Builds the load generator."""
-    path = ROOT / ".peers" / "go-bench"
-    command = ["go", "build", "-C", ROOT / "tests/compat/go-client", "-buildvcs=false", "-o", path, "./bench"]
+def program(name: str) -> Path:
+    """Builds a program of tests/compat/go-client."""
+    path = ROOT / ".peers" / f"go-{name}"
+    command = ["go", "build", "-C", ROOT / "tests/compat/go-client", "-buildvcs=false", "-o", path, f"./{name}"]
     subprocess.run(command, check=True, env=os.environ | {"CGO_ENABLED": "0", "GOWORK": "off"})
     return path
 
 
-def run(cluster: Cluster, operation: str, seconds: int, clients: int = CLIENTS) -> dict[str, float]:
-    """The figures of one load, with the servers' CPU for each request."""
-    flags = {"endpoints": cluster.endpoints, "operation": operation, "duration": f"{seconds}s", "value-bytes": VALUE_BYTES}
-    flags |= {"clients": clients, "conns": min(clients, CONNECTIONS)}
-    command = [program(), *(f"-{name}={value}" for name, value in flags.items())]
-    before = cpu_seconds(cluster.pids)
-    figures = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE, env=clean_environment()).stdout)
+def run(cluster: Cluster, operation: str, seconds: int, clients: int = CLIENTS, **more: int) -> dict[str, float]:
+    """The figures of one load, with the servers' CPU for each operation. `more` are flags of the load generator."""
+    flags = {"endpoints": cluster.endpoints, "operation": operation, "duration": f"{seconds}s", "value_bytes": VALUE_BYTES}
+    flags |= {"clients": clients, "conns": min(clients, CONNECTIONS)} | more
+    command = [program("bench"), *(f"-{name.replace('_', '-')}={value}" for name, value in flags.items())]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=clean_environment()) as generator:
+        # The measured load begins with the first line.
+        generator.stdout.readline()
+        before = cpu_seconds(cluster.pids)
+        output = generator.stdout.read()
+    if generator.returncode != 0:
+        raise subprocess.CalledProcessError(generator.returncode, command)
+    figures = json.loads(output)
     return figures | {"cpu": 1e6 * (cpu_seconds(cluster.pids) - before) / figures["operations"]}
 
 

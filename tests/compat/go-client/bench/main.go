@@ -1,6 +1,7 @@
-// Command bench puts or gets keys with etcd's Go client, and prints the rate and the latencies as one JSON object.
+// Command bench loads a cluster with etcd's Go client, and prints the rate and the latencies as one JSON object.
 //
-// Each connection has one endpoint, in turn. Keys are chosen at random, and all values differ.
+// Each connection has one endpoint, in turn. Keys are chosen at random, and all values differ. The line "ready" comes
+// first, when the measured load begins. The variables of etcdctl name the certificates for TLS.
 package main
 
 import (
@@ -9,97 +10,119 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const requestTimeout = 30 * time.Second
+const requestTimeout = 60 * time.Second
 
 var (
 	endpoints   = flag.String("endpoints", "", "client endpoints, separated by commas")
-	operation   = flag.String("operation", "put", "put, get, or fill to put each key once")
+	operation   = flag.String("operation", "put", "put, get, or fill to put each key once; mix or fill-mix for Kubernetes")
 	clients     = flag.Int("clients", 100, "requests in flight")
 	connections = flag.Int("conns", 12, "connections")
 	keyCount    = flag.Int("keys", 100_000, "number of keys")
 	valueBytes  = flag.Int("value-bytes", 256, "length of a value")
 	duration    = flag.Duration("duration", 5*time.Second, "duration of the load")
+	total       = flag.Int("total", 0, "number of operations, in place of a duration")
+	rate        = flag.Int("rate", 0, "operations a second; 0 for as many as are answered")
 )
 
-// work sends one request after the other until `end`, and returns their latencies.
-func work(client *clientv3.Client, number int, end time.Time) (latencies []time.Duration) {
-	random, value := rand.NewChaCha8([32]byte{byte(number), byte(number >> 8)}), make([]byte, *valueBytes)
-	isFill := *operation == "fill"
-	for index := number; isFill && index < *keyCount || !isFill && time.Now().Before(end); index += *clients {
-		key := index
-		if !isFill {
-			key = rand.N(*keyCount)
+// A load is the work of all workers.
+type load struct {
+	// worker returns the function that does one operation of a worker. Operations are numbered across all workers.
+	worker func(client *clientv3.Client, number int) func(ctx context.Context, index int) error
+	// finish waits for the work beside the operations, if there is any.
+	finish func()
+}
+
+var loads = map[string]func(connected []*clientv3.Client) load{
+	"put": puts, "get": gets, "fill": fill, "mix": mix, "fill-mix": fillMix,
+}
+
+func must(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// work does one operation after the other, and returns their latencies. With a rate, a latency counts from the time at
+// which the operation was due, so a stall counts for all operations that it delays.
+func work(operate func(context.Context, int) error, number int, began time.Time) (latencies []time.Duration) {
+	for index := number; index < *total || *total == 0 && time.Since(began) < *duration; index += *clients {
+		due := time.Now()
+		if *rate > 0 {
+			due = began.Add(time.Duration(index) * time.Second / time.Duration(*rate))
+			time.Sleep(time.Until(due))
 		}
-		began := time.Now()
-		if err := send(client, fmt.Sprintf("key/%08d", key), random, value); err != nil {
-			log.Fatal(err)
-		}
-		latencies = append(latencies, time.Since(began))
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+		must(operate(ctx, index))
+		cancel()
+		latencies = append(latencies, time.Since(due))
 	}
 	return latencies
 }
 
-func send(client *clientv3.Client, key string, random *rand.ChaCha8, value []byte) error {
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-	defer cancel()
-	if *operation == "get" {
-		answer, err := client.Get(ctx, key)
-		if err == nil && answer.Count != 1 {
-			return fmt.Errorf("%s is missing: fill the store first", key)
-		}
-		return err
-	}
-	if _, err := random.Read(value); err != nil {
-		return err
-	}
-	_, err := client.Put(ctx, key, string(value))
-	return err
-}
-
 func connect() (connected []*clientv3.Client) {
+	var config clientv3.Config
+	if ca := os.Getenv("ETCDCTL_CACERT"); ca != "" {
+		files := transport.TLSInfo{TrustedCAFile: ca, CertFile: os.Getenv("ETCDCTL_CERT"), KeyFile: os.Getenv("ETCDCTL_KEY")}
+		secure, err := files.ClientConfig()
+		must(err)
+		config.TLS = secure
+	}
 	all := strings.Split(*endpoints, ",")
 	for number := range *connections {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{all[number%len(all)]}})
-		if err != nil {
-			log.Fatal(err)
-		}
+		config.Endpoints = []string{all[number%len(all)]}
+		client, err := clientv3.New(config)
+		must(err)
+		// The first request would otherwise pay for the handshake.
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+		_, err = client.Get(ctx, "ready")
+		cancel()
+		must(err)
 		connected = append(connected, client)
 	}
 	return connected
 }
 
+func report(latencies []time.Duration, elapsed time.Duration) {
+	slices.Sort(latencies)
+	count := len(latencies)
+	must(json.NewEncoder(os.Stdout).Encode(map[string]any{
+		"operations": count,
+		"rate":       float64(count) / elapsed.Seconds(),
+		"p50":        latencies[count/2].Microseconds(),
+		"p99":        latencies[count*99/100].Microseconds(),
+	}))
+}
+
 func main() {
 	flag.Parse()
-	if *endpoints == "" || !slices.Contains([]string{"put", "get", "fill"}, *operation) || min(*clients, *connections, *keyCount) < 1 {
+	prepare := loads[*operation]
+	if *endpoints == "" || prepare == nil || min(*clients, *connections, *keyCount) < 1 || *keyCount < *clients {
 		flag.Usage()
 		os.Exit(2)
 	}
-	connected, ofClients, began := connect(), make([][]time.Duration, *clients), time.Now()
+	connected := connect()
+	chosen := prepare(connected)
+	fmt.Println("ready")
+	ofWorkers, began := make([][]time.Duration, *clients), time.Now()
 	var workers sync.WaitGroup
-	for number := range ofClients {
-		workers.Go(func() { ofClients[number] = work(connected[number%len(connected)], number, began.Add(*duration)) })
+	for number := range ofWorkers {
+		operate := chosen.worker(connected[number%len(connected)], number)
+		workers.Go(func() { ofWorkers[number] = work(operate, number, began) })
 	}
 	workers.Wait()
-	seconds, latencies := time.Since(began).Seconds(), slices.Concat(ofClients...)
-	slices.Sort(latencies)
-	count := len(latencies)
-	figures := map[string]any{
-		"operations": count,
-		"rate":       float64(count) / seconds,
-		"p50":        latencies[count/2].Microseconds(),
-		"p99":        latencies[count*99/100].Microseconds(),
+	elapsed := time.Since(began)
+	if chosen.finish != nil {
+		chosen.finish()
 	}
-	if err := json.NewEncoder(os.Stdout).Encode(figures); err != nil {
-		log.Fatal(err)
-	}
+	report(slices.Concat(ofWorkers...), elapsed)
 }
