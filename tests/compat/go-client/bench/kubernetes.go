@@ -40,7 +40,7 @@ func objectKey(object int) string {
 	return fmt.Sprintf("%spod-%09d", namespace(object), object)
 }
 
-// objectValue returns field names that all objects share, with random digits between them. It compresses to about a fifth.
+// objectValue returns field names that all objects share, with random digits between them. So it compresses, as objects do.
 func objectValue() string {
 	value := make([]byte, 0, *valueBytes+64)
 	for field := int64(0); len(value) < *valueBytes; field++ {
