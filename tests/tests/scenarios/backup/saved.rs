@@ -28,7 +28,11 @@ pub async fn stream_for_etcd(
 
 /// Takes a backup, and checks that each message is like those of etcd's servers.
 pub async fn save(endpoint: &Endpoint) -> Saved {
-    let mut stream = stream(endpoint).await.unwrap();
+    read_whole(stream(endpoint).await.unwrap()).await
+}
+
+/// Like [`save`], for a stream that is open already.
+pub async fn read_whole(mut stream: Streaming<pb::SnapshotResponse>) -> Saved {
     let (mut bytes, mut revision, mut last) = (Vec::new(), 0, None);
     while let Some(message) = stream.message().await.unwrap() {
         assert!((1..=32 * 1024).contains(&message.blob.len()), "{} bytes", message.blob.len());

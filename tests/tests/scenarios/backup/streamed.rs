@@ -8,7 +8,7 @@ use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status, Streaming};
 
-use crate::backup::saved::{save, snapshot_tool, stream, stream_for_etcd, write};
+use crate::backup::saved::{read_whole, save, snapshot_tool, stream, stream_for_etcd, write};
 
 /// The length of a log segment in the standard profile.
 const LOG_SEGMENT_BYTES: u64 = 32 << 20;
@@ -115,7 +115,13 @@ async fn clients_that_do_not_read_lose_their_places() {
         count => Err(count),
     })
     .await;
-    save(&cluster.endpoint(0)).await;
+    // Each stream has its own window, and reading the first one too early would save it.
+    let fourth = eventually("both places to be free", async || {
+        let _third = stream(&endpoint).await?;
+        stream(&endpoint).await
+    })
+    .await;
+    read_whole(fourth).await;
     let told = end_of(&mut first).await;
     assert_eq!(told.code(), Code::Aborted);
     let text = "etcdserver: backup aborted: less than 1 bytes a second were read for 5 s";
