@@ -15,6 +15,8 @@ pub(crate) struct LeadershipLog {
     leader: Option<MemberId>,
     /// Start of the outage; none if it is over.
     outage_since: Option<Duration>,
+    /// When this member had caught up after its start. A quorum answered then.
+    caught_up_at: Option<Duration>,
 }
 
 impl LeadershipLog {
@@ -29,6 +31,9 @@ impl LeadershipLog {
     ) {
         let now = shared.leadership.now();
         self.log_leader(shared, leadership);
+        if shared.catch_up.is_done() {
+            self.caught_up_at.get_or_insert(now);
+        }
         if let Some(leader) = leadership.leader {
             if let Some(since) = self.outage_since.take() {
                 let lasted = now.saturating_sub(since);
@@ -36,11 +41,9 @@ impl LeadershipLog {
             }
             return;
         }
-        if self.outage_since.is_some() || !shared.catch_up.is_done() {
-            return;
-        }
+        let (None, Some(caught_up_at)) = (self.outage_since, self.caught_up_at) else { return };
         let voters = shared.view.voters();
-        let silent = silent(shared, &voters, now);
+        let silent = silent(shared, &voters, caught_up_at, now);
         if voters.len() - silent.len() > voters.len() / 2 {
             return;
         }
@@ -83,15 +86,19 @@ fn name_of(members: &[Member], id: MemberId) -> &str {
 }
 
 /// The other voters that have not answered for half an election timeout, each with its name, id and time of silence.
+///
+/// One that has never answered counts from `caught_up_at`: the only probe so far may have come before its start.
 fn silent<E: Environment>(
     shared: &ReadContext<E>,
     voters: &[MemberId],
+    caught_up_at: Duration,
     now: Duration,
 ) -> Vec<String> {
     let members = shared.reader.members();
     let tell = |id: &MemberId| {
         let silence = shared.peer_health.heard_at(*id).map(|at| now.saturating_sub(at));
-        if silence.is_some_and(|silence| silence < shared.settings.election_timeout / 2) {
+        let waited = silence.unwrap_or(now.saturating_sub(caught_up_at));
+        if waited < shared.settings.election_timeout / 2 {
             return None;
         }
         let since = silence.map_or("no answer yet".to_owned(), |silence| format!("{silence:.1?}"));

@@ -43,6 +43,26 @@ async fn clean_starts_stops_and_hand_overs_log_no_complaint() {
     }
 }
 
+/// The first member has probed the others before they ran, and does not probe again for some seconds.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hand_over_right_after_the_bootstrap_is_no_lost_quorum() {
+    let mut cluster = Cluster::of(3).as_processes().flags(PATIENT).prepare();
+    cluster.launch(0).await;
+    eventually("the first member to answer", async || cluster.endpoint(0).status().await).await;
+    for member in [1, 2] {
+        cluster.launch(member).await;
+    }
+    for member in 0..3 {
+        cluster.wait_ready(member).await;
+    }
+    for member in (0..3).cycle().take(12) {
+        let leader = cluster.leader().await;
+        cluster.endpoint(leader).move_leader(cluster.id(member).await).await.unwrap();
+    }
+    let log = cluster.process(0).log();
+    assert!(!log.contains("lost quorum"), "{log}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_without_a_leader_does_not_call_itself() {
     let mut cluster = Cluster::of(3).as_processes().start().await;
