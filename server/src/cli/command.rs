@@ -24,8 +24,8 @@ use super::process::{Signals, exit, failed, raise_descriptor_limit, removed};
 use super::{dev, downgrade_layout, drill, snapshot, systemd, wal};
 use crate::api::relay::Relay;
 use crate::config::{
-    Action, Diagnostics, FollowArguments, LocationAction, LogConfig, MemberConfig, Profile,
-    SnapshotAction, SourceSettings, parse_action, version,
+    Action, Diagnostics, FollowArguments, LocationAction, LogConfig, MemberConfig, SnapshotAction,
+    SourceSettings, parse_action, version,
 };
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
@@ -270,8 +270,7 @@ async fn serve_member(
 }
 
 /// The member, which manages the allocator if this process uses ours.
-fn member(mut config: MemberConfig) -> Builder {
-    config.resources.busy_poll.get_or_insert(config.resources.profile == Profile::Standard);
+fn member(config: MemberConfig) -> Builder {
     let member = Builder::of(config);
     match Heap::of_process() {
         Some(heap) => member.heap(heap),

@@ -177,7 +177,7 @@ impl Builder {
         self
     }
 
-    /// Keeps threads awake while a client sends one write right after the other, as the program `kvorum` does.
+    /// Keeps threads awake while a client sends one write right after the other, like `--busy-poll`.
     pub fn busy_poll(mut self) -> Builder {
         self.spec.config.resources.busy_poll = Some(true);
         self

@@ -141,8 +141,7 @@ pub struct Operations {
     pub discovery: Option<SrvDiscovery>,
     /// Traces for OpenTelemetry. `None`: nothing is traced.
     pub traces: Option<TraceOptions>,
-    /// Threads poll instead of sleeping while a client sends one write right after the other. `None`: they do in the
-    /// program `kvorum` with the standard profile, and nowhere else.
+    /// Threads poll instead of sleeping while a client sends one write right after the other. `None`: they do not.
     pub busy_poll: Option<bool>,
     /// The address from which connections to peers are opened. `None`: the system chooses one.
     pub peer_local_address: Option<IpAddr>,

@@ -132,7 +132,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Member, Text, "config-file", "", "Path to a configuration file in YAML. All other flags and variables that etcd has too are then ignored."),
     Flag::new(Member, Text, "data-dir", "${name}.kvorum", "Path to the data directory."),
     Flag::new(Member, Text, PROFILE, "standard", "Sizes of caches, threads and log segments: 'standard', or 'small' for a board with 512 MB of memory and an SD card. Flags for single sizes win; not in etcd."),
-    Flag::new(Member, Switch, "busy-poll", "true", "Keep up to two threads awake while a client sends one write right after the other: less latency for more CPU time. Off with --profile small; not in etcd."),
+    Flag::new(Member, Switch, "busy-poll", "false", "Keep up to two threads awake while a client sends one write right after the other: less latency for more CPU time; not in etcd."),
     Flag::new(Member, Text, "wal-dir", "", "Path to the directory of the write-ahead log; empty: inside the data directory."),
     Flag::new(Member, Switch, "import-etcd-data", "false", "Convert the data directory if it is that of an etcd, and keep the original in it as member.etcd; not in etcd."),
     Flag::new(Member, Urls, "listen-client-urls", DEFAULT_CLIENT_URL, "URLs to listen on for client traffic."),

@@ -10,7 +10,6 @@
 //! | requests that wait for their outcome | 64 MiB | 8 MiB |
 //! | idle buffers | 64 MiB | 2 MiB |
 //! | threads for clients | half of the cores | 1 |
-//! | `--busy-poll` | on | off |
 //! | allocator | policy `balanced`, its own number of arenas | policy `compact`, 1 arena, no threads of its own |
 //!
 //! A profile only changes defaults: a flag, a variable or a key of the configuration file wins.

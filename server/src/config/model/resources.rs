@@ -15,7 +15,7 @@ pub(crate) struct ResourceConfig {
     pub(crate) memory: MemorySettings,
     /// Keeps the memory of the process out of swap.
     pub(crate) lock_memory: bool,
-    /// `None`: on in the program `kvorum` with the standard profile, and nowhere else.
+    /// `None`: off.
     pub(crate) busy_poll: Option<bool>,
 }
 
