@@ -325,6 +325,15 @@ async fn answer_transfer<E: Environment>(
 ) -> Option<Body> {
     let from_leader = codec::vote_from_wire(request.from_leader).ok()?;
     let last = request.last.map(codec::log_id_from_wire);
+    let holds_last = last.is_some_and(|last| last.index <= shared.view.last_index());
+    if holds_last && shared.is_me(MemberId(request.to)) {
+        // After a restart the engine counts its log as durable only once an append has matched it, and a leader sends no
+        // heartbeat during a transfer. The request says all that one would.
+        let (vote, prev) = (request.from_leader, request.last);
+        let heartbeat = peer::AppendRequest { vote, prev, ..Default::default() };
+        let heartbeat = codec::append_from_wire::<E::Runtime>(heartbeat).ok()?;
+        shared.engine.append_entries(heartbeat).await.ok()?;
+    }
     let request = TransferLeaderRequest::new(from_leader, request.to, last);
     let accepted = shared.engine.handle_transfer_leader(request).await.ok()?.is_ok();
     Some(Body::TransferReply(peer::TransferReply { accepted }))

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{FatalError, ProposeError, TransferError};
+use kvorum_consensus::{FatalError, ProposeError, Settings, TransferError};
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use prost::Message;
 
@@ -86,6 +87,28 @@ async fn the_leadership_is_transferred_to_the_chosen_member() {
     node.member.transfer_leadership(Some(to)).await.expect("it takes over");
     assert_eq!(cluster.leader().await, to);
     node.put("key", "value").await.expect("writes go on");
+    cluster.stop().await;
+}
+
+/// A rolling restart stops the leader as soon as the member before it is back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_member_takes_over_before_a_heartbeat_has_matched_its_log() {
+    let adjust = |settings: &mut Settings| settings.election_timeout = Duration::from_secs(8);
+    let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
+    cluster.network.set_rewrite(|body| match body {
+        Body::AppendRequest(append) if append.entries.is_empty() => append.prev = None,
+        _ => {}
+    });
+    for _ in 0..8 {
+        let leader = cluster.leader().await;
+        let to = cluster.other_than(leader).id;
+        cluster.node(leader).put("key", "value").await.expect("writes go on");
+        cluster.agree().await;
+        let disk = cluster.take(to).stop(&cluster.network).await;
+        cluster.restart(to, disk).await;
+        cluster.node(leader).member.transfer_leadership(Some(to)).await.expect("it takes over");
+        assert_eq!(cluster.leader().await, to);
+    }
     cluster.stop().await;
 }
 
