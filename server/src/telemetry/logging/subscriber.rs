@@ -30,6 +30,9 @@ const TALKATIVE: [&str; 9] = [
     "tower",
 ];
 
+/// Logs an error for each call to Raft that is open when it stops, even in order. The caller gets that error too.
+const RAFT_CALLS: &str = "openraft::raft";
+
 /// Time limit for writing the last lines when the process ends.
 const FINISH_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -40,11 +43,7 @@ static OUTPUTS: OnceLock<Outputs> = OnceLock::new();
 pub(crate) fn start(config: &LogConfig) -> Result<(), OutputError> {
     let log = config.options;
     let outputs = Outputs::open(config)?;
-    let level = log.level.filter();
-    let talkative = if level == LevelFilter::DEBUG { level } else { LevelFilter::ERROR };
-    let filter = TALKATIVE.iter().fold(Targets::new().with_default(level), |filter, library| {
-        filter.with_target(*library, talkative)
-    });
+    let filter = filter(log.level.filter());
     let lines = fmt::layer().with_ansi(outputs.are_terminal()).with_writer(outputs.clone());
     let json = || fmt::layer().with_writer(outputs.clone()).json().flatten_event(true);
     let lines = match log.format {
@@ -72,6 +71,16 @@ pub(crate) fn start(config: &LogConfig) -> Result<(), OutputError> {
     Ok(())
 }
 
+/// The lines that are logged at this level. At `debug` no library is held back.
+fn filter(level: LevelFilter) -> Targets {
+    let filter = Targets::new().with_default(level);
+    if level == LevelFilter::DEBUG {
+        return filter;
+    }
+    let talkative = TALKATIVE.map(|library| (library, LevelFilter::ERROR));
+    filter.with_targets(talkative).with_target(RAFT_CALLS, LevelFilter::OFF)
+}
+
 /// Number of lines that the outputs have dropped since the start.
 pub(crate) fn dropped_lines() -> u64 {
     OUTPUTS.get().into_iter().flat_map(Outputs::writers).map(LineWriter::dropped).sum()
@@ -81,4 +90,19 @@ pub(crate) fn dropped_lines() -> u64 {
 pub(crate) fn finish() {
     let deadline = Instant::now() + FINISH_TIME_MAX;
     OUTPUTS.get().into_iter().flat_map(Outputs::writers).for_each(|writer| writer.flush(deadline));
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+
+    use super::*;
+
+    #[test]
+    fn a_call_that_outlives_raft_is_logged_at_debug_only() {
+        let is_logged = |level, target| filter(level).would_enable(target, &Level::ERROR);
+        assert!(!is_logged(LevelFilter::INFO, "openraft::raft::raft_inner"));
+        assert!(is_logged(LevelFilter::DEBUG, "openraft::raft::raft_inner"));
+        assert!(is_logged(LevelFilter::INFO, "openraft::core::raft_core"));
+    }
 }
