@@ -196,6 +196,9 @@ async fn empty_voters_remember_an_observer_with_data_while_it_is_stopped_to_be_f
 async fn a_namesake_and_a_member_with_another_secret_stay_out() {
     // A name is kept for three election timeouts, which the restart below must not use up.
     let mut cluster = piloted().flags(["--election-timeout=7000"]).start().await;
+    // A member that joins is listed by its name before it publishes its client URLs.
+    wait_for_list(&cluster, 0, |members| members.iter().all(|it| !it.client_ur_ls.is_empty()))
+        .await;
     let before = cluster.endpoint(0).member_list().await.unwrap();
     let second = cluster.prepare_member();
     cluster.launch_with(second, &["--name=m1"]);
