@@ -30,7 +30,9 @@ const OTHER_VARIABLES: [&str; 3] = ["ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// gRPC raises etcdctl's interval to this as well. By default a server closes a connection that is pinged more often than
+/// every 5 s during a call without a response.
+const KEEP_ALIVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The kind of a global flag's value.
@@ -99,7 +101,11 @@ const GLOBAL_FLAGS: [(&str, Kind, &str); 22] = [
         Kind::Switch,
         "connect without TLS to endpoints without a scheme, unless a certificate is given [default: true]",
     ),
-    ("keepalive-time", Kind::Time, "interval of pings on a connection in use [default: 2s]"),
+    (
+        "keepalive-time",
+        Kind::Time,
+        "interval of pings on a connection in use, at least 10s [default: 10s]",
+    ),
     ("keepalive-timeout", Kind::Time, "timeout of a ping [default: 6s]"),
     ("key", Kind::File, "key of the certificate, in PEM"),
     ("max-recv-bytes", Kind::Bytes, "size limit of an answer in bytes [default: 2147483647]"),
@@ -356,7 +362,8 @@ impl Globals {
         let mut config = Config::new(self.endpoints());
         config.request_timeout = self.time_limit().unwrap_or(COMMAND_TIMEOUT);
         config.dial_timeout = self.time("dial-timeout", DIAL_TIMEOUT);
-        config.keep_alive_interval = Some(self.time("keepalive-time", KEEP_ALIVE_INTERVAL));
+        let interval = self.time("keepalive-time", KEEP_ALIVE_INTERVAL_MIN);
+        config.keep_alive_interval = Some(interval.max(KEEP_ALIVE_INTERVAL_MIN));
         config.keep_alive_timeout = self.time("keepalive-timeout", KEEP_ALIVE_TIMEOUT);
         config.request_bytes_max = self.bytes("max-request-bytes", config.request_bytes_max);
         config.response_bytes_max = self.bytes("max-recv-bytes", config.response_bytes_max);

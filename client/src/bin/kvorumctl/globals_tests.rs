@@ -24,10 +24,19 @@ fn defaults_are_those_of_etcdctl() {
     assert_eq!(config.endpoints, ["127.0.0.1:2379"]);
     assert_eq!(config.request_timeout, Duration::from_secs(5));
     assert_eq!(config.dial_timeout, Duration::from_secs(2));
-    assert_eq!(config.keep_alive_interval, Some(Duration::from_secs(2)));
+    assert_eq!(config.keep_alive_interval, Some(Duration::from_secs(10)));
     assert_eq!(config.keep_alive_timeout, Duration::from_secs(6));
     assert_eq!(globals.write_out(), "simple");
     assert!(!globals.hex() && !globals.debug() && globals.user().is_none());
+}
+
+/// Servers closed the connection of a defragmentation after 8 s, for too many pings.
+#[test]
+fn pings_are_at_least_ten_seconds_apart() {
+    for (flag, seconds) in [("--keepalive-time=2s", 10), ("--keepalive-time=1m", 60)] {
+        let config = globals(&["defrag", flag], &[]).unwrap().config(None);
+        assert_eq!(config.keep_alive_interval, Some(Duration::from_secs(seconds)), "{flag}");
+    }
 }
 
 #[test]
