@@ -12,7 +12,7 @@ END_SECONDS_MAX = 5
 # Between two tries at something that has not shown yet.
 KNOCK_SECONDS = 0.05
 # `watches` explains them.
-STEP_SIGNS = ("$", "*", "<", ">", "!", "^", ".", "?", "&", "@", "x")
+STEP_SIGNS = ("$", "*", "<", ">", "!", "^", ".", "?", "&", "@", "x", "+")
 # Begins what is told when a step failed.
 STUCK = "stuck: "
 
@@ -172,6 +172,8 @@ class Scene:
                 return self.add(self.client.argv(step.text))
             case "@":
                 self.current = self.followers[int(step.text) - 1]
+            case "+":
+                (self.client.folder / step.text).touch()
             case "^":
                 return follower.process.stdin.close()
             case ".":

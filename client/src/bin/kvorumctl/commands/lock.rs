@@ -73,7 +73,7 @@ async fn hold(session: &Session, lock: &Lock, mut signals: Signals) -> Result<()
     show(session, &session.client, lock.key().clone(), "lock lost on init").await?;
     tokio::select! {
         () = signals.caught() => released(lock.unlock().await),
-        _ = lock.session().done() => Err(Failure::new(ERROR, "session expired")),
+        _ = lock.session().done() => Err(expired()),
     }
 }
 
@@ -118,17 +118,36 @@ async fn run_with(lock: &Lock, command: &[OsString]) -> Result<(), Failure> {
     let (ended, is_lost) = tokio::select! {
         ended = &mut running => (ended, false),
         _ = lock.session().done() => {
-            eprintln!("Warning: session expired, the lock is lost while the command runs");
+            warn_lost();
             (running.await, true)
         }
     };
-    let unlocked = if is_lost { Ok(()) } else { released(lock.unlock().await) };
+    let unlocked = if is_lost { Err(expired()) } else { unlock_after_command(lock).await };
     match ended.map_err(std::io::Error::other).and_then(|ended| ended) {
         Ok(status) if !status.success() => Err(Failure::new(exit_code(status), how(status))),
-        Ok(_) if is_lost => Err(Failure::new(ERROR, "session expired")),
         Ok(_) => unlocked,
         Err(error) => Err(Failure::new(ERROR, why_not(program, &error))),
     }
+}
+
+/// Releases the lock. Fails if its lease has ended since the last renewal. The command itself may delete the key.
+async fn unlock_after_command(lock: &Lock) -> Result<(), Failure> {
+    let (unlocked, session) = (lock.unlock().await, lock.session());
+    if matches!(unlocked, Err(Error::LockReleased))
+        && session.client().lease_time_to_live(session.lease(), false).await?.ttl < 0
+    {
+        warn_lost();
+        return Err(expired());
+    }
+    released(unlocked)
+}
+
+fn warn_lost() {
+    eprintln!("Warning: session expired, the lock is lost while the command runs");
+}
+
+fn expired() -> Failure {
+    Failure::new(ERROR, "session expired")
 }
 
 /// Returns the exit code for a command that failed. A command that was ended by a signal has Go's code -1.
