@@ -14,7 +14,7 @@ use crate::frame::{HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use crate::pings::{Due, Silence};
 use crate::service::{Service, Settings};
 use crate::session::{Session, Stage};
-use crate::{CONNECTION_WINDOW_BYTES, FAREWELL_TIME_MAX, TURN_BYTES_MAX};
+use crate::{CONNECTION_WINDOW_BYTES, FAREWELL_TIME_MAX, TURN_BYTES_MAX, bandwidth_ping};
 
 /// Serves a connection whose [`PREFACE`](crate::PREFACE) has been read, until the client closes it.
 ///
@@ -32,6 +32,7 @@ pub async fn serve<T: AsyncRead + AsyncWrite + Unpin, S: Service>(
         incomplete: Vec::new(),
         silence: Silence::new(&settings, Instant::now()),
         timer: Some(Box::pin(sleep(settings.handshake_time_max))),
+        ping_timer: None,
     };
     let mut closing = pin!(Some(closing));
     let ended = poll_fn(|cx| {
@@ -68,6 +69,8 @@ struct Connection<T, S: Service> {
     silence: Silence,
     /// Expires when the handshake must be over, and then whenever a ping may be due.
     timer: Option<Pin<Box<Sleep>>>,
+    /// Expires when a held bandwidth ping must be answered, or earlier: it is not set anew for each ping.
+    ping_timer: Option<Pin<Box<Sleep>>>,
 }
 
 /// The reason why a turn reads no more.
@@ -91,6 +94,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: Service> Connection<T, S> {
         }
         self.check_silence(cx)?;
         self.session.poll_streams();
+        self.check_held_ping(cx);
         self.session.check_invariants();
         // The streams may have used up the task's budget, and their responses must leave all the same.
         let writing = poll_fn(|cx| self.session.output.poll_write(&mut self.socket, cx));
@@ -150,6 +154,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: Service> Connection<T, S> {
             self.plan_check()?;
         }
         Ok(())
+    }
+
+    fn check_held_ping(&mut self, cx: &mut Context<'_>) {
+        let Session { bandwidth_ping: ping, output, .. } = &mut self.session;
+        if ping.is_held() && self.ping_timer.is_none() {
+            self.ping_timer = Some(Box::pin(sleep(bandwidth_ping::DELAY_MAX)));
+        }
+        if self.ping_timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+            self.ping_timer = None;
+            ping.release(output);
+        }
     }
 
     /// Pings the client if that is due, and sets the timer for the next check.

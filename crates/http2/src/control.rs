@@ -2,6 +2,7 @@
 
 use tokio::time::Instant;
 
+use crate::bandwidth_ping;
 use crate::error::{ErrorCode, Violation};
 use crate::frame::{self, Frame, PAYLOAD_BYTES_MAX, PRIORITY_BYTES, U31_MAX, flag, kind, setting};
 use crate::service::Service;
@@ -90,7 +91,12 @@ impl<S: Service> Session<S> {
     pub(crate) fn receive_ping(&mut self, frame: &Frame<'_>) -> Result<(), Violation> {
         let payload = frame.fixed()?;
         if !frame.has(flag::ACK) {
-            self.output.frame(kind::PING, flag::ACK, 0, frame.payload);
+            self.bandwidth_ping.release(&mut self.output);
+            if payload == bandwidth_ping::PAYLOAD {
+                self.bandwidth_ping.hold(&mut self.output);
+            } else {
+                self.output.frame(kind::PING, flag::ACK, 0, frame.payload);
+            }
             return self.ping_limit.count(self.streams.count() > 0, Instant::now());
         }
         if payload == SHUTDOWN_PING && self.stage == Stage::Announced {

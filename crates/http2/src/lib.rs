@@ -36,6 +36,7 @@
 
 use std::time::Duration;
 
+mod bandwidth_ping;
 mod connection;
 mod control;
 mod error;

@@ -15,6 +15,7 @@ use http_body::Body;
 use tokio::task::coop::has_budget_remaining;
 
 use crate::OUTPUT_BYTES_MAX;
+use crate::bandwidth_ping::BandwidthPing;
 use crate::error::ErrorCode;
 use crate::frame::{flag, kind};
 use crate::hpack::Encoder;
@@ -48,6 +49,7 @@ struct Sender<'a> {
     output: &'a mut Output,
     encoder: &'a mut Encoder,
     ping_limit: &'a mut PingLimit,
+    bandwidth_ping: &'a mut BandwidthPing,
     /// The connection's window.
     window: &'a mut i64,
     payload_bytes_max: usize,
@@ -101,6 +103,7 @@ impl<S: Service> Session<S> {
             output: &mut self.output,
             encoder: &mut self.encoder,
             ping_limit: &mut self.ping_limit,
+            bandwidth_ping: &mut self.bandwidth_ping,
             window: &mut self.send_window,
             payload_bytes_max: self.payload_bytes_max,
         };
@@ -217,6 +220,7 @@ impl Sender<'_> {
             let is_last = length == data.len() && body.is_end_stream();
             self.output.data(if is_last { flag::END_STREAM } else { 0 }, id, data, length);
             self.ping_limit.note_response();
+            self.bandwidth_ping.note_sent(length, self.output);
             sent_bytes += length;
             *stream_window -= length as i64;
             *self.window -= length as i64;

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use crate::bandwidth_ping::BandwidthPing;
 use crate::error::{ErrorCode, Violation};
 use crate::frame::{INITIAL_WINDOW_BYTES, PAYLOAD_BYTES_MAX, U31_MAX, kind, setting};
 use crate::hpack::{Decoder, Encoder};
@@ -77,6 +78,7 @@ pub(crate) struct Session<S: Service> {
     pub(crate) encoder: Encoder,
     pub(crate) open_block: Option<OpenBlock>,
     pub(crate) ping_limit: PingLimit,
+    pub(crate) bandwidth_ping: BandwidthPing,
     pub(crate) receive_window: ReceiveWindow,
     /// Bytes of responses that the client has room for on the connection.
     pub(crate) send_window: i64,
@@ -113,6 +115,7 @@ impl<S: Service> Session<S> {
             encoder: Encoder::new(),
             open_block: None,
             ping_limit: PingLimit::new(settings.client_ping_interval_min),
+            bandwidth_ping: BandwidthPing::default(),
             receive_window: ReceiveWindow::new(CONNECTION_WINDOW_BYTES),
             send_window: INITIAL_WINDOW_BYTES.into(),
             initial_send_window: INITIAL_WINDOW_BYTES.into(),
