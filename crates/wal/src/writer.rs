@@ -25,6 +25,10 @@ const RETIRED_MAX: usize = 64;
 /// instead of once per batch.
 const FILL_BYTES: u64 = 1 << 20;
 
+/// The most zeroes in one write. Linux caches a longer write in larger folios, and ext4 walks over all blocks of a folio
+/// for each batch that is written and synced in it.
+const FILL_PIECE_BYTES: usize = 16 << 10;
+
 /// No zeroes are written ahead while batches are this long on average. Writing their bytes twice would cost more than
 /// the journal does.
 const FILLED_BATCH_BYTES_MAX: u64 = 128 << 10;
@@ -258,9 +262,16 @@ impl Writer {
 
     fn write_and_sync(&self, start: u64, zeroes: &[u8]) -> io::Result<()> {
         let file = &self.active.file.file;
+        let end = self.encoder.offset();
+        // The first piece is the short one, so that the others are aligned as the end of the zeroes is.
+        let (first, pieces) = zeroes.as_rchunks::<FILL_PIECE_BYTES>();
         let mut parts = self.encoder.parts();
-        parts.push(zeroes);
+        parts.push(first);
         file.write_all_at(start, &parts)?;
+        let offsets = (end + first.len() as u64..).step_by(FILL_PIECE_BYTES);
+        for (offset, piece) in offsets.zip(pieces) {
+            file.write_all_at(offset, &[piece])?;
+        }
         file.sync_data()
     }
 

@@ -34,7 +34,8 @@ fn pending_changes_become_one_write_and_one_sync_and_are_acknowledged_in_order()
     let before = harness.disk.counts();
     let written = harness.step().expect("the disk works");
     let after = harness.disk.counts();
-    assert_eq!((after.writes - before.writes, after.syncs - before.syncs), (1, 1));
+    let zero_writes = 63;
+    assert_eq!((after.writes - before.writes, after.syncs - before.syncs), (1 + zero_writes, 1));
     assert_eq!(written.records, 1 + 10 + 1 + 1 + 22, "the head of the segment comes first");
     assert_eq!(harness.reports.take_successes(), [9, 20, 7, 29]);
 
@@ -46,18 +47,18 @@ fn pending_changes_become_one_write_and_one_sync_and_are_acknowledged_in_order()
 #[test]
 fn zeroes_are_written_ahead_once_for_many_batches() {
     let mut harness = Harness::new(Options::default());
-    let mut batch = |index| {
+    let mut batch = |index, writes| {
         harness.append(entries(1, index..index + 1));
         let before = harness.disk.counts();
         let written = harness.step().expect("the disk works");
         let after = harness.disk.counts();
-        assert_eq!((after.writes - before.writes, after.syncs - before.syncs), (1, 1));
+        assert_eq!((after.writes - before.writes, after.syncs - before.syncs), (writes, 1));
         (after.written_bytes - before.written_bytes, written.bytes)
     };
-    let segment_header_bytes = 64;
-    assert_eq!(batch(0).0, (1 << 20) - segment_header_bytes);
+    let (segment_header_bytes, piece_bytes) = (64, 16 << 10);
+    assert_eq!(batch(0, (1 << 20) / piece_bytes).0, (1 << 20) - segment_header_bytes);
     for index in 1..10 {
-        let (to_disk, of_records) = batch(index);
+        let (to_disk, of_records) = batch(index, 1);
         assert_eq!(to_disk, of_records);
     }
     let harness = harness.reopen_after_power_loss();
