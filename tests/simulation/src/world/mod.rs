@@ -10,6 +10,7 @@
 //! it had not written stays unwritten, and after a loss of power the seed decides about data that it had not synced.
 
 mod answered;
+mod damaged_files;
 mod disk_layout;
 mod excuse;
 mod flags;

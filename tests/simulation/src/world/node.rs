@@ -24,6 +24,7 @@ use openraft_rt::AsyncRuntime;
 use prost::Message;
 use tokio::sync::{Notify, watch};
 
+use super::damaged_files::DamagedFiles;
 use super::disk_layout::{DATA_DIR, WAL_DIR};
 use super::excuse;
 use super::network::Endpoint;
@@ -71,6 +72,8 @@ pub(super) struct Node {
     pub rot: Option<Rot>,
     /// Segments or manifests are damaged, or are about to be.
     pub is_damaged: bool,
+    /// The files that such a fault has changed.
+    pub damaged_files: DamagedFiles,
     /// The member has stopped for a damaged record that its peers have compacted.
     pub has_lost_record: bool,
     /// The disk was replaced by an older copy, so the member has to stop once its peers have told it.
@@ -101,6 +104,7 @@ impl Node {
             may_fail: false,
             rot: None,
             is_damaged: false,
+            damaged_files: DamagedFiles::default(),
             has_lost_record: false,
             is_put_back: false,
             leapt: Arc::default(),
@@ -184,6 +188,9 @@ impl World {
         node.closed = watch::Sender::new(false);
         node.disk.set_hook(note_op);
         node.rot = node.rot.take().filter(|rot| rot.is_on(&node.disk));
+        if node.is_damaged {
+            node.damaged_files.forget_deleted(&node.disk);
+        }
         let group = node.group;
         drop(state);
         self.note(format_args!("{id} starts"));

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{FatalError, Reconfiguration};
-use kvorum_disk::{Disk, FaultyDisk};
+use kvorum_disk::FaultyDisk;
 use kvorum_machine::{self as machine, Checkpoints};
 use kvorum_mvcc::Scrub;
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, Revision};
 
 use super::disk_layout::{DATA_DIR, MANIFEST, NEW_MANIFEST, SEGMENT, state_files};
 use super::{World, nanos};
@@ -39,29 +39,26 @@ impl World {
     /// Damages the state of a member while it runs or while it is down, and returns when the damage is gone.
     pub async fn damage_state(&self, id: MemberId, rules: Reconfiguration) {
         self.change_node(id, |node| node.is_damaged = true);
-        let mut paths = BTreeSet::new();
         match self.random(3) {
             0 => self.plan_stray_write(id),
-            1 => paths = self.damage_files(id),
+            1 => self.damage_files(id),
             _ => {
                 if self.random(2) == 0 {
                     self.kill(id)
                 } else {
                     self.cut_power(id)
                 }
-                paths = self.damage_files(id);
+                self.damage_files(id);
                 self.sleep(Duration::from_millis(self.random(DOWN_MILLIS))).await;
                 self.wait_while_held().await;
                 self.start(id);
             }
         }
         self.sleep(Duration::from_millis(self.random(UNCHECKED_MILLIS))).await;
-        self.on_disk(id, |disk| {
-            disk.clear_faults();
-            paths.extend(disk.take_damage().into_iter().map(|op| op.path));
-        });
+        self.on_disk(id, FaultyDisk::clear_faults);
+        self.change_node(id, |node| node.damaged_files.take_from(&node.disk));
         let mut time_left = nanos(MENDED);
-        while self.on_disk(id, |disk| is_damaged(&disk.fork(), &paths)) == Some(true) {
+        while self.has_damaged_files(id) {
             self.wait_while_held().await;
             if self.state().nodes.get(&id).is_some_and(|node| node.has_lost_record) {
                 self.note_fault("damaged record that the peers have compacted", id);
@@ -72,15 +69,43 @@ impl World {
             self.sleep(LOOK).await;
             time_left -= if self.is_over() { nanos(LOOK) } else { 0 };
             if time_left == 0 {
-                return self.note_wrong(format_args!("damage is not mended: {id} has {paths:?}"));
+                let left = self.describe_damage(id);
+                return self.note_wrong(format_args!("damage is not mended: {id} has {left}"));
             }
         }
         // A member that has stopped for its damage may have deleted the file.
         self.sleep(LOOK).await;
-        self.change_node(id, |node| node.is_damaged = false);
+        self.change_node(id, |node| (node.is_damaged, node.damaged_files) = Default::default());
         self.note(format_args!("{id}: the damage is gone"));
         self.wait_while_held().await;
         self.start(id);
+    }
+
+    /// True if a member still has a file that was damaged, or a damaged manifest. A manifest is renamed after it was written.
+    fn has_damaged_files(&self, id: MemberId) -> bool {
+        !self.damaged_files(id).is_empty() || self.on_disk(id, are_manifests_intact) == Some(false)
+    }
+
+    fn damaged_files(&self, id: MemberId) -> BTreeSet<PathBuf> {
+        self.state()
+            .nodes
+            .get(&id)
+            .map(|node| node.damaged_files.left_on(&node.disk))
+            .unwrap_or_default()
+    }
+
+    /// The damaged files that a member still has, and what its store knows of them.
+    fn describe_damage(&self, id: MemberId) -> String {
+        let left = self.damaged_files(id);
+        let Some(member) = self.member(id) else { return format!("{left:?}, and is down") };
+        let store = member.reader().store().clone();
+        format!(
+            "{left:?}; {} damaged segments in use, {} bytes replaced, compacted at {}, missing: {:?}",
+            store.damaged_segment_count(),
+            store.retired_bytes(),
+            store.compact_revision(),
+            store.missing_records(Revision::default(), PLACES_MAX as usize),
+        )
     }
 
     /// True if a fault may have damaged the segments of a member.
@@ -125,9 +150,9 @@ impl World {
         });
     }
 
-    /// Damages some of the files that exist. Returns their paths.
-    fn damage_files(&self, id: MemberId) -> BTreeSet<PathBuf> {
-        let Some(disk) = self.on_disk(id, FaultyDisk::clone) else { return BTreeSet::new() };
+    /// Damages some of the files that exist.
+    fn damage_files(&self, id: MemberId) {
+        let Some(disk) = self.on_disk(id, FaultyDisk::clone) else { return };
         let before = disk.fork();
         let any = || {
             let files = state_files(&before, if self.random(4) == 0 { MANIFEST } else { SEGMENT });
@@ -135,7 +160,6 @@ impl World {
             let bytes = before.contents(&path).ok().filter(|bytes| !bytes.is_empty())?;
             Some((path, self.random(bytes.len() as u64) as usize, bytes))
         };
-        let mut paths = BTreeSet::new();
         for _ in 0..=self.random(PLACES_MAX) {
             let (Some((path, offset, bytes)), Some((_, from, other))) = (any(), any()) else {
                 continue;
@@ -151,16 +175,10 @@ impl World {
                 let _ = disk.flip(&path, at, right ^ wrong);
             }
             if disk.contents(&path).is_ok_and(|now| now != bytes) {
-                paths.insert(path);
+                self.change_node(id, |node| node.damaged_files.insert(path));
             }
         }
-        paths
     }
-}
-
-/// True if a disk has one of these files, or a damaged manifest. A manifest is renamed after it was written.
-fn is_damaged(disk: &FaultyDisk, paths: &BTreeSet<PathBuf>) -> bool {
-    paths.iter().any(|path| disk.exists(path).unwrap_or(false)) || !are_manifests_intact(disk)
 }
 
 /// True if no manifest on a disk is damaged.
