@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use kvorum_judges::verdict::Found;
@@ -33,20 +34,21 @@ fn run(plan: &Plan) -> Outcome {
     plan.run_judged(judge)
 }
 
-/// The first seed whose first broken rule is the planted one, shortened.
+/// The first seed whose first broken rule is the planted one. The search takes many runs, so the tests share it.
+static FAILED: LazyLock<(Plan, Outcome)> = LazyLock::new(|| {
+    let plans = (1..).map(Plan::draw).filter(|plan| FAULTS.contains(&plan.faults.len()));
+    let mut runs = plans.map(|plan| (run(&plan), plan));
+    let fits =
+        |outcome: &Outcome| outcome.wrong.len() >= UNANSWERED_MIN && outcome.wrong[0].rule == RULE;
+    let (outcome, plan) =
+        runs.find(|(outcome, _)| fits(outcome)).expect("in some seed a put is not answered");
+    (plan, outcome)
+});
+
+/// That run, and the shortened one.
 fn shrunk(runs_max: usize) -> (Plan, Shrunk) {
-    for seed in 1.. {
-        let plan = Plan::draw(seed);
-        if !FAULTS.contains(&plan.faults.len()) {
-            continue;
-        }
-        let outcome = run(&plan);
-        if outcome.wrong.len() >= UNANSWERED_MIN && outcome.wrong[0].rule == RULE {
-            let shrunk = shrink(&plan, &outcome, runs_max, run).expect("it failed");
-            return (plan, shrunk);
-        }
-    }
-    unreachable!("in some seed a put is not answered")
+    let (plan, outcome) = &*FAILED;
+    (plan.clone(), shrink(plan, outcome, runs_max, run).expect("it failed"))
 }
 
 /// Parses the cut from its text, as `kvorum-sim` does.
