@@ -15,7 +15,7 @@ UPDATES = 100_000
 QUOTA = ("--quota-backend-bytes", str(8 * 2**30))
 
 NETWORK_DELAY = "1ms"
-SYNC_DELAY_MICROS = 2000
+SYNC_DELAY = "2ms"
 P99_MICROS_MAX = 25_000
 # The search for the rate doubles from here, and then halves the last step this many times.
 FIRST_RATE = 200
@@ -24,16 +24,13 @@ REFINEMENTS = 2
 
 @contextlib.contextmanager
 def in_a_cloud(cluster: Cluster, etcdctl: Path) -> Iterator[None]:
-    """Restarts the members behind a relay that delays their messages, and under strace, which delays their syncs."""
+    """Restarts the members behind a relay that delays their messages, and delays their syncs."""
     cluster.stop()
-    syncs = "fsync,fdatasync"
-    strace = ["strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", f"--trace={syncs}", "--signal=none"]
-    strace.append(f"--inject={syncs}:delay_exit={SYNC_DELAY_MICROS}")
     pairs = []
     for member, port in zip(cluster.members, free_ports(len(cluster.members))):
         pairs.append(f"{member.peer_url.removeprefix('https://')}=127.0.0.1:{port}")
         member.argv[member.argv.index("--listen-peer-urls") + 1] = f"https://127.0.0.1:{port}"
-        member.argv[:0] = strace
+        member.argv[:0] = [str(program("slowsync")), f"-delay={SYNC_DELAY}"]
     command = [program("relay"), f"-delay={NETWORK_DELAY}", *pairs]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as relay:
         try:

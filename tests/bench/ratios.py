@@ -20,6 +20,7 @@ TABLE = [
     ("mix cpu", "Go's client: Kubernetes' mix, 3 members, 2 GB", "CPU an update, all members", "us", "at most 0.15x"),
     ("mix rate", "", "rate", "/s", ""),
     ("mix p99", "", "p99", "us", ""),
+    ("mix retries", "", "writes repeated after a timeout", "", ""),
     ("mix cloud rate", "the same with 1 ms between members and 2 ms a sync", "rate at a p99 of 25 ms", "/s", "at least 3x"),
     ("tonic-put cpu", "a tonic client, 1 member", "server CPU a put", "us", "at most 0.3x"),
     ("tonic-get cpu", "", "server CPU a get", "us", "at most 0.1x"),
@@ -94,18 +95,21 @@ def format_figure(value, unit):
     return f"{value:,.2f} {unit}" if is_small else f"{value:,.0f} {unit}".replace(" /s", "/s").strip()
 
 
-def print_table(rounds, version):
-    """The medians over the rounds that have a figure, and their ratios. `version` is etcd's."""
-    print(f"| work | figure | etcd {version} | kvorum | ratio | aim |")
+def print_table(rounds, other, heading):
+    """The medians over the rounds that have a figure, and their ratios. `other` is the server beside kvorum, and `heading`
+    that of its column. Aims apply beside etcd only."""
+    print(f"| work | figure | {heading} | kvorum | ratio | aim |")
     print("|---|---|---|---|---|---|")
+    names = (other, "kvorum")
     last_work = ""
     for key, work, figure, unit, aim in TABLE:
         last_work = work or last_work
-        measured = [one for one in rounds if all(key in one[name] for name in ("etcd", "kvorum"))]
+        measured = [one for one in rounds if all(key in one[name] for name in names)]
         if not measured:
             continue
-        etcd, kvorum = (statistics.median(one[name][key] for one in measured) for name in ("etcd", "kvorum"))
-        ratio = f"{kvorum / etcd:.2f}" if etcd else ""
+        theirs, ours = (statistics.median(one[name][key] for one in measured) for name in names)
+        ratio = f"{ours / theirs:.2f}" if theirs else ""
+        aim = aim if other == "etcd" else ""
         # The first figure of a row that is printed names the work.
-        print(f"| {last_work} | {figure} | {format_figure(etcd, unit)} | {format_figure(kvorum, unit)} | {ratio} | {aim} |")
+        print(f"| {last_work} | {figure} | {format_figure(theirs, unit)} | {format_figure(ours, unit)} | {ratio} | {aim} |")
         last_work = ""

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -14,7 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
 )
 
 const (
@@ -31,6 +34,19 @@ const (
 )
 
 var compactAt = flag.Int("compact-at", 0, "the update of the mix after which the store is compacted; 0 for none")
+
+// retryCount is the number of writes that were repeated after a timeout or a change of the leader.
+var retryCount atomic.Int64
+
+// shouldRetry is true for an error that passes, and counts it. The write may have taken effect.
+func shouldRetry(err error) bool {
+	var named rpctypes.EtcdError
+	isUnavailable := errors.As(err, &named) && named.Code() == codes.Unavailable
+	if isUnavailable {
+		retryCount.Add(1)
+	}
+	return isUnavailable
+}
 
 func namespace(object int) string {
 	return fmt.Sprintf("%sns-%05d/", prefix, object/objectsInNamespace)
@@ -58,8 +74,11 @@ func fillMix([]*clientv3.Client) load {
 			for object := index * objectsInFill; object < min((index+1)*objectsInFill, *keyCount); object++ {
 				creates = append(creates, clientv3.OpPut(objectKey(object), objectValue()))
 			}
-			_, err := client.Txn(ctx).Then(creates...).Commit()
-			return err
+			for {
+				if _, err := client.Txn(ctx).Then(creates...).Commit(); !shouldRetry(err) {
+					return err
+				}
+			}
 		}
 	}}
 }
@@ -112,6 +131,9 @@ func update(ctx context.Context, client *clientv3.Client, key string, revision i
 	for {
 		isUnchanged := clientv3.Compare(clientv3.ModRevision(key), "=", revision)
 		answer, err := client.Txn(ctx).If(isUnchanged).Then(clientv3.OpPut(key, objectValue())).Else(clientv3.OpGet(key)).Commit()
+		if shouldRetry(err) {
+			continue
+		}
 		if err != nil {
 			return 0, err
 		}
@@ -119,6 +141,20 @@ func update(ctx context.Context, client *clientv3.Client, key string, revision i
 			return answer.Header.Revision, nil
 		}
 		revision = answer.Responses[0].GetResponseRange().Kvs[0].ModRevision
+	}
+}
+
+// compact returns when the history before a revision is removed, or when a request that timed out has begun to remove it.
+func compact(client *clientv3.Client, revision int64) {
+	for isRepeated := false; ; isRepeated = true {
+		_, err := client.Compact(context.Background(), revision, clientv3.WithCompactPhysical())
+		if isRepeated && errors.Is(err, rpctypes.ErrCompacted) {
+			return
+		}
+		if !shouldRetry(err) {
+			must(err)
+			return
+		}
 	}
 }
 
@@ -159,21 +195,18 @@ func (server *apiServer) worker(client *clientv3.Client, number int) func(contex
 			server.background.Go(func() { list(client, namespace(object)) })
 		}
 		if index == *compactAt && index > 0 {
-			server.background.Go(func() {
-				_, err := client.Compact(context.Background(), server.firstRevision, clientv3.WithCompactPhysical())
-				must(err)
-			})
+			server.background.Go(func() { compact(client, server.firstRevision) })
 		}
 		return err
 	}
 }
 
-// finish waits until each watcher has the event of each update.
+// finish waits until each watcher has the event of each update. One that was repeated may have two.
 func (server *apiServer) finish() {
 	server.background.Wait()
 	deadline := time.Now().Add(requestTimeout)
 	for _, count := range server.eventCounts {
-		for count.Load() != server.updateCount.Load() {
+		for count.Load() < server.updateCount.Load() || count.Load() > server.updateCount.Load()+retryCount.Load() {
 			if time.Now().After(deadline) {
 				log.Fatalf("a watcher got %d events for %d updates", count.Load(), server.updateCount.Load())
 			}

@@ -20,7 +20,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const requestTimeout = 60 * time.Second
+// The compaction of the mix can stall an etcd on two cores for over a minute.
+const requestTimeout = 10 * time.Minute
 
 var (
 	endpoints   = flag.String("endpoints", "", "client endpoints, separated by commas")
@@ -98,6 +99,7 @@ func report(latencies []time.Duration, elapsed time.Duration) {
 	must(json.NewEncoder(os.Stdout).Encode(map[string]any{
 		"operations": count,
 		"rate":       float64(count) / elapsed.Seconds(),
+		"retries":    retryCount.Load(),
 		"p50":        latencies[count/2].Microseconds(),
 		"p99":        latencies[count*99/100].Microseconds(),
 	}))
