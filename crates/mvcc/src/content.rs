@@ -22,7 +22,8 @@ pub(crate) struct Content {
 
 /// Changes that follow each other in one segment, or in the tail.
 pub(crate) struct Run<'a> {
-    segment: Option<&'a Segment>,
+    /// None for the tail.
+    pub segment: Option<&'a Segment>,
     pub slots: Vec<Slot>,
 }
 

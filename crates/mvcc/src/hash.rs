@@ -16,8 +16,10 @@ use std::ops::ControlFlow;
 
 use kvorum_types::{KeyRange, Revision};
 
-use crate::change::StoredChange;
+use crate::content::{Content, Run};
 use crate::error::ReadError;
+use crate::resolve::lost;
+use crate::segment::{Checksums, Segment};
 use crate::state::State;
 use crate::view::View;
 
@@ -55,6 +57,25 @@ impl View {
         revision: i64,
         is_wanted: impl Fn() -> bool,
     ) -> Result<Option<HashResult>, ReadError> {
+        self.hash_from(Input::Records, revision, is_wanted)
+    }
+
+    /// Computes the same hash as [`View::hash_while`] from the checksums in the key tables. It reads only the records that
+    /// have none, so it does not find damage in the others.
+    pub fn hash_checksums_while(
+        &self,
+        revision: i64,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<Option<HashResult>, ReadError> {
+        self.hash_from(Input::KeyTables { serial: None, checksums: None }, revision, is_wanted)
+    }
+
+    fn hash_from(
+        &self,
+        input: Input,
+        revision: i64,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<Option<HashResult>, ReadError> {
         let state = self.pinned();
         let (current, compact_revision) = (state.revision, state.compact_revision);
         if revision > current {
@@ -66,6 +87,7 @@ impl View {
         let revision = if revision == 0 { current } else { revision };
         let mut hasher = Hasher {
             hash: crc32c::crc32c(BUCKET),
+            input,
             steps: Steps { is_wanted, count: 0 },
             damaged: None,
         };
@@ -80,9 +102,31 @@ impl View {
 
 struct Hasher<W> {
     hash: u32,
+    input: Input,
     steps: Steps<W>,
     /// The first damaged record.
     damaged: Option<Revision>,
+}
+
+/// The part of a sealed segment that a hash reads.
+enum Input {
+    Records,
+    /// The fields cache the segment that was read last.
+    KeyTables {
+        serial: Option<u64>,
+        checksums: Option<Checksums>,
+    },
+}
+
+impl Input {
+    /// None if the records of this segment must be read.
+    fn checksums(&mut self, segment: &Segment) -> Option<&Checksums> {
+        let Input::KeyTables { serial, checksums } = self else { return None };
+        if *serial != Some(segment.file.serial) {
+            (*serial, *checksums) = (Some(segment.file.serial), Checksums::read(segment));
+        }
+        checksums.as_ref()
+    }
 }
 
 /// Counts the work done and checks for cancellation from time to time.
@@ -104,15 +148,20 @@ impl<W: Fn() -> bool> Steps<W> {
 }
 
 impl<W: Fn() -> bool> Hasher<W> {
-    fn add(&mut self, stored: &StoredChange) {
-        let mark = if stored.is_tombstone { TOMBSTONE_MARK } else { &[] };
-        for bytes in [&stored.revision.to_bytes(), mark, stored.record.hashed_bytes()] {
-            self.hash = crc32c::crc32c_append(self.hash, bytes);
+    /// Adds the changes of a run. Goes on after damage, so that one pass finds all records that the next one needs.
+    fn add(&mut self, content: &Content, run: &Run<'_>) -> Result<(), ReadError> {
+        let hash = &mut self.hash;
+        if let Some(checksums) = run.segment.and_then(|segment| self.input.checksums(segment)) {
+            for slot in &run.slots {
+                *hash = append_revision(*hash, slot.revision, slot.is_tombstone);
+                *hash = checksums.append(*hash, slot);
+            }
+            return Ok(());
         }
-    }
-
-    /// Goes on after damage, so that one pass finds all records that the next one needs.
-    fn note_damage(&mut self, read: Result<(), ReadError>) -> Result<(), ReadError> {
+        let read = content.read(run, |stored| {
+            *hash = append_revision(*hash, stored.revision, stored.is_tombstone);
+            *hash = crc32c::crc32c_append(*hash, stored.record.hashed_bytes());
+        });
         let Err(ReadError::Damaged { revision }) = read else { return read };
         self.damaged.get_or_insert(revision);
         Ok(())
@@ -125,12 +174,18 @@ impl<W: Fn() -> bool> Hasher<W> {
             return Ok(false);
         };
         kept.sort_unstable();
-        for changes in kept.chunks(STEP_CHANGES) {
-            if !self.steps.go_on_after(changes.len()) {
+        let mut kept = kept.into_iter().peekable();
+        while let Some(&first) = kept.peek() {
+            let mut run =
+                state.content.run(first, |slot| slot.change < first + STEP_CHANGES as u64);
+            run.slots.retain(|slot| kept.next_if_eq(&slot.change).is_some());
+            if run.slots.is_empty() {
+                return Err(lost(first));
+            }
+            if !self.steps.go_on_after(run.slots.len()) {
                 return Ok(false);
             }
-            let read = state.content.read_each(changes, |stored| self.add(&stored));
-            self.note_damage(read)?;
+            self.add(&state.content, &run)?;
         }
         Ok(true)
     }
@@ -165,11 +220,16 @@ impl<W: Fn() -> bool> Hasher<W> {
             if !self.steps.go_on_after(run.slots.len()) {
                 return Ok(false);
             }
-            let read = state.content.read(&run, |stored| self.add(&stored));
-            self.note_damage(read)?;
+            self.add(&state.content, &run)?;
             next = end;
         }
     }
+}
+
+/// Extends a hash by the key that a change has in etcd's bucket.
+fn append_revision(hash: u32, revision: Revision, is_tombstone: bool) -> u32 {
+    let hash = crc32c::crc32c_append(hash, &revision.to_bytes());
+    if is_tombstone { crc32c::crc32c_append(hash, TOMBSTONE_MARK) } else { hash }
 }
 
 /// Returns the changes up to main revision `last` that are the live versions of their keys at `revision`, and true if

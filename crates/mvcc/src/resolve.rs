@@ -179,6 +179,7 @@ fn wait_of(meter: Option<&dyn Meter>) -> Wait {
     if meter.is_none_or(Meter::may_wait) { Wait::Allowed } else { Wait::Forbidden }
 }
 
-fn lost(change: u64) -> ReadError {
+/// The error for a change that the index names and the store lacks.
+pub(crate) fn lost(change: u64) -> ReadError {
     FileError::corrupt(format!("no segment holds change {change}, which the index names")).into()
 }

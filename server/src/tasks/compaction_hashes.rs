@@ -12,6 +12,7 @@
 //! - Members hash the same history, however far each has freed its disk space. A member that was started since, or that
 //!   got its state as a snapshot, has no such hash; neither has one of version 0.1.0. They answer with the hash of what
 //!   is left, and with a higher compaction revision: hashes are comparable only if that is equal.
+//! - The hash comes from the key tables, so a compaction does not read the values. The scrubber finds damage in those.
 //! - Members compare these hashes with each other in `doctor/comparison.rs`. The checks that raise an alarm compute their own.
 
 use std::collections::VecDeque;
@@ -72,7 +73,8 @@ impl CompactionHashes {
                 // The view holds disk space.
                 move || !member.is_stopped() && !member.reader().store().lacks_room()
             };
-            let hashed = read_mended(&member, move || view.hash_while(revision, &is_wanted)).await;
+            let hash = move || view.hash_checksums_while(revision, &is_wanted);
+            let hashed = read_mended(&member, hash).await;
             let found = hashed.ok().and_then(Result::ok).flatten();
             if found.is_none() {
                 debug!(revision, "compaction not hashed: HashKV answers with what is left");
