@@ -37,22 +37,34 @@ impl Source {
         wait: Wait,
         mut visit: impl FnMut(&Slot, Record),
     ) -> Result<(), ReadError> {
+        self.read_with_compressed(segment, slots, wait, |slot, record, _| visit(slot, record))
+    }
+
+    /// Like [`Source::read`]. `visit` also gets the stored bytes of a record that is compressed, unless it is a repaired one.
+    pub fn read_with_compressed(
+        &self,
+        segment: &Segment,
+        slots: &[Slot],
+        wait: Wait,
+        mut visit: impl FnMut(&Slot, Record, Option<&[u8]>),
+    ) -> Result<(), ReadError> {
         // The open file may still have the last bytes of a freed segment.
         if segment.file.is_freed() && !slots.is_empty() {
             return Err(ReadError::Compacted);
         }
         let mut outcome = Ok(());
-        let read = segment.read(slots, wait, &self.decompressors, |slot, record| {
+        let mend = |slot: &Slot, record: Option<Record>, compressed: Option<&[u8]>| {
             let record = record.ok_or(()).or_else(|()| match segment.file.is_freed() {
                 true => Err(ReadError::Compacted),
                 false => self.damage.report(&segment.file, slot),
             });
             match record {
-                Ok(record) => visit(slot, record),
+                Ok(record) => visit(slot, record, compressed),
                 Err(error) if outcome.is_ok() => outcome = Err(error),
                 Err(_) => {}
             }
-        });
+        };
+        let read = segment.read_with_compressed(slots, wait, &self.decompressors, mend);
         read.map_err(|WouldBlock| ReadError::WouldBlock).and(outcome)
     }
 }

@@ -123,7 +123,7 @@ impl Core {
                 self.planner.is_next = is_free;
                 self.planner.prefers_oldest ^= !is_free;
                 self.note_dropping(&sealed[run.end - 1]);
-                self.begin_rewrite(run);
+                self.begin_rewrite(state, run);
                 return Ok(true);
             }
             Some(Err(Refusal::HeldBack)) => done.is_held_back = true,

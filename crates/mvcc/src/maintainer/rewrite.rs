@@ -1,12 +1,15 @@
 //! Copies the changes that neighbouring segments keep into a new one, a batch in each step.
+//!
+//! Compression is most of that work. So the new segment inherits a dictionary, and records that were compressed with it are
+//! verified and copied as they are. A defragmentation compresses all records anew.
 
 use std::ops::Range;
+use std::sync::Arc;
 
-use crate::change::StoredChange;
 use crate::content::up_to_bytes;
 use crate::error::{FileError, ReadError};
 use crate::maintainer::{Core, Maintained, Requests};
-use crate::segment::{SegmentWriter, Slot, Wait};
+use crate::segment::{Dictionary, SegmentWriter, Slot, Wait};
 use crate::state::State;
 
 /// A rewrite in progress. Meanwhile segments are only added at the end, and no change is marked as superfluous.
@@ -18,6 +21,8 @@ pub(super) struct Rewrite {
     next_change: u64,
     next_index: usize,
     writer: Option<SegmentWriter>,
+    /// The dictionary of the segment that keeps the most. None if the compressor chooses one.
+    inherited: Option<Arc<Dictionary>>,
     /// The ordinals in the new segment of the tombstones that are dead, but have to stay.
     dead_ordinals: Vec<u32>,
     written_count: u32,
@@ -26,12 +31,16 @@ pub(super) struct Rewrite {
 }
 
 impl Core {
-    pub(super) fn begin_rewrite(&mut self, run: Range<usize>) {
+    pub(super) fn begin_rewrite(&mut self, state: &State, run: Range<usize>) {
+        let replaced = state.content.segments.sealed()[run.clone()].iter();
+        let largest = replaced.max_by_key(|segment| self.garbage.kept_size(segment).logical_bytes);
+        let inherited = largest.and_then(|segment| segment.dictionary().cloned());
         self.rewrite = Some(Rewrite {
             next_change: 0,
             next_index: run.start,
             run,
             writer: None,
+            inherited: inherited.filter(|_| !self.is_defragmenting()),
             dead_ordinals: Vec::new(),
             written_count: 0,
             has_failed: false,
@@ -63,9 +72,14 @@ impl Core {
                 .take_while(up_to_bytes(self.engine.options.batch_bytes))
                 .collect(),
         };
-        let mut changes: Vec<StoredChange> = Vec::with_capacity(slots.len());
-        let visit = |slot: &Slot, record| changes.push(slot.with(record));
-        match state.content.source.read(segment, &slots, Wait::Allowed, visit) {
+        let dictionaries = rewrite.inherited.as_ref().zip(segment.dictionary());
+        let is_inherited = dictionaries.is_some_and(|(new, old)| new.bytes() == old.bytes());
+        let (mut changes, mut compressed) = (Vec::with_capacity(slots.len()), Vec::new());
+        let visit = |slot: &Slot, record, stored: Option<&[u8]>| {
+            changes.push(slot.with(record));
+            compressed.push(stored.filter(|_| is_inherited).map(<[u8]>::to_vec));
+        };
+        match state.content.source.read_with_compressed(segment, &slots, Wait::Allowed, visit) {
             Ok(()) => {}
             Err(ReadError::File(error)) => return Err(error),
             Err(_) => {
@@ -76,9 +90,10 @@ impl Core {
         if !rewrite.has_failed && !changes.is_empty() {
             let writer = match &mut rewrite.writer {
                 Some(writer) => writer,
-                empty => empty.insert(SegmentWriter::create(&self.directory)?),
+                empty => empty
+                    .insert(SegmentWriter::inheriting(&self.directory, rewrite.inherited.clone())?),
             };
-            writer.append(&changes, &mut self.compressor)?;
+            writer.append_compressed(&changes, &compressed, &mut self.compressor)?;
             for slot in &slots {
                 rewrite.written_count += 1;
                 if self.garbage.is_dead(segment, slot) {

@@ -1,6 +1,7 @@
 //! Reads records from a segment, and verifies each.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -35,10 +36,21 @@ impl Segment {
     /// were read together may share their memory.
     pub fn read(
         &self,
-        mut slots: &[Slot],
+        slots: &[Slot],
         wait: Wait,
         decompressors: &Decompressors,
         mut visit: impl FnMut(&Slot, Option<Record>),
+    ) -> Result<(), WouldBlock> {
+        self.read_with_compressed(slots, wait, decompressors, |slot, record, _| visit(slot, record))
+    }
+
+    /// Like [`Segment::read`]. `visit` also gets the stored bytes of an intact record that is compressed.
+    pub fn read_with_compressed(
+        &self,
+        mut slots: &[Slot],
+        wait: Wait,
+        decompressors: &Decompressors,
+        mut visit: impl FnMut(&Slot, Option<Record>, Option<&[u8]>),
     ) -> Result<(), WouldBlock> {
         while let Some(run) = slots.split_off(..run_len(slots)).filter(|run| !run.is_empty()) {
             let joined = self.read_frames(run, wait)?;
@@ -50,10 +62,18 @@ impl Segment {
                     None if run.len() > 1 => self.read_frames(&[*slot], wait)?,
                     None => None,
                 };
-                visit(slot, bytes.and_then(|bytes| self.verify(slot, &bytes, decompressors)));
+                match bytes.as_ref().and_then(|bytes| self.verify(slot, bytes, decompressors)) {
+                    Some((record, compressed)) => visit(slot, Some(record), compressed),
+                    None => visit(slot, None, None),
+                }
             }
         }
         Ok(())
+    }
+
+    /// The dictionary of the compressed records, if there are any.
+    pub fn dictionary(&self) -> Option<&Arc<Dictionary>> {
+        self.dictionary.as_ref().map(|(_, dictionary)| dictionary)
     }
 
     /// Verifies everything but the records on the medium: header, dictionary and key table.
@@ -101,13 +121,19 @@ impl Segment {
         }
     }
 
-    /// The record in a frame. None unless the frame is intact and the one of this slot.
-    fn verify(&self, slot: &Slot, bytes: &Bytes, decompressors: &Decompressors) -> Option<Record> {
+    /// The record in a frame, and its compressed bytes. None unless the frame is intact and the one of this slot.
+    fn verify<'a>(
+        &self,
+        slot: &Slot,
+        bytes: &'a Bytes,
+        decompressors: &Decompressors,
+    ) -> Option<(Record, Option<&'a [u8]>)> {
         let frame = frame::parse(bytes, Address { serial: self.file.serial, offset: slot.offset })?;
         frame.head.filter(|head| (head.change, head.revision) == (slot.change, slot.revision))?;
-        let dictionary = self.dictionary.as_ref().map(|(_, dictionary)| &**dictionary);
+        let dictionary = self.dictionary().map(Arc::as_ref);
         let record = record_in(&frame, bytes, dictionary, decompressors)?;
-        (record.bytes().len() == slot.record_bytes as usize).then_some(record)
+        let compressed = frame.head?.record_bytes.map(|_| frame.payload);
+        (record.bytes().len() == slot.record_bytes as usize).then_some((record, compressed))
     }
 }
 

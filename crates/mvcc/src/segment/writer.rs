@@ -20,6 +20,8 @@ const FRAME_OVERHEAD_BYTES: usize = 24;
 pub(crate) struct SegmentWriter {
     segment: Segment,
     table: KeyTable,
+    /// The dictionary to use in place of the compressor's.
+    inherited: Option<Arc<Dictionary>>,
 }
 
 /// Frames that are encoded, and not written yet.
@@ -31,13 +33,22 @@ struct Batch {
     slots: Vec<(Slot, u32)>,
     last: Slot,
     dictionary: Option<(u64, Arc<Dictionary>)>,
+    inherited: Option<Arc<Dictionary>>,
 }
 
 impl SegmentWriter {
     pub fn create(directory: &SegmentDirectory) -> Result<SegmentWriter, FileError> {
         let file = directory.create()?;
         let segment = Segment { file, slots: Slots::default(), dictionary: None, seal: None };
-        Ok(SegmentWriter { segment, table: KeyTable::default() })
+        Ok(SegmentWriter { segment, table: KeyTable::default(), inherited: None })
+    }
+
+    /// Creates a segment with the dictionary of another one, so that it can take that one's compressed records as they are.
+    pub fn inheriting(
+        directory: &SegmentDirectory,
+        inherited: Option<Arc<Dictionary>>,
+    ) -> Result<SegmentWriter, FileError> {
+        Ok(SegmentWriter { inherited, ..SegmentWriter::create(directory)? })
     }
 
     /// The segment with all changes appended so far. None before the first.
@@ -61,6 +72,17 @@ impl SegmentWriter {
         changes: &[StoredChange],
         compressor: &mut Compressor,
     ) -> Result<(), FileError> {
+        self.append_compressed(changes, &[], compressor)
+    }
+
+    /// Like [`SegmentWriter::append`]. `compressed` has, by their index, the records that are already compressed with the
+    /// inherited dictionary.
+    pub fn append_compressed(
+        &mut self,
+        changes: &[StoredChange],
+        compressed: &[Option<Vec<u8>>],
+        compressor: &mut Compressor,
+    ) -> Result<(), FileError> {
         let Segment { file, slots, dictionary, .. } = &mut self.segment;
         let last = *slots.last();
         let lengths = changes.iter().map(|stored| stored.record.bytes().len());
@@ -70,11 +92,14 @@ impl SegmentWriter {
             slots: Vec::with_capacity(changes.len()),
             last,
             dictionary: dictionary.clone(),
+            inherited: self.inherited.clone(),
         };
         if last.ordinal == 0 {
             batch.bytes.extend(frame::header(file.serial));
         }
-        changes.iter().for_each(|stored| batch.push(stored, compressor));
+        for (index, stored) in changes.iter().enumerate() {
+            batch.push(stored, compressed.get(index).and_then(Option::as_deref), compressor);
+        }
         let written = file.file.write_all_at(batch.start.offset, &[&batch.bytes]);
         written.map_err(FileError::io("write a segment"))?;
         // The disk gets each batch at once, so that a sync of the log never finds megabytes in the queue.
@@ -121,12 +146,22 @@ impl SegmentWriter {
 }
 
 impl Batch {
-    fn push(&mut self, stored: &StoredChange, compressor: &mut Compressor) {
+    fn push(
+        &mut self,
+        stored: &StoredChange,
+        compressed: Option<&[u8]>,
+        compressor: &mut Compressor,
+    ) {
         let record = stored.record.bytes();
-        compressor.sample(record);
+        match compressed {
+            Some(_) => {
+                assert!(self.inherited.is_some(), "change {} has no dictionary", stored.change)
+            }
+            None => compressor.sample(record),
+        }
         let used = self.dictionary.as_ref().map(|(_, dictionary)| dictionary);
-        let used = used.or(compressor.dictionary()).cloned();
-        let compressed = used.as_ref().and_then(|used| compressor.compress(record, used));
+        let used = used.or(self.inherited.as_ref()).or(compressor.dictionary()).cloned();
+        let compressed = compressed.or_else(|| compressor.compress(record, used.as_ref()?));
         if let (Some(used), Some(_), None) = (used, compressed, &self.dictionary) {
             let at = self.end();
             frame::put_dictionary(&mut self.bytes, at, used.bytes());

@@ -4,6 +4,7 @@ mod churn;
 mod concurrency;
 mod crashes;
 mod damage;
+mod dictionaries;
 mod disk_reads;
 mod follow;
 mod format;
