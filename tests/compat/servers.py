@@ -19,6 +19,9 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 READY_SECONDS_MAX = 60
 STOP_SECONDS_MAX = 20
+# For a client's call that is not meant to time out. The defaults are too short for a debug build on busy cores: a login
+# must end within the dial timeout of 2 s, and the first one seeds the server's random numbers.
+LONG_TIMEOUTS = ("--dial-timeout=25s", "--command-timeout=25s")
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None)
 
