@@ -5,6 +5,9 @@
 //!
 //! Small neighbours are rewritten with it, if they are not much larger than what is written anyway. So a change is
 //! copied only a logarithmic number of times on its way into a large segment.
+//!
+//! Records may grow under another dictionary. So a neighbour with its own is taken only if it is small even without
+//! compression, and never by a defragmentation.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -192,6 +195,7 @@ impl Core {
     ) -> Range<usize> {
         let options = &self.engine.options;
         let kept_bytes = |index: usize| self.garbage.kept_size(&sealed[index]).disk_bytes;
+        let dictionary = sealed[index].dictionary();
         let (mut run, mut bytes) = (index..index + 1, kept_bytes(index));
         loop {
             let takes = |index: &usize| {
@@ -200,6 +204,7 @@ impl Core {
                 is_usable[*index]
                     && bytes + more <= options.segment_bytes()
                     && (is_cheap || self.is_segment_due(segment))
+                    && (self.may_grow(segment) || segment.is_readable_with(dictionary))
             };
             let after = Some(run.end).filter(|index| *index < sealed.len());
             let Some(next) = after.into_iter().chain(run.start.checked_sub(1)).find(takes) else {
@@ -218,12 +223,17 @@ impl Core {
         if retired_bytes > segment_bytes.max(segments.file_bytes() / RETIRED_PART) {
             return Err(Refusal::HeldBack);
         }
+        let replaced = &segments.sealed()[run.clone()];
+        let dictionary = self.inherited_dictionary(replaced);
         let copy_bytes = |segment: &Arc<Segment>| {
             let (kept, all) = (self.garbage.kept_size(segment), segment.slots.size());
             let share = u128::from(segment.file.bytes()) * u128::from(kept.disk_bytes);
-            u64::try_from(share.div_ceil(all.disk_bytes.max(1).into())).unwrap_or(u64::MAX)
+            let share = share.div_ceil(all.disk_bytes.max(1).into());
+            let bytes = u64::try_from(share).unwrap_or(u64::MAX);
+            let is_copied = segment.is_readable_with(dictionary.as_ref());
+            if is_copied { bytes } else { bytes.max(kept.logical_bytes) }
         };
-        let copy_bytes: u64 = segments.sealed()[run.clone()].iter().map(copy_bytes).sum();
+        let copy_bytes: u64 = replaced.iter().map(copy_bytes).sum();
         let needed_bytes = copy_bytes.saturating_add(self.reserve_bytes);
         match self.directory.available_bytes() {
             available_bytes if needed_bytes <= available_bytes => Ok(run),
@@ -233,8 +243,17 @@ impl Core {
     }
 
     fn is_small(&self, segment: &Segment) -> bool {
-        self.garbage.kept_size(segment).disk_bytes
-            < self.engine.options.segment_bytes() / SMALL_PART
+        self.garbage.kept_size(segment).disk_bytes < self.small_bytes()
+    }
+
+    /// True if a rewrite may give up the compression of this segment.
+    fn may_grow(&self, segment: &Segment) -> bool {
+        !self.is_defragmenting()
+            && self.garbage.kept_size(segment).logical_bytes < self.small_bytes()
+    }
+
+    fn small_bytes(&self) -> u64 {
+        self.engine.options.segment_bytes() / SMALL_PART
     }
 
     fn is_segment_due(&self, segment: &Segment) -> bool {

@@ -1,7 +1,7 @@
 //! Copies the changes that neighbouring segments keep into a new one, a batch in each step.
 //!
 //! Compression is most of that work. So the new segment inherits a dictionary, and records that were compressed with it are
-//! verified and copied as they are. A defragmentation compresses all records anew.
+//! verified and copied as they are. Records of another dictionary are compressed anew, and may grow to their full length.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::content::up_to_bytes;
 use crate::error::{FileError, ReadError};
 use crate::maintainer::{Core, Maintained, Requests};
-use crate::segment::{Dictionary, SegmentWriter, Slot, Wait};
+use crate::segment::{Dictionary, Segment, SegmentWriter, Slot, Wait};
 use crate::state::State;
 
 /// A rewrite in progress. Meanwhile segments are only added at the end, and no change is marked as superfluous.
@@ -21,7 +21,7 @@ pub(super) struct Rewrite {
     next_change: u64,
     next_index: usize,
     writer: Option<SegmentWriter>,
-    /// The dictionary of the segment that keeps the most. None if the compressor chooses one.
+    /// None if no replaced segment has a dictionary. The compressor chooses one then.
     inherited: Option<Arc<Dictionary>>,
     /// The ordinals in the new segment of the tombstones that are dead, but have to stay.
     dead_ordinals: Vec<u32>,
@@ -31,16 +31,21 @@ pub(super) struct Rewrite {
 }
 
 impl Core {
+    /// The dictionary for a rewrite of these segments: that of the compressed one that keeps the most.
+    pub(super) fn inherited_dictionary(&self, run: &[Arc<Segment>]) -> Option<Arc<Dictionary>> {
+        let compressed = run.iter().filter(|segment| segment.dictionary().is_some());
+        let largest = compressed.max_by_key(|one| self.garbage.kept_size(one).logical_bytes)?;
+        largest.dictionary().cloned()
+    }
+
     pub(super) fn begin_rewrite(&mut self, state: &State, run: Range<usize>) {
-        let replaced = state.content.segments.sealed()[run.clone()].iter();
-        let largest = replaced.max_by_key(|segment| self.garbage.kept_size(segment).logical_bytes);
-        let inherited = largest.and_then(|segment| segment.dictionary().cloned());
+        let inherited = self.inherited_dictionary(&state.content.segments.sealed()[run.clone()]);
         self.rewrite = Some(Rewrite {
             next_change: 0,
             next_index: run.start,
             run,
             writer: None,
-            inherited: inherited.filter(|_| !self.is_defragmenting()),
+            inherited,
             dead_ordinals: Vec::new(),
             written_count: 0,
             has_failed: false,
@@ -72,12 +77,11 @@ impl Core {
                 .take_while(up_to_bytes(self.engine.options.batch_bytes))
                 .collect(),
         };
-        let dictionaries = rewrite.inherited.as_ref().zip(segment.dictionary());
-        let is_inherited = dictionaries.is_some_and(|(new, old)| new.bytes() == old.bytes());
+        let is_copied = segment.is_readable_with(rewrite.inherited.as_ref());
         let (mut changes, mut compressed) = (Vec::with_capacity(slots.len()), Vec::new());
         let visit = |slot: &Slot, record, stored: Option<&[u8]>| {
             changes.push(slot.with(record));
-            compressed.push(stored.filter(|_| is_inherited).map(<[u8]>::to_vec));
+            compressed.push(stored.filter(|_| is_copied).map(<[u8]>::to_vec));
         };
         match state.content.source.read_with_compressed(segment, &slots, Wait::Allowed, visit) {
             Ok(()) => {}

@@ -76,6 +76,13 @@ impl Segment {
         self.dictionary.as_ref().map(|(_, dictionary)| dictionary)
     }
 
+    /// True if the records need no other dictionary than this one.
+    pub fn is_readable_with(&self, dictionary: Option<&Arc<Dictionary>>) -> bool {
+        let is_same =
+            |own: &Arc<Dictionary>| dictionary.is_some_and(|it| it.bytes() == own.bytes());
+        self.dictionary().is_none_or(is_same)
+    }
+
     /// Verifies everything but the records on the medium: header, dictionary and key table.
     pub fn has_intact_metadata(&self) -> bool {
         let serial = self.file.serial;
