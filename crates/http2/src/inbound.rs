@@ -5,11 +5,11 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-use crate::STREAM_WINDOW_BYTES;
 use crate::error::ErrorCode;
 use crate::frame::PAYLOAD_BYTES_MAX;
 use crate::output::Output;
 use crate::request_body::{Aborted, Inbox, RequestBody};
+use crate::{STREAM_WINDOW_BYTES, UPLOAD_WINDOW_BYTES};
 
 /// The client is given room in steps of at least this size.
 const UPDATE_BYTES_MIN: usize = 64 * 1024;
@@ -45,6 +45,11 @@ impl ReceiveWindow {
         self.open_bytes.checked_sub(bytes).map(|left| self.open_bytes = left).is_some()
     }
 
+    /// Grows to this size. The client gets the room with the next update.
+    fn grow_to(&mut self, size_bytes: usize) {
+        self.freed_bytes += size_bytes - std::mem::replace(&mut self.size_bytes, size_bytes);
+    }
+
     /// Counts bytes as free, and tells the client once they are worth a frame.
     pub(crate) fn free(&mut self, bytes: usize, stream: u32, output: &mut Output) {
         self.freed_bytes += bytes;
@@ -66,7 +71,9 @@ impl ReceiveWindow {
 
 /// The request side of a stream. Dropping it aborts a body that is incomplete.
 pub(crate) struct Inbound {
-    pub(crate) window: ReceiveWindow,
+    window: ReceiveWindow,
+    /// True once a frame of the maximum size has arrived.
+    has_full_frame: bool,
     /// True once the client has ended its side.
     pub(crate) is_ended: bool,
     /// True once there was no memory for its data. The body is aborted, and further data is dropped.
@@ -87,6 +94,7 @@ impl Inbound {
     pub(crate) fn new(announced_bytes: Option<usize>) -> Inbound {
         Inbound {
             window: ReceiveWindow::new(STREAM_WINDOW_BYTES),
+            has_full_frame: false,
             is_ended: false,
             is_refused: false,
             held_bytes: 0,
@@ -109,6 +117,7 @@ impl Inbound {
         if let Some(announced) = &mut self.announced_bytes {
             *announced = announced.checked_sub(data.len()).ok_or(ErrorCode::Protocol)?;
         }
+        self.has_full_frame |= data.len() == PAYLOAD_BYTES_MAX;
         self.freed_bytes += frame_bytes - data.len();
         match &self.inbox {
             _ if self.is_refused => self.freed_bytes += data.len(),
@@ -167,6 +176,19 @@ impl Inbound {
         debug_assert!(freed <= self.held_bytes, "{freed} bytes freed of {}", self.held_bytes);
         self.held_bytes -= freed;
         freed
+    }
+
+    /// Gives freed bytes back to the stream's window, which grows if the request is an upload.
+    pub(crate) fn give_room(&mut self, bytes: usize, stream: u32, output: &mut Output) {
+        if self.is_ended {
+            return;
+        }
+        // A handler that waits for memory has read less: only the piece with the length of its message.
+        let is_read = self.window.freed_bytes + bytes >= UPDATE_BYTES_MIN && !self.is_refused;
+        if is_read && self.has_full_frame {
+            self.window.grow_to(UPLOAD_WINDOW_BYTES as usize);
+        }
+        self.window.free(bytes, stream, output);
     }
 }
 

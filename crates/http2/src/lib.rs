@@ -20,7 +20,7 @@
 //! | memory for a new stream | [`Service::try_hold`] | `REFUSED_STREAM` |
 //! | memory for a head in several frames | the same | `GOAWAY` |
 //! | memory for data | the same | the request's body is [`Aborted`] |
-//! | unread data of a stream | [`STREAM_WINDOW_BYTES`] | flow control |
+//! | unread data of a stream | [`STREAM_WINDOW_BYTES`], or [`UPLOAD_WINDOW_BYTES`] | flow control |
 //! | unread data of all streams, except complete bodies of up to 16 KiB | [`CONNECTION_WINDOW_BYTES`] | flow control |
 //! | frames of one request head | [`HEAD_BYTES_MAX`] | `GOAWAY` |
 //! | fields of one request head, decoded | [`HEAD_BYTES_MAX`], [`HEAD_FIELDS_MAX`] | status 431 |
@@ -69,7 +69,11 @@ pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Flow-control window of one request.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 
-/// Flow-control window of a connection. It takes 64 requests that are not read to hold up the others.
+/// The window of an upload: a request that comes in full frames, and whose handler has begun to read it. A distant client
+/// sends the rest of a large message in one round trip.
+pub const UPLOAD_WINDOW_BYTES: u32 = 8 * STREAM_WINDOW_BYTES;
+
+/// Flow-control window of a connection. It takes 64 requests that are not read to hold up the others, or 8 uploads.
 pub const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
 
 /// Maximum size of a request's head; etcd's limit, which is that of Go's gRPC.

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame};
 use parking_lot::Mutex;
 
-use crate::STREAM_WINDOW_BYTES;
+use crate::UPLOAD_WINDOW_BYTES;
 use crate::frame::PAYLOAD_BYTES_MAX;
 
 /// The body of a request, in pieces of at most 16 KiB. The client may send more only as it is read. Trailers are left out.
@@ -95,7 +95,7 @@ impl Inbox {
         self.unread.extend_from_slice(data);
         debug_assert!(self.end.is_none(), "{} bytes after the end {:?}", data.len(), self.end);
         let unread = self.unread.len();
-        debug_assert!(unread <= STREAM_WINDOW_BYTES as usize, "{unread} bytes exceed the window");
+        debug_assert!(unread <= UPLOAD_WINDOW_BYTES as usize, "{unread} bytes exceed the window");
         if self.is_dropped {
             self.take_unread(usize::MAX);
         }

@@ -112,9 +112,7 @@ impl<S: Service> Session<S> {
         let (id, inbound) = (stream.id, &mut stream.inbound);
         let freed_bytes = inbound.take_freed();
         self.receive_window.free(freed_bytes, 0, &mut self.output);
-        if !inbound.is_ended {
-            inbound.window.free(freed_bytes, id, &mut self.output);
-        }
+        inbound.give_room(freed_bytes, id, &mut self.output);
         match polled {
             Ok(Polled::Pending) => {}
             Ok(Polled::AwaitsWindow) => self.awaiting_window.push(slot),

@@ -2,7 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use kvorum_http2::{CONNECTION_WINDOW_BYTES, ErrorCode, OUTPUT_BYTES_MAX, STREAM_WINDOW_BYTES};
+use kvorum_http2::{
+    CONNECTION_WINDOW_BYTES, ErrorCode, OUTPUT_BYTES_MAX, STREAM_WINDOW_BYTES, UPLOAD_WINDOW_BYTES,
+};
 
 use crate::raw::{
     DATA, END_STREAM, Frame, GOAWAY, PADDED, PAYLOAD_BYTES, PIPE_BYTES, Raw, data_bytes, room_bytes,
@@ -29,6 +31,35 @@ async fn data_beyond_the_window_of_a_stream_costs_only_that_stream() {
     assert_eq!(room_bytes(&frames, 0), STREAM_WINDOW + 1);
     let echo = [Frame::request(3, "/echo", b"", 0), Frame::new(DATA, END_STREAM, 3, b"abc")];
     assert_eq!(data_bytes(&raw.exchange(&echo).await, 3), 3);
+}
+
+/// The window of a request that is read, after each of two round trips with frames of this size.
+async fn windows_after(frame_bytes: usize) -> [usize; 2] {
+    let mut raw = Raw::open(SETTINGS).await;
+    raw.exchange(&[Frame::request(1, "/drain", b"", 0)]).await;
+    let frame = Frame::new(DATA, 0, 1, &vec![0; frame_bytes]);
+    let (mut window, mut windows) = (STREAM_WINDOW, [0; 2]);
+    for after in &mut windows {
+        let frames = raw.exchange(&vec![frame.clone(); window / frame_bytes]).await;
+        window = window % frame_bytes + room_bytes(&frames, 1);
+        *after = window;
+    }
+    windows
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_gets_a_large_window_after_one_round_trip() {
+    let large = UPLOAD_WINDOW_BYTES as usize;
+    for window in windows_after(PAYLOAD_BYTES).await {
+        assert!((large - STREAM_WINDOW..=large).contains(&window), "{window}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_of_short_messages_keeps_its_window() {
+    for window in windows_after(1024).await {
+        assert!((STREAM_WINDOW / 2..=STREAM_WINDOW).contains(&window), "{window}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
