@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use kvorum_consensus::RepeatLimit;
-use kvorum_http2::{RequestBody, Service, Settings};
+use kvorum_http2::{ConnectionError, RequestBody, Service, Settings};
 use kvorum_peer::clock;
 use kvorum_peer::socket::Socket;
-use tracing::{debug, error};
+use tracing::error;
 
 use super::request::{Answer, Incoming};
 use crate::limits::memory::Charge;
@@ -22,12 +22,8 @@ pub(super) async fn serve<S: Answer>(
     (service, buffers): (S, Charge),
     settings: Settings,
     closing: impl Future<Output = ()>,
-) {
-    if let Err(error) =
-        kvorum_http2::serve(socket, Calls { service: &service, buffers }, settings, closing).await
-    {
-        debug!(%error, "client connection ended");
-    }
+) -> Result<(), ConnectionError> {
+    kvorum_http2::serve(socket, Calls { service: &service, buffers }, settings, closing).await
 }
 
 /// The service of a connection, which its requests borrow.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{AbortRegistration, Abortable};
 use kvorum_consensus::RepeatLimit;
-use kvorum_http2::Settings;
+use kvorum_http2::{ConnectionError, Settings};
 use kvorum_peer::clock;
 use kvorum_peer::socket::{Handshake, Handshakes, Listener, Socket};
 use kvorum_tls::{Refusal, Tls, is_tls};
@@ -190,6 +190,20 @@ impl<S: Answer> ClientPort<S> {
         }
     }
 
+    fn log_end(&self, from: Option<SocketAddr>, error: &ConnectionError) {
+        debug!(%error, "client connection ended");
+        if let ConnectionError::Violation(violation) = error
+            && let Some(suppressed) = self.warnings.pass(violation.reason)
+        {
+            warn!(
+                from = describe(from),
+                reason = violation.reason,
+                suppressed,
+                "client connection closed: it broke a rule or a limit of HTTP/2; check the client's settings"
+            );
+        }
+    }
+
     /// Serves a connection until it ends or is evicted.
     async fn drive(self: Arc<Self>, socket: Socket, admitted: Admitted) {
         let Admitted { _permit, account, evicted } = admitted;
@@ -217,7 +231,9 @@ impl<S: Answer> ClientPort<S> {
             Ok(Ok(Opening::Http2)) => {
                 let time_left = handshake_end.saturating_duration_since(Instant::now());
                 let settings = self.limits.http2(time_left, caller.is_tls);
-                http2::serve(socket, service, settings, closing).await;
+                if let Err(error) = http2::serve(socket, service, settings, closing).await {
+                    self.log_end(from, &error);
+                }
             }
             Ok(Ok(Opening::Other(bytes))) => {
                 if is_tls(&bytes) {

@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::first_light::api::*;
+use crate::tls::member::logged;
 
 fn address(url: &str) -> &str {
     url.strip_prefix("http://").expect("tests listen on TCP")
@@ -152,8 +153,9 @@ async fn a_burst_of_requests_on_one_connection_is_answered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_pings_too_often_gets_a_goaway() {
-    let (_cluster, endpoint) = member().await;
-    let mut stream = connect(endpoint.url()).await;
+    let mut cluster = Cluster::of(1).as_processes().start().await;
+    let mut stream = connect(cluster.endpoint(0).url()).await;
+    let from = stream.local_addr().unwrap().to_string();
     let mut frames = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     for number in 0..5u8 {
         frames.extend(b"\0\0\x08\x06\0\0\0\0\0");
@@ -167,4 +169,5 @@ async fn a_client_that_pings_too_often_gets_a_goaway() {
     assert!(read.is_ok(), "still open");
     let text = b"too_many_pings";
     assert!(answer.windows(text.len()).any(|window| window == text), "{answer:02x?}");
+    logged(cluster.process(0), &["WARN", "too_many_pings", &from]).await;
 }
