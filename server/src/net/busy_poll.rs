@@ -20,6 +20,7 @@ use std::{fs, thread};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tracing::warn;
 
 use crate::config::MemberConfig;
 
@@ -68,8 +69,14 @@ pub(crate) struct OpenWrite<'a>(&'a BusyPoll);
 impl BusyPoll {
     /// `None` if polling is off, or this process has no CPU time to spare.
     pub(crate) fn of(config: &MemberConfig) -> Option<Arc<BusyPoll>> {
-        let polls = config.resources.busy_poll == Some(true) && process_has_spare_cores();
-        polls.then(|| Arc::new(BusyPoll::new()))
+        if config.resources.busy_poll != Some(true) {
+            return None;
+        }
+        if !process_has_spare_cores() {
+            warn!("--busy-poll has no effect: it needs Linux, several cores and no CPU quota");
+            return None;
+        }
+        Some(Arc::new(BusyPoll::new()))
     }
 
     /// Suspends polling while the process has no CPU time to spare.

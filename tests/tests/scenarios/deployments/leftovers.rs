@@ -1,6 +1,6 @@
 //! Settings that stay in a deployment after its bootstrap or a recovery, and the log line that start scripts wait for.
 
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_testkit::{Cluster, Port, Process, eventually};
 
 /// Waits until a member has logged a text at least `count` times.
 async fn logged(cluster: &mut Cluster, member: usize, text: &str, count: usize) {
@@ -37,4 +37,24 @@ async fn each_start_logs_a_connection_to_a_peer_in_etcds_words() {
     cluster.kill(1);
     cluster.restart(1).await;
     logged(&mut cluster, 1, LINE, 2).await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn busy_polling_on_one_core_gives_a_warning() {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let cores = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).unwrap();
+    let core = cores.trim().split([',', '-']).next().unwrap();
+    let (folder, ports) = (tempfile::tempdir().unwrap(), [Port::reserve(), Port::reserve()]);
+    let [client, peer] = ports.each_ref().map(|port| format!("http://127.0.0.1:{}", port.number()));
+    let flags = [
+        "--busy-poll".to_owned(),
+        format!("--data-dir={}", folder.path().join("data").display()),
+        format!("--listen-client-urls={client}"),
+        format!("--advertise-client-urls={client}"),
+        format!("--listen-peer-urls={peer}"),
+    ];
+    let pinned = ["taskset", "--cpu-list", core].map(str::to_owned);
+    let process = Process::start_under(&pinned, flags, &folder.path().join("log"));
+    crate::tls::member::logged(&process, &["WARN", "--busy-poll has no effect"]).await;
 }
