@@ -76,7 +76,7 @@ async fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
     let mut cluster = Cluster::start(Plan::small_log(3)).await;
     let leader = cluster.leader().await;
     let id = cluster.other_than(leader).id;
-    eventually("a log", || cluster.node(id).member.status().last_index.is_some()).await;
+    cluster.node(id).put("first", "value").await.expect("its log ends in the leader's term");
     let disk = cluster.take(id).stop(&cluster.network).await;
     let node = cluster.node(leader);
     let (last, value) = (node.member.status().last_index, "x".repeat(4 << 10));
@@ -89,6 +89,8 @@ async fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
     let captured = capture(&cluster, id);
     cluster.restart(id, disk).await;
     eventually("the snapshot", || is_whole(&captured.lock())).await;
+    // A leader that stops hands over. The member must not learn of the new term.
+    cluster.network.set_filter(move |sender, receiver, _, _| sender != id && receiver != id);
     for other in cluster.ids().into_iter().filter(|other| *other != id) {
         cluster.take(other).stop(&cluster.network).await;
     }
@@ -101,7 +103,8 @@ async fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
     let node = cluster.take(id);
     let status = node.member.status();
     let before = peer::LogId { term: vote.term, index: status.last_index.expect("a log") };
-    assert!(before.index < header.index && status.term == vote.term && header.term == vote.term);
+    assert!(before.index < header.index);
+    assert_eq!((status.term, header.term), (vote.term, vote.term));
     let end = header.index + 5;
     let endpoint = cluster.network.endpoint(leader);
     let connected = endpoint.connect(id, &[], Lane::Append).await;
