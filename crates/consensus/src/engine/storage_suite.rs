@@ -204,6 +204,8 @@ struct Nobody;
 impl ApplyListener for Nobody {
     fn applied(&self, _: Applied) {}
 
+    fn installing(&self, _: Position) {}
+
     fn installed(&self, _: Position) {}
 }
 

@@ -30,8 +30,11 @@ impl ApplyListener for Clients {
         self.reads.applied(applied.last_index);
     }
 
+    fn installing(&self, end: Position) {
+        self.proposals.fail_in_snapshot(end);
+    }
+
     fn installed(&self, end: Position) {
-        self.proposals.snapshot_installed(end);
         self.reads.applied(end.index);
     }
 }

@@ -128,6 +128,9 @@ pub(crate) trait ApplyListener: Send {
     /// Reports entries as applied and published.
     fn applied(&self, applied: Applied);
 
+    /// Reports that a snapshot up to `end` is about to be installed. It holds nothing that is proposed from now on.
+    fn installing(&self, end: Position);
+
     /// Reports that a snapshot up to `end` was installed in place of entries.
     fn installed(&self, end: Position);
 }
@@ -158,7 +161,7 @@ impl CheckpointPolicy {
 
 /// The worker. See the module documentation.
 ///
-/// - The listener learns of an entry or a snapshot only after its state is published.
+/// - An entry or a snapshot is reported as applied or installed only after its state is published.
 pub(crate) struct Applier {
     pub(crate) machine: Machine,
     pub(crate) reader: MachineReader,
@@ -352,6 +355,7 @@ impl Applier {
     fn install(&mut self, checkpoint: Checkpoint) -> Result<(), machine::FatalError> {
         let end = checkpoint.position();
         self.handle.counters.set_installing(true);
+        self.listener.installing(end);
         let installed = self.machine.install(checkpoint);
         if installed.is_ok() {
             debug_assert_eq!(

@@ -1,9 +1,11 @@
-//! A snapshot that arrives when the log has already moved on.
+//! A snapshot that arrives when the log has already moved on, or while clients write.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use kvorum_consensus::{Lane, PipeRx, PipeTx, Transport};
+use kvorum_disk::OpKind;
 use kvorum_proto::peer;
 use kvorum_proto::peer::append_reply::Outcome;
 use kvorum_proto::peer::message::Body;
@@ -11,7 +13,9 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use prost::Message;
 
-use crate::harness::{Cluster, Plan, body_of, eventually};
+use crate::harness::files::manifests;
+use crate::harness::{Cluster, Gate, Plan, body_of, eventually};
+use crate::snapshots::write_past_a_checkpoint;
 
 /// The messages of an intercepted transfer: its headers, and all chunks.
 type Captured = Arc<Mutex<Vec<Bytes>>>;
@@ -133,6 +137,40 @@ async fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
     expect_success(&mut append_rx).await;
     eventually("all applied", || node.member.status().applied_index == Some(end)).await;
     node.stop(&cluster.network).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_is_forwarded_during_an_install_succeeds() {
+    let mut cluster = Cluster::start(Plan::small_log(3)).await;
+    let leader = cluster.leader().await;
+    let id = cluster.other_than(leader).id;
+    cluster.node(id).put("first", "value").await.expect("a put");
+    let disk = cluster.take(id).stop(&cluster.network).await;
+    write_past_a_checkpoint(&cluster, "key").await;
+    // The install blocks at its last step, which deletes the old manifest.
+    let old = manifests(&disk).pop().expect("a clean stop writes a manifest");
+    let (gate, is_blocked) = (Arc::new(Gate::default()), Arc::new(AtomicBool::new(false)));
+    let (held, blocks) = (gate.clone(), is_blocked.clone());
+    disk.set_hook(move |op| {
+        if op.kind == OpKind::Remove && op.path == old {
+            blocks.store(true, Ordering::Relaxed);
+            held.pass();
+        }
+    });
+    // The follower does not learn at which index the leader appends the write.
+    cluster.network.set_filter(|_, _, lane, message| {
+        lane != Lane::Forward || !matches!(body_of(message), Body::ForwardReply(_))
+    });
+    cluster.restart(id, disk).await;
+    eventually("the install", || is_blocked.load(Ordering::Relaxed)).await;
+
+    let end_install = async {
+        eventually("the commit", || cluster.node(leader).get_here("after").is_some()).await;
+        gate.open();
+    };
+    let (written, ()) = tokio::join!(cluster.node(id).put("after", "value"), end_install);
+    assert_eq!(written.expect("it is newer than the snapshot"), cluster.node(leader).revision());
+    cluster.stop().await;
 }
 
 async fn expect_success(rx: &mut impl PipeRx) {

@@ -459,8 +459,8 @@ impl Proposals {
         answers.give();
     }
 
-    /// Fails batches after a snapshot up to `end` was installed in place of entries this member has not seen.
-    pub(crate) fn snapshot_installed(&self, end: Position) {
+    /// Fails the batches that a snapshot up to `end` may hold: this member will not apply their entries.
+    pub(crate) fn fail_in_snapshot(&self, end: Position) {
         let mut answers = Answers::default();
         let mut queue = self.queue.lock();
         let swallowed = |batch: &Batch| match (batch.state, batch.position) {
