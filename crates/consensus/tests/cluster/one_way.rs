@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use kvorum_consensus::Lane;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
@@ -52,8 +53,15 @@ async fn a_member_that_has_moved_gets_a_snapshot_over_its_own_connections() {
         let _ = cluster.node(leader).put("key", &"x".repeat(4 << 10)).await;
     }
     close_port(&cluster, moved, Blocked::Refused);
+    let messages = Arc::new(AtomicUsize::new(0));
+    let counted = messages.clone();
+    cluster.network.set_filter(move |_, to, lane, _| {
+        counted.fetch_add((to == moved && lane == Lane::Snapshot).into(), Ordering::Relaxed);
+        true
+    });
     cluster.restart(moved, disk).await;
     cluster.all_serve().await;
+    assert_ne!(messages.load(Ordering::Relaxed), 0, "no snapshot was sent");
     cluster.agree().await;
     cluster.stop().await;
 }

@@ -275,6 +275,12 @@ impl PipeTx for Tx {
         if !self.network.arrives(&self.link, &message)? {
             return Ok(());
         }
+        // A reversed connection begins on the control lane. Each side then names the lane that it carries.
+        if self.link.lane == Lane::Control
+            && let Body::ReverseOpen(open) = body_of(&message)
+        {
+            self.link.lane = Lane::from_wire(open.lane()).expect("a lane between members");
+        }
         if let Some(held) = self.network.shared.lock().held.get_mut(&(self.link.from, self.link.to))
         {
             held.push((self.queue.clone(), message));
