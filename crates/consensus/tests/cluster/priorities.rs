@@ -10,6 +10,8 @@ use kvorum_types::MemberId;
 use crate::harness::{Clocks, Cluster, PATIENCE, Plan, eventually};
 
 const FIRST: MemberId = MemberId(3);
+/// The most writes until a condition holds.
+const WRITES_MAX: usize = 2_000;
 
 /// Members whose priority is their id less one.
 fn ranked() -> Plan {
@@ -37,13 +39,20 @@ fn slow_down(cluster: &Cluster, id: MemberId, millis: u64) -> Arc<AtomicU64> {
 
 /// Writes until the condition holds.
 async fn write_until(cluster: &Cluster, mut is_done: impl FnMut() -> bool) {
-    let writing = async {
-        while !is_done() {
-            drop(cluster.nodes[0].put("key", "value").await);
-            tokio::time::sleep(Duration::from_millis(10)).await;
+    let pause = || tokio::time::sleep(Duration::from_millis(10));
+    for _ in 0..WRITES_MAX {
+        if is_done() {
+            return;
         }
-    };
-    tokio::time::timeout(PATIENCE, writing).await.expect("the condition holds in time");
+        let writing = async {
+            while cluster.nodes[0].put("key", "value").await.is_err() {
+                pause().await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, writing).await.expect("a write succeeds");
+        pause().await;
+    }
+    panic!("the condition does not hold after {WRITES_MAX} writes");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

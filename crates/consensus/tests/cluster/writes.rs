@@ -80,6 +80,13 @@ async fn three_members_replicate_and_forward() {
     cluster.stop().await;
 }
 
+/// Waits for a leader, and until it has applied `count` more writes.
+async fn wait_for_writes(cluster: &Cluster, count: i64) {
+    let leader = cluster.node(cluster.leader().await);
+    let end = leader.revision() + count;
+    eventually("writes", || leader.revision() >= end).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_when_leaders_come_and_go() {
     let mut cluster = Cluster::start(Plan::members(3)).await;
@@ -105,10 +112,9 @@ async fn no_acknowledged_write_is_lost_when_leaders_come_and_go() {
             })
         });
         let writers = writers.collect::<Vec<_>>();
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        wait_for_writes(&cluster, 50).await;
         let disk = cluster.take(leader).lose_power(&cluster.network, round).await;
-        cluster.leader().await;
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        wait_for_writes(&cluster, 25).await;
         done.store(1, Ordering::Relaxed);
         cluster.restart(leader, disk).await;
         for writer in writers {
