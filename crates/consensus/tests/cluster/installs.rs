@@ -94,10 +94,11 @@ async fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
     cluster.restart(id, disk).await;
     eventually("the snapshot", || is_whole(&captured.lock())).await;
     // A leader that stops hands over. The member must not learn of the new term.
-    cluster.network.set_filter(move |sender, receiver, _, _| sender != id && receiver != id);
+    cluster.network.isolate(id, &cluster.ids());
     for other in cluster.ids().into_iter().filter(|other| *other != id) {
         cluster.take(other).stop(&cluster.network).await;
     }
+    cluster.network.heal();
     cluster.network.set_filter(|_, _, _, _| true);
     let captured = captured.lock().clone();
     let Body::SnapshotHeader(header) = body_of(&captured[0]) else { panic!("not a header") };

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use kvorum_consensus::Lane;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
 use crate::harness::{Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, remove};
+use crate::snapshots::count_snapshots;
 
 /// Blocks all connections to a member.
 fn close_port(cluster: &Cluster, id: MemberId, how: Blocked) {
@@ -53,15 +53,10 @@ async fn a_member_that_has_moved_gets_a_snapshot_over_its_own_connections() {
         let _ = cluster.node(leader).put("key", &"x".repeat(4 << 10)).await;
     }
     close_port(&cluster, moved, Blocked::Refused);
-    let messages = Arc::new(AtomicUsize::new(0));
-    let counted = messages.clone();
-    cluster.network.set_filter(move |_, to, lane, _| {
-        counted.fetch_add((to == moved && lane == Lane::Snapshot).into(), Ordering::Relaxed);
-        true
-    });
+    let transfers = count_snapshots(&cluster.network);
     cluster.restart(moved, disk).await;
     cluster.all_serve().await;
-    assert_ne!(messages.load(Ordering::Relaxed), 0, "no snapshot was sent");
+    assert_ne!(transfers.load(Ordering::Relaxed), 0, "no snapshot was sent");
     cluster.agree().await;
     cluster.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_disk::OpKind;
 use kvorum_types::MemberId;
@@ -39,18 +39,16 @@ fn slow_down(cluster: &Cluster, id: MemberId, millis: u64) -> Arc<AtomicU64> {
 
 /// Writes until the condition holds.
 async fn write_until(cluster: &Cluster, mut is_done: impl FnMut() -> bool) {
-    let pause = || tokio::time::sleep(Duration::from_millis(10));
+    let mut written_at = Instant::now();
     for _ in 0..WRITES_MAX {
         if is_done() {
             return;
         }
-        let writing = async {
-            while cluster.nodes[0].put("key", "value").await.is_err() {
-                pause().await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, writing).await.expect("a write succeeds");
-        pause().await;
+        match cluster.nodes[0].put("key", "value").await {
+            Ok(_) => written_at = Instant::now(),
+            Err(error) => assert!(written_at.elapsed() < PATIENCE, "no write succeeds: {error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     panic!("the condition does not hold after {WRITES_MAX} writes");
 }

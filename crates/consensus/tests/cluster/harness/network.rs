@@ -275,7 +275,7 @@ impl PipeTx for Tx {
         if !self.network.arrives(&self.link, &message)? {
             return Ok(());
         }
-        // A reversed connection begins on the control lane. Each side then names the lane that it carries.
+        // A reversed connection begins on the control channel. Each side then names the channel that it carries.
         if self.link.lane == Lane::Control
             && let Body::ReverseOpen(open) = body_of(&message)
         {
