@@ -148,6 +148,14 @@ async fn a_write_that_is_forwarded_during_an_install_succeeds() {
     cluster.node(id).put("first", "value").await.expect("a put");
     let disk = cluster.take(id).stop(&cluster.network).await;
     write_past_a_checkpoint(&cluster, "key").await;
+    // One snapshot must be enough. The follower could not tell whether a second one holds the write.
+    eventually("a checkpoint of the whole log", || {
+        let member = &cluster.node(leader).member;
+        member.shorten_log(u64::MAX);
+        let status = member.status();
+        status.purged_index.map(|index| index + cluster.plan.catchup_entries) >= status.last_index
+    })
+    .await;
     // The install blocks at its last step, which deletes the old manifest.
     let old = manifests(&disk).pop().expect("a clean stop writes a manifest");
     let (gate, is_blocked) = (Arc::new(Gate::default()), Arc::new(AtomicBool::new(false)));
