@@ -12,6 +12,7 @@ use crate::command::{self, Cursor, Target};
 use crate::counts::Counts;
 use crate::deferred::{self, PartialReply, ReadList};
 use crate::fatal::FatalError;
+use crate::leadership::Leadership;
 use crate::leases::{LeaseListener, Leases};
 use crate::member::MemberSeed;
 use crate::observer::CommandObserver;
@@ -62,8 +63,10 @@ struct Unfinished {
 /// The part of an entry that the machine applies.
 #[derive(Clone, Debug)]
 pub enum Payload {
-    /// The empty entry with which a new leader begins its term.
+    /// The empty entry with which a leader before version 0.4.0 begins its term.
     Blank,
+    /// The first entry of a leader, with the [id](Leadership::id) of its leadership.
+    Leadership(u64),
     /// An encoded `Entry`.
     Commands(Bytes),
     /// A change of the Raft membership.
@@ -210,10 +213,13 @@ impl Machine {
         if self.state.applied.is_some_and(|applied| applied.term != position.term) {
             // The new leader may be one that names no times.
             self.state.second = 0;
+            let id = if let Payload::Leadership(id) = payload { id } else { 0 };
+            self.state.leaderships.begin(Leadership { first: position, id });
+            self.state.touch();
         }
         self.store.set_second(self.state.second);
         match payload {
-            Payload::Blank => {}
+            Payload::Blank | Payload::Leadership(_) => {}
             Payload::Commands(bytes) => {
                 let cursor = Cursor::default();
                 return self.apply_commands(Unfinished { position, bytes, mine, cursor });

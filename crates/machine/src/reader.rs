@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 use crate::alarm::Alarm;
 use crate::auth_reader::AuthReader;
 use crate::counts::Counts;
+use crate::leadership::Leadership;
 use crate::member::Member;
 use crate::quota::Quotas;
 use crate::state::State;
@@ -35,6 +36,8 @@ struct Published {
     applied: Option<Position>,
     members: Arc<Vec<Member>>,
     removed: Arc<BTreeSet<MemberId>>,
+    removed_by_force: Arc<BTreeSet<MemberId>>,
+    leaderships: Arc<Vec<Leadership>>,
     alarms: Arc<BTreeSet<Alarm>>,
     quotas: Quotas,
     downgrade: Option<Arc<str>>,
@@ -57,6 +60,8 @@ impl MachineReader {
             applied: state.applied,
             members: state.members.current.clone(),
             removed: state.members.removed.clone(),
+            removed_by_force: state.removed_by_force.clone(),
+            leaderships: state.leaderships.0.clone(),
             alarms: state.alarms.shared(),
             quotas: state.quotas.clone(),
             downgrade: state.downgrade.clone(),
@@ -124,6 +129,17 @@ impl MachineReader {
     /// The ids of removed members. They can never be used again.
     pub fn removed(&self) -> Arc<BTreeSet<MemberId>> {
         self.published.read().removed.clone()
+    }
+
+    /// True if `--force-new-cluster` has removed this member. Not known for a force that a version before 0.4.0 applied.
+    pub fn was_removed_by_force(&self, id: MemberId) -> bool {
+        self.published.read().removed_by_force.contains(&id)
+    }
+
+    /// The last entry whose effects are visible, and the last leaderships up to it, oldest first.
+    pub fn leaderships(&self) -> (Option<Position>, Arc<Vec<Leadership>>) {
+        let published = self.published.read();
+        (published.applied, published.leaderships.clone())
     }
 
     /// The alarms currently raised.

@@ -4,6 +4,7 @@
 //! have changed since the last publish, so the encoding of everything else is cached: two encoded messages written one
 //! after the other decode as one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -13,6 +14,7 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::alarm::{Alarm, AlarmKind, Alarms};
+use crate::leadership::Leaderships;
 use crate::level::LEVEL;
 use crate::member::{Member, Members};
 use crate::quota::Quotas;
@@ -55,6 +57,9 @@ pub(crate) struct State {
     pub(crate) history: u64,
     /// The state in a backup location from which the cluster was restored.
     pub(crate) restored_from: Option<RestoredFrom>,
+    pub(crate) leaderships: Leaderships,
+    /// The members that `--force-new-cluster` has removed.
+    pub(crate) removed_by_force: Arc<BTreeSet<MemberId>>,
     /// The cached encoding of everything but `applied`, `lease_index` and `second`. Empty when it is out of date.
     settled: Bytes,
 }
@@ -108,7 +113,7 @@ impl State {
     }
 
     /// Gives the history a new number, because the entry at `position` may follow others than before: those that the
-    /// member `kept` had.
+    /// member `kept` had. That entry removes all other members.
     pub(crate) fn branch_history(&mut self, position: Position, kept: MemberId) {
         let mut hash = Sha256::new();
         for number in [self.history, position.term, position.index, kept.0] {
@@ -116,6 +121,8 @@ impl State {
         }
         let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = hash.finalize().into();
         self.history = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
+        let others = self.members.current.iter().map(|member| member.id).filter(|id| *id != kept);
+        Arc::make_mut(&mut self.removed_by_force).extend(others);
         self.touch();
     }
 
@@ -168,6 +175,10 @@ impl State {
                 }
                 _ => None,
             },
+            leaderships: Leaderships::decode(&encoded.leaderships),
+            removed_by_force: Arc::new(
+                encoded.removed_by_force.into_iter().map(MemberId).collect(),
+            ),
             settled: Bytes::new(),
         })
     }
@@ -198,6 +209,8 @@ impl State {
                 .iter()
                 .flat_map(|it| [it.cluster.0, it.history, it.index])
                 .collect(),
+            leaderships: self.leaderships.encode(),
+            removed_by_force: self.removed_by_force.iter().map(|id| id.0).collect(),
             second: 0,
         }
     }
@@ -251,6 +264,10 @@ struct EncodedState {
     restored_from: Vec<u64>,
     #[prost(bytes = "bytes", tag = "21")]
     quotas: Bytes,
+    #[prost(uint64, repeated, tag = "22")]
+    leaderships: Vec<u64>,
+    #[prost(fixed64, repeated, tag = "23")]
+    removed_by_force: Vec<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

@@ -387,7 +387,7 @@ fn newer_term(before: Option<Position>, last: Position) -> Option<u64> {
 
 fn payload_bytes(payload: &machine::Payload) -> u64 {
     match payload {
-        machine::Payload::Blank => 0,
+        machine::Payload::Blank | machine::Payload::Leadership(_) => 0,
         machine::Payload::Commands(bytes) => bytes.len() as u64,
         machine::Payload::Membership { encoded, .. } => encoded.len() as u64,
     }
