@@ -11,6 +11,9 @@ use kvorum_types::MemberId;
 const REMOVED: &str = "the member has been permanently removed from the cluster: its data directory must be removed, \
                        and it may return only as a new member, with \"member add\"";
 
+/// The beginning of the text of [`FatalError::split`].
+const SPLIT: &str = "the histories of the members have split";
+
 /// Reasons why a member did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -177,7 +180,7 @@ pub enum FatalError {
     /// Writing or reading a checkpoint failed.
     #[error("a checkpoint failed: {0}")]
     Checkpoint(Arc<machine::CheckpointError>),
-    /// The consensus engine stopped.
+    /// The consensus engine stopped, or cannot go on: see [`FatalError::is_split`].
     #[error("Raft stopped: {0}")]
     Engine(String),
     /// One of the member's workers panicked.
@@ -232,4 +235,21 @@ pub enum FatalError {
     /// This member was removed from the cluster.
     #[error("{REMOVED}")]
     Removed,
+}
+
+impl FatalError {
+    /// The error of a member whose cluster has gone on with another history.
+    pub(crate) fn split(evidence: impl std::fmt::Display) -> FatalError {
+        FatalError::Engine(format!(
+            "{SPLIT}: {evidence}. Members were forced, or went on from older copies of their disks. This member's data is \
+             untouched, and may have writes that the others lack. Save it with `kvorum snapshot salvage DATA_DIR FILE`. \
+             Then either move the data directory away and add this member anew, or stop the others and start this one \
+             with --force-new-cluster"
+        ))
+    }
+
+    /// True if the member has stopped because the other members have gone on with another history.
+    pub fn is_split(&self) -> bool {
+        matches!(self, FatalError::Engine(text) if text.starts_with(SPLIT))
+    }
 }

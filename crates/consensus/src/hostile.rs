@@ -35,7 +35,7 @@ use crate::environment::{Bell, Clock, Lane, PipeRx, PipeTx, TokioRuntime, Transp
 use crate::messages::{
     CodecError, Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
 };
-use crate::peers::{Addresses, Peers};
+use crate::peers::{Addresses, Greeter, Peers};
 use crate::state::{ApplierHandle, checkpoints, snapshot_receive};
 use crate::stop::Stop;
 
@@ -174,14 +174,11 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
     let (_, _, transfers) = checkpoints::new(found, None, clock, Bell::default(), stop);
     let (transport, addresses) =
         (Arc::new(Script(answers)), Arc::new(Addresses::new(None, BTreeMap::new())));
+    let greeter =
+        Greeter::new(1, None, transfers.warnings.clone(), transfers.clock.clone(), PATIENCE);
     NetworkFactory {
         has_proposals: Arc::new(|| false),
-        peers: Arc::new(Peers::new(
-            transport,
-            addresses,
-            transfers.warnings.clone(),
-            (transfers.clock.clone(), PATIENCE),
-        )),
+        peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),
         transfers,
         applier: ApplierHandle::new(Bell::default()),
         silence_max: PATIENCE,

@@ -184,7 +184,7 @@ mod stop;
 pub mod hostile;
 
 pub use self::environment::{
-    Bell, Clock, Environment, Lane, MESSAGE_BYTES_MAX, NewerRunSeen, PipeRx, PipeTx, Removed,
+    Bell, Clock, Environment, Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed,
     RepeatLimit, Runtime, Step, TokioRuntime, Transport, WallClock, Worker, Workers,
 };
 pub use self::errors::{

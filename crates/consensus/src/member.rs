@@ -14,7 +14,7 @@ use kvorum_wal::WalStats;
 use tokio::sync::watch;
 
 use crate::autopilot;
-use crate::environment::{Environment, Lane, Rx, Tx, WallClock, Workers};
+use crate::environment::{Environment, Lane, Transport, WallClock, Workers};
 use crate::errors::{
     FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
@@ -26,7 +26,7 @@ use crate::members::{MemberChange, MemberChangeError, Reconfiguration, discovery
 use crate::messages::SnapshotTraffic;
 use crate::observe::Observation;
 use crate::reads::catch_up;
-use crate::serve::serve;
+use crate::serve::accept;
 use crate::settings::Start;
 use crate::shared::Shared;
 use crate::snapshots::retention;
@@ -358,8 +358,20 @@ impl<E: Environment> Member<E> {
 
     /// Serves one connection that a peer opened, until it closes. To be called on the runtime the member was started
     /// on.
-    pub async fn serve(&self, lane: Lane, from: MemberId, tx: Tx<E>, rx: Rx<E>) {
-        serve(self.shared.clone(), lane, from, tx, rx).await;
+    pub async fn serve(
+        &self,
+        lane: Lane,
+        from: MemberId,
+        tx: <E::Transport as Transport>::Tx,
+        rx: <E::Transport as Transport>::Rx,
+    ) {
+        accept(self.shared.clone(), lane, from, (tx, rx)).await;
+    }
+
+    /// The reason why this member waits instead of taking part in its cluster, with the next step: it may be a copy, or
+    /// its peers have gone on without it. None if it has no such doubt.
+    pub fn doubt(&self) -> Option<String> {
+        self.shared.doubts.first()
     }
 
     /// Transfers the leadership to `to`, or to the voter whose log is most complete, and waits until another member

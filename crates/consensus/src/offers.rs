@@ -14,8 +14,9 @@ use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::environment::{Environment, Lane, PipeRx, PipeTx, Rx, Tx};
+use crate::environment::{Environment, Lane, PipeRx, PipeTx};
 use crate::messages::codec;
+use crate::peers::{Rx, Tx};
 use crate::serve::serve;
 use crate::shared::Shared;
 

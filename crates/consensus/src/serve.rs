@@ -7,19 +7,22 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt, join, ready};
 use kvorum_proto::peer;
+use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
+use openraft::async_runtime::Select2;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::coop::unconstrained;
 
-use crate::environment::{Environment, Lane, PipeRx, PipeTx, Rx, Tx};
+use crate::environment::{Environment, Lane, PipeRx, PipeTx, Transport};
 use crate::errors::FatalError;
 use crate::handover;
 use crate::health::{member_probe, peer_health};
 use crate::leases;
 use crate::members::reconfigure;
-use crate::messages::{CodecError, TypeConfig, codec};
+use crate::messages::{CodecError, Entry, TypeConfig, codec, position};
+use crate::peers::{Accepted, Rx, Tx};
 use crate::raft::confirmation;
 use crate::reads::rounds;
 use crate::repair;
@@ -31,6 +34,45 @@ use crate::writes::{AppendRefusal, Forwarded, room};
 const APPENDS_MAX: usize = 64;
 /// The most requests of one connection that are handled at a time.
 const QUESTIONS_MAX: usize = 64;
+
+/// Judges the greeting of a connection that a peer has opened, and serves or refuses it.
+pub(crate) async fn accept<E: Environment>(
+    shared: Arc<Shared<E>>,
+    lane: Lane,
+    from: MemberId,
+    pipe: (<E::Transport as Transport>::Tx, <E::Transport as Transport>::Rx),
+) {
+    let (tx, mut rx) = shared.peers.dialer.accepted(from, lane, pipe);
+    let greeting = Box::pin(judge_caller(&shared, from, &mut rx));
+    match E::select2(Box::pin(shared.stop.stopped()), greeting).await {
+        Select2::First(()) | Select2::Second(Accepted::Closed) => {}
+        Select2::Second(Accepted::Refused(refusal)) => {
+            drop(E::timeout(shared.peer_timeout(), Box::pin(tx.refuse(refusal, rx))).await);
+        }
+        Select2::Second(Accepted::Yes { .. }) => serve(shared.clone(), lane, from, tx, rx).await,
+    }
+}
+
+async fn judge_caller<E: Environment>(
+    shared: &Shared<E>,
+    from: MemberId,
+    rx: &mut Rx<E>,
+) -> Accepted {
+    // A member that has started at other URLs asks whether it still runs at the old ones.
+    if shared.is_me(from) {
+        return Accepted::Refused(Refusal::Duplicate);
+    }
+    match rx.accept().await {
+        Accepted::Refused(Refusal::Split) if stops_as_wiped(shared, from) => Accepted::Closed,
+        Accepted::Yes { has_greeted: true } if shared.has_removed(from) => {
+            match shared.reader.was_removed_by_force(from) {
+                true => Accepted::Refused(Refusal::RemovedByForce),
+                false => Accepted::Refused(Refusal::Removed),
+            }
+        }
+        accepted => accepted,
+    }
+}
 
 /// Serves one connection until it closes, or until the member stops.
 pub(crate) async fn serve<E: Environment>(
@@ -68,6 +110,23 @@ fn stops_as_wiped<E: Environment>(shared: &Shared<E>, from: MemberId) -> bool {
         shared.stop.fail(FatalError::LogLost { peer: from });
     }
     is_wiped
+}
+
+/// Stops this member if an elected leader has another entry in place of an applied one. openraft compares none of these,
+/// and would append the leader's next entries to them.
+fn stops_as_split<E: Environment>(
+    shared: &Shared<E>,
+    request: &AppendEntriesRequest<TypeConfig<E::Runtime>>,
+) -> bool {
+    let prev = request.prev_log_id.iter().map(position);
+    let sent = prev.chain(request.entries.iter().map(Entry::position));
+    let has_split = shared.history.is_contradicted(request.vote.leader_id.term, sent);
+    if has_split {
+        let leader = MemberId(request.vote.leader_id.voted_for);
+        let evidence = format_args!("the leader {leader} lacks entries that are applied here");
+        shared.stop.fail(FatalError::split(evidence));
+    }
+    has_split
 }
 
 type AppendResponse<R> = AppendEntriesResponse<TypeConfig<R>>;
@@ -125,14 +184,14 @@ fn warn_unreadable<E: Environment>(shared: &Shared<E>, from: MemberId, error: &C
 }
 
 /// Hands an append to the engine, in the order of the calls. Returns the engine's future answer, or none if the log has
-/// no space for the entries.
+/// no space for the entries, or must not have them.
 async fn feed<E: Environment>(
     shared: &Arc<Shared<E>>,
     append: peer::AppendRequest,
 ) -> Result<Option<Appended<E::Runtime>>, CodecError> {
     debug_assert!(shared.is_admitted(), "{} takes entries unadmitted", shared.settings.id);
     let mut request = codec::append_from_wire::<E::Runtime>(append)?;
-    if !room::for_entries(shared, &mut request.entries).await {
+    if stops_as_split(shared, &request) || !room::for_entries(shared, &mut request.entries).await {
         return Ok(None);
     }
     let on_its_way = shared.snapshots.feed.clone().read_owned().await;
@@ -254,6 +313,8 @@ async fn answer<E: Environment>(
     question: Body,
 ) -> Option<Body> {
     match question {
+        // The reply to a probe could not say that the removal was forced. The next connection's greeting does.
+        _ if shared.has_removed(from) && shared.reader.was_removed_by_force(from) => None,
         Body::ProbeRequest(request) => Some(Body::ProbeReply(
             member_probe::answer(shared, (from, connected_at), &request).await,
         )),
@@ -271,7 +332,7 @@ async fn answer<E: Environment>(
         Body::VoteRequest(request) => answer_vote(shared, request).await,
         Body::AppendRequest(request) => {
             let request = codec::append_from_wire::<E::Runtime>(request).ok()?;
-            if !request.entries.is_empty() {
+            if !request.entries.is_empty() || stops_as_split(shared, &request) {
                 return None;
             }
             let response = shared.engine.append_entries(request).await.ok()?;

@@ -35,6 +35,8 @@ pub struct Settings {
     pub cluster: ClusterId,
     /// The members of a new cluster, including this one. Read only while the log is empty.
     pub initial_members: Vec<InitialMember>,
+    /// The URLs at which the other members reach this one now, if it has no [`Autopilot`]. Empty if they are not known.
+    pub peer_urls: Vec<String>,
     /// True if a member with an empty log may help to form a new cluster. Otherwise it waits until a leader contacts
     /// it.
     pub initialise: bool,
@@ -86,6 +88,7 @@ impl Settings {
             id,
             cluster,
             initial_members,
+            peer_urls: Vec::new(),
             initialise: true,
             force_new_cluster: false,
             left_bytes: 0,
@@ -104,6 +107,11 @@ impl Settings {
             append_compression_bytes: None,
             limits: Limits::default(),
         }
+    }
+
+    /// The URLs at which the other members reach this one now.
+    pub(crate) fn own_urls(&self) -> &[String] {
+        self.autopilot.as_ref().map_or(&self.peer_urls, |autopilot| &autopilot.peer_urls)
     }
 
     /// The time a request may wait for its outcome, as in etcd.

@@ -13,9 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::handshake::{
-    self, Caller, CallerChecks, HANDSHAKE_TIME_MAX, HandshakeError, SeenIncarnations,
-};
+use super::handshake::{self, Caller, HANDSHAKE_TIME_MAX, HandshakeError};
 use super::host::Host;
 use super::pipe::{self, PeerRx, PeerTx};
 use super::{
@@ -41,7 +39,6 @@ pub struct Acceptor<H> {
 struct Shared<H> {
     transport: Arc<PeerTransport>,
     host: H,
-    seen: SeenIncarnations,
     warnings: RepeatLimit,
     connections: Arc<Connections>,
     handshakes: Arc<Handshakes>,
@@ -53,7 +50,6 @@ impl<H: Host> Acceptor<H> {
         let shared = Shared {
             transport,
             host,
-            seen: SeenIncarnations::default(),
             warnings: clock::repeat_limit(),
             connections: Arc::default(),
             handshakes: Handshakes::new(HANDSHAKES_MAX),
@@ -166,11 +162,8 @@ async fn shake_hands<H: Host>(
     let (mut tx, mut rx) = pipe::pipe(socket, shared.transport.pool().clone());
     let admit = |caller: Caller| ConnectionSlot::wait(&shared.connections, caller.member());
     let is_removed = |member| shared.host.is_removed(member);
-    let has_started = |member| shared.host.has_started(member);
-    let caller_checks =
-        CallerChecks { seen: &shared.seen, is_removed: &is_removed, has_started: &has_started };
     let (caller, slot) =
-        handshake::answer(local, caller_checks, admit, &mut rx.frames, &mut tx.frames).await?;
+        handshake::answer(local, is_removed, admit, &mut rx.frames, &mut tx.frames).await?;
     match caller {
         Caller::Member { member, .. } => shared.transport.open(member, &mut tx, &mut rx),
         Caller::Joining => pipe::open(&mut tx, &mut rx, TrafficOf::default()),

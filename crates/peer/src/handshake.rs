@@ -14,16 +14,17 @@
 //!
 //! Both sides check that they belong to the same cluster, and that the callee is the member the caller wanted, so that
 //! two clusters with mixed-up addresses never exchange a message. A refusal gives its reason and ends the connection.
+//!
+//! The member decides whether it talks to the caller's process and history, by the greeting in the first message. Here only
+//! removed callers that send none are refused: older versions, and those that ask for a hash.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, NewerRunSeen, Removed};
+use kvorum_consensus::{Lane, OtherRun, Removed};
 use kvorum_proto::peer;
 use kvorum_types::{ClusterId, Incarnation, MemberId};
-use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -113,7 +114,7 @@ impl From<HandshakeError> for io::Error {
                 return io::Error::new(io::ErrorKind::ConnectionRefused, Removed);
             }
             HandshakeError::RefusedBy { refusal: peer::Refusal::OldIncarnation, .. } => {
-                return io::Error::new(io::ErrorKind::ConnectionRefused, NewerRunSeen);
+                return io::Error::new(io::ErrorKind::ConnectionRefused, OtherRun);
             }
             HandshakeError::RefusedBy { .. } => io::ErrorKind::ConnectionRefused,
             _ => io::ErrorKind::InvalidData,
@@ -136,36 +137,6 @@ pub(crate) fn reason(refusal: peer::Refusal) -> &'static str {
     }
 }
 
-/// The latest incarnation seen of every caller, so that remains of an earlier run are refused.
-#[derive(Default)]
-pub(crate) struct SeenIncarnations {
-    newest: Mutex<BTreeMap<MemberId, Incarnation>>,
-}
-
-/// Maximum number of callers remembered: far more than the members of a cluster in its lifetime, and a limit on the
-/// memory that a stranger with invented ids can use.
-const SEEN_MEMBERS_MAX: usize = 1024;
-
-impl SeenIncarnations {
-    /// True if no later incarnation of `member` has been seen; remembers this one.
-    fn admit(&self, member: MemberId, incarnation: Incarnation) -> bool {
-        let mut newest = self.newest.lock();
-        match newest.get_mut(&member) {
-            Some(seen) if *seen > incarnation => false,
-            Some(seen) => {
-                *seen = incarnation;
-                true
-            }
-            None => {
-                if newest.len() < SEEN_MEMBERS_MAX {
-                    newest.insert(member, incarnation);
-                }
-                true
-            }
-        }
-    }
-}
-
 /// The caller's side of a handshake with the member `to`.
 pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     local: Local,
@@ -181,8 +152,17 @@ pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         to: to.0,
         incarnation: local.incarnation.0,
         lane: lane.to_wire().into(),
+        greets: lane != Lane::Hash,
     };
-    let reply = exchange(handshake, reader, writer).await?;
+    let reply = match exchange(handshake, reader, writer).await {
+        // A version before 0.4.0 answers so when a copy of its disk calls it.
+        Err(HandshakeError::RefusedBy { by, refusal: peer::Refusal::WrongMember })
+            if by == to && to == local.member =>
+        {
+            return Err(HandshakeError::RefusedBy { by, refusal: peer::Refusal::OldIncarnation });
+        }
+        reply => reply?,
+    };
     let (found, found_cluster) = (MemberId(reply.member_id), ClusterId(reply.cluster_id));
     if found != to || found_cluster != local.cluster {
         return Err(HandshakeError::WrongCallee { wanted: to, found, found_cluster });
@@ -220,21 +200,10 @@ async fn exchange<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     Err(HandshakeError::RefusedBy { by, refusal: reply.refusal() })
 }
 
-/// The checks that may refuse a caller, whatever its handshake says.
-pub(crate) struct CallerChecks<'a> {
-    /// Incarnations seen so far.
-    pub(crate) seen: &'a SeenIncarnations,
-    /// Members that have been removed from the cluster.
-    pub(crate) is_removed: &'a (dyn Fn(MemberId) -> bool + Sync),
-    /// Members that have had a log. A member without one may start again on an empty disk, and then counts its
-    /// incarnations from the beginning.
-    pub(crate) has_started: &'a (dyn Fn(MemberId) -> bool + Sync),
-}
-
 /// The callee's side of a handshake: checks the caller, and replies. `admit` assigns a connection slot, if one is free.
 pub(crate) async fn answer<R: AsyncRead + Unpin, W: AsyncWrite + Unpin, F, P>(
     local: Local,
-    caller_checks: CallerChecks<'_>,
+    is_removed: impl Fn(MemberId) -> bool,
     admit: impl FnOnce(Caller) -> F,
     reader: &mut FrameReader<R>,
     writer: &mut FrameWriter<W>,
@@ -243,7 +212,7 @@ where
     F: Future<Output = Option<P>>,
 {
     let handshake = read(reader).await?;
-    let verdict = match check(local, &caller_checks, &handshake) {
+    let verdict = match check(local, is_removed, &handshake) {
         Ok(caller) => match admit(caller).await {
             Some(place) => Ok((caller, place)),
             None => Err(peer::Refusal::TooManyConnections),
@@ -290,7 +259,7 @@ async fn read<R: AsyncRead + Unpin>(
 
 fn check(
     local: Local,
-    caller_checks: &CallerChecks<'_>,
+    is_removed: impl Fn(MemberId) -> bool,
     handshake: &peer::Handshake,
 ) -> Result<Caller, peer::Refusal> {
     if handshake.protocol_version != PROTOCOL_VERSION {
@@ -302,19 +271,15 @@ fn check(
     if handshake.cluster_id != local.cluster.0 {
         return Err(peer::Refusal::WrongCluster);
     }
-    // A caller with this member's own id is a second process with the same identity.
-    if handshake.to != local.member.0 || handshake.from == local.member.0 {
+    // A caller with this member's own id is a second process with the same identity. A greeting tells it so.
+    if handshake.to != local.member.0 || (handshake.from == local.member.0 && !handshake.greets) {
         return Err(peer::Refusal::WrongMember);
     }
     let member = MemberId(handshake.from);
-    if (caller_checks.is_removed)(member) {
+    if !handshake.greets && is_removed(member) {
         return Err(peer::Refusal::Removed);
     }
     let lane = Lane::from_wire(handshake.lane()).ok_or(peer::Refusal::UnknownLane)?;
-    let incarnation = Incarnation(handshake.incarnation);
-    if (caller_checks.has_started)(member) && !caller_checks.seen.admit(member, incarnation) {
-        return Err(peer::Refusal::OldIncarnation);
-    }
     Ok(Caller::Member { member, lane })
 }
 
@@ -333,13 +298,11 @@ mod tests {
 
     type Ends = (Result<(), HandshakeError>, Result<(Caller, ()), HandshakeError>);
 
-    /// Member 7 was removed, and member 8 has never had a log.
-    fn caller_checks(seen: &SeenIncarnations) -> CallerChecks<'_> {
-        let is_removed = &|member| member == MemberId(7);
-        CallerChecks { seen, is_removed, has_started: &|member| member != MemberId(8) }
+    fn is_removed(member: MemberId) -> bool {
+        member == MemberId(7)
     }
 
-    async fn meet(caller: Local, to: MemberId, seen: &SeenIncarnations, room: bool) -> Ends {
+    async fn meet(caller: Local, to: MemberId, lane: Lane, room: bool) -> Ends {
         let (near, far) = tokio::io::duplex(512);
         let pool = BufferPool::new(1 << 20);
         let (near_rx, near_tx) = tokio::io::split(near);
@@ -349,14 +312,8 @@ mod tests {
         let mut near_tx = FrameWriter::new(near_tx, HANDSHAKE_BYTES_MAX);
         let mut far_tx = FrameWriter::new(far_tx, HANDSHAKE_BYTES_MAX);
         tokio::join!(
-            call(caller, to, Lane::Forward, &mut near_rx, &mut near_tx),
-            answer(
-                CALLEE,
-                caller_checks(seen),
-                |_| ready(room.then_some(())),
-                &mut far_rx,
-                &mut far_tx
-            ),
+            call(caller, to, lane, &mut near_rx, &mut near_tx),
+            answer(CALLEE, is_removed, |_| ready(room.then_some(())), &mut far_rx, &mut far_tx),
         )
     }
 
@@ -372,40 +329,41 @@ mod tests {
 
     #[tokio::test]
     async fn two_members_of_one_cluster_connect() {
-        let ends = meet(CALLER, MemberId(2), &SeenIncarnations::default(), true).await;
+        let ends = meet(CALLER, MemberId(2), Lane::Forward, true).await;
         assert!(ends.0.is_ok(), "{ends:?}");
         assert_eq!(ends.1.unwrap().0, Caller::Member { member: MemberId(1), lane: Lane::Forward });
     }
 
     #[tokio::test]
     async fn every_refusal_names_its_reason_to_both_sides() {
-        let seen = SeenIncarnations::default();
         let stranger = Local { cluster: ClusterId(8), ..CALLER };
-        let ends = meet(stranger, MemberId(2), &seen, true).await;
+        let ends = meet(stranger, MemberId(2), Lane::Forward, true).await;
         assert_eq!(refusal(ends), peer::Refusal::WrongCluster);
 
-        let ends = meet(CALLER, MemberId(3), &seen, true).await;
+        let ends = meet(CALLER, MemberId(3), Lane::Forward, true).await;
         assert_eq!(refusal(ends), peer::Refusal::WrongMember);
 
-        let twin = Local { member: MemberId(2), ..CALLER };
-        let ends = meet(twin, MemberId(2), &seen, true).await;
-        assert_eq!(refusal(ends), peer::Refusal::WrongMember);
-
-        let ends = meet(CALLER, MemberId(2), &seen, false).await;
+        let ends = meet(CALLER, MemberId(2), Lane::Forward, false).await;
         assert_eq!(refusal(ends), peer::Refusal::TooManyConnections);
 
         let removed = Local { member: MemberId(7), ..CALLER };
-        let ends = meet(removed, MemberId(2), &seen, true).await;
+        let ends = meet(removed, MemberId(2), Lane::Hash, true).await;
         assert_eq!(refusal(ends), peer::Refusal::Removed);
+    }
 
-        let earlier = Local { incarnation: Incarnation(4), ..CALLER };
-        let ends = meet(earlier, MemberId(2), &seen, true).await;
-        assert_eq!(refusal(ends), peer::Refusal::OldIncarnation);
-        let joining = Local { member: MemberId(8), ..CALLER };
-        for incarnation in [2, 1].map(Incarnation) {
-            let ends = meet(Local { incarnation, ..joining }, MemberId(2), &seen, true).await;
-            assert!(ends.0.is_ok(), "it begins anew: {:?}", ends.0);
+    #[tokio::test]
+    async fn a_caller_that_greets_is_judged_by_the_member() {
+        for member in [MemberId(7), MemberId(2)] {
+            let ends = meet(Local { member, ..CALLER }, MemberId(2), Lane::Control, true).await;
+            assert!(ends.0.is_ok() && ends.1.is_ok(), "{ends:?}");
         }
+    }
+
+    /// Without a greeting, the callee answers as a version before 0.4.0 does.
+    #[tokio::test]
+    async fn a_member_that_calls_an_older_run_of_itself_gets_a_typed_error() {
+        let (called, _) = meet(CALLEE, CALLEE.member, Lane::Hash, true).await;
+        assert!(OtherRun::is_in(&called.unwrap_err().into()));
     }
 
     #[tokio::test]
@@ -415,9 +373,7 @@ mod tests {
         let (rx, tx) = tokio::io::split(far);
         let mut rx = FrameReader::new(rx, BufferPool::new(1 << 20), HANDSHAKE_BYTES_MAX);
         let mut tx = FrameWriter::new(tx, HANDSHAKE_BYTES_MAX);
-        let seen = SeenIncarnations::default();
-        let answered =
-            answer(CALLEE, caller_checks(&seen), |_| ready(Some(())), &mut rx, &mut tx).await;
+        let answered = answer(CALLEE, is_removed, |_| ready(Some(())), &mut rx, &mut tx).await;
         assert!(matches!(answered, Err(HandshakeError::Magic(_))), "{answered:?}");
     }
 }

@@ -31,7 +31,4 @@ pub trait Host: Send + Sync + 'static {
 
     /// True if the member was removed from the cluster.
     fn is_removed(&self, member: MemberId) -> bool;
-
-    /// True if the member is known to have had a log.
-    fn has_started(&self, member: MemberId) -> bool;
 }

@@ -12,7 +12,7 @@ use kvorum_types::{ClusterId, Incarnation, MemberId};
 use tokio::io::{AsyncRead, AsyncWrite, Sink, sink};
 
 use crate::frame::{FrameReader, FrameWriter};
-use crate::handshake::{self, CallerChecks, HANDSHAKE_BYTES_MAX, Local, SeenIncarnations};
+use crate::handshake::{self, HANDSHAKE_BYTES_MAX, Local};
 use crate::{discovery, hash};
 
 /// Cluster, member and incarnation of the simulated member that is called.
@@ -53,12 +53,9 @@ async fn shake_hands<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     writer: &mut FrameWriter<W>,
 ) -> Result<String, String> {
     let (cluster, member, incarnation) = CALLED;
-    let seen = SeenIncarnations::default();
-    let is_removed = &|member| member == MemberId(7);
-    let caller_checks = CallerChecks { seen: &seen, is_removed, has_started: &|_| true };
+    let is_removed = |member| member == MemberId(7);
     let local = Local { cluster, member, incarnation };
-    let answered =
-        handshake::answer(local, caller_checks, |_| ready(Some(())), reader, writer).await;
+    let answered = handshake::answer(local, is_removed, |_| ready(Some(())), reader, writer).await;
     answered.map(|(caller, ())| format!("{caller:?}")).map_err(|error| error.to_string())
 }
 

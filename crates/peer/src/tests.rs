@@ -104,10 +104,6 @@ where
     fn is_removed(&self, member: MemberId) -> bool {
         member == REMOVED
     }
-
-    fn has_started(&self, _: MemberId) -> bool {
-        true
-    }
 }
 
 fn loopback() -> Address {
@@ -172,7 +168,7 @@ async fn a_joining_member_gets_only_the_member_list() {
 #[tokio::test]
 async fn a_removed_member_gets_a_typed_error() {
     let (url, _accepted, _task) = callee(&loopback());
-    let refused = call(&transport(9, REMOVED), &url, Lane::Append).await.err().unwrap();
+    let refused = call(&transport(9, REMOVED), &url, Lane::Hash).await.err().unwrap();
     assert!(Removed::is_in(&refused), "{refused:?}");
 }
 

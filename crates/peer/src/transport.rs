@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvorum_consensus::{Lane, NewerRunSeen, Removed, Transport};
+use kvorum_consensus::{Lane, OtherRun, Removed, Transport};
 use kvorum_metrics::Counter;
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::Refusal;
@@ -199,7 +199,7 @@ impl Transport for PeerTransport {
         let attempts = peer_urls.iter().map(|url| self.connect_at(local, to, url, lane));
         let attempts: Vec<_> = attempts.collect();
         // A peer that reports this member as removed or replaced ends all attempts: other addresses would say the same.
-        let is_over = |error: &io::Error| Removed::is_in(error) || NewerRunSeen::is_in(error);
+        let is_over = |error: &io::Error| Removed::is_in(error) || OtherRun::is_in(error);
         let connected = first_success(attempts, is_over).await;
         attempt.is_open = connected.is_ok();
         connected

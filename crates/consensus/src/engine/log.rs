@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
+use kvorum_machine::Leadership;
 use kvorum_types::Position;
 use kvorum_wal::{Done, Log, LogEntry, Read};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -29,6 +30,7 @@ use crate::errors::FatalError;
 use crate::messages::{
     Entry, LogId, Payload, TypeConfig, Vote, codec, log_id, position, vote_from_log, vote_to_log,
 };
+use crate::peers::OwnHistory;
 use crate::stop::Stop;
 
 /// Maximum bytes of entries in one read for a peer. A single longer entry is read whole.
@@ -55,6 +57,8 @@ pub(crate) struct LogStore {
     purge_limit: PurgeLimit,
     stop: Arc<Stop>,
     hides_committed: bool,
+    /// The id for this member's leaderships, and the history that records all. None in openraft's storage tests.
+    history: Option<(u64, Arc<OwnHistory>)>,
 }
 
 impl LogStore {
@@ -65,7 +69,12 @@ impl LogStore {
         purge_limit: PurgeLimit,
         stop: Arc<Stop>,
     ) -> LogStore {
-        LogStore { log, voters, applied, purge_limit, stop, hides_committed: false }
+        LogStore { log, voters, applied, purge_limit, stop, hides_committed: false, history: None }
+    }
+
+    /// Puts `id` into the first entry of each term in which this member leads, and reports all such entries to `history`.
+    pub(crate) fn record_leaderships(&mut self, id: u64, history: Arc<OwnHistory>) {
+        self.history = Some((id, history));
     }
 
     /// Keeps the log's commit index from openraft, which would apply up to it before the workers and the connections run.
@@ -153,7 +162,7 @@ fn check_vote(saved: Option<kvorum_wal::Vote>, new: kvorum_wal::Vote) {
     // The vote of term 0 is a placeholder from the bootstrap.
     let Some(saved) = saved.filter(|saved| saved.term > 0) else { return };
     assert!(saved.term <= new.term, "the term goes back from {saved:?} to {new:?}");
-    debug_assert!(
+    assert!(
         saved.term < new.term || saved.candidate == new.candidate || new.committed,
         "a second vote in one term: {new:?} after {saved:?}"
     );
@@ -313,9 +322,14 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let (mut tickets, mut rooms) = (Vec::new(), Vec::new());
-        let mut log_entries = Vec::new();
-        for entry in entries {
+        let (mut log_entries, mut leaderships) = (Vec::new(), Vec::new());
+        for mut entry in entries {
             let position = entry.position();
+            if let (Payload::Blank, Some((id, _))) = (&entry.payload, &self.history)
+                && self.voters.is_own_term(position.term)
+            {
+                entry.payload = Payload::Leadership(*id);
+            }
             let (kind, payload) = codec::payload_bytes(&entry);
             match entry.payload {
                 Payload::Commands(proposal) => {
@@ -323,6 +337,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
                     rooms.extend(proposal.room);
                 }
                 Payload::Membership(membership) => self.voters.appended(position, &membership),
+                Payload::Leadership(id) => leaderships.push(Leadership { first: position, id }),
                 Payload::Blank => {}
             }
             log_entries.push(LogEntry { position, kind, payload });
@@ -333,6 +348,9 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             callback.io_completed(done);
         };
         self.log.append(log_entries, Box::new(done));
+        if let Some((_, history)) = &self.history {
+            leaderships.into_iter().for_each(|leadership| history.appended(leadership));
+        }
         // The entries are in the log now, so the log space reserved for them can be released.
         drop(rooms);
         for (ticket, position) in tickets {
@@ -343,11 +361,12 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let last = last.map(|last| last.index);
-        debug_assert!(
-            self.log.committed().map(|committed| committed.index) <= last,
-            "a truncation after {last:?} drops the committed entry {:?}",
-            self.log.committed()
-        );
+        if let Some(committed) = self.log.committed().filter(|it| Some(it.index) > last) {
+            let error =
+                FatalError::split(format_args!("the leader lacks the committed entry {committed}"));
+            self.stop.fail(error.clone());
+            return Err(io::Error::other(error));
+        }
         self.voters.log_replaced();
         wait_for(&self.stop, |done| self.log.truncate_after(last, done)).await
     }

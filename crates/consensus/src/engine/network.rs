@@ -32,7 +32,7 @@ use super::commit_hold::CommitHold;
 use crate::environment::{Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
 use crate::messages::{CodecError, LogId, Node, TypeConfig, Vote, codec};
 use crate::observe::{Direction, Heartbeat, SnapshotTransfer};
-use crate::peers::{CallError, Peer, Peers};
+use crate::peers::{CallError, GreetingTx, Peer, Peers};
 use crate::state::{ApplierHandle, SnapshotData, Transfers, snapshot_send};
 
 /// The most appends in flight to one follower.
@@ -66,7 +66,7 @@ pub(crate) struct Network<T: Transport> {
     has_proposals: HasProposals,
     /// The connection for entries, kept between streams. The mutex is never locked: it only makes this type `Sync`,
     /// which half of a pipe need not be.
-    appends: Mutex<Option<AppendPipe<T::Tx>>>,
+    appends: Mutex<Option<AppendPipe<GreetingTx<T::Tx>>>>,
     next_id: u64,
 }
 
@@ -137,7 +137,7 @@ fn codec_error<R: Runtime>(error: &CodecError) -> RPCError<TypeConfig<R>> {
 }
 
 impl<T: Transport> Network<T> {
-    async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<T::Tx>> {
+    async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
         let (tx, rx) = self.peers.dialer.connect::<R>(self.to, Lane::Append).await?;
         Ok(AppendPipe { tx, replies: append_replies(self.to, rx, self.transfers.warnings.clone()) })
     }

@@ -63,9 +63,18 @@ impl StateMachine {
         checkpoints.find(|info| Some(info.position.index) <= applied)
     }
 
+    /// Refuses a position that does not come after the applied one, by term and by index. Only another history has one.
+    fn check_order(&self, next: LogId) -> io::Result<()> {
+        match self.applied.filter(|applied| *applied >= next || applied.index >= next.index) {
+            Some(applied) => Err(io::Error::other(format!("{next} does not follow {applied}"))),
+            None => Ok(()),
+        }
+    }
+
     async fn apply_group(&mut self, group: &mut Group) -> io::Result<()> {
         let Group { entries, responders, .. } = std::mem::take(group);
         let Some(last) = entries.last().map(|entry| entry.log_id) else { return Ok(()) };
+        self.check_order(last)?;
         for entry in &entries {
             if let Payload::Membership(membership) = &entry.payload {
                 let membership = crate::messages::Membership::clone(membership);
@@ -73,7 +82,6 @@ impl StateMachine {
             }
         }
         self.applier.apply(entries).await?;
-        debug_assert!(self.applied < Some(last), "applied {last} after {:?}", self.applied);
         self.applied = Some(last);
         for respond in responders {
             respond();
@@ -171,9 +179,9 @@ impl<R: Runtime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         if meta.last_log_id != Some(log_id(checkpoint.position())) {
             return Err(io::Error::other("the snapshot differs from the announced one"));
         }
+        self.check_order(log_id(checkpoint.position()))?;
         self.voters.log_replaced();
         self.applier.install(checkpoint).await?;
-        debug_assert!(self.applied < meta.last_log_id, "installed {meta} after {:?}", self.applied);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         Ok(())

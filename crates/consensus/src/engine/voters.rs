@@ -105,6 +105,11 @@ impl Voters {
         self.set_alone(false);
     }
 
+    /// True if this member's newest vote in this run is for itself, in `term`.
+    pub(crate) fn is_own_term(&self, term: u64) -> bool {
+        self.newest.lock().vote == Some((term, true))
+    }
+
     /// Records a vote that is durable.
     pub(crate) fn saved(&self, vote: &Vote) {
         self.newest.lock().saved = Some(*vote);

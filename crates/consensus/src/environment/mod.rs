@@ -16,9 +16,7 @@ pub use self::clock::{Clock, WallClock};
 pub use self::repeat_limit::RepeatLimit;
 pub use self::runtime::{Runtime, TokioRuntime};
 pub(crate) use self::runtime::{random, spawn};
-pub use self::transport::{
-    Lane, MESSAGE_BYTES_MAX, NewerRunSeen, PipeRx, PipeTx, Removed, Transport,
-};
+pub use self::transport::{Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed, Transport};
 pub(crate) use self::watchdog::{LOG_WRITER, OnHang, Watchdog};
 pub use self::worker::{Bell, Step, Worker, Workers};
 
@@ -62,8 +60,3 @@ impl<R: Runtime, T: Transport> Environment for (R, T) {
     type Runtime = R;
     type Transport = T;
 }
-
-/// The sending half of a connection in an environment.
-pub(crate) type Tx<E> = <<E as Environment>::Transport as Transport>::Tx;
-/// The receiving half of a connection in an environment.
-pub(crate) type Rx<E> = <<E as Environment>::Transport as Transport>::Rx;

@@ -56,15 +56,16 @@ impl Lane {
     }
 }
 
-/// The cause inside a transport's error if the peer has seen a newer run of this member.
+/// The cause inside a transport's error if a version before 0.4.0 refuses the handshake for another run of this member:
+/// the callee has seen one, or is one.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the peer has seen a newer run of this member")]
-pub struct NewerRunSeen;
+#[error("the peer knows another run of this member")]
+pub struct OtherRun;
 
-impl NewerRunSeen {
+impl OtherRun {
     /// True if this is the cause of a transport's error.
     pub fn is_in(error: &io::Error) -> bool {
-        error.get_ref().is_some_and(|inner| inner.is::<NewerRunSeen>())
+        error.get_ref().is_some_and(|inner| inner.is::<OtherRun>())
     }
 }
 
@@ -93,6 +94,7 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Connects to `to` at one of `peer_urls`, which may have changed since the last call, and finishes the handshake.
+    /// `to` is this member's own id when it looks for another run of itself.
     ///
     /// The caller bounds the time this may take by dropping the future.
     fn connect(

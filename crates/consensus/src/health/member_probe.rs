@@ -79,12 +79,10 @@ pub(crate) async fn answer<E: Environment>(
     shared.one_way.record_probe(from, shared.leadership.now());
     let cannot_connect = shared.peers.dialer.cannot_connect(from, connected_at);
     let mut reply = peer::ProbeReply { cannot_connect, ..known_of(shared, id) };
-    if let Some(vote) = request.lost_leader
-        && lost_leader::confirm(shared, vote).await
-    {
-        reply.has_lost_leader = true;
-        reply.last = shared.log.last().or(shared.log.purged()).map(codec::position_to_wire);
+    if let Some(vote) = request.lost_leader {
+        reply.has_lost_leader = lost_leader::confirm(shared, vote).await;
     }
+    reply.last = shared.log.last().or(shared.log.purged()).map(codec::position_to_wire);
     match request.first_start.filter(|_| from == id) {
         Some(start) => answer_first_start(shared, from, start, reply).await,
         None => reply,

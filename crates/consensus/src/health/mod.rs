@@ -3,9 +3,11 @@
 
 pub(crate) mod candidacies;
 pub(crate) mod clocks;
+mod doubts;
 pub(crate) mod full_disks;
 pub(crate) mod lost_leader;
 pub(crate) mod member_probe;
+pub(crate) mod moved;
 pub(crate) mod old_copy;
 mod one_way;
 pub(crate) mod peer_health;
@@ -21,6 +23,7 @@ use crate::observe::Observers;
 use crate::raft::RaftMember;
 
 pub(crate) use self::candidacies::Candidacies;
+pub(crate) use self::doubts::Doubts;
 pub(crate) use self::full_disks::{FullDisks, VoterDisk};
 pub(crate) use self::lost_leader::Inbound;
 pub(crate) use self::one_way::OneWayLinks;
@@ -36,6 +39,7 @@ pub(crate) struct HealthContext<E: Environment> {
     pub(crate) one_way: OneWayLinks,
     pub(crate) full_disks: FullDisks,
     pub(crate) standings: Standings,
+    pub(crate) doubts: Doubts,
     pub(crate) candidacies: Arc<Candidacies>,
     pub(crate) starts: Arc<StartRecords>,
     /// Reports to the server what it counts.

@@ -1,6 +1,6 @@
-//! The standing of the other members: the newest run, vote and durable entry that each has reported of itself.
+//! The standing of the other members: the newest vote and durable entry that each has reported of itself.
 //!
-//! None of these ever goes back, so they show whether a disk was put back to an older copy: see `old_copy`.
+//! Neither ever goes back, so they show whether a disk was put back to an older copy: see `old_copy`.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,6 @@ impl Standings {
     pub(crate) fn record(&self, id: MemberId, standing: &peer::Standing) {
         let mut reported = self.reported.lock();
         let known = reported.entry(id).or_default();
-        known.incarnation = known.incarnation.max(standing.incarnation);
         if term_of(standing.vote.as_ref()) > term_of(known.vote.as_ref()) {
             known.vote = standing.vote;
         }
@@ -62,7 +61,6 @@ pub(crate) fn own<E: Environment>(shared: &RaftMember<E>) -> Option<peer::Standi
     let durable = log.durable_index().max(log.purged().map(|purged| purged.index));
     let held = log.committed().filter(|committed| Some(committed.index) <= durable);
     Some(peer::Standing {
-        incarnation: shared.incarnation.0,
         vote: shared.voters.durable_vote().as_ref().map(codec::vote_to_wire),
         held: held.map(codec::position_to_wire),
         acknowledged: None,
@@ -96,11 +94,9 @@ mod tests {
     fn a_late_standing_changes_nothing() {
         let standings = Standings::default();
         let id = MemberId(7);
-        let new =
-            peer::Standing { incarnation: 4, vote: vote(3), held: at(3, 70), acknowledged: None };
+        let new = peer::Standing { vote: vote(3), held: at(3, 70), acknowledged: None };
         standings.record(id, &new);
-        standings
-            .record(id, &peer::Standing { incarnation: 3, vote: vote(2), held: at(2, 90), ..new });
+        standings.record(id, &peer::Standing { vote: vote(2), held: at(2, 90), ..new });
         assert_eq!(standings.of(id), Some(new));
         assert_eq!(standings.held_by(id), Some(70));
         standings.retain(&[]);

@@ -24,13 +24,13 @@ use crate::environment::{
 };
 use crate::errors::FatalError;
 use crate::health::{
-    FullDisks, HealthContext, Inbound, OneWayLinks, PeerHealth, Standings, StartRecords,
+    Doubts, FullDisks, HealthContext, Inbound, OneWayLinks, PeerHealth, Standings, StartRecords,
 };
 use crate::leases::{LeaseContext, LeaseDeadlines, LeaseRequests};
 use crate::members::{ChangeContext, Configure, RemovalMarker};
 use crate::messages::vote_from_log;
 use crate::observe::CommandTimer;
-use crate::peers::{Addresses, Peers};
+use crate::peers::{Addresses, OwnHistory, Peers};
 use crate::raft::{Confirmations, LeadershipTracker, Progress, RaftMember};
 use crate::reads::{CatchUp, ReadContext, Reads};
 use crate::settings::{Settings, Start};
@@ -69,6 +69,9 @@ pub(super) struct Parts {
     pub(super) bells: Bells,
     pub(super) log: Log,
     pub(super) incarnation: Incarnation,
+    /// A random number for this run, never 0.
+    pub(super) run_id: u64,
+    pub(super) history: Arc<OwnHistory>,
     /// True if the log has neither a vote nor an entry.
     pub(super) is_unused: bool,
     pub(super) starts: Arc<StartRecords>,
@@ -178,6 +181,7 @@ impl Assembly {
             one_way: OneWayLinks::default(),
             full_disks: FullDisks::default(),
             standings: Standings::default(),
+            doubts: Doubts::default(),
             candidacies: Arc::default(),
             starts: parts.starts.clone(),
             observers: self.applier.observers.clone(),
@@ -245,6 +249,7 @@ impl Assembly {
             log: parts.log.clone(),
             reader: self.reader.clone(),
             peers,
+            history: parts.history.clone(),
             voters: self.voters.clone(),
             leadership: LeadershipTracker::new(self.clock.clone()),
             confirmations: Confirmations::default(),

@@ -13,7 +13,7 @@ use super::startup_workers::StartupWorkers;
 use crate::engine::{AppliedIndex, Engine, LogStore, NetworkFactory, PurgeLimit, StateMachine};
 use crate::environment::Environment;
 use crate::errors::StartError;
-use crate::peers::Peers;
+use crate::peers::{Greeter, Peers};
 use crate::settings::{Settings, Start};
 
 fn applied_index(reader: &machine::MachineReader) -> AppliedIndex {
@@ -31,12 +31,17 @@ pub(super) async fn build_engine<E: Environment>(
 ) -> Result<(Engine<E::Runtime>, Arc<Peers<E::Transport>>), StartError> {
     let settings = &start.settings;
     let engine_error = |error: &dyn std::fmt::Display| StartError::Engine(error.to_string());
+    let greeter = Greeter::new(
+        parts.run_id,
+        Some(parts.history.clone()),
+        parts.transfers.warnings.clone(),
+        assembly.clock.clone(),
+        settings.election_timeout,
+    );
     // A connection takes two round trips, and the election timeout is about ten.
     let connect_timeout = settings.election_timeout;
     let (transport, addresses) = (start.transport.clone(), assembly.addresses.clone());
-    let warnings = parts.transfers.warnings.clone();
-    let timing = (assembly.clock.clone(), connect_timeout);
-    let peers = Arc::new(Peers::new(transport, addresses, warnings, timing));
+    let peers = Arc::new(Peers::new(transport, addresses, greeter, connect_timeout));
     let proposals = assembly.proposals.clone();
     let network = NetworkFactory {
         peers: peers.clone(),
@@ -50,6 +55,8 @@ pub(super) async fn build_engine<E: Environment>(
     let (applied, retention) = (applied_index(&assembly.reader), assembly.retention.clone());
     let purge_limit: PurgeLimit = Arc::new(move || retention.purge_limit());
     let mut log_store = LogStore::new(log, voters, applied, purge_limit, parts.stop.clone());
+    // A run leads in a term once at most, so its id tells that leadership from any other.
+    log_store.record_leaderships(parts.run_id, parts.history.clone());
     if replay::committed_end(&parts.log) > machine.applied().map_or(0, |applied| applied.index + 1)
     {
         // The replay has ended before an entry that needs a damaged record.

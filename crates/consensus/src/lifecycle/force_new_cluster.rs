@@ -2,15 +2,16 @@
 //!
 //! The member keeps its whole log, including entries that it does not know to be committed: the lost leader may have
 //! acknowledged them. It appends an entry that makes it the only member, elects itself, and so commits everything. The
-//! other members are removed for good. If one of them comes back, it is told so, and has to be added under a new id.
+//! other members are removed for good. If one of them comes back, it is told so, and decides whether it yields
+//! (`members::exclusion`).
 //!
 //! # Why it is safe
 //!
-//! - The two new entries belong to a term that is higher than any this member knows. This member first saves a vote for
+//! - The new entries belong to a term that is higher than any this member knows. This member first saves a vote for
 //!   itself in that term. So no other leader's entry can have the same position or replace them.
-//! - Until the entries are applied, this member answers clients only. A former peer that comes back could otherwise
-//!   still count on its vote, or send it entries of the old cluster. The same holds after a restart without the flag,
-//!   because the log shows that the entries are not applied yet.
+//! - Until the entries are applied, this member calls no peer, and answers only probes. It may be a copy of a member
+//!   that runs. A former peer could also count on its vote, or send it entries of the old cluster. The same holds after
+//!   a restart without the flag, because the log shows that the entries are not applied yet.
 //! - A member that may have been removed itself does not start: its log may lack what the others have decided since.
 //! - Once the entries are applied, the member checks that it is the only one, and stops if it is not.
 
@@ -34,7 +35,9 @@ use super::replay;
 use super::startup_workers::StartupWorkers;
 use crate::environment::Environment;
 use crate::errors::{FatalError, StartError};
-use crate::messages::{ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Membership, Node, Payload, membership};
+use crate::messages::{
+    ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Membership, Node, Payload, membership,
+};
 use crate::raft::RaftMember;
 use crate::settings::Settings;
 
@@ -42,12 +45,13 @@ use crate::settings::Settings;
 /// start with it was interrupted.
 pub(crate) async fn force_entry(
     settings: &Settings,
+    run_id: u64,
     machine: &Machine,
     log: &Log,
     startup: &mut StartupWorkers,
 ) -> Result<Option<Position>, StartError> {
     match settings.force_new_cluster {
-        true => make_only_member(settings, machine, log, startup).await,
+        true => make_only_member(settings, run_id, machine, log, startup).await,
         false => pending_force_entry(settings.id, machine, log, startup).await,
     }
 }
@@ -56,6 +60,7 @@ pub(crate) async fn force_entry(
 /// already. The entry is durable on return.
 async fn make_only_member(
     settings: &Settings,
+    run_id: u64,
     machine: &Machine,
     log: &Log,
     startup: &mut StartupWorkers,
@@ -90,8 +95,10 @@ async fn make_only_member(
         LogEntry { position, kind, payload }
     };
     let entries = vec![
-        entry(1, ENTRY_COMMANDS, commands(settings.id, &others)),
-        entry(2, ENTRY_MEMBERSHIP, membership::encode(&alone)),
+        // The old cluster may use this term too.
+        entry(1, ENTRY_BLANK, Bytes::copy_from_slice(&run_id.to_le_bytes())),
+        entry(2, ENTRY_COMMANDS, commands(settings.id, &others)),
+        entry(3, ENTRY_MEMBERSHIP, membership::encode(&alone)),
     ];
     let position = entries.last().map(|entry| entry.position);
     write(startup, |done| log.append(entries, done)).await?;
@@ -142,6 +149,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<RaftMember<E>>, last: Positi
     // Without the flag, the member may have been given new peers in the meantime.
     if is_alone || !shared.settings.force_new_cluster {
         tracing::info!("this member is now the only one of its cluster");
+        shared.peers.dialer.allow_calls();
         shared.set_admitted();
     } else {
         let members = members.iter().map(|member| member.id.to_string()).collect::<Vec<_>>();

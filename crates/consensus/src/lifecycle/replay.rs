@@ -12,7 +12,7 @@ use kvorum_wal::{Log, LogEntry};
 use super::startup_workers::StartupWorkers;
 use crate::engine::entry_from_log;
 use crate::errors::{FatalError, StartError};
-use crate::messages::Entry;
+use crate::messages::{Entry, Payload};
 use crate::state::to_machine;
 
 /// The most bytes of entries that are read and applied at a time.
@@ -62,6 +62,26 @@ pub(crate) async fn up_to(
         tracing::info!(from = first, to = next - 1, "committed entries applied again");
     }
     Ok(Replayed::All)
+}
+
+/// The leaderships that begin in the log after the applied entry.
+pub(super) async fn unapplied_leaderships(
+    machine: &Machine,
+    log: &Log,
+    startup: &mut StartupWorkers,
+) -> Result<Vec<machine::Leadership>, StartError> {
+    let mut leaderships = Vec::new();
+    let mut next = machine.applied().map_or(0, |applied| applied.index + 1);
+    let end = log.last().map_or(0, |last| last.index + 1);
+    while next < end {
+        for entry in read(log, next..end, startup).await? {
+            next = entry.position().index + 1;
+            if let Payload::Leadership(id) = entry.payload {
+                leaderships.push(machine::Leadership { first: entry.position(), id });
+            }
+        }
+    }
+    Ok(leaderships)
 }
 
 fn fatal(error: machine::FatalError) -> StartError {

@@ -22,10 +22,12 @@ use super::replay::Replayed;
 use super::startup_workers::StartupWorkers;
 use super::worker_steps::StoreRoom;
 use super::{admission, conversion, force_new_cluster, rebuild, replay, tasks};
-use crate::environment::{Clock, Environment, Transport, Workers};
+use crate::environment::{Clock, Environment, Transport, Workers, random};
 use crate::errors::{FatalError, StartError};
-use crate::health::old_copy;
+use crate::health::moved;
+use crate::health::old_copy::{self, OutdatedFile};
 use crate::members::removal;
+use crate::peers::OwnHistory;
 use crate::settings::{Settings, Start};
 use crate::shared::Shared;
 use crate::snapshots::retention;
@@ -54,7 +56,13 @@ pub(crate) async fn start<E: Environment>(
     let opened = open_and_replay::<E>(&start, &log, &stop, &mut startup).await?;
     let machine::Opened { machine, maintainer, checkpoints, .. } = opened;
     removal::check_state(&machine, settings.id)?;
-    let forced = force_new_cluster::force_entry(settings, &machine, &log, &mut startup).await?;
+    let run_id = random::<E::Runtime>().max(1);
+    let forced =
+        force_new_cluster::force_entry(settings, run_id, &machine, &log, &mut startup).await?;
+    let outdated = OutdatedFile::load(start.disk.clone(), &start.data_dir, forced.is_some());
+    let outdated = outdated.map_err(replay::log_error)?;
+    let logged = replay::unapplied_leaderships(&machine, &log, &mut startup).await?;
+    let history = Arc::new(OwnHistory::new(machine.reader(), log.clone(), logged));
     let room = StoreRoom::new(start.disk.clone(), &start.data_dir, wal.segment_bytes);
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let (checkpointer, schedule, transfers) = checkpoints::new(
@@ -66,26 +74,46 @@ pub(crate) async fn start<E: Environment>(
     );
     startup.checkpointer = Some(checkpointer);
 
-    let parts =
-        Parts { stop, bells, log, incarnation, is_unused, starts, schedule, transfers, forced };
+    let parts = Parts {
+        stop,
+        bells,
+        log,
+        incarnation,
+        run_id,
+        history,
+        is_unused,
+        starts,
+        schedule,
+        transfers,
+        forced,
+    };
     let member = Assembly::new::<E>(&start, peer_list, room, &parts, &machine);
     let engine = build_engine::<E>(&start, &parts, &member, &machine, &mut startup).await?;
     let shared = member.build_contexts::<E>(start, &parts, engine);
     let workers = build_workers(&shared, &parts, startup, machine, maintainer, &member);
+    run(&shared, &parts, outdated);
+    Ok(Started { shared, workers })
+}
+
+/// Starts the engine and all tasks. One of them decides when the member may vote.
+fn run<E: Environment>(shared: &Arc<Shared<E>>, parts: &Parts, outdated: OutdatedFile) {
     let is_checked = parts.forced.is_none() && !shared.is_admitted();
+    let may_be_copy = is_checked && !parts.is_unused && moved::old_urls(shared).is_some();
+    if may_be_copy || parts.forced.is_some() {
+        shared.peers.dialer.forbid_calls();
+    }
     shared.engine.runtime_config().elect(!is_checked);
     shared.engine.run();
-    tasks::spawn_all(&shared);
-    if is_unused {
+    tasks::spawn_all(shared);
+    if parts.is_unused {
         E::spawn(admission::run(shared.health.clone()));
     } else if is_checked {
-        E::spawn(old_copy::check(shared.health.clone()));
+        E::spawn(old_copy::check(shared.health.clone(), outdated, parts.transfers.clone()));
     }
     E::spawn(retention::run(shared.snapshots.clone()));
     if let Some(last) = parts.forced {
         E::spawn(force_new_cluster::run(shared.raft.clone(), last));
     }
-    Ok(Started { shared, workers })
 }
 
 fn stop_of(settings: &Settings) -> Stop {

@@ -4,6 +4,7 @@ mod change;
 mod config_diff;
 pub(crate) mod configure;
 pub(crate) mod discovery;
+mod exclusion;
 mod following;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;

@@ -2,8 +2,8 @@
 //!
 //! The member learns of its removal in three ways:
 //!
-//! - A peer refuses its connection ([`Removed`]), because its vote counts for no majority any more. That is enough to
-//!   stop.
+//! - A peer of the same history refuses its connection, because its vote counts for no majority any more. That is enough
+//!   to stop, unless the removal was forced (`exclusion`).
 //! - It applies its own removal. Its vote may still count then (see `config_diff`), so it goes on, and regularly asks the
 //!   others whether it may stop.
 //! - It has no leader, and asks the others. A learner would not hear of it otherwise: it does not stand for election, so it
@@ -12,8 +12,6 @@
 //! Before the member stops, it answers those who asked it for changes of members, since one of these removed it. It
 //! also writes a marker file into its data directory: its log may end before the removal, and then nothing else would
 //! keep it from starting again.
-//!
-//! [`Removed`]: crate::Removed
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,10 +24,12 @@ use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
 
 use super::ChangeContext;
+use super::exclusion::{self, Facts, Force, Verdict};
 use crate::environment::Environment;
 use crate::errors::{FatalError, StartError};
 use crate::health::{member_probe, peer_health};
 use crate::messages::membership;
+use crate::peers::Refusal;
 
 /// The name of the marker file in the member's directory.
 const MARK: &str = "removed";
@@ -77,14 +77,21 @@ pub(crate) fn check_state(machine: &Machine, me: MemberId) -> Result<(), StartEr
 /// Runs until the member stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
     let watching = async {
+        let mut forced = None;
         loop {
             let refused = Box::pin(shared.peers.refusals.wake.notified());
             drop(E::timeout(shared.interval(shared.settings.election_timeout / 2), refused).await);
-            if let Some(peer) = *shared.peers.refusals.newer_run_by.lock() {
-                let (id, what) = (shared.settings.id, "a newer run of this member".to_owned());
-                return shared.stop.fail(FatalError::Outdated { id, peer, what });
+            let mut by = *shared.peers.refusals.removed_by.lock();
+            match exclusion::decide(&gather(&shared, &mut forced)) {
+                Verdict::StopAsSplit(peer) => {
+                    let evidence = format_args!(
+                        "member {peer} has another, and no quorum is left for this one"
+                    );
+                    return shared.stop.fail(FatalError::split(evidence));
+                }
+                Verdict::YieldToForce(peer) => by = Some(peer),
+                verdict => report(&shared, verdict),
             }
-            let by = *shared.peers.refusals.removed_by.lock();
             if by.is_some() || can_stop(&shared).await {
                 return stop_for_removal(&shared, by).await;
             }
@@ -92,6 +99,52 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
     };
     match E::select2(Box::pin(shared.stop.stopped()), Box::pin(watching)).await {
         Select2::First(()) | Select2::Second(()) => {}
+    }
+}
+
+/// Gathers the facts about peers that refuse this member. `forced` keeps the first forced peer, and the time of its refusal.
+fn gather<E: Environment>(
+    shared: &ChangeContext<E>,
+    forced: &mut Option<(MemberId, Duration)>,
+) -> Facts {
+    let (refusals, now) = (&shared.peers.refusals, shared.leadership.now());
+    let refusing = refusals.peers(Refusal::RemovedByForce, now);
+    let force = refusing.first().map(|peer| {
+        let (by, since) = *forced.get_or_insert((*peer, now));
+        let has_answered =
+            |id: &MemberId| shared.is_me(*id) || shared.peer_health.heard_at(*id) > Some(since);
+        let answered = shared.view.voters().into_iter().filter(has_answered).collect();
+        Force { by, age: now - since, answered }
+    });
+    Facts {
+        voters: shared.view.voters(),
+        split: refusals.peers(Refusal::Split, now),
+        force,
+        election_timeout: shared.settings.election_timeout,
+    }
+}
+
+/// Tells the operator why this member stays.
+fn report<E: Environment>(shared: &ChangeContext<E>, verdict: Verdict) {
+    shared.doubts.set_about_peers(match verdict {
+        Verdict::StayApartFrom(peer) => Some(format!(
+            "member {peer} has another history, and this member may have writes that it lacks: start the other members, \
+             or move this data directory away to join that one"
+        )),
+        Verdict::StayDespiteForce(peer) => Some(format!(
+            "member {peer} was forced to form a cluster of its own, while this one had a quorum: stop one of the two"
+        )),
+        Verdict::Stay | Verdict::StopAsSplit(_) | Verdict::YieldToForce(_) => None,
+    });
+    if let Verdict::StayDespiteForce(peer) = verdict
+        && let Some(suppressed) = shared.peers.warnings.pass(&format!("forced: {peer}"))
+    {
+        tracing::error!(
+            %peer,
+            suppressed,
+            "a member was forced to form a cluster of its own, and this cluster has a quorum: two clusters take writes; \
+             decide whose data counts, and stop the other"
+        );
     }
 }
 

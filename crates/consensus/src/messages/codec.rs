@@ -225,7 +225,10 @@ pub(crate) fn entry_from_parts(
     payload: Bytes,
 ) -> Result<Entry, CodecError> {
     let payload = match u8::try_from(kind) {
-        Ok(ENTRY_BLANK) => Payload::Blank,
+        Ok(ENTRY_BLANK) => match payload.as_ref().try_into() {
+            Ok(id) => Payload::Leadership(u64::from_le_bytes(id)),
+            Err(_) => Payload::Blank,
+        },
         Ok(ENTRY_COMMANDS) => {
             Payload::Commands(Proposal { entry: payload, ticket: None, room: None })
         }
@@ -239,6 +242,7 @@ pub(crate) fn entry_from_parts(
 pub(crate) fn payload_bytes(entry: &Entry) -> (u8, Bytes) {
     match &entry.payload {
         Payload::Blank => (ENTRY_BLANK, Bytes::new()),
+        Payload::Leadership(id) => (ENTRY_BLANK, Bytes::copy_from_slice(&id.to_le_bytes())),
         Payload::Commands(proposal) => (ENTRY_COMMANDS, proposal.entry.clone()),
         Payload::Membership(membership) => (ENTRY_MEMBERSHIP, membership::encode(membership)),
     }

@@ -9,7 +9,7 @@ pub(crate) use self::codec::CodecError;
 pub(crate) use self::compression::Counter;
 pub use self::compression::SnapshotTraffic;
 pub(crate) use self::types::{
-    AppendListener, Completion, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, LogId, Membership, Node,
-    Payload, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id, position,
-    vote_from_log, vote_to_log,
+    AppendListener, Completion, ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, LogId,
+    Membership, Node, Payload, Proposal, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id,
+    position, vote_from_log, vote_to_log,
 };

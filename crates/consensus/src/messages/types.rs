@@ -15,7 +15,7 @@ use openraft::vote::leader_id_std;
 
 use crate::environment::Runtime;
 
-/// The first entry of a new leader, without a payload.
+/// The first entry of a new leader: the id of its leadership, or no payload.
 pub(crate) const ENTRY_BLANK: u8 = 0;
 /// An encoded `kvorum.entry.v1.Entry`.
 pub(crate) const ENTRY_COMMANDS: u8 = 1;
@@ -142,8 +142,10 @@ impl fmt::Display for Proposal {
 /// The content of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Payload {
-    /// No content: a new leader's first entry.
+    /// A new leader's first entry, before the log has given it an id, or from a version before 0.4.0.
     Blank,
+    /// A new leader's first entry, with the id of its leadership.
+    Leadership(u64),
     /// Batches of commands.
     Commands(Proposal),
     /// The voters and learners from this entry on.
@@ -154,6 +156,7 @@ impl fmt::Display for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Payload::Blank => f.write_str("blank"),
+            Payload::Leadership(id) => write!(f, "leadership {id:x}"),
             Payload::Commands(proposal) => write!(f, "commands: {proposal}"),
             Payload::Membership(membership) => write!(f, "membership: {membership}"),
         }
@@ -180,7 +183,7 @@ impl RaftPayload for Payload {
     fn get_membership(&self) -> Option<Membership> {
         match self {
             Payload::Membership(membership) => Some(Membership::clone(membership)),
-            Payload::Blank | Payload::Commands(_) => None,
+            Payload::Blank | Payload::Leadership(_) | Payload::Commands(_) => None,
         }
     }
 }

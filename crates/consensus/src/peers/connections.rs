@@ -11,9 +11,10 @@ use parking_lot::Mutex;
 use super::addresses::Addresses;
 use super::calls::Calls;
 use super::dialer::Dialer;
+use super::greeting::Greeter;
 use super::levels::Levels;
 use super::refusals::Refusals;
-use crate::environment::{Clock, Lane, RepeatLimit, Transport};
+use crate::environment::{Lane, RepeatLimit, Transport};
 
 /// The connections to one peer.
 pub(crate) struct Peer<T: Transport> {
@@ -52,7 +53,7 @@ impl<T: Transport> Peer<T> {
 pub(crate) struct Peers<T: Transport> {
     pub(crate) dialer: Arc<Dialer<T>>,
     pub(crate) addresses: Arc<Addresses>,
-    /// Set once a peer has reported that this member was removed from the cluster.
+    /// The peers that refuse this member.
     pub(crate) refusals: Arc<Refusals>,
     /// The message level that each peer understands.
     pub(crate) levels: Arc<Levels>,
@@ -65,14 +66,17 @@ impl<T: Transport> Peers<T> {
     pub(crate) fn new(
         transport: Arc<T>,
         addresses: Arc<Addresses>,
-        warnings: Arc<RepeatLimit>,
-        (clock, connect_timeout): (Arc<Clock>, Duration),
+        greeter: Greeter,
+        connect_timeout: Duration,
     ) -> Peers<T> {
-        let refusals = Arc::<Refusals>::default();
-        let known = (addresses.clone(), refusals.clone());
-        let dialer = Dialer::new(transport, known, warnings.clone(), (clock, connect_timeout));
-        let (levels, known) = Default::default();
-        Peers { dialer: Arc::new(dialer), addresses, refusals, levels, warnings, known }
+        Peers {
+            refusals: greeter.refusals.clone(),
+            warnings: greeter.warnings.clone(),
+            dialer: Arc::new(Dialer::new(transport, addresses.clone(), greeter, connect_timeout)),
+            addresses,
+            levels: Arc::default(),
+            known: Mutex::default(),
+        }
     }
 
     pub(crate) fn get(&self, id: MemberId) -> Arc<Peer<T>> {

@@ -21,6 +21,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_proto::peer;
@@ -31,23 +32,22 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::addresses::Addresses;
-use super::refusals::Refusals;
-use crate::environment::{Clock, Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport};
+use super::greeting::{self, Greeter};
+use super::pipe::{self, Pipe};
+use super::runs::OpenedBy;
+use crate::environment::{Lane, OtherRun, PipeRx, PipeTx, Runtime, Transport};
 use crate::messages::codec;
 
 /// A direct connection is tried alone for the time limit divided by this.
 const HEAD_START_PART: u32 = 4;
 
-/// Both halves of a connection.
-pub(crate) type Pipe<T> = (<T as Transport>::Tx, <T as Transport>::Rx);
-
 /// Gets connections to all peers.
 pub(crate) struct Dialer<T: Transport> {
     transport: Arc<T>,
     addresses: Arc<Addresses>,
-    refusals: Arc<Refusals>,
-    warnings: Arc<RepeatLimit>,
-    clock: Arc<Clock>,
+    greeter: Arc<Greeter>,
+    /// True while this member calls no peer, because it may be a copy of a running one, or is being forced.
+    is_quiet: AtomicBool,
     /// The time limit for getting a connection.
     timeout: Duration,
     offers: Mutex<BTreeMap<MemberId, Offer<T>>>,
@@ -84,21 +84,47 @@ impl<T: Transport> Drop for Attempt<'_, T> {
 impl<T: Transport> Dialer<T> {
     pub(crate) fn new(
         transport: Arc<T>,
-        (addresses, refusals): (Arc<Addresses>, Arc<Refusals>),
-        warnings: Arc<RepeatLimit>,
-        (clock, timeout): (Arc<Clock>, Duration),
+        addresses: Arc<Addresses>,
+        greeter: Greeter,
+        timeout: Duration,
     ) -> Dialer<T> {
-        let (offers, offered, failures) = Default::default();
         Dialer {
             transport,
             addresses,
-            refusals,
-            warnings,
-            clock,
+            greeter: Arc::new(greeter),
+            is_quiet: AtomicBool::new(false),
             timeout,
-            offers,
-            offered,
-            failures,
+            offers: Mutex::default(),
+            offered: Notify::new(),
+            failures: Mutex::default(),
+        }
+    }
+
+    /// Makes all attempts to get a connection fail, until [`Dialer::allow_calls`].
+    pub(crate) fn forbid_calls(&self) {
+        self.is_quiet.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn allow_calls(&self) {
+        self.is_quiet.store(false, Ordering::Release);
+    }
+
+    /// Adds greetings to a connection that a peer has opened.
+    pub(crate) fn accepted(&self, from: MemberId, lane: Lane, pipe: (T::Tx, T::Rx)) -> Pipe<T> {
+        pipe::wrap(&self.greeter, pipe, from, lane, OpenedBy::Peer)
+    }
+
+    /// True if another process with this member's id, `me`, answers at one of `urls`.
+    pub(crate) async fn finds_other_run<R: Runtime>(&self, me: MemberId, urls: &[String]) -> bool {
+        let asking = async {
+            let (mut tx, mut rx) = self.transport.connect(me, urls, Lane::Control).await?;
+            tx.send(&[self.greeter.encode(None)]).await?;
+            greeting::of(&rx.receive().await?.unwrap_or_default())
+        };
+        match R::timeout(self.timeout, Box::pin(asking)).await {
+            Ok(Ok(reply)) => reply.is_some_and(|reply| reply.run_id != self.greeter.run_id),
+            Ok(Err(error)) => OtherRun::is_in(&error),
+            Err(_) => false,
         }
     }
 
@@ -118,7 +144,7 @@ impl<T: Transport> Dialer<T> {
 
     /// True if the last attempt to get a connection to a peer has failed, and began lately and not before `since`.
     pub(crate) fn cannot_connect(&self, to: MemberId, since: Duration) -> bool {
-        let since = since.max(self.clock.now().saturating_sub(3 * self.timeout));
+        let since = since.max(self.greeter.clock.now().saturating_sub(3 * self.timeout));
         self.failures.lock().get(&to).is_some_and(|began| *began >= since)
     }
 
@@ -139,8 +165,14 @@ impl<T: Transport> Dialer<T> {
         to: MemberId,
         connecting: impl Future<Output = io::Result<Pipe<T>>> + Send,
     ) -> io::Result<Pipe<T>> {
+        if self.is_quiet.load(Ordering::Acquire) {
+            return Err(io::Error::new(
+                io::ErrorKind::NotConnected,
+                "this member calls no peer yet",
+            ));
+        }
         let mut attempt =
-            Attempt { dialer: self, to, began: self.clock.now(), is_connected: false };
+            Attempt { dialer: self, to, began: self.greeter.clock.now(), is_connected: false };
         let connected = R::timeout(self.timeout, Box::pin(connecting)).await;
         let pipe = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         attempt.is_connected = true;
@@ -150,9 +182,9 @@ impl<T: Transport> Dialer<T> {
     async fn connect_directly(&self, to: MemberId, lane: Lane) -> io::Result<Pipe<T>> {
         let urls = self.addresses.with_listed_of(to);
         let connected = self.transport.connect(to, &urls, lane).await;
-        let pipe = connected.inspect_err(|error| self.refusals.note(to, error))?;
+        let pipe = connected.inspect_err(|error| self.greeter.note_handshake_error(to, error))?;
         self.offers.lock().remove(&to);
-        Ok(pipe)
+        Ok(pipe::wrap(&self.greeter, pipe, to, lane, OpenedBy::ThisMember))
     }
 
     async fn connect_either_way<R: Runtime>(
@@ -179,7 +211,7 @@ impl<T: Transport> Dialer<T> {
     fn is_offering(&self, peer: MemberId) -> bool {
         match self.offers.lock().get(&peer) {
             Some(Offer::Open(_)) => true,
-            Some(Offer::Taken(at)) => self.clock.now() < *at + self.timeout,
+            Some(Offer::Taken(at)) => self.greeter.clock.now() < *at + self.timeout,
             None => false,
         }
     }
@@ -199,7 +231,7 @@ impl<T: Transport> Dialer<T> {
         if reply != open {
             return None;
         }
-        if let Some(suppressed) = self.warnings.pass(&format!("reversed to {peer}")) {
+        if let Some(suppressed) = self.greeter.warnings.pass(&format!("reversed to {peer}")) {
             tracing::warn!(
                 %peer,
                 urls = self.addresses.of(peer).join(","),
@@ -214,7 +246,7 @@ impl<T: Transport> Dialer<T> {
     fn open_offer(&self, peer: MemberId) -> Option<Pipe<T>> {
         let mut offers = self.offers.lock();
         let offer = offers.get_mut(&peer).filter(|offer| matches!(offer, Offer::Open(_)))?;
-        match std::mem::replace(offer, Offer::Taken(self.clock.now())) {
+        match std::mem::replace(offer, Offer::Taken(self.greeter.clock.now())) {
             Offer::Open(pipe) => Some(pipe),
             Offer::Taken(_) => None,
         }

@@ -4,9 +4,17 @@ mod addresses;
 mod calls;
 mod connections;
 mod dialer;
+mod greeting;
+mod history;
 mod levels;
+mod pipe;
 mod refusals;
+mod runs;
 
 pub(crate) use self::addresses::Addresses;
 pub(crate) use self::calls::CallError;
 pub(crate) use self::connections::{Peer, Peers};
+pub(crate) use self::greeting::Greeter;
+pub(crate) use self::history::OwnHistory;
+pub(crate) use self::pipe::{Accepted, GreetingTx, Rx, Tx};
+pub(crate) use self::refusals::Refusal;

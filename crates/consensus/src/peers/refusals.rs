@@ -1,37 +1,65 @@
-//! The peers that refuse this member, because it was removed or runs on an older copy of its disk.
+//! The peers that this member cannot talk to although they run, and the reasons.
 
-use std::io;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::environment::{NewerRunSeen, Removed};
+/// The reason why a connection to a peer's listed address has ended with its greeting.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Refusal {
+    /// The peer is in touch with another process that has this member's id.
+    Duplicate,
+    /// The peer was forced to form a cluster without this member.
+    RemovedByForce,
+    /// The peer's history has split from this member's.
+    Split,
+}
 
-/// The peers that refuse this member for good, by reason.
-#[derive(Default)]
+/// The last refusal of each peer.
 pub(crate) struct Refusals {
+    /// The time for which a refusal counts. Probes repeat it sooner for as long as it holds.
+    age_max: Duration,
+    last: Mutex<BTreeMap<MemberId, (Refusal, Duration)>>,
+    /// A peer of the same history that has committed this member's removal.
     pub(crate) removed_by: Mutex<Option<MemberId>>,
-    /// The peer that has seen a newer run of this member.
-    pub(crate) newer_run_by: Mutex<Option<MemberId>>,
     pub(crate) wake: Notify,
 }
 
 impl Refusals {
+    pub(super) fn new(age_max: Duration) -> Refusals {
+        Refusals {
+            age_max,
+            last: Mutex::default(),
+            removed_by: Mutex::default(),
+            wake: Notify::new(),
+        }
+    }
+
     /// Records that the peer `by` reports this member as removed.
     pub(crate) fn note_removal(&self, by: MemberId) {
         *self.removed_by.lock() = Some(by);
         self.wake.notify_one();
     }
 
-    /// Records why the peer `by` refused a connection, if the reason is that this member was removed or runs on an
-    /// older copy of its disk.
-    pub(crate) fn note(&self, by: MemberId, error: &io::Error) {
-        if Removed::is_in(error) {
-            self.note_removal(by);
-        } else if NewerRunSeen::is_in(error) {
-            *self.newer_run_by.lock() = Some(by);
-            self.wake.notify_one();
-        }
+    pub(crate) fn note(&self, by: MemberId, refusal: Refusal, now: Duration) {
+        let mut last = self.last.lock();
+        last.retain(|_, (_, at)| now < *at + self.age_max);
+        last.insert(by, (refusal, now));
+    }
+
+    /// Records that a peer has accepted this member.
+    pub(super) fn clear(&self, by: MemberId) {
+        self.last.lock().remove(&by);
+    }
+
+    /// The peers that have lately refused this member for this reason.
+    pub(crate) fn peers(&self, refusal: Refusal, now: Duration) -> BTreeSet<MemberId> {
+        let last = self.last.lock();
+        let counted =
+            last.iter().filter(|(_, (it, at))| *it == refusal && now < *at + self.age_max);
+        counted.map(|(peer, _)| *peer).collect()
     }
 }

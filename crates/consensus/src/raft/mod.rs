@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::engine::{Engine, EngineView, VotedLeader, Voters};
 use crate::environment::{Environment, Watchdog};
-use crate::peers::Peers;
+use crate::peers::{OwnHistory, Peers};
 use crate::settings::Settings;
 use crate::stop::Stop;
 
@@ -39,6 +39,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) log: Log,
     pub(crate) reader: MachineReader,
     pub(crate) peers: Arc<Peers<E::Transport>>,
+    pub(crate) history: Arc<OwnHistory>,
     pub(crate) voters: Arc<Voters>,
     pub(crate) leadership: LeadershipTracker,
     pub(crate) confirmations: Confirmations,

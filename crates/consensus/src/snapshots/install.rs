@@ -22,9 +22,10 @@ use openraft::storage::Snapshot;
 
 use super::SnapshotContext;
 use crate::engine::snapshot_meta;
-use crate::environment::{Environment, PipeTx, Rx, Tx};
+use crate::environment::{Environment, PipeTx};
 use crate::messages::{Vote, codec};
 use crate::observe::{Direction, SnapshotTransfer};
+use crate::peers::{Rx, Tx};
 use crate::state::{SnapshotData, receive_checkpoint, refuse, snapshot_send, with_acks};
 
 /// Interval at which openraft is checked until it is idle.

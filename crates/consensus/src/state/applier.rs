@@ -397,6 +397,7 @@ fn payload_bytes(payload: &machine::Payload) -> u64 {
 pub(crate) fn to_machine(payload: Payload) -> machine::Payload {
     match payload {
         Payload::Blank => machine::Payload::Blank,
+        Payload::Leadership(id) => machine::Payload::Leadership(id),
         Payload::Commands(proposal) => machine::Payload::Commands(proposal.entry),
         Payload::Membership(membership) => machine::Payload::Membership {
             encoded: membership::encode(&membership),

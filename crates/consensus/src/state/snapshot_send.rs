@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use super::applier::ApplierHandle;
 use super::checkpoints::{SnapshotData, Transfers};
 use super::min_rate::{MinRate, RateMeter};
-use crate::environment::{Environment, MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime, Rx, Tx};
+use crate::environment::{Environment, MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime};
 use crate::messages::{Node, Vote, codec, compression};
 
 /// The size of every chunk but the last.
@@ -127,8 +127,8 @@ impl Source {
 /// Sends a snapshot, waits until it is installed, and returns the receiver's vote. A snapshot sent without a vote is
 /// only received, and the vote in its answer means nothing.
 pub(crate) async fn push<E: Environment>(
-    tx: Tx<E>,
-    rx: Rx<E>,
+    tx: impl PipeTx,
+    rx: impl PipeRx,
     source: Source,
     vote: Vote,
 ) -> io::Result<Vote> {
@@ -137,13 +137,17 @@ pub(crate) async fn push<E: Environment>(
 }
 
 /// Sends a snapshot that the other member has requested.
-pub(crate) async fn answer<E: Environment>(tx: Tx<E>, rx: Rx<E>, source: Source) -> io::Result<()> {
+pub(crate) async fn answer<E: Environment>(
+    tx: impl PipeTx,
+    rx: impl PipeRx,
+    source: Source,
+) -> io::Result<()> {
     transfer::<E>(tx, rx, source, None).await.map(drop)
 }
 
 async fn transfer<E: Environment>(
-    mut tx: Tx<E>,
-    mut rx: Rx<E>,
+    mut tx: impl PipeTx,
+    mut rx: impl PipeRx,
     source: Source,
     vote: Option<&Vote>,
 ) -> io::Result<peer::SnapshotAck> {

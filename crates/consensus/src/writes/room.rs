@@ -123,13 +123,13 @@ pub(crate) async fn for_entries<E: Environment>(
 fn proposal_of(entry: &Entry) -> Option<&Proposal> {
     match &entry.payload {
         Payload::Commands(proposal) => Some(proposal),
-        Payload::Blank | Payload::Membership(_) => None,
+        Payload::Blank | Payload::Leadership(_) | Payload::Membership(_) => None,
     }
 }
 
 fn proposal_of_mut(entry: &mut Entry) -> Option<&mut Proposal> {
     match &mut entry.payload {
         Payload::Commands(proposal) => Some(proposal),
-        Payload::Blank | Payload::Membership(_) => None,
+        Payload::Blank | Payload::Leadership(_) | Payload::Membership(_) => None,
     }
 }

@@ -75,7 +75,7 @@ async fn a_forced_member_keeps_entries_not_known_to_be_committed() {
     let disk = cluster.take(survivor).stop(&cluster.network).await;
     // No other leader has written entries in the term of those that made this member the only one.
     let terms = terms_from(disk, survivor, end + 1);
-    assert!(terms[0] > term && terms[0] == terms[1] && terms[2] > terms[0], "{terms:?} {term}");
+    assert!(terms[0] > term && terms[0] == terms[2] && terms[3] > terms[0], "{terms:?} {term}");
 }
 
 /// Becomes true once `member` sends the others an answer.
@@ -133,9 +133,9 @@ async fn go_on_alone_beside_the_others(is_cut_off: bool) {
     assert!(!has_answered.load(Ordering::SeqCst), "they were told something");
     disk.clear_hook();
     gate.open();
-    for other in cluster.ids().into_iter().filter(|id| *id != survivor) {
-        cluster.wait_for_end(other).await;
-    }
+    let has_split = || cluster.node(leader).member.doubt().is_some_and(|it| it.contains("history"));
+    eventually("the others notice", has_split).await;
+    assert_eq!(cluster.node(leader).get("after9").await.as_deref(), Some("value"));
     assert!(!has_answered.load(Ordering::SeqCst), "they were told something");
     let node = cluster.node(survivor);
     node.put("alone", "value").await.expect("one is enough");
@@ -150,6 +150,28 @@ async fn go_on_alone_beside_the_others(is_cut_off: bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_members_do_not_write_to_a_forced_member() {
     go_on_alone_beside_the_others(false).await;
+}
+
+/// Regression: the others took the forced member's word for their removal. They have no write that it lacks here, so only
+/// their quorum keeps them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quorum_does_not_yield_to_a_forced_member() {
+    let mut cluster = Cluster::announced(Plan::members(3)).await;
+    let leader = cluster.leader().await;
+    let survivor = cluster.other_than(leader).id;
+    let third = cluster.third(leader, survivor);
+    cluster.agree().await;
+    let disk = cluster.take(survivor).stop(&cluster.network).await;
+    force(&mut cluster, survivor, disk).await;
+    for id in [leader, third] {
+        eventually("it notices, and stays", || cluster.node(id).member.doubt().is_some()).await;
+    }
+    let disk = cluster.take(third).stop(&cluster.network).await;
+    cluster.restart(third, disk).await;
+    cluster.all_serve().await;
+    assert_eq!(cluster.roles(leader).len(), 3);
+    assert_eq!(cluster.roles(survivor).len(), 1);
+    cluster.stop().await;
 }
 
 /// The member is restarted without the flag, as an operator would do. It holds the entries that make it the only

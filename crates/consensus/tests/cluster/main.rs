@@ -3,6 +3,7 @@
 mod appends;
 mod catch_up;
 mod catching_up;
+mod copies;
 mod disk_usage;
 mod doubt;
 mod failover;

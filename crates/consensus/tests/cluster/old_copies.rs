@@ -1,6 +1,8 @@
 //! A member whose disk was put back to an older copy stops, because it has forgotten votes and acknowledgements.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_consensus::{FatalError, Lane};
 use kvorum_disk::FaultyDisk;
@@ -10,13 +12,13 @@ use kvorum_types::MemberId;
 use crate::harness::{Cluster, PATIENCE, Plan, body_of, eventually};
 
 /// Starts a member on an old copy of its disk, and waits until it stops for that reason.
-async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: FaultyDisk) {
+async fn is_found_out(cluster: &mut Cluster, id: MemberId, copy: FaultyDisk) -> FaultyDisk {
     cluster.restart(id, copy).await;
     let node = cluster.take(id);
     let fatal = tokio::time::timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
     assert!(matches!(fatal, FatalError::Outdated { .. }), "{fatal}");
     assert!(fatal.to_string().contains(&format!("member remove {id}")), "{fatal}");
-    node.stop(&cluster.network).await;
+    node.stop(&cluster.network).await
 }
 
 /// Copies a follower's disk while it runs, lets it write more, and stops it. Returns the leader, the follower and the
@@ -36,8 +38,9 @@ async fn outdate(cluster: &mut Cluster) -> (MemberId, MemberId, FaultyDisk) {
     (leader, id, copy)
 }
 
+/// Regression: a lower run number was taken for proof of an older disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_on_an_older_copy_of_its_disk_stops_before_it_votes() {
+async fn a_copy_that_lacks_only_a_run_goes_on() {
     let mut cluster = Cluster::start(Plan::members(3)).await;
     let leader = cluster.leader().await;
     let id = cluster.other_than(leader).id;
@@ -46,17 +49,64 @@ async fn a_member_on_an_older_copy_of_its_disk_stops_before_it_votes() {
     let disk = cluster.take(id).stop(&cluster.network).await;
     let copy = disk.fork();
 
-    // The member runs once more without new entries, so only the number of that run shows that the copy is old.
-    cluster.restart(id, disk).await;
-    cluster.node(id).member.caught_up().await.expect("it catches up");
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-    cluster.take(id).stop(&cluster.network).await;
-    is_found_out(&mut cluster, id, copy).await;
-    cluster.node(leader).put("key", "new").await.expect("two of three");
+    // In its next runs it exchanges only probes, so it neither votes nor takes an entry.
+    let has_answered = Arc::new(AtomicBool::new(false));
+    let answered = has_answered.clone();
+    cluster.network.set_filter(move |from, to, _, message| match body_of(message) {
+        Body::ProbeRequest(probe) => {
+            answered.fetch_or(from == id && probe.standing.is_some(), Ordering::SeqCst);
+            true
+        }
+        Body::ProbeReply(_) => true,
+        _ => from != id && to != id,
+    });
+    for _ in 0..2 {
+        has_answered.store(false, Ordering::SeqCst);
+        cluster.restart(id, disk.clone()).await;
+        eventually("it reports its standing", || has_answered.load(Ordering::SeqCst)).await;
+        cluster.take(id).stop(&cluster.network).await;
+    }
+    cluster.network.set_filter(|_, _, _, _| true);
+    cluster.restart(id, copy).await;
+    cluster.all_serve().await;
     cluster.stop().await;
 }
 
-/// The copy was made while the member ran, so the next run on it has a number that no other member has seen.
+/// The peers forget what they have seen of the member when they are restarted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_copy_is_judged_anew_at_each_start() {
+    let mut cluster = Cluster::announced(Plan::members(3)).await;
+    cluster.agree().await;
+    let mut older = BTreeMap::new();
+    for id in cluster.ids() {
+        older.insert(id, cluster.take(id).stop(&cluster.network).await);
+    }
+    for (id, disk) in &older {
+        cluster.restart(*id, disk.fork()).await;
+    }
+    cluster.all_serve().await;
+    cluster.agree().await;
+    let [id, second, third] = [1, 2, 3].map(MemberId);
+    let applied = cluster.node(id).member.status().applied_index;
+    eventually("it has reported", || cluster.node(second).member.held_by(id) >= applied).await;
+    cluster.take(id).stop(&cluster.network).await;
+    let copy = is_found_out(&mut cluster, id, older[&id].clone()).await;
+
+    let newer = cluster.take(second).stop(&cluster.network).await;
+    cluster.take(third).stop(&cluster.network).await;
+    cluster.restart(second, newer).await;
+    let copy = is_found_out(&mut cluster, id, copy).await;
+
+    cluster.take(second).stop(&cluster.network).await;
+    cluster.restart(second, older[&second].clone()).await;
+    cluster.restart(id, copy).await;
+    let waits = || cluster.node(id).member.doubt().is_some_and(|it| it.contains("may count on"));
+    eventually("it waits for the third", waits).await;
+    cluster.restart(third, older[&third].clone()).await;
+    cluster.all_serve().await;
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_that_was_made_within_the_last_run_lacks_entries() {
     let mut cluster = Cluster::start(Plan::members(3)).await;

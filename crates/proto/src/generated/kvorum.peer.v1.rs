@@ -17,6 +17,9 @@ pub struct Handshake {
     pub incarnation: u64,
     #[prost(enumeration = "Lane", tag = "6")]
     pub lane: i32,
+    /// The caller begins with a Greeting, and understands a refusal in the callee's.
+    #[prost(bool, tag = "7")]
+    pub greets: bool,
 }
 /// The reply to a handshake. After a refusal the connection is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -115,6 +118,95 @@ pub mod message {
         #[prost(message, tag = "34")]
         Report(::prost::alloc::boxed::Box<super::Report>),
     }
+}
+/// Precedes the first Message in each direction of a connection, and the first after each new leadership, in the same frame.
+/// Versions before 0.4.0 send none, and skip it as an unknown field of the Message.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Envelope {
+    #[prost(message, optional, tag = "100")]
+    pub greeting: ::core::option::Option<Greeting>,
+}
+/// The process at one end of a connection, and its history.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Greeting {
+    /// A random number that the sender drew when it started. Never 0.
+    #[prost(fixed64, tag = "1")]
+    pub run_id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub history: ::core::option::Option<History>,
+    /// The reason why the callee ends the connection. No Message follows then.
+    #[prost(enumeration = "greeting::Refusal", tag = "3")]
+    pub refusal: i32,
+}
+/// Nested message and enum types in `Greeting`.
+pub mod greeting {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Refusal {
+        Unspecified = 0,
+        /// The callee is in touch with another process that has the caller's id.
+        Duplicate = 1,
+        /// The caller has been removed from the cluster.
+        Removed = 2,
+        /// The caller has been removed by --force-new-cluster.
+        RemovedByForce = 3,
+        /// The histories of the two have split.
+        Split = 4,
+    }
+    impl Refusal {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "REFUSAL_UNSPECIFIED",
+                Self::Duplicate => "DUPLICATE",
+                Self::Removed => "REMOVED",
+                Self::RemovedByForce => "REMOVED_BY_FORCE",
+                Self::Split => "SPLIT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "REFUSAL_UNSPECIFIED" => Some(Self::Unspecified),
+                "DUPLICATE" => Some(Self::Duplicate),
+                "REMOVED" => Some(Self::Removed),
+                "REMOVED_BY_FORCE" => Some(Self::RemovedByForce),
+                "SPLIT" => Some(Self::Split),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct History {
+    /// The last entry that the sender has applied.
+    #[prost(message, optional, tag = "1")]
+    pub applied: ::core::option::Option<LogId>,
+    /// The last leaderships in its state and its log, oldest first. None is missing from the first one up to `applied`.
+    #[prost(message, repeated, tag = "2")]
+    pub leaderships: ::prost::alloc::vec::Vec<Leadership>,
+}
+/// The entries of one term.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Leadership {
+    #[prost(message, optional, tag = "1")]
+    pub first: ::core::option::Option<LogId>,
+    /// The run id of its leader; 0 if it is not known.
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
 }
 /// The first message on a connection of the control lane, by which the caller offers the connection to a callee that cannot
 /// connect to it. Nothing follows until the callee sends a ReverseOpen.
@@ -522,9 +614,6 @@ pub struct Configuration {
 /// the member starts. A member that holds less than it once reported has lost promises that others rely on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Standing {
-    /// The member's incarnation.
-    #[prost(uint64, tag = "1")]
-    pub incarnation: u64,
     /// The newest vote that the member has saved.
     #[prost(message, optional, tag = "2")]
     pub vote: ::core::option::Option<Vote>,
@@ -580,7 +669,7 @@ pub struct ProbeReply {
     /// The replying member is a voter that follows the request's `lost_leader`, and has lost it too.
     #[prost(bool, tag = "13")]
     pub has_lost_leader: bool,
-    /// The last entry of the replying member's log. Only together with `has_lost_leader`.
+    /// The last entry of the replying member's log. Before version 0.4.0 only together with `has_lost_leader`.
     #[prost(message, optional, tag = "14")]
     pub last: ::core::option::Option<LogId>,
     /// Absent before version 0.3.0.
@@ -1106,7 +1195,7 @@ pub enum Refusal {
     WrongMember = 3,
     /// The caller has been removed from the cluster and must stop.
     Removed = 4,
-    /// A newer incarnation of the caller has already connected.
+    /// A newer incarnation of the caller has already connected. Only versions before 0.4.0 refuse for that.
     OldIncarnation = 5,
     /// The limit for connections is reached, either in total or for this caller.
     TooManyConnections = 6,

@@ -48,6 +48,9 @@ impl Check {
                 if stands { Err(format!("alarm activated: {}", corrupt.name())) } else { Ok(()) }
             }
             Check::SerializableRead => read_check(context, true).await.map_err(shown),
+            Check::LinearizableRead if let Some(doubt) = doubt(context) => {
+                Err(format!("{}; {doubt}", shown(EtcdError::NoLeader.into())))
+            }
             // A probe gives up long before the read does.
             Check::LinearizableRead if is_cut_off(context) => {
                 Err(shown(EtcdError::NoLeader.into()) + quorum_advice(context))
@@ -68,6 +71,11 @@ impl Check {
             Check::NonLearner => Ok(()),
         }
     }
+}
+
+/// The reason why a member without a leader waits.
+fn doubt(context: &Context) -> Option<String> {
+    context.components.member.doubt().filter(|_| context.leader().is_none())
 }
 
 /// True if a member with autopilot, or an observer, has had no leader for an election timeout.

@@ -42,10 +42,4 @@ impl Host for PeerService {
     fn is_removed(&self, member: MemberId) -> bool {
         self.member.has_removed(member)
     }
-
-    fn has_started(&self, member: MemberId) -> bool {
-        // A member publishes its client URLs through the log when it starts.
-        let members = self.member.reader().members();
-        members.iter().any(|known| known.id == member && !known.client_urls.is_empty())
-    }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kvorum_consensus::{Lane, PipeRx, PipeTx, Removed, Transport};
+use kvorum_consensus::{Lane, PipeRx, PipeTx, Transport};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::{ClusterId, MemberId};
@@ -259,9 +259,6 @@ impl Transport for Endpoint {
         let member = self.world.reach(there).await?;
         if self.cluster != CLUSTER {
             return Err(io::ErrorKind::ConnectionRefused.into());
-        }
-        if member.has_removed(self.me) {
-            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, Removed));
         }
         let (connection, group) = {
             let mut state = self.world.state();

@@ -2,6 +2,7 @@
 
 mod alerts;
 pub mod autopilot;
+mod copies;
 mod errors;
 mod grow;
 mod hashes;

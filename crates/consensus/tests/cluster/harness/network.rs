@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, Member, PipeRx, PipeTx, Removed, TokioRuntime, Transport};
+use kvorum_consensus::{Lane, Member, PipeRx, PipeTx, TokioRuntime, Transport};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -30,6 +30,11 @@ pub fn body_of(message: &Bytes) -> Body {
     message.body.expect("a message has a body")
 }
 
+/// False for a greeting alone, as in a refusal.
+fn has_body(message: &Bytes) -> bool {
+    peer::Message::decode(message.clone()).is_ok_and(|message| message.body.is_some())
+}
+
 /// True for the first header of a snapshot transfer. A second one follows if the receiver asks for an increment.
 pub fn is_offer(body: &Body) -> bool {
     matches!(body, Body::SnapshotHeader(header) if header.offers_increment)
@@ -39,6 +44,8 @@ pub fn is_offer(body: &Body) -> bool {
 #[derive(Clone, Default)]
 pub struct Network {
     shared: Arc<Mutex<Shared>>,
+    /// True for the access of copies of members: they connect to the members, and nobody connects to them.
+    is_for_copies: bool,
 }
 
 /// The way in which connections to a member fail.
@@ -68,6 +75,8 @@ struct Shared {
     /// The messages that are held back, in order. All messages of a link are held back while it is among the keys.
     held: BTreeMap<(MemberId, MemberId), Vec<HeldMessage>>,
     rewrite: Option<Rewrite>,
+    /// The number of times that copies have called another member than their original.
+    calls_of_copies: usize,
 }
 
 impl Shared {
@@ -82,12 +91,25 @@ impl Network {
         Arc::new(Endpoint { me: id, network: self.clone() })
     }
 
+    pub fn for_copies(&self) -> Network {
+        Network { is_for_copies: true, ..self.clone() }
+    }
+
+    pub fn calls_of_copies(&self) -> usize {
+        self.shared.lock().calls_of_copies
+    }
+
     pub fn join(&self, id: MemberId, member: TestMember) {
-        self.shared.lock().members.insert(id, member);
+        if !self.is_for_copies {
+            self.shared.lock().members.insert(id, member);
+        }
     }
 
     /// Takes `id` off the network. Once this returns, nothing that it sends arrives, whatever its pipes hold.
     pub fn leave(&self, id: MemberId) {
+        if self.is_for_copies {
+            return;
+        }
         let mut shared = self.shared.lock();
         shared.members.remove(&id);
         *shared.runs.entry(id).or_default() += 1;
@@ -150,7 +172,7 @@ impl Network {
         });
     }
 
-    /// Changes every message from now on.
+    /// Changes every message from now on, and drops its greeting, as if versions before 0.4.0 had sent it.
     pub fn set_rewrite(&self, rewrite: impl FnMut(&mut Body) + Send + 'static) {
         self.shared.lock().rewrite = Some(Box::new(rewrite));
     }
@@ -163,10 +185,9 @@ impl Network {
     fn rewritten(&self, message: Bytes) -> Bytes {
         let mut shared = self.shared.lock();
         let Some(rewrite) = &mut shared.rewrite else { return message };
-        let mut decoded = peer::Message::decode(message).expect("members send messages");
-        if let Some(body) = &mut decoded.body {
-            rewrite(body);
-        }
+        let mut decoded = peer::Message::decode(message.clone()).expect("members send messages");
+        let Some(body) = &mut decoded.body else { return message };
+        rewrite(body);
         Bytes::from(decoded.encode_to_vec())
     }
 
@@ -184,11 +205,13 @@ impl Network {
         if shared.cut.contains(&(from, to)) {
             return Ok(false);
         }
-        Ok(shared.filter.as_mut().is_none_or(|filter| filter(from, to, lane, message)))
+        let filter = shared.filter.as_mut().filter(|_| has_body(message));
+        Ok(filter.is_none_or(|filter| filter(from, to, lane, message)))
     }
 
     fn reach(&self, from: MemberId, to: MemberId) -> Reach {
-        let shared = self.shared.lock();
+        let mut shared = self.shared.lock();
+        shared.calls_of_copies += usize::from(self.is_for_copies && from != to);
         if shared.cut.contains(&(from, to)) || shared.cut.contains(&(to, from)) {
             return Reach::Silence;
         }
@@ -198,7 +221,6 @@ impl Network {
             None => {}
         }
         match shared.members.get(&to) {
-            Some(member) if member.has_removed(from) => Reach::Refused,
             Some(member) => Reach::Member(Box::new(member.clone())),
             None => Reach::Nobody,
         }
@@ -208,8 +230,6 @@ impl Network {
 enum Reach {
     Member(Box<TestMember>),
     Nobody,
-    /// The other side reports that the caller was removed.
-    Refused,
     Silence,
 }
 
@@ -226,9 +246,6 @@ impl Transport for Endpoint {
     async fn connect(&self, to: MemberId, _: &[String], lane: Lane) -> io::Result<(Tx, Rx)> {
         let member = match self.network.reach(self.me, to) {
             Reach::Member(member) => member,
-            Reach::Refused => {
-                return Err(io::Error::new(io::ErrorKind::ConnectionRefused, Removed));
-            }
             Reach::Nobody => return Err(io::Error::from(io::ErrorKind::ConnectionRefused)),
             Reach::Silence => return std::future::pending().await,
         };
@@ -277,6 +294,7 @@ impl PipeTx for Tx {
         }
         // A reversed connection begins on the control channel. Each side then names the channel that it carries.
         if self.link.lane == Lane::Control
+            && has_body(&message)
             && let Body::ReverseOpen(open) = body_of(&message)
         {
             self.link.lane = Lane::from_wire(open.lane()).expect("a lane between members");

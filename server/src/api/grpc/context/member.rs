@@ -41,6 +41,10 @@ impl GuardedMember {
         self.0.leaderless_time()
     }
 
+    pub(crate) fn doubt(&self) -> Option<String> {
+        self.0.doubt()
+    }
+
     pub(crate) fn voters(&self) -> Vec<BTreeSet<MemberId>> {
         self.0.voters()
     }

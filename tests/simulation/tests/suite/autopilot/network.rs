@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kvorum_consensus::{Decision, JoinPeers, Lane, PipeRx, PipeTx, Removed, Transport};
+use kvorum_consensus::{Decision, JoinPeers, Lane, PipeRx, PipeTx, Transport};
 use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_simulation::runtime::{SimRuntime, scheduler};
 use kvorum_types::{ClusterId, MemberId};
@@ -55,9 +55,6 @@ impl Endpoint {
         if (member.status().cluster, member.status().id) != (self.cluster, to) {
             return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "another member"));
         }
-        if member.has_removed(self.me) {
-            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, Removed));
-        }
         let half = |way| {
             let (queue, queued) = mpsc::channel(64);
             (Tx(queue), Rx { queued, site: self.site.clone(), way })
@@ -78,7 +75,7 @@ impl Transport for Endpoint {
         let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
         for url in urls {
             connected = self.connect_at(to, url, lane).await;
-            if connected.as_ref().err().is_none_or(Removed::is_in) {
+            if connected.is_ok() {
                 break;
             }
         }

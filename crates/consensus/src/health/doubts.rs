@@ -1,0 +1,26 @@
+//! The reasons for which this member waits instead of acting on a doubt, for its operator.
+
+use parking_lot::Mutex;
+
+/// The current reasons, each as a sentence with the next step.
+#[derive(Default)]
+pub(crate) struct Doubts {
+    /// The reason why this member does not vote yet (`moved`, `old_copy`).
+    at_start: Mutex<Option<String>>,
+    /// The reason why it stays although peers refuse it (`members::removal`).
+    about_peers: Mutex<Option<String>>,
+}
+
+impl Doubts {
+    pub(crate) fn set_at_start(&self, reason: Option<String>) {
+        *self.at_start.lock() = reason;
+    }
+
+    pub(crate) fn set_about_peers(&self, reason: Option<String>) {
+        *self.about_peers.lock() = reason;
+    }
+
+    pub(crate) fn first(&self) -> Option<String> {
+        self.at_start.lock().clone().or_else(|| self.about_peers.lock().clone())
+    }
+}

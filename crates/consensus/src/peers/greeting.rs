@@ -1,0 +1,161 @@
+//! Greetings: each end of a connection names its run and its history, and the other decides whether to talk to it.
+//!
+//! A greeting is a prefix of the first message in each direction, and of the first one after each new leadership. So it costs
+//! no round trip, and versions before 0.4.0 skip it as an unknown field. They send none, and are not checked.
+//!
+//! | the other end | this member |
+//! |---|---|
+//! | is a second process of a peer that is in touch (`runs`) | refuses it, and records nothing |
+//! | has a history that has split from this member's (`history`) | refuses it |
+//! | was removed | tells it so, and whether that was by force |
+//!
+//! A refusal is a greeting without a message, and ends the connection.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvorum_proto::peer;
+use kvorum_proto::peer::greeting::Refusal as WireRefusal;
+use kvorum_types::MemberId;
+use parking_lot::Mutex;
+use prost::Message;
+
+use super::history::{History, OwnHistory};
+use super::refusals::{Refusal, Refusals};
+use super::runs::{OpenedBy, Run, Runs};
+use crate::environment::{Clock, OtherRun, Removed, RepeatLimit};
+
+/// The first bytes of a message with a greeting: the key of the field `Envelope.greeting`.
+const KEY: [u8; 2] = [0xa2, 0x06];
+
+/// The number of election timeouts for which a refusal counts.
+const REFUSAL_ELECTIONS: u32 = 3;
+
+/// The greeting with which a message begins, if it has one.
+pub(super) fn of(message: &Bytes) -> io::Result<Option<peer::Greeting>> {
+    if !message.starts_with(&KEY) {
+        return Ok(None);
+    }
+    Ok(peer::Envelope::decode(message.clone())?.greeting)
+}
+
+/// Makes this member's greetings, and judges those of its peers.
+pub(crate) struct Greeter {
+    /// A random number, never 0.
+    pub(crate) run_id: u64,
+    /// None in fuzz tests, which have no state.
+    history: Option<Arc<OwnHistory>>,
+    runs: Mutex<Runs>,
+    pub(super) refusals: Arc<Refusals>,
+    pub(super) warnings: Arc<RepeatLimit>,
+    pub(super) clock: Arc<Clock>,
+}
+
+impl Greeter {
+    pub(crate) fn new(
+        run_id: u64,
+        history: Option<Arc<OwnHistory>>,
+        warnings: Arc<RepeatLimit>,
+        clock: Arc<Clock>,
+        election_timeout: Duration,
+    ) -> Greeter {
+        Greeter {
+            run_id,
+            history,
+            runs: Mutex::new(Runs::new(election_timeout)),
+            refusals: Arc::new(Refusals::new(REFUSAL_ELECTIONS * election_timeout)),
+            warnings,
+            clock,
+        }
+    }
+
+    /// A number that changes when the peers need a new greeting.
+    pub(super) fn version(&self) -> u64 {
+        self.history.as_ref().map_or(0, |history| history.version())
+    }
+
+    fn history(&self) -> History {
+        self.history.as_ref().map(|history| history.current()).unwrap_or_default()
+    }
+
+    pub(super) fn encode(&self, refusal: Option<WireRefusal>) -> Bytes {
+        let greeting = peer::Greeting {
+            run_id: self.run_id,
+            history: Some(self.history().to_wire()),
+            refusal: refusal.unwrap_or_default().into(),
+        };
+        peer::Envelope { greeting: Some(greeting) }.encode_to_vec().into()
+    }
+
+    /// Returns the run of a peer that this member talks to, or the reason why it does not.
+    pub(super) fn judge(
+        &self,
+        peer: MemberId,
+        greeting: peer::Greeting,
+        opened_by: OpenedBy,
+    ) -> Result<Arc<Run>, WireRefusal> {
+        let (now, refusal) = (self.clock.now(), greeting.refusal());
+        let mut runs = self.runs.lock();
+        if runs.is_duplicate(peer, greeting.run_id, opened_by, now) {
+            self.log_duplicate(peer);
+            return Err(WireRefusal::Duplicate);
+        }
+        // Any copy of a peer can call. Only the process at its listed address speaks for it.
+        let is_listed = opened_by == OpenedBy::ThisMember;
+        let theirs = History::from_wire(greeting.history.unwrap_or_default());
+        if self.history().has_split_from(&theirs) {
+            if is_listed {
+                self.refusals.note(peer, Refusal::Split, now);
+            }
+            self.log_split(peer);
+            return Err(WireRefusal::Split);
+        }
+        match refusal {
+            WireRefusal::Unspecified if is_listed => self.refusals.clear(peer),
+            WireRefusal::Unspecified => {}
+            _ if !is_listed => return Err(refusal),
+            WireRefusal::Duplicate => self.refusals.note(peer, Refusal::Duplicate, now),
+            WireRefusal::Removed => self.refusals.note_removal(peer),
+            WireRefusal::RemovedByForce => self.refusals.note(peer, Refusal::RemovedByForce, now),
+            // This member does not see the split itself.
+            WireRefusal::Split => {}
+        }
+        match refusal {
+            WireRefusal::Unspecified => Ok(runs.admit(peer, greeting.run_id, opened_by)),
+            refusal => Err(refusal),
+        }
+    }
+
+    /// Records a refusal in the transport's handshake, as versions before 0.4.0 make it.
+    pub(super) fn note_handshake_error(&self, by: MemberId, error: &io::Error) {
+        if Removed::is_in(error) {
+            self.refusals.note_removal(by);
+        } else if OtherRun::is_in(error) {
+            self.refusals.note(by, Refusal::Duplicate, self.clock.now());
+        }
+    }
+
+    fn log_duplicate(&self, peer: MemberId) {
+        if let Some(suppressed) = self.warnings.pass(&format!("second run of {peer}")) {
+            tracing::warn!(
+                %peer,
+                suppressed,
+                "refusing a second process with the id of a running member: it runs on a copy of that member's disk; \
+                 stop the copy"
+            );
+        }
+    }
+
+    fn log_split(&self, peer: MemberId) {
+        if let Some(suppressed) = self.warnings.pass(&format!("split from {peer}")) {
+            tracing::error!(
+                %peer,
+                suppressed,
+                "refusing a member with another history: one of the two was forced, or went on from an older copy of \
+                 its disk; decide whose data counts, and stop the other"
+            );
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! A transport's pipe with greetings: the sending half adds them, and the receiving half checks them (`greeting`).
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvorum_proto::peer::greeting::Refusal;
+use kvorum_types::MemberId;
+
+use super::greeting::{self, Greeter};
+use super::runs::{ControlConnection, OpenedBy, Run};
+use crate::environment::{Environment, Lane, PipeRx, PipeTx, Transport};
+
+/// The sending half of a connection in an environment.
+pub(crate) type Tx<E> = GreetingTx<<<E as Environment>::Transport as Transport>::Tx>;
+/// The receiving half of a connection in an environment.
+pub(crate) type Rx<E> = GreetingRx<<<E as Environment>::Transport as Transport>::Rx>;
+/// Both halves of a connection.
+pub(crate) type Pipe<T> = (GreetingTx<<T as Transport>::Tx>, GreetingRx<<T as Transport>::Rx>);
+
+/// Adds greetings to both halves of a connection with `peer`.
+pub(super) fn wrap<Tx, Rx>(
+    greeter: &Arc<Greeter>,
+    (tx, rx): (Tx, Rx),
+    peer: MemberId,
+    lane: Lane,
+    opened_by: OpenedBy,
+) -> (GreetingTx<Tx>, GreetingRx<Rx>) {
+    let tx = GreetingTx { inner: tx, greeter: greeter.clone(), sent_version: None };
+    let rx = GreetingRx {
+        inner: rx,
+        greeter: greeter.clone(),
+        peer,
+        lane,
+        opened_by,
+        run: None,
+        control: None,
+        first: None,
+    };
+    (tx, rx)
+}
+
+/// The sending half of a connection.
+pub(crate) struct GreetingTx<Tx> {
+    inner: Tx,
+    greeter: Arc<Greeter>,
+    sent_version: Option<u64>,
+}
+
+impl<Tx: PipeTx> GreetingTx<Tx> {
+    /// Tells the caller why this connection ends, and waits until it has closed it. Closing first could discard the refusal
+    /// if the caller has sent more.
+    pub(crate) async fn refuse(mut self, refusal: Refusal, rx: GreetingRx<impl PipeRx>) {
+        // The connection no longer counts as contact with its run.
+        let GreetingRx { inner: mut rx, control, .. } = rx;
+        drop(control);
+        if self.inner.send(&[self.greeter.encode(Some(refusal))]).await.is_ok() {
+            while let Ok(Some(_)) = rx.receive().await {}
+        }
+    }
+}
+
+impl<Tx: PipeTx> PipeTx for GreetingTx<Tx> {
+    async fn send(&mut self, parts: &[Bytes]) -> io::Result<()> {
+        let version = self.greeter.version();
+        if self.sent_version.replace(version) == Some(version) {
+            return self.inner.send(parts).await;
+        }
+        let greeted = [&[self.greeter.encode(None)], parts].concat();
+        self.inner.send(&greeted).await
+    }
+}
+
+/// The receiving half of a connection. It fails once the run at the other end does not count as the peer.
+pub(crate) struct GreetingRx<Rx> {
+    inner: Rx,
+    greeter: Arc<Greeter>,
+    peer: MemberId,
+    lane: Lane,
+    opened_by: OpenedBy,
+    /// None until the first greeting, and for ever if the peer runs an older version.
+    run: Option<Arc<Run>>,
+    control: Option<ControlConnection>,
+    /// The message that [`GreetingRx::accept`] has received.
+    first: Option<Bytes>,
+}
+
+/// The result of a caller's first message.
+pub(crate) enum Accepted {
+    /// True if the caller has sent a greeting, and so understands a refusal.
+    Yes {
+        has_greeted: bool,
+    },
+    Refused(Refusal),
+    Closed,
+}
+
+impl<Rx: PipeRx> GreetingRx<Rx> {
+    /// Waits for a caller's first message, and judges its greeting. The message is still to be received.
+    pub(crate) async fn accept(&mut self) -> Accepted {
+        let Ok(Some(message)) = self.inner.receive().await else { return Accepted::Closed };
+        match self.check(&message) {
+            Ok(Ok(())) => {
+                self.first = Some(message);
+                Accepted::Yes { has_greeted: self.run.is_some() }
+            }
+            Ok(Err(refusal)) => Accepted::Refused(refusal),
+            Err(_) => Accepted::Closed,
+        }
+    }
+
+    fn check(&mut self, message: &Bytes) -> io::Result<Result<(), Refusal>> {
+        if self.run.as_ref().is_some_and(|run| run.is_replaced()) {
+            return Ok(Err(Refusal::Duplicate));
+        }
+        if let Some(greeting) = greeting::of(message)? {
+            let run = match self.greeter.judge(self.peer, greeting, self.opened_by) {
+                Ok(run) => run,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            self.control =
+                (self.lane == Lane::Control).then(|| ControlConnection::open(run.clone()));
+            self.run = Some(run);
+        }
+        if let Some(control) = &self.control {
+            control.heard(self.greeter.clock.now());
+        }
+        Ok(Ok(()))
+    }
+}
+
+impl<Rx: PipeRx> PipeRx for GreetingRx<Rx> {
+    async fn receive(&mut self) -> io::Result<Option<Bytes>> {
+        if let Some(first) = self.first.take() {
+            return Ok(Some(first));
+        }
+        let Some(message) = self.inner.receive().await? else { return Ok(None) };
+        self.check(&message)?.map_err(refused)?;
+        Ok(Some(message))
+    }
+}
+
+fn refused(refusal: Refusal) -> io::Error {
+    let reason = match refusal {
+        Refusal::Unspecified => "the peer has refused the connection",
+        Refusal::Duplicate => "one of the two members has a second process",
+        Refusal::Removed | Refusal::RemovedByForce => "the peer has removed this member",
+        Refusal::Split => "the peer has another history",
+    };
+    io::Error::new(io::ErrorKind::ConnectionRefused, reason)
+}

@@ -1,0 +1,181 @@
+//! Copies of a member's disk that run beside the original, and quorums that return on older copies.
+
+use kvorum_consensus::Settings;
+use kvorum_disk::FaultyDisk;
+use kvorum_types::MemberId;
+
+use crate::harness::{Cluster, Node, PATIENCE, Plan, eventually};
+
+/// A cluster with a key that all members have applied, its leader, and its followers.
+async fn cluster_with_key() -> (Cluster, MemberId, [MemberId; 2]) {
+    let cluster = Cluster::announced(Plan::members(3)).await;
+    let leader = cluster.leader().await;
+    cluster.node(leader).put("key", "first").await.expect("a put");
+    cluster.agree().await;
+    let follower = cluster.other_than(leader).id;
+    let followers = [follower, cluster.third(leader, follower)];
+    (cluster, leader, followers)
+}
+
+/// Starts a copy of a running member's disk. It reaches the members, and they reach the original.
+async fn start_copy(cluster: &Cluster, id: MemberId, adjust: fn(&mut Settings)) -> Node {
+    let plan = Plan { adjust, ..cluster.plan.clone() };
+    let disk = cluster.node(id).disk.fork();
+    Node::start(&plan, id, &cluster.network.for_copies(), disk).await.expect("a copy starts")
+}
+
+fn move_away(settings: &mut Settings) {
+    settings.peer_urls = vec!["http://staging:2380".to_owned()];
+}
+
+async fn wait_for_doubt(node: &Node, text: &str) {
+    eventually(text, || node.member.doubt().is_some_and(|doubt| doubt.contains(text))).await;
+}
+
+/// Stops the leader, and restarts each follower, so that it asks the other about its disk.
+async fn assert_followers_take_over(
+    mut cluster: Cluster,
+    leader: MemberId,
+    followers: [MemberId; 2],
+) {
+    cluster.take(leader).stop(&cluster.network).await;
+    cluster.all_serve().await;
+    for id in followers {
+        let disk = cluster.take(id).stop(&cluster.network).await;
+        cluster.restart(id, disk).await;
+        cluster.all_serve().await;
+    }
+    cluster.stop().await;
+}
+
+/// Regression: the peers remembered the copy's higher run number, and the original then gave up as an older copy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_with_the_flags_of_running_members_are_refused_and_leave_no_trace() {
+    let (cluster, leader, followers) = cluster_with_key().await;
+    for id in followers {
+        let copy = start_copy(&cluster, id, |_| {}).await;
+        wait_for_doubt(&copy, "another process").await;
+        assert!(!copy.member.has_caught_up());
+        copy.stop(&cluster.network.for_copies()).await;
+    }
+    assert_followers_take_over(cluster, leader, followers).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_at_another_address_calls_no_peer_while_the_original_runs() {
+    let (cluster, leader, followers) = cluster_with_key().await;
+    for id in [leader, followers[0]] {
+        let copy = start_copy(&cluster, id, move_away).await;
+        wait_for_doubt(&copy, "is a copy of member").await;
+        copy.stop(&cluster.network.for_copies()).await;
+    }
+    assert_eq!(cluster.network.calls_of_copies(), 0);
+    assert_followers_take_over(cluster, leader, followers).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_at_another_address_counts_as_moved_once_the_original_is_silent() {
+    let (mut cluster, _, [id, _]) = cluster_with_key().await;
+    let copy = start_copy(&cluster, id, move_away).await;
+    wait_for_doubt(&copy, "is a copy of member").await;
+    cluster.take(id).stop(&cluster.network).await;
+    eventually("it calls its peers", || cluster.network.calls_of_copies() > 0).await;
+    eventually("its doubt ends", || copy.member.doubt().is_none()).await;
+    copy.stop(&cluster.network.for_copies()).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forced_copy_calls_no_member_of_the_original_cluster() {
+    let (cluster, leader, followers) = cluster_with_key().await;
+    let copy = start_copy(&cluster, followers[0], |it| it.force_new_cluster = true).await;
+    copy.put("key", "copy").await.expect("one is enough");
+    assert_eq!(copy.member.reader().members().len(), 1);
+    copy.stop(&cluster.network.for_copies()).await;
+    assert_eq!(cluster.network.calls_of_copies(), 0);
+    assert_eq!(cluster.node(leader).get("key").await.as_deref(), Some("first"));
+    assert_followers_take_over(cluster, leader, followers).await;
+}
+
+/// Lets the leader take writes that copies of the followers' disks lack, stops all, and starts the followers on those
+/// copies. Returns the leader, and its disk.
+async fn revert_followers(plan: Plan) -> (Cluster, MemberId, FaultyDisk) {
+    let mut cluster = Cluster::announced(plan).await;
+    cluster.agree().await;
+    let mut copies = Vec::new();
+    for id in cluster.ids() {
+        copies.push((id, cluster.take(id).stop(&cluster.network).await));
+    }
+    // The next term is one that the copies have not seen, so they use it again.
+    for (id, disk) in &copies {
+        cluster.restart(*id, disk.fork()).await;
+    }
+    cluster.all_serve().await;
+    let newer = cluster.leader().await;
+    for number in 0..10 {
+        cluster.node(newer).put("key", &format!("newer {number}")).await.expect("a put");
+    }
+    let disk = cluster.take(newer).stop(&cluster.network).await;
+    copies.retain(|(id, _)| *id != newer);
+    for (id, _) in &copies {
+        cluster.take(*id).stop(&cluster.network).await;
+    }
+    for (id, disk) in copies {
+        cluster.restart(id, disk).await;
+    }
+    cluster.all_serve().await;
+    (cluster, newer, disk)
+}
+
+/// Starts a member whose history the others do not share, and returns its disk once it has stopped for that.
+async fn stops_as_split(cluster: &mut Cluster, id: MemberId, disk: FaultyDisk) -> FaultyDisk {
+    cluster.restart(id, disk).await;
+    let node = cluster.take(id);
+    let fatal = tokio::time::timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
+    assert!(fatal.is_split(), "{fatal}");
+    assert!(!node.member.has_caught_up(), "it has answered no read");
+    assert_eq!(node.get_here("key").as_deref(), Some("newer 9"));
+    assert_eq!(node.get_here("other"), None);
+    node.stop(&cluster.network).await
+}
+
+/// Regression: it took the leader's entries after its own, and served other data than the rest.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_stops_and_keeps_its_data_when_a_quorum_has_gone_on_from_older_copies() {
+    // The others are behind it, ahead of it, and so far ahead that it would get a snapshot.
+    for (plan, count) in [(Plan::members(3), 0), (Plan::members(3), 30), (Plan::small_log(3), 200)]
+    {
+        let (mut cluster, newer, mut disk) = revert_followers(plan).await;
+        let value = "x".repeat(1024);
+        for _ in 0..count {
+            // A leader change on a busy machine only makes the count smaller.
+            drop(cluster.nodes[0].put("other", &value).await);
+        }
+        for _ in 0..2 {
+            disk = stops_as_split(&mut cluster, newer, disk).await;
+        }
+        cluster.all_serve().await;
+        cluster.stop().await;
+    }
+}
+
+/// Versions before 0.4.0 send no greeting, so only the leader's entries can show the split.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_lacks_applied_entries_stops_the_member_without_a_greeting() {
+    let (mut cluster, newer, disk) = revert_followers(Plan::members(3)).await;
+    let term = {
+        let node = Node::start(&cluster.plan, newer, &Default::default(), disk.fork()).await;
+        let node = node.expect("it starts");
+        let term = node.member.reader().applied().expect("it has applied entries").term;
+        node.stop(&Default::default()).await;
+        term
+    };
+    while cluster.nodes[0].member.status().term <= term {
+        let leader = cluster.leader().await;
+        drop(cluster.node(leader).member.transfer_leadership(None).await);
+    }
+    cluster.all_serve().await;
+    cluster.network.set_rewrite(|_| {});
+    stops_as_split(&mut cluster, newer, disk).await;
+    cluster.stop().await;
+}
