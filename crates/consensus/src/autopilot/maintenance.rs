@@ -42,9 +42,8 @@ pub(super) async fn run<E: Environment>(shared: &PilotContext<E>, autopilot: &Au
         shared.pause(shared.settings.heartbeat_interval).await;
         let _turn = shared.turn.lock().await;
         let members = shared.reader.members();
-        shared.listed_at.lock().retain(|id, _| members.iter().any(|member| member.id == *id));
         let is_dead = |member: &&Member| {
-            !shared.is_me(member.id) && shared.own_silence(member.id).time >= autopilot.remove_after
+            shared.peer_health.silences.with_quorum(member.id).time >= autopilot.remove_after
         };
         let dead: Vec<&Member> = members.iter().filter(is_dead).collect();
         if !is_settled(shared, &members) {

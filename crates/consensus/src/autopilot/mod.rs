@@ -13,16 +13,14 @@ mod address;
 mod joins;
 mod maintenance;
 
-use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_types::MemberId;
-use parking_lot::Mutex;
 
 use crate::environment::Environment;
-use crate::health::member_probe;
+use crate::health::{Silence, member_probe};
 use crate::members::{ChangeContext, MemberChange, MemberChangeError, reconfigure};
 use crate::observe::{Decision, Observation};
 
@@ -33,8 +31,6 @@ pub(crate) struct PilotContext<E: Environment> {
     changes: Arc<ChangeContext<E>>,
     /// Held from the checks of a leader's decision until it is applied.
     turn: tokio::sync::Mutex<()>,
-    /// The time at which this member first saw each other one in the list.
-    listed_at: Mutex<BTreeMap<MemberId, Duration>>,
 }
 
 impl<E: Environment> Deref for PilotContext<E> {
@@ -45,32 +41,18 @@ impl<E: Environment> Deref for PilotContext<E> {
     }
 }
 
-/// The time since a member last answered.
-#[derive(Clone, Copy, Debug)]
-struct Silence {
-    time: Duration,
-    /// False if it is only known since when the member has been listed.
-    has_answered: bool,
-}
-
 impl<E: Environment> PilotContext<E> {
     pub(crate) fn new(changes: Arc<ChangeContext<E>>) -> PilotContext<E> {
-        PilotContext { changes, turn: Default::default(), listed_at: Mutex::default() }
+        PilotContext { changes, turn: Default::default() }
     }
 
-    /// The silence of a member towards this one.
-    fn own_silence(&self, id: MemberId) -> Silence {
-        let (now, heard_at) = (self.leadership.now(), self.peer_health.heard_at(id));
-        let since = heard_at.unwrap_or(*self.listed_at.lock().entry(id).or_insert(now));
-        Silence { time: now.saturating_sub(since), has_answered: heard_at.is_some() }
-    }
-
-    /// The silence of a member towards all that answer. This one may have been cut off from it alone.
+    /// The silence of a member towards all that answer, since this one may have been cut off from it alone. Time without a
+    /// quorum does not count.
     async fn silence(&self, id: MemberId) -> Silence {
         let others = self.peer_health.reachable().into_iter().filter(|other| *other != id);
         let replies = member_probe::ask_all(self, others, id).await;
         let theirs = replies.iter().filter_map(|(_, reply)| reply.silent_millis).min();
-        let own = self.own_silence(id);
+        let own = self.peer_health.silences.with_quorum(id);
         let time = theirs.map_or(own.time, |millis| own.time.min(Duration::from_millis(millis)));
         Silence { time, has_answered: own.has_answered || theirs.is_some() }
     }

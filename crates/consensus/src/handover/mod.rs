@@ -1,11 +1,9 @@
-//! Transfers of the leadership: from a lost leader, on request, by priority, and away from a disk that is slow, stalls or is full.
+//! Transfers of the leadership: from a lost leader, on request, by priority, and away from a leader with a fault.
 
+pub(crate) mod automatic;
 pub(crate) mod failover;
-pub(crate) mod full_disk;
-pub(crate) mod preferred;
+mod policy;
 pub(crate) mod request;
-pub(crate) mod stalled;
 mod transfer;
-pub(crate) mod unreachable;
 
 pub(crate) use self::transfer::transfer;

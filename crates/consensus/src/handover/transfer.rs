@@ -96,7 +96,9 @@ async fn choose_target<E: Environment>(
         // The engine of the new leader gives up after half an election timeout if it still lacks entries.
         let candidates = candidates(shared, shared.settings.election_timeout / 4);
         let mut candidates = candidates.iter().filter(|candidate| !gone.contains(candidate));
-        let chosen = candidates.find(|candidate| to.is_none_or(|to| **candidate == to));
+        // Without `to` this leader leaves anyway, and a voter that reaches no quorum only ranks low.
+        let is_target = |id: MemberId, to| id == to && !shared.candidacies.of(id).is_cut_off;
+        let chosen = candidates.find(|candidate| to.is_none_or(|to| is_target(**candidate, to)));
         if let Some(chosen) = chosen {
             return Ok(*chosen);
         }

@@ -7,7 +7,7 @@ use kvorum_proto::peer;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::{HealthContext, full_disks};
+use super::{HealthContext, full_disks, silent_members};
 use crate::environment::Environment;
 use crate::settings::DEFAULT_LEADER_PRIORITY;
 
@@ -18,32 +18,34 @@ pub(crate) const SYNC_SAMPLES: usize = 16;
 const DECLINED_ELECTIONS: u32 = 20;
 
 /// One member's suitability.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Candidacy {
     pub(crate) priority: u32,
     /// The median time of the last syncs of its log. None if there were too few.
     pub(crate) sync_time: Option<Duration>,
     /// True while its disk is full, and for a while after it has handed over because of a fault of its own.
     pub(crate) declines: bool,
+    /// True if it reaches no quorum, so that it cannot win an election.
+    pub(crate) is_cut_off: bool,
 }
 
 impl Candidacy {
     /// Higher for a member that is preferred.
     pub(crate) fn rank(&self) -> (bool, u32) {
-        (!self.declines, self.priority)
+        (!self.declines && !self.is_cut_off, self.priority)
     }
 
     pub(super) fn to_wire(self) -> peer::Candidacy {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
-        let Candidacy { priority, sync_time, declines } = self;
-        peer::Candidacy { priority, sync_micros: sync_time.map_or(0, micros), declines }
+        let Candidacy { priority, sync_time, declines, is_cut_off } = self;
+        peer::Candidacy { priority, sync_micros: sync_time.map_or(0, micros), declines, is_cut_off }
     }
 
     fn from_wire(
-        peer::Candidacy { priority, sync_micros, declines }: peer::Candidacy,
+        peer::Candidacy { priority, sync_micros, declines, is_cut_off }: peer::Candidacy,
     ) -> Candidacy {
         let sync_time = (sync_micros > 0).then(|| Duration::from_micros(sync_micros));
-        Candidacy { priority, sync_time, declines }
+        Candidacy { priority, sync_time, declines, is_cut_off }
     }
 }
 
@@ -88,8 +90,7 @@ impl Candidacies {
 
     /// The candidacy of another member. One of an older version reports none, and has the defaults.
     pub(crate) fn of(&self, id: MemberId) -> Candidacy {
-        let unknown =
-            Candidacy { priority: DEFAULT_LEADER_PRIORITY, sync_time: None, declines: false };
+        let unknown = Candidacy { priority: DEFAULT_LEADER_PRIORITY, ..Candidacy::default() };
         self.reported.lock().get(&id).copied().unwrap_or(unknown)
     }
 
@@ -106,6 +107,7 @@ pub(crate) fn own<E: Environment>(shared: &HealthContext<E>) -> Candidacy {
         priority: shared.settings.leader_priority,
         sync_time: shared.candidacies.sync_time(),
         declines: has_had_fault || full_disks::is_own_full(shared),
+        is_cut_off: !silent_members::reaches_quorum(shared),
     }
 }
 

@@ -23,9 +23,9 @@
 //! [`Member::set_disk_full`]: crate::Member::set_disk_full
 //! [`ProposeError::NoSpace`]: crate::ProposeError::NoSpace
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
@@ -45,21 +45,13 @@ pub(crate) struct FullDisks {
     is_own_full: AtomicBool,
     /// True if no majority of the voters has free disk space. Writes that add data are then refused.
     is_refusing: AtomicBool,
-    /// The last report of each other member.
-    reports: Mutex<BTreeMap<MemberId, Report>>,
-}
-
-/// A member's last report about its disks.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Report {
-    is_full: bool,
-    /// Time of the report, by the clock of [`LeadershipTracker`](crate::raft::LeadershipTracker).
-    at: Duration,
+    /// The other members whose last report was a full disk.
+    others: Mutex<BTreeSet<MemberId>>,
 }
 
 /// The state of a voter's disk, for counting the voters that can take writes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum VoterDisk {
+enum VoterDisk {
     HasRoom,
     Full,
     /// The voter has not responded for too long to be counted on.
@@ -68,8 +60,11 @@ pub(crate) enum VoterDisk {
 
 impl FullDisks {
     /// Records the disk state that another member reported in a probe.
-    pub(crate) fn record(&self, id: MemberId, is_full: bool, now: Duration) {
-        self.reports.lock().insert(id, Report { is_full, at: now });
+    pub(crate) fn record(&self, id: MemberId, is_full: bool) {
+        match is_full {
+            true => self.others.lock().insert(id),
+            false => self.others.lock().remove(&id),
+        };
     }
 
     /// True while every member refuses writes that add data.
@@ -77,28 +72,21 @@ impl FullDisks {
         self.is_refusing.load(Ordering::Relaxed)
     }
 
-    /// The state of another voter's disk. A voter seen for the first time counts as if it had just reported free space.
-    pub(crate) fn disk_of(
-        &self,
-        id: MemberId,
-        now: Duration,
-        silence_max: Option<Duration>,
-    ) -> VoterDisk {
-        let mut reports = self.reports.lock();
-        let report = *reports.entry(id).or_insert(Report { is_full: false, at: now });
-        let is_silent = silence_max.is_some_and(|max| now.saturating_sub(report.at) > max);
-        match report.is_full {
-            _ if is_silent => VoterDisk::Silent,
-            true => VoterDisk::Full,
-            false => VoterDisk::HasRoom,
-        }
+    /// True if the last report of another member was a full disk.
+    pub(crate) fn is_full(&self, id: MemberId) -> bool {
+        self.others.lock().contains(&id)
     }
+}
 
-    /// The other members whose last report was a full disk.
-    fn others(&self) -> BTreeSet<MemberId> {
-        let reports = self.reports.lock();
-        reports.iter().filter(|(_, report)| report.is_full).map(|(id, _)| *id).collect()
-    }
+/// Checks whether writes must be refused, until the member stops.
+pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
+    let checking = async {
+        loop {
+            check_majority(&shared);
+            shared.pause(shared.settings.heartbeat_interval).await;
+        }
+    };
+    E::select2(Box::pin(shared.stop.stopped()), Box::pin(checking)).await;
 }
 
 /// True if full disks are the reason why no majority has free space: without them there would be one. If too few voters
@@ -124,14 +112,15 @@ pub(crate) fn set_own_full<E: Environment>(shared: &HealthContext<E>, is_full: b
 
 /// Checks whether a majority of the voters has free disk space, in both halves of a joint configuration. Logs every
 /// change.
-pub(crate) fn check_majority<E: Environment>(shared: &HealthContext<E>) {
+fn check_majority<E: Environment>(shared: &HealthContext<E>) {
     let now = shared.leadership.now();
     let leads = shared.leadership.current().leader == Some(shared.settings.id);
-    let silence_max = leads.then(|| shared.settings.election_timeout * SILENT_ELECTIONS_MAX);
-    let is_own_full = is_own_full(shared);
+    let silence_max = shared.settings.election_timeout * SILENT_ELECTIONS_MAX;
+    let is_silent = |id| leads && shared.peer_health.silences.of(id, now).time > silence_max;
     let disk_of = |id: &MemberId| match *id {
-        id if !shared.is_me(id) => shared.full_disks.disk_of(id, now, silence_max),
-        _ if is_own_full => VoterDisk::Full,
+        id if is_silent(id) => VoterDisk::Silent,
+        id if shared.full_disks.is_full(id) => VoterDisk::Full,
+        id if shared.is_me(id) && is_own_full(shared) => VoterDisk::Full,
         _ => VoterDisk::HasRoom,
     };
     let mut configs = shared.view.voter_sets().into_iter();
@@ -159,7 +148,7 @@ fn names(ids: &BTreeSet<MemberId>) -> String {
 /// The members whose disk is full, including this one.
 pub(crate) fn full_disks<E: Environment>(shared: &HealthContext<E>) -> BTreeSet<MemberId> {
     let members = shared.reader.members();
-    let mut full = shared.full_disks.others();
+    let mut full = shared.full_disks.others.lock().clone();
     full.retain(|id| members.iter().any(|member| member.id == *id));
     if is_own_full(shared) {
         full.insert(shared.settings.id);
@@ -172,8 +161,6 @@ mod tests {
     use super::VoterDisk::{Full, HasRoom, Silent};
     use super::*;
 
-    const ID: MemberId = MemberId(7);
-
     #[test]
     fn writes_stop_when_a_majority_would_need_a_full_disk() {
         assert!(!lacks_room(&[HasRoom]));
@@ -184,21 +171,5 @@ mod tests {
         assert!(lacks_room(&[HasRoom, Silent, Full]));
         assert!(!lacks_room(&[Full, Silent, Silent]), "there is no majority at all");
         assert!(!lacks_room(&[]));
-    }
-
-    #[test]
-    fn a_silent_voter_counts_with_its_last_report_for_a_while() {
-        let (disks, second) = (FullDisks::default(), Duration::from_secs(1));
-        let at = |now: u32| disks.disk_of(ID, second * now, Some(second * 10));
-        assert_eq!(at(5), HasRoom, "it is seen for the first time");
-        assert_eq!((at(15), at(16)), (HasRoom, Silent));
-        disks.record(ID, true, second * 20);
-        assert_eq!((at(30), at(31)), (Full, Silent));
-        assert_eq!(
-            disks.disk_of(ID, second * 99, None),
-            Full,
-            "a follower does not judge by silence"
-        );
-        assert_eq!(disks.others(), BTreeSet::from([ID]));
     }
 }

@@ -40,7 +40,7 @@ pub(crate) async fn send<E: Environment>(
     let now = shared.leadership.now();
     shared.one_way.record_reply(asked, reply.as_ref().is_some_and(|it| it.cannot_connect), now);
     let reply = reply?;
-    shared.full_disks.record(asked, reply.is_disk_full, now);
+    shared.full_disks.record(asked, reply.is_disk_full);
     if let Some(candidacy) = reply.candidacy {
         shared.candidacies.record(asked, candidacy);
     }

@@ -24,10 +24,11 @@ use crate::raft::RaftMember;
 
 pub(crate) use self::candidacies::Candidacies;
 pub(crate) use self::doubts::Doubts;
-pub(crate) use self::full_disks::{FullDisks, VoterDisk};
+pub(crate) use self::full_disks::FullDisks;
 pub(crate) use self::lost_leader::Inbound;
 pub(crate) use self::one_way::OneWayLinks;
 pub(crate) use self::peer_health::PeerHealth;
+pub(crate) use self::silent_members::Silence;
 pub(crate) use self::standings::Standings;
 pub(crate) use self::start_records::StartRecords;
 

@@ -18,7 +18,7 @@ use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 
 use super::clocks::Clocks;
-use super::silent_members::SilentMembers;
+use super::silent_members::{self, Silences};
 use super::{HealthContext, member_probe, one_way};
 use crate::environment::Environment;
 use crate::observe::Observation;
@@ -27,7 +27,7 @@ use crate::observe::Observation;
 #[derive(Default)]
 pub(crate) struct PeerHealth {
     since: Mutex<BTreeMap<MemberId, ContactPeriod>>,
-    heard_at: Mutex<BTreeMap<MemberId, Duration>>,
+    pub(crate) silences: Silences,
     /// Members with an outstanding probe.
     asked: Mutex<BTreeSet<MemberId>>,
     pub(crate) clocks: Clocks,
@@ -45,7 +45,7 @@ struct ContactPeriod {
 impl PeerHealth {
     /// Records an answer on the member's nth connection. Returns how long the member has been in touch.
     fn record_answer(&self, id: MemberId, connection: u64, now: Duration) -> Duration {
-        self.heard_at.lock().insert(id, now);
+        self.silences.record_answer(id, now);
         let mut since = self.since.lock();
         let fresh = ContactPeriod { connection, at: now };
         let known = since.entry(id).or_insert(fresh);
@@ -60,7 +60,7 @@ impl PeerHealth {
         self.since.lock().remove(&id).is_some()
     }
 
-    fn is_reachable(&self, id: MemberId) -> bool {
+    pub(super) fn is_reachable(&self, id: MemberId) -> bool {
         self.since.lock().contains_key(&id)
     }
 
@@ -71,7 +71,7 @@ impl PeerHealth {
 
     /// The time of a member's last answer. None if it has never answered.
     pub(crate) fn heard_at(&self, id: MemberId) -> Option<Duration> {
-        self.heard_at.lock().get(&id).copied()
+        self.silences.heard_at(id)
     }
 
     /// The members that are in touch.
@@ -82,7 +82,6 @@ impl PeerHealth {
     /// Forgets all members except `ids`.
     fn retain(&self, ids: &[MemberId]) {
         self.since.lock().retain(|id, _| ids.contains(id));
-        self.heard_at.lock().retain(|id, _| ids.contains(id));
         self.clocks.retain(ids);
     }
 }
@@ -90,10 +89,9 @@ impl PeerHealth {
 /// Sends probes until the member stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
     let asking = async {
-        let mut silent = SilentMembers::default();
         loop {
             let others = others(&shared);
-            silent.log_changes(&shared, &others);
+            silent_members::update(&shared, &others);
             shared.peer_health.retain(&others);
             shared.standings.retain(&others);
             shared.candidacies.retain(&others);

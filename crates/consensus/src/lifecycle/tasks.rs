@@ -7,8 +7,8 @@ use openraft::async_runtime::Select2;
 
 use super::leader_publisher;
 use crate::environment::Environment;
-use crate::handover::{failover, full_disk, preferred, stalled, unreachable};
-use crate::health::{peer_health, start_records};
+use crate::handover::{automatic, failover};
+use crate::health::{full_disks, peer_health, start_records};
 use crate::members::{configure, removal};
 use crate::raft::progress;
 use crate::reads::{catch_up, rounds};
@@ -32,10 +32,8 @@ pub(crate) fn spawn_all<E: Environment>(shared: &Arc<Shared<E>>) {
     E::spawn(peer_health::run(shared.health.clone()));
     E::spawn(removal::run(shared.changes.clone()));
     E::spawn(failover::run(shared.health.clone()));
-    E::spawn(stalled::run(shared.health.clone()));
-    E::spawn(full_disk::run(shared.health.clone()));
-    E::spawn(unreachable::run(shared.health.clone()));
-    E::spawn(preferred::run(shared.health.clone()));
+    E::spawn(automatic::run(shared.health.clone()));
+    E::spawn(full_disks::run(shared.health.clone()));
     E::spawn(repair::run(
         shared.health.clone(),
         shared.reading.reads.clone(),

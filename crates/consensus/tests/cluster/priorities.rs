@@ -1,13 +1,16 @@
 //! The choice of the leader by priority, and by the speed of its disk.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use kvorum_disk::OpKind;
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
+use parking_lot::Mutex;
 
-use crate::harness::{Clocks, Cluster, PATIENCE, Plan, eventually};
+use crate::harness::{Clocks, Cluster, PATIENCE, Plan, body_of, eventually};
 
 const FIRST: MemberId = MemberId(3);
 /// The most writes until a condition holds.
@@ -93,5 +96,69 @@ async fn equally_slow_disks_keep_their_leader() {
     // Three times as long as a slow leader waits.
     write_until(&cluster, || leader.revision() > 300).await;
     assert_eq!(leader.member.status().term, term);
+    cluster.stop().await;
+}
+
+/// The time of each transfer from the member `from` to `to`, by its term. Messages that `is_lost` are dropped.
+fn record_transfers(
+    cluster: &Cluster,
+    from: MemberId,
+    to: MemberId,
+    is_lost: impl Fn(MemberId, &Body) -> bool + Send + 'static,
+) -> Arc<Mutex<BTreeMap<u64, Instant>>> {
+    let transfers = Arc::new(Mutex::new(BTreeMap::new()));
+    let recorded = transfers.clone();
+    cluster.network.set_filter(move |sender, _, _, message| {
+        let body = body_of(message);
+        // Only a leader names its last entry. A follower that has lost the leader does not.
+        if let Body::TransferRequest(request) = &body
+            && (sender, request.to) == (from, to.0)
+            && request.last.is_some()
+        {
+            let term = request.from_leader.expect("a vote").term;
+            recorded.lock().entry(term).or_insert_with(Instant::now);
+        }
+        !is_lost(sender, &body)
+    });
+    transfers
+}
+
+/// Regression: the lead went to the highest priority again and again, and each time no member could write.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_reaches_no_quorum_is_not_given_the_lead() {
+    let (first, second) = (MemberId(5), MemberId(4));
+    let cluster = Cluster::start(Plan { member_count: 5, ..ranked() }).await;
+    wait_until_it_leads(&cluster, first).await;
+    cluster.network.isolate(first, &[1, 2, 3].map(MemberId));
+    eventually("it notices", || cluster.node(first).member.reachable() == [second]).await;
+    wait_until_it_leads(&cluster, second).await;
+    let probes = Arc::new(AtomicU64::new(0));
+    let counted = probes.clone();
+    let transfers = record_transfers(&cluster, second, first, move |sender, body| {
+        let is_probe = sender == first && matches!(body, Body::ProbeReply(_));
+        counted.fetch_add(is_probe.into(), Ordering::Relaxed);
+        false
+    });
+    // Four probes take an election timeout, so these outlast the first back-off.
+    eventually("probes", || probes.load(Ordering::Relaxed) >= 60).await;
+    assert!(cluster.node(second).member.transfer_leadership(Some(first)).await.is_err());
+    assert_eq!(transfers.lock().len(), 0);
+    cluster.network.heal();
+    wait_until_it_leads(&cluster, first).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_elected_again_waits_longer_after_each_failed_transfer() {
+    let mut cluster = Cluster::start_some(ranked(), 2).await;
+    let is_lost = |sender, body: &Body| sender == FIRST && matches!(body, Body::VoteRequest(_));
+    let transfers = record_transfers(&cluster, MemberId(2), FIRST, is_lost);
+    cluster.restart(FIRST, kvorum_disk::FaultyDisk::new()).await;
+    for count in 1..=3 {
+        eventually("another transfer", || transfers.lock().len() >= count).await;
+    }
+    let times: Vec<Instant> = transfers.lock().values().copied().collect();
+    // The second back-off is twice the first, of 4 s.
+    assert!(times[2] - times[1] > Duration::from_secs(7), "{times:?}");
     cluster.stop().await;
 }

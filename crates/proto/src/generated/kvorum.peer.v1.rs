@@ -691,6 +691,9 @@ pub struct Candidacy {
     /// It has lately handed the leadership over because of a fault of its own.
     #[prost(bool, tag = "3")]
     pub declines: bool,
+    /// The voters that answer it are no quorum with it. Never set before version 0.4.0.
+    #[prost(bool, tag = "4")]
+    pub is_cut_off: bool,
 }
 /// Asks for the members of the cluster. Sent by a joining member that does not know its own id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
