@@ -419,6 +419,11 @@ impl<E: Environment> Member<E> {
         self.shared.view.has_vote(self.shared.settings.id)
     }
 
+    /// True if this member has autopilot, and is a listed learner for which no vote is free.
+    pub fn is_spare(&self) -> bool {
+        autopilot::is_spare(&self.shared.health)
+    }
+
     /// Changes the members of the cluster, and returns them once the change is applied here and counts for the quorum. To
     /// be called on the runtime the member was started on.
     pub async fn change_members(

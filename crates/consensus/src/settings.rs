@@ -129,7 +129,7 @@ pub struct Autopilot {
     pub peer_urls: Vec<String>,
     /// The peer URLs of the initial members, by name. This member need not be among them.
     pub listed: BTreeMap<String, Vec<String>>,
-    /// The number of voters up to which learners are promoted.
+    /// The number of voters up to which this member wants learners promoted. The highest of all members counts.
     pub voters: usize,
     /// The number of voters that must remain when a dead one is removed without a spare.
     pub voters_min: usize,

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::{PilotContext, are_same};
 use crate::environment::Environment;
 use crate::health::member_probe;
-use crate::members::{MemberChange, MemberChangeError};
+use crate::members::{MemberChange, MemberChangeError, reconfigure};
 use crate::observe::Decision;
 use crate::settings::Autopilot;
 
@@ -149,7 +149,7 @@ fn list<E: Environment>(shared: &PilotContext<E>) -> (Vec<peer::Node>, bool) {
     }
 }
 
-/// Removes the predecessors of a newcomer, and adds it as a learner.
+/// Removes the predecessors of a newcomer, and adds it in the same entry: as a voter if one of them was, else as a learner.
 async fn admit<E: Environment>(
     shared: &PilotContext<E>,
     autopilot: &Autopilot,
@@ -166,11 +166,16 @@ async fn admit<E: Environment>(
     for predecessor in &predecessors {
         check_silence(shared, autopilot, newcomer, predecessor).await?;
     }
+    let is_learner = predecessors.iter().all(|it| it.is_learner);
+    let add = MemberChange::Add { id, peer_urls: newcomer.peer_urls.clone(), is_learner };
+    let removed: Vec<MemberId> = predecessors.iter().map(|it| it.id).collect();
+    let changed = match removed.is_empty() {
+        true => reconfigure::decide(shared, add).await,
+        false => reconfigure::replace(shared, &removed, add).await,
+    };
+    changed.map_err(|error| unchanged(&error))?;
     for predecessor in predecessors {
-        shared
-            .carry_out(Decision::Replace, MemberChange::Remove { id: predecessor.id })
-            .await
-            .map_err(|error| unchanged(&error))?;
+        shared.count(Decision::Replace);
         tracing::info!(
             member = %predecessor.id,
             name = predecessor.name,
@@ -178,10 +183,14 @@ async fn admit<E: Environment>(
             "autopilot: removed a member: it is silent, and a newcomer has its name or address"
         );
     }
-    let add = MemberChange::Add { id, peer_urls: newcomer.peer_urls.clone(), is_learner: true };
-    shared.carry_out(Decision::Add, add).await.map_err(|error| unchanged(&error))?;
+    shared.count(Decision::Add);
     let (name, urls) = (&newcomer.name, newcomer.peer_urls.join(","));
-    tracing::info!(member = %id, name, urls, "autopilot: added a learner: it has asked to join");
+    if is_learner {
+        tracing::info!(member = %id, name, urls, "autopilot: added a learner: it has asked to join");
+    } else {
+        shared.count(Decision::Promote);
+        tracing::info!(member = %id, name, urls, "autopilot: added a voter: it inherits its predecessor's vote");
+    }
     Ok(())
 }
 

@@ -1,40 +1,73 @@
 //! The leader's maintenance of the members: it promotes learners while voters are missing, and removes dead members.
+//!
+//! [`decide`] is a function of the [`Facts`]. The task gathers them, and carries one action out at a time.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kvorum_machine::Member;
 use kvorum_types::MemberId;
 
-use super::PilotContext;
+use super::{PilotContext, voter_count};
 use crate::environment::Environment;
-use crate::members::{MemberChange, configure};
+use crate::members::{MemberChange, MemberChangeError, configure, reconfigure};
 use crate::observe::Decision;
 use crate::raft::progress;
 use crate::settings::Autopilot;
 
-/// The members, as the leader sees them.
-struct Roster<'a> {
-    autopilot: &'a Autopilot,
-    voter_count: usize,
+/// The members as the leader sees them, and its limits.
+struct Facts {
+    members: Vec<Listed>,
     /// The best learner that has caught up.
-    spare: Option<&'a Member>,
+    spare: Option<MemberId>,
+    voters_wanted: usize,
+    voters_min: usize,
+    remove_after: Duration,
 }
 
-impl Roster<'_> {
-    fn promotion(&self) -> Option<&Member> {
-        self.spare.filter(|_| self.voter_count < self.autopilot.voters)
-    }
+struct Listed {
+    id: MemberId,
+    is_voter: bool,
+    /// The time for which it has been unresponsive while there was a quorum.
+    silence: Duration,
+}
 
-    /// The reason why the cluster can do without a dead member. None if it has to stay.
-    fn removal(&self, dead: &Member) -> Option<&'static str> {
-        if dead.is_learner {
-            Some("it has no vote")
-        } else if self.spare.is_some() {
-            Some("a spare has caught up")
-        } else {
-            (self.voter_count > self.autopilot.voters_min).then_some("enough voters remain")
-        }
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Action {
+    Promote(MemberId),
+    /// Removes a dead member, and gives its vote to the `heir` in the same entry.
+    Remove {
+        id: MemberId,
+        heir: Option<MemberId>,
+        reason: &'static str,
+    },
+}
+
+impl Facts {
+    fn voter_count(&self) -> usize {
+        self.members.iter().filter(|member| member.is_voter).count()
     }
+}
+
+/// The next change of the members, if any.
+fn decide(facts: &Facts) -> Option<Action> {
+    let voter_count = facts.voter_count();
+    if let Some(spare) = facts.spare.filter(|_| voter_count < facts.voters_wanted) {
+        return Some(Action::Promote(spare));
+    }
+    let may_shrink = voter_count > facts.voters_min;
+    let is_surplus = may_shrink && voter_count > facts.voters_wanted;
+    let mut dead = facts.members.iter().filter(|member| member.silence >= facts.remove_after);
+    dead.find_map(|member| {
+        let (heir, reason) = match facts.spare {
+            _ if !member.is_voter => (None, "it has no vote"),
+            Some(spare) if !is_surplus => (Some(spare), "a spare has caught up"),
+            _ if may_shrink => (None, "enough voters remain"),
+            _ => return None,
+        };
+        Some(Action::Remove { id: member.id, heir, reason })
+    })
 }
 
 pub(super) async fn run<E: Environment>(shared: &PilotContext<E>, autopilot: &Autopilot) {
@@ -42,18 +75,14 @@ pub(super) async fn run<E: Environment>(shared: &PilotContext<E>, autopilot: &Au
         shared.pause(shared.settings.heartbeat_interval).await;
         let _turn = shared.turn.lock().await;
         let members = shared.reader.members();
-        let is_dead = |member: &&Member| {
-            shared.peer_health.silences.with_quorum(member.id).time >= autopilot.remove_after
-        };
-        let dead: Vec<&Member> = members.iter().filter(is_dead).collect();
         if !is_settled(shared, &members) {
             continue;
         }
-        let voter_count = members.iter().filter(|member| !member.is_learner).count();
-        let roster = Roster { autopilot, voter_count, spare: spare(shared, &members) };
-        match roster.promotion() {
-            Some(learner) => promote(shared, &roster, learner).await,
-            None => remove_one(shared, &roster, &dead).await,
+        let mut facts = gather(shared, autopilot, &members);
+        if let Some(action) = decide_with_peers(shared, &mut facts).await
+            && let Err(error) = carry_out(shared, action, &facts, &members).await
+        {
+            tracing::debug!(?action, %error, "the members were not changed, will retry");
         }
     }
 }
@@ -65,54 +94,145 @@ fn is_settled<E: Environment>(shared: &PilotContext<E>, members: &[Member]) -> b
         && configure::committed_config(shared).is_some_and(|it| it.voter_ids().all(is_listed))
 }
 
-/// A learner publishes its client URLs through the log, and an observer declares itself before that.
-fn spare<'a, E: Environment>(
+fn gather<E: Environment>(
     shared: &PilotContext<E>,
-    members: &'a [Member],
-) -> Option<&'a Member> {
+    autopilot: &Autopilot,
+    members: &[Member],
+) -> Facts {
+    let listed = |member: &Member| Listed {
+        id: member.id,
+        is_voter: !member.is_learner,
+        silence: shared.peer_health.silences.with_quorum(member.id).time,
+    };
+    // A learner publishes its client URLs through the log, and an observer declares itself before that.
     let within = shared.settings.election_timeout / 2;
     let learners = members.iter().filter(|it| it.is_learner && !it.is_observer);
     let ready = learners
         .filter(|it| !it.client_urls.is_empty() && progress::keeps_up(shared, it.id, within));
-    ready.max_by_key(|it| (shared.candidacies.of(it.id).rank(), Reverse(it.id)))
-}
-
-async fn promote<E: Environment>(shared: &PilotContext<E>, roster: &Roster<'_>, learner: &Member) {
-    match shared.carry_out(Decision::Promote, MemberChange::Promote { id: learner.id }).await {
-        Ok(()) => tracing::info!(
-            member = %learner.id,
-            name = learner.name,
-            voters = roster.voter_count + 1,
-            wanted = roster.autopilot.voters,
-            "autopilot: promoted a learner: it has caught up, and a voter was missing"
-        ),
-        Err(error) => tracing::debug!(%error, "the learner was not promoted, will retry"),
+    Facts {
+        members: members.iter().map(listed).collect(),
+        spare: ready
+            .map(|it| it.id)
+            .max_by_key(|id| (shared.candidacies.of(*id).rank(), Reverse(*id))),
+        voters_wanted: voter_count::wanted(shared, autopilot, members),
+        voters_min: autopilot.voters_min,
+        remove_after: autopilot.remove_after,
     }
 }
 
-async fn remove_one<E: Environment>(
+/// Decides, and asks the peers about a member before its removal. One that they have heard is not dead.
+async fn decide_with_peers<E: Environment>(
     shared: &PilotContext<E>,
-    roster: &Roster<'_>,
-    dead: &[&Member],
-) {
-    for member in dead {
-        let Some(reason) = roster.removal(member) else { continue };
-        let silence = shared.silence(member.id).await.time;
-        if silence < roster.autopilot.remove_after {
-            continue;
+    facts: &mut Facts,
+) -> Option<Action> {
+    let mut asked = BTreeSet::new();
+    loop {
+        match decide(facts)? {
+            Action::Remove { id, .. } if asked.insert(id) => {
+                let silence = shared.silence(id).await.time;
+                facts.members.iter_mut().find(|member| member.id == id)?.silence = silence;
+            }
+            action => return Some(action),
         }
-        return match shared
-            .carry_out(Decision::Remove, MemberChange::Remove { id: member.id })
-            .await
-        {
-            Ok(()) => tracing::info!(
-                member = %member.id,
-                name = member.name,
-                ?silence,
+    }
+}
+
+async fn carry_out<E: Environment>(
+    shared: &PilotContext<E>,
+    action: Action,
+    facts: &Facts,
+    members: &[Member],
+) -> Result<(), MemberChangeError> {
+    let name = |id| members.iter().find(|it| it.id == id).map(|it| it.name.as_str());
+    let report_promotion = |id: MemberId, voters: usize| {
+        shared.count(Decision::Promote);
+        tracing::info!(
+            member = %id,
+            name = name(id),
+            voters,
+            wanted = facts.voters_wanted,
+            "autopilot: promoted a learner: it has caught up, and a voter was missing"
+        );
+    };
+    match action {
+        Action::Promote(id) => {
+            reconfigure::decide(shared, MemberChange::Promote { id }).await?;
+            report_promotion(id, facts.voter_count() + 1);
+        }
+        Action::Remove { id, heir, reason } => {
+            match heir {
+                Some(heir) => {
+                    reconfigure::replace(shared, &[id], MemberChange::Promote { id: heir }).await?
+                }
+                None => reconfigure::decide(shared, MemberChange::Remove { id }).await?,
+            }
+            shared.count(Decision::Remove);
+            let silence = facts.members.iter().find(|it| it.id == id).map(|it| it.silence);
+            tracing::info!(
+                member = %id,
+                name = name(id),
+                silence = ?silence.unwrap_or_default(),
                 reason,
                 "autopilot: removed a dead member"
-            ),
-            Err(error) => tracing::debug!(%error, "the dead member was not removed, will retry"),
+            );
+            if let Some(heir) = heir {
+                report_promotion(heir, facts.voter_count());
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One letter for each member, whose id is its position: `V` is a voter, `S` a spare that has caught up, and `L` another
+    /// learner. `v` and `l` are dead, and `u` is a voter that will be in a second.
+    fn facts(letters: &str, voters_wanted: usize, voters_min: usize) -> Facts {
+        let listed = |(id, letter)| Listed {
+            id: MemberId(id),
+            is_voter: "Vvu".contains(letter),
+            silence: Duration::from_secs(match letter {
+                'v' | 'l' => 600,
+                'u' => 599,
+                _ => 0,
+            }),
         };
+        Facts {
+            members: (0..).zip(letters.chars()).map(listed).collect(),
+            spare: letters.find('S').map(|at| MemberId(at as u64)),
+            voters_wanted,
+            voters_min,
+            remove_after: Duration::from_secs(600),
+        }
+    }
+
+    #[test]
+    fn the_action_follows_from_the_facts() {
+        let promote = |id| Some(Action::Promote(MemberId(id)));
+        let remove = |id, reason| Some(Action::Remove { id: MemberId(id), heir: None, reason });
+        let replace = |id, heir| {
+            let reason = "a spare has caught up";
+            Some(Action::Remove { id: MemberId(id), heir: Some(MemberId(heir)), reason })
+        };
+        let cases = [
+            ("no vote is free", "VVVS", 3, 3, None),
+            ("a voter is missing", "VVS", 3, 3, promote(2)),
+            ("the learner has not caught up", "VVL", 3, 3, None),
+            ("a promotion comes before a removal", "VVvlS", 5, 3, promote(4)),
+            ("the voter is not dead yet", "VVuS", 3, 3, None),
+            ("too few voters would remain", "VVvL", 3, 3, None),
+            ("a voter that stays shields no learner", "VVvl", 3, 3, remove(3, "it has no vote")),
+            ("a spare inherits the vote", "VVvS", 3, 3, replace(2, 3)),
+            ("also if fewer are wanted than must remain", "VVvS", 1, 3, replace(2, 3)),
+            ("also if enough would remain", "VVVVvS", 5, 3, replace(4, 5)),
+            ("five shrink without a spare", "VVVvv", 5, 3, remove(3, "enough voters remain")),
+            ("unless five must remain", "VVVvv", 5, 5, None),
+            ("a surplus vote is not inherited", "VVVvS", 3, 3, remove(3, "enough voters remain")),
+        ];
+        for (name, letters, wanted, min, expected) in cases {
+            assert_eq!(decide(&facts(letters, wanted, min)), expected, "{name}");
+        }
     }
 }

@@ -4,14 +4,17 @@
 //! |---|---|---|
 //! | `joins` | any member; the leader decides | answers a newcomer, removes the member that it replaces, and adds it |
 //! | `maintenance` | the leader | promotes learners, and removes dead members |
+//! | `voter_count` | every member | combines the numbers of voters that the members want |
 //! | `address` | every member | keeps its own peer URLs listed |
 //!
 //! The newcomer's side is `lifecycle::newcomer`. Every decision is an ordinary change of the members, so it needs a quorum.
-//! It is made from the current list, and nothing is left to finish for the next leader.
+//! It is made from the current list, and nothing is left to finish for the next leader: a voter is removed in the same entry that
+//! lists its successor as a voter.
 
 mod address;
 mod joins;
 mod maintenance;
+mod voter_count;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -21,10 +24,11 @@ use kvorum_types::MemberId;
 
 use crate::environment::Environment;
 use crate::health::{Silence, member_probe};
-use crate::members::{ChangeContext, MemberChange, MemberChangeError, reconfigure};
+use crate::members::ChangeContext;
 use crate::observe::{Decision, Observation};
 
 pub(crate) use self::joins::{answer, deferral};
+pub(crate) use self::voter_count::is_spare;
 
 /// Shared state of the autopilot's tasks.
 pub(crate) struct PilotContext<E: Environment> {
@@ -57,15 +61,9 @@ impl<E: Environment> PilotContext<E> {
         Silence { time, has_answered: own.has_answered || theirs.is_some() }
     }
 
-    /// Carries out a decision of this leader, and counts it.
-    async fn carry_out(
-        &self,
-        decision: Decision,
-        change: MemberChange,
-    ) -> Result<(), MemberChangeError> {
-        reconfigure::decide(self, change).await?;
+    /// Counts a decision that this leader has carried out.
+    fn count(&self, decision: Decision) {
         self.observers.report(Observation::Decided(decision));
-        Ok(())
     }
 }
 

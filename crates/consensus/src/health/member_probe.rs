@@ -44,6 +44,7 @@ pub(crate) async fn send<E: Environment>(
     if let Some(candidacy) = reply.candidacy {
         shared.candidacies.record(asked, candidacy);
     }
+    shared.peer_health.record_voters_wanted(asked, reply.voters_wanted);
     shared.peer_health.clocks.record(asked, reply.unix_seconds, now);
     shared.peers.levels.announce(asked, reply.level, now);
     Some(reply)
@@ -122,6 +123,7 @@ pub(crate) fn has_seen_log<E: Environment>(shared: &HealthContext<E>, id: Member
 fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::ProbeReply {
     let silence =
         shared.peer_health.heard_at(id).map(|at| shared.leadership.now().saturating_sub(at));
+    let voters_wanted = shared.settings.autopilot.as_ref().map_or(0, |it| it.voters);
     peer::ProbeReply {
         has_log: has_seen_log(shared, id),
         removed: shared.has_removed(id),
@@ -132,6 +134,7 @@ fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::Pr
         is_disk_full: full_disks::is_own_full(shared),
         candidacy: Some(candidacies::own(shared).to_wire()),
         silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
+        voters_wanted: u32::try_from(voters_wanted).unwrap_or(u32::MAX),
         level: LEVEL,
         unix_seconds: shared.peer_health.clocks.own().unwrap_or(0),
         ..peer::ProbeReply::default()

@@ -28,6 +28,8 @@ use crate::observe::Observation;
 pub(crate) struct PeerHealth {
     since: Mutex<BTreeMap<MemberId, ContactPeriod>>,
     pub(crate) silences: Silences,
+    /// The number of voters that each member with autopilot last reported to want.
+    voters_wanted: Mutex<BTreeMap<MemberId, usize>>,
     /// Members with an outstanding probe.
     asked: Mutex<BTreeSet<MemberId>>,
     pub(crate) clocks: Clocks,
@@ -74,6 +76,15 @@ impl PeerHealth {
         self.silences.heard_at(id)
     }
 
+    /// Records the number of voters that a member wants; 0 if it does not tell.
+    pub(super) fn record_voters_wanted(&self, id: MemberId, count: u32) {
+        self.voters_wanted.lock().insert(id, count as usize);
+    }
+
+    pub(crate) fn voters_wanted_by(&self, id: MemberId) -> Option<usize> {
+        self.voters_wanted.lock().get(&id).copied().filter(|count| *count > 0)
+    }
+
     /// The members that are in touch.
     pub(crate) fn reachable(&self) -> Vec<MemberId> {
         self.since.lock().keys().copied().collect()
@@ -82,6 +93,7 @@ impl PeerHealth {
     /// Forgets all members except `ids`.
     fn retain(&self, ids: &[MemberId]) {
         self.since.lock().retain(|id, _| ids.contains(id));
+        self.voters_wanted.lock().retain(|id, _| ids.contains(id));
         self.clocks.retain(ids);
     }
 }

@@ -8,6 +8,7 @@
 //!  in the state machine        in openraft              step
 //!  -                           joint                    finish the change that another leader began
 //!  removed, does not respond   voter or learner         remove
+//!  removed, its URL is taken   voter or learner         remove
 //!  member                      missing                  add as a learner
 //!  member, new peer URLs       old peer URLs            update the URLs
 //!  voter, started, keeps up    learner                  promote to voter
@@ -148,7 +149,8 @@ impl ConfigDiff<'_> {
             return None;
         }
         let removed = || self.removed().filter(|id| self.can_lose(*id, &is_heard));
-        let silent = removed().find(|id| !is_heard(*id)).map(Step::Remove);
+        let silent =
+            removed().find(|id| !is_heard(*id) || self.is_displaced(*id)).map(Step::Remove);
         let vote = || self.to_promote(&is_heard, &keeps_up).map(Step::Promote);
         let drop = || removed().next().map(Step::Remove);
         let step = silent.or_else(|| self.to_add_or_update()).or_else(vote).or_else(drop);
@@ -162,6 +164,15 @@ impl ConfigDiff<'_> {
             *id != self.me && self.member(*id).is_none() && !leaves_none
         };
         self.membership.nodes().map(|(id, _)| *id).filter(is_gone)
+    }
+
+    /// True if a member has a peer URL of this removed node. The node is gone then, however lately it was heard, and must
+    /// not count for the quorum beside its successor.
+    fn is_displaced(&self, id: u64) -> bool {
+        let mut taken = self.members.iter().flat_map(|member| &member.peer_urls);
+        self.membership
+            .get_node(&id)
+            .is_some_and(|node| taken.any(|url| node.peer_urls.contains(url)))
     }
 
     /// The step for a member that openraft does not know, or knows with other peer URLs.
@@ -259,6 +270,14 @@ mod tests {
         assert_eq!(step(&is, &wanted, &[3]), Some(Step::Remove(3)));
         assert_eq!(step(&is, &wanted, &[]), Some(Step::Promote(4)));
         assert_eq!(step(&membership(&[1, 4], &[2]), &wanted, &[]), Some(Step::Remove(2)));
+    }
+
+    /// With four voters of which one is gone, the loss of the leader would stop the cluster.
+    #[test]
+    fn a_voter_goes_before_its_successor_at_the_same_url_gets_a_vote() {
+        let mut wanted = members(&[1, 2, 4], &[]);
+        wanted[2].peer_urls = url(3);
+        assert_eq!(step(&membership(&[1, 2, 3], &[]), &wanted, &[]), Some(Step::Remove(3)));
     }
 
     /// Without the removed voter no majority would be left to commit anything.

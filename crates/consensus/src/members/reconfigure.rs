@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_machine as machine;
-use kvorum_machine::CommandError;
-use kvorum_proto::entry::{CommandKind, MemberAdd, MemberPromote, MemberRemove, MemberUpdate};
+use kvorum_machine::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandError};
+use kvorum_proto::entry::{
+    Batch, Command, CommandKind, Entry, MemberAdd, MemberPromote, MemberRemove, MemberUpdate,
+};
 use kvorum_proto::peer;
 use kvorum_proto::peer::admin_reply::{Outcome, Refusal};
 use kvorum_proto::peer::message::Body;
-use kvorum_types::{MemberId, Position};
+use kvorum_types::{Incarnation, MemberId, Position};
 use openraft::async_runtime::Select2;
 use prost::Message;
 
@@ -27,9 +29,13 @@ use crate::health::peer_health;
 use crate::messages::codec;
 use crate::peers::CallError;
 use crate::raft::progress;
+use crate::writes::{WriteContext, append};
 
 /// The delay before looking for a leader again.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The rules for a change that the leader has checked itself.
+const UNCHECKED: Reconfiguration = Reconfiguration { strict: false, learners_max: usize::MAX };
 
 /// The result of asking one leader for a change.
 enum Attempt {
@@ -105,12 +111,47 @@ pub(crate) async fn decide<E: Environment>(
     shared: &ChangeContext<E>,
     change: MemberChange,
 ) -> Result<(), MemberChangeError> {
-    let rules = Reconfiguration { strict: false, learners_max: usize::MAX };
-    match change_as_leader(shared, &encode(change, rules), rules.strict).await {
+    match change_as_leader(shared, &encode(change, UNCHECKED), UNCHECKED.strict).await {
         Attempt::Done(_) => Ok(()),
         Attempt::Refused(error) => Err(error),
         Attempt::NotLeader => Err(ProposeError::NotLeader.into()),
     }
+}
+
+/// Removes members and adds or promotes their successor, as this leader has decided and checked itself. All changes are in
+/// one entry, so no later leader finds only some of them.
+pub(crate) async fn replace<E: Environment>(
+    shared: &ChangeContext<E>,
+    removed: &[MemberId],
+    successor: MemberChange,
+) -> Result<(), MemberChangeError> {
+    let _turn = shared.configure.lock().await;
+    let term = current_term(shared).ok_or(ProposeError::NotLeader)?;
+    let members = shared.reader.members();
+    // An operator may have removed one of them since the decision.
+    let is_listed = |id: &MemberId| members.iter().any(|member| member.id == *id);
+    let is_heir_gone = matches!(&successor, MemberChange::Promote { id } if !is_listed(id));
+    if is_heir_gone || !removed.iter().all(is_listed) {
+        return Err(applied(CommandError::MemberNotFound));
+    }
+    let changes = removed.iter().map(|id| MemberChange::Remove { id: *id }).chain([successor]);
+    let entry = encode_entry(shared.incarnation, changes);
+    let writing =
+        WriteContext { health: shared.health.clone(), proposals: shared.proposals.clone() };
+    let appending = Box::pin(append::append(&writing, &shared.reads, term, entry));
+    let time_limit = shared.settings.request_timeout();
+    E::timeout(time_limit, appending).await.map_err(|_| ProposeError::Timeout)??;
+    shared.configure.wake();
+    match removed.iter().all(|id| shared.reader.removed().contains(id)) {
+        true => Ok(()),
+        false => Err(ProposeError::LeaderChanged.into()),
+    }
+}
+
+/// The term in which this member leads, once its list of members is current: everything of earlier terms is applied.
+fn current_term<E: Environment>(shared: &ChangeContext<E>) -> Option<u64> {
+    let term = shared.view.leading_term()?;
+    shared.reader.applied().is_some_and(|applied| applied.term == term).then_some(term)
 }
 
 /// Has the leader check and apply a change. Returns a position at which it is applied.
@@ -151,17 +192,12 @@ async fn change_as_leader<E: Environment>(
     is_strict: bool,
 ) -> Attempt {
     let _turn = shared.configure.lock().await;
-    let leader = shared.voted_leader().filter(|leader| shared.is_me(leader.id));
-    // The checks use the list of members, which is current once everything of earlier terms is applied.
-    let knows = |term| shared.reader.applied().is_some_and(|applied| applied.term == term);
-    let Some(leader) = leader.filter(|leader| knows(leader.term)) else {
-        return Attempt::NotLeader;
-    };
+    let Some(term) = current_term(shared) else { return Attempt::NotLeader };
     if let Err(error) = check_with_barrier(shared, encoded, is_strict).await {
         return Attempt::Refused(error);
     }
     let request = encoded.request.clone();
-    let proposing = shared.proposals.propose_as_leader(leader.term, encoded.kind, request);
+    let proposing = shared.proposals.propose_as_leader(term, encoded.kind, request);
     match proposing.await {
         Ok(_) => {}
         Err(ProposeError::NotLeader | ProposeError::LeaderChanged) => return Attempt::NotLeader,
@@ -231,6 +267,24 @@ fn encode(change: MemberChange, rules: Reconfiguration) -> EncodedChange {
         }
     };
     EncodedChange { kind, request: request.into() }
+}
+
+/// Encodes an entry. No request waits for its outcomes, so it names no origin. Without an incarnation it would count as that
+/// of a forced cluster, and begin another history.
+fn encode_entry(incarnation: Incarnation, changes: impl Iterator<Item = MemberChange>) -> Bytes {
+    let command = |EncodedChange { kind, request }| Command {
+        kind: kind.into(),
+        format_version: COMMAND_FORMAT_VERSION,
+        request,
+        ..Command::default()
+    };
+    let batch = Batch {
+        incarnation: incarnation.0,
+        commands: changes.map(|change| command(encode(change, UNCHECKED))).collect(),
+        format_version: BATCH_FORMAT_VERSION,
+        ..Batch::default()
+    };
+    Entry { batches: vec![batch], second: None }.encode_to_vec().into()
 }
 
 /// The part of a change that its checks depend on.

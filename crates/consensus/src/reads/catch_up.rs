@@ -4,6 +4,9 @@
 //! more without it. So it asks a leader for the newest committed entry, and answers no read, not even a serializable
 //! one, before it has applied that entry. Without a majority there is no leader to ask, and the member keeps waiting. A
 //! member that was not restarted continues to answer serializable reads when the majority is lost.
+//!
+//! With autopilot, a listed voter has caught up only once its vote counts. Whoever sees a replacement serve may take the
+//! next member down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +54,13 @@ pub(crate) async fn wait<E: Environment>(shared: &ReadContext<E>) -> Result<(), 
     }
 }
 
+fn awaits_vote<E: Environment>(shared: &ReadContext<E>) -> bool {
+    let id = shared.settings.id;
+    shared.settings.autopilot.is_some()
+        && shared.reader.members().iter().any(|member| member.id == id && !member.is_learner)
+        && !shared.view.has_vote(id)
+}
+
 /// Catches up with the cluster. Returns when that is done, or when the member stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<ReadContext<E>>) {
     let catching_up = async {
@@ -83,6 +93,9 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ReadContext<E>>) {
             "caught up with {committed} at {:?}",
             shared.reader.applied()
         );
+        while awaits_vote(&shared) {
+            E::sleep(RETRY_DELAY).await;
+        }
         // The leader's id is published shortly after the leader answers. Many clients ask for it first, so wait for it
         // too.
         let _ = shared.leadership.watch().wait_for(|known| known.leader.is_some()).await;

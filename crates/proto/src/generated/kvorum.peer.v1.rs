@@ -678,6 +678,9 @@ pub struct ProbeReply {
     /// The time since `member_id` last answered the replying member. Absent if it has not answered since the latter started.
     #[prost(uint64, optional, tag = "16")]
     pub silent_millis: ::core::option::Option<u64>,
+    /// The replying member's `--autopilot-voters`, or its default. 0 without autopilot, and before version 0.4.0.
+    #[prost(uint32, tag = "25")]
+    pub voters_wanted: u32,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -36,8 +36,11 @@ fn is_unlisted(context: &Context) -> bool {
     context.is_learner() && context.known(context.member_id).is_none()
 }
 
+/// True for a member with autopilot that has no vote. A replacement is listed as a voter before its vote counts.
 fn is_newcomer(context: &Context) -> bool {
-    context.components.config.role.autopilot.is_some() && context.is_learner()
+    let components = &context.components;
+    components.config.role.autopilot.is_some()
+        && (context.is_learner() || (components.is_joining && !components.member.has_vote()))
 }
 
 /// The response of a member that still asks its peers to join.

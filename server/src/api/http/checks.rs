@@ -61,7 +61,9 @@ impl Check {
             Check::LinearizableRead => read_check(context, false)
                 .await
                 .map_err(|error| shown(error) + quorum_advice(context)),
-            Check::NonLearner if context.is_observer() || is_spare(context) => Ok(()),
+            Check::NonLearner if context.is_observer() || context.components.member.is_spare() => {
+                Ok(())
+            }
             Check::NonLearner if context.is_learner() => {
                 Err("not supported for learner".to_owned())
             }
@@ -83,18 +85,6 @@ fn is_cut_off(context: &Context) -> bool {
     let config = &context.components.config;
     (config.role.autopilot.is_some() || context.is_observer())
         && context.components.member.leaderless_time() >= Some(config.raft.election_timeout)
-}
-
-/// True for a listed learner with autopilot for which no vote is free.
-fn is_spare(context: &Context) -> bool {
-    let (members, own) = (context.reader().members(), context.components.member.status().id);
-    let voter_count = members.iter().filter(|member| !member.is_learner).count();
-    members.iter().any(|member| member.id == own && member.is_learner)
-        && context
-            .components
-            .config
-            .autopilot(&[])
-            .is_some_and(|autopilot| voter_count >= autopilot.voters)
 }
 
 /// The next step if the autopilot cannot help, as a continuation of an error's text.

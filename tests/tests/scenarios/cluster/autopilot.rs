@@ -98,6 +98,20 @@ async fn a_member_that_is_removed_damaged_or_reverted_joins_under_a_new_id() {
     wait_until_replaced(&cluster, 2, id).await;
 }
 
+/// Regression: a leader that wanted fewer voters, as the first member of a grown cluster does, left the replacement a learner.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_has_its_predecessors_vote_when_it_serves_its_first_read() {
+    let mut cluster = piloted().flags(["--autopilot-voters=1"]).start().await;
+    cluster.client().put("key", "value").await.unwrap();
+    let leader = cluster.wait_leader().await;
+    let wiped = (leader + 1) % 3;
+    cluster.wipe(wiped);
+    cluster.launch(wiped).await;
+    eventually("its first read", async || cluster.endpoint(wiped).get("key").await).await;
+    cluster.kill(leader);
+    eventually("a write", async || cluster.endpoint(wiped).put("key", "later").await).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_list_follows_members_that_have_all_moved() {
     let mut cluster = piloted().start().await;

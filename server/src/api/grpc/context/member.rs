@@ -70,6 +70,10 @@ impl GuardedMember {
         self.0.caught_up().await
     }
 
+    pub(crate) fn is_spare(&self) -> bool {
+        self.0.is_spare()
+    }
+
     pub(crate) fn has_vote(&self) -> bool {
         self.0.has_vote()
     }
