@@ -180,6 +180,17 @@ impl Installing {
     pub(crate) fn done(self) {
         self.shared.kept.lock().floor = ManifestName { index: self.index, number: 0 };
     }
+
+    /// Deletes the checkpoint, and all others that were received and not installed.
+    pub(crate) fn discard(self) {
+        let mut kept = self.shared.kept.lock();
+        let own_count = kept.own().len();
+        let received = kept.known.split_off(own_count);
+        drop(kept);
+        for known in received {
+            self.shared.remove_manifest(&known.info.path, known.files);
+        }
+    }
 }
 
 impl fmt::Debug for Checkpoint {

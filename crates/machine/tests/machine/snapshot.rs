@@ -274,6 +274,29 @@ fn a_checkpoint_that_is_not_ahead_is_not_installed() {
 }
 
 #[test]
+fn a_checkpoint_with_a_lower_revision_is_not_installed_now_or_at_the_next_start() {
+    let mut follower = Fixture::new();
+    for key in ["a", "b", "c"] {
+        follower.put(key, "acknowledged").unwrap();
+    }
+    let own = follower.checkpoint().unwrap();
+    // This leader has more entries, and fewer writes.
+    let mut leader = Fixture::new();
+    leader.put("a", "other").unwrap();
+    (0..5).for_each(|_| drop(leader.apply(Payload::Blank)));
+    leader.checkpoint().unwrap();
+
+    let checkpoint = receive(&follower.checkpoints, &leader.snapshot()).unwrap();
+    let error = follower.machine.install(checkpoint).unwrap_err().to_string();
+    assert!(error.contains("has revision 2, and this member has applied revision 4"), "{error}");
+    assert_eq!(follower.view().revision(), 4);
+    let next = follower.machine.apply(position(own.position.index + 1), Payload::Blank, None);
+    assert!(matches!(next, Err(FatalError::Stopped)));
+    assert_eq!(kept(&follower), [own.position.index]);
+    assert_eq!(follower.restart().unwrap().view().revision(), 4);
+}
+
+#[test]
 fn an_install_abandons_a_checkpoint_that_is_sealing() {
     let mut leader = populated(30);
     let info = leader.checkpoint().unwrap();
