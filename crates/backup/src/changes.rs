@@ -80,7 +80,7 @@ impl Changes {
             .iter()
             .flat_map(|it| it.leases.iter())
             .filter(|(id, _)| leases.get(*id).is_none());
-        let export = view.export_after(revision);
+        let export = view.export_after(revision).without_index();
         let mut marks = export.time_marks();
         if view.revision() > revision
             && marks.first().is_none_or(|first| first.revision > revision + 1)

@@ -150,6 +150,7 @@
 //! A module with tasks has a context that holds their shared state. It dereferences to the context of a module below,
 //! so a task cannot reach what is above it.
 
+mod compat;
 mod errors;
 mod member;
 mod settings;
@@ -183,6 +184,8 @@ mod stop;
 #[doc(hidden)]
 pub mod hostile;
 
+#[allow(deprecated, reason = "programs written for 0.1.0 use them")]
+pub use self::compat::{Admission, Judging, LeastRate};
 pub use self::environment::{
     Bell, Clock, Environment, Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed,
     RepeatLimit, Runtime, Step, TokioRuntime, Transport, WallClock, Worker, Workers,

@@ -1,7 +1,7 @@
 //! The public handle of a member, which the server uses.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,11 +37,13 @@ use crate::writes::{ForwardCheck, MilestoneRecorder, Sender, append, level, room
 /// A member of the Raft group. Clones are handles to the same member.
 pub struct Member<E: Environment> {
     pub(crate) shared: Arc<Shared<E>>,
+    #[allow(deprecated, reason = "programs written for 0.2.0 borrow it")]
+    pub(crate) defragmenter: OnceLock<machine::Defragmenter>,
 }
 
 impl<E: Environment> Clone for Member<E> {
     fn clone(&self) -> Member<E> {
-        Member { shared: self.shared.clone() }
+        Member { shared: self.shared.clone(), defragmenter: OnceLock::new() }
     }
 }
 
@@ -50,7 +52,7 @@ impl<E: Environment> Member<E> {
     /// the runtime this is called on. The member answers nothing before all of the returned workers run.
     pub async fn start(given: Start<E::Transport>) -> Result<(Member<E>, Workers), StartError> {
         let Started { shared, workers } = start::<E>(given).await?;
-        Ok((Member { shared }, workers))
+        Ok((Member { shared, defragmenter: OnceLock::new() }, workers))
     }
 
     /// Proposes one command of the member's own and waits for its outcome. It needs no permission: requests of clients go

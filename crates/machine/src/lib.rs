@@ -9,6 +9,7 @@
 //! Each line uses only those below it.
 //!
 //! ```text
+//! compat          deprecated items of versions 0.1.0 and 0.2.0
 //! open, install   load the state from a checkpoint, at a start or after a transfer
 //! old_layout      converts the directories of versions 0.1.0 and 0.2.0, and writes them again
 //! machine         applies entries in order, returns outcomes, publishes and pins the state
@@ -35,6 +36,7 @@ mod cluster;
 mod command;
 mod command_error;
 mod compaction;
+mod compat;
 mod counts;
 mod deferred;
 mod evidence;
@@ -76,6 +78,10 @@ pub use checkpoint::{
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};
 pub use command_error::CommandError;
+#[allow(deprecated, reason = "programs written for 0.1.0 and 0.2.0 use them")]
+pub use compat::{
+    BackendKind, DefragmentError, Defragmenter, KeptStores, Refusal, StoreSetupError,
+};
 pub use counts::Counts;
 pub use deferred::{DeferredRead, DeferredReads, PartialReply};
 pub use evidence::LogEvidence;

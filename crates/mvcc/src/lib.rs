@@ -79,9 +79,15 @@ mod salvage;
 mod scrub;
 mod stream;
 
+mod compat;
+
 pub use change::{Change, REVISION_MAX};
 pub use changes::Changes;
 pub use compaction_gain::CompactionGain;
+#[allow(deprecated, reason = "programs written for 0.1.0 and 0.2.0 use them")]
+pub use compat::{
+    Backend, BackendError, BlockKey, Hurry, RelocateError, Relocated, Relocation, StoreSpace,
+};
 pub use damage::{DamageCounts, DamageStatus, MissingRecord};
 pub use error::{FileError, ReadError, RestoreError, StoreError};
 pub use follow::Follower;

@@ -37,6 +37,9 @@ pub struct Sizes {
     pub tail_is_full: bool,
     /// The number of segments.
     pub segment_count: u64,
+    /// The former name of `segment_count`.
+    #[deprecated(note = "use `segment_count`")]
+    pub block_count: u64,
 }
 
 impl fmt::Debug for StoreReader {
@@ -183,6 +186,8 @@ impl StoreReader {
         let engine = self.hub.engine.load();
         let state = engine.state();
         let (segments, tail_bytes) = (&state.content.segments, state.content.tail.bytes());
+        let segment_count = segments.sealed().len() as u64 + u64::from(segments.open().is_some());
+        #[allow(deprecated, reason = "programs written for 0.2.0 read `block_count`")]
         Sizes {
             in_use_bytes: state.in_use_bytes(),
             stored_bytes: state.stored_bytes(),
@@ -190,7 +195,8 @@ impl StoreReader {
             key_count: state.tree.live_count(),
             tail_bytes,
             tail_is_full: tail_bytes >= engine.options.tail_bytes_max as u64,
-            segment_count: segments.sealed().len() as u64 + u64::from(segments.open().is_some()),
+            segment_count,
+            block_count: segment_count,
         }
     }
 

@@ -79,3 +79,7 @@ pub use options::Options;
 pub use reply::{Events, Reply};
 pub use request::{Create, Filters};
 pub use stream::{Stream, TooManyStreams};
+
+/// The former name of [`HubFigures`].
+#[deprecated(note = "use `HubFigures`")]
+pub type Figures = HubFigures;

@@ -104,7 +104,7 @@ impl Builder {
 
     /// Has no effect: there is one store. [`Builder::in_memory`] keeps it in memory.
     #[deprecated(note = "there is one store; `in_memory` keeps it in memory")]
-    pub fn backend(self, backend: crate::BackendKind) -> Builder {
+    pub fn backend(self, backend: impl Into<crate::BackendKind>) -> Builder {
         let _ = backend;
         self
     }

@@ -34,6 +34,7 @@ use crate::error::{FileError, StoreError};
 use crate::garbage::Garbage;
 use crate::maintainer::passes::Passes;
 use crate::maintainer::plan::Planner;
+use crate::maintainer::requests::Notifier;
 use crate::maintainer::rewrite::Rewrite;
 use crate::maintainer::sweep::Sweep;
 use crate::sealed::SealRequest;
@@ -51,6 +52,7 @@ const REST_MAX: Duration = Duration::from_secs(1);
 /// Does the background work of a store. See [`Maintainer::step`].
 pub struct Maintainer {
     requests: Arc<Requests>,
+    notifier: Notifier,
     core: Core,
     failed: Option<StoreError>,
     reserve_bytes: u64,
@@ -79,7 +81,8 @@ pub struct Maintained {
 
 impl Maintainer {
     pub(crate) fn new(requests: Arc<Requests>, core: Core) -> Maintainer {
-        Maintainer { requests, core, failed: None, reserve_bytes: 0 }
+        let notifier = Notifier(requests.clone());
+        Maintainer { requests, notifier, core, failed: None, reserve_bytes: 0 }
     }
 
     pub(crate) fn into_core(self) -> Core {
@@ -143,6 +146,7 @@ impl Maintainer {
         }
         self.core.reserve_bytes = self.reserve_bytes;
         let result = work(&mut self.core, &self.requests);
+        self.notifier.notify();
         let lacks_room = result.as_ref().is_err_and(FileError::is_out_of_space);
         self.core.engine.lacks_room.store(lacks_room, Ordering::Relaxed);
         if lacks_room {

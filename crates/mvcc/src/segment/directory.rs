@@ -48,6 +48,12 @@ struct Known {
     usage: Usage,
 }
 
+impl Known {
+    fn is_held(&self) -> bool {
+        Arc::strong_count(&self.file) > 1
+    }
+}
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Usage {
     /// The running store has never had it.
@@ -156,11 +162,10 @@ impl SegmentDirectory {
             Usage::Retired(since) if !known.file.is_kept() => Some(now.saturating_sub(since)),
             _ => None,
         };
-        let is_held = |known: &Known| Arc::strong_count(&known.file) > 1;
-        let held = files.values().filter(|known| is_held(known) && age(known).is_some());
+        let held = files.values().filter(|known| known.is_held() && age(known).is_some());
         let is_too_much = held.map(|known| known.file.bytes()).sum::<u64>() > held_bytes_max;
         let age_max = if is_too_much { view_age_max / GRACE_PART } else { view_age_max };
-        let is_unused = |_: &u64, known: &mut Known| !is_held(known) || age(known) > Some(age_max);
+        let is_unused = |_: &u64, known: &mut Known| !known.is_held() || age(known) > Some(age_max);
         let unused: Vec<(u64, Known)> = files.extract_if(.., is_unused).collect();
         drop(files);
         for (serial, known) in unused {
@@ -183,6 +188,17 @@ impl SegmentDirectory {
             .values()
             .filter(|known| matches!(known.usage, Usage::Retired(_)) && !known.file.is_read());
         retired.map(|known| known.file.bytes()).sum()
+    }
+
+    /// True if nobody holds some file.
+    pub(crate) fn has_unused(&self) -> bool {
+        self.shared.files.lock().values().any(|known| !known.is_held())
+    }
+
+    /// True if somebody holds a file that the running store has replaced.
+    pub(crate) fn has_held(&self) -> bool {
+        let files = self.shared.files.lock();
+        files.values().any(|known| matches!(known.usage, Usage::Retired(_)) && known.is_held())
     }
 
     /// Records the files of the running store. Those that it had before are retired.

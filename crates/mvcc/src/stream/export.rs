@@ -17,10 +17,12 @@ use crate::tail::Tail;
 use crate::timeline::TimeMark;
 use crate::view::View;
 
-/// Returns the changes of a state in blocks, oldest first. It keeps the segments of the state, and holds no index.
+/// Returns the changes of a state in blocks, oldest first. It keeps the segments of the state.
 #[derive(Clone)]
 pub struct Export {
     content: Content,
+    /// The exported view. None if the export holds no index.
+    view: Option<View>,
     kept: KeptFiles,
     /// The first change that was not exported yet.
     next_change: u64,
@@ -45,7 +47,7 @@ impl View {
     /// [`View::deletions_after`], even if later compactions removed history between the two: see
     /// [`Splice`](crate::Splice).
     pub fn export_after(&self, revision: i64) -> Export {
-        Export::new(self.pinned().content.clone(), revision)
+        Export { view: Some(self.clone()), ..Export::new(self.pinned().content.clone(), revision) }
     }
 
     /// The view has a tombstone for every deletion after this main revision; -1 if no tombstone was ever dropped. It is
@@ -97,7 +99,16 @@ impl Export {
         let next_change = content.change_at(Revision::new(after.saturating_add(1), 0));
         let segments = content.segments.seek(|slot| slot.change < next_change);
         let kept = KeptFiles::for_reading(segments.map(|segment| &segment.file));
-        Export { kept, content, next_change, next_serial: 1 }
+        Export { kept, content, view: None, next_change, next_serial: 1 }
+    }
+
+    /// Lets go of the view's index, which takes more memory the longer it is held while keys change.
+    pub fn without_index(self) -> Export {
+        Export { view: None, ..self }
+    }
+
+    pub(crate) fn view(&self) -> Option<&View> {
+        self.view.as_ref()
     }
 
     /// The segment files that the export keeps.

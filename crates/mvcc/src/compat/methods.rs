@@ -1,0 +1,85 @@
+//! Methods of earlier versions that have another name now, or follow from others.
+
+use bytes::Bytes;
+
+use crate::change::Change;
+use crate::error::{FileError, RestoreError};
+use crate::follow::Follower;
+use crate::maintainer::{DefragmentationStatus, UnpausedMaintenance};
+use crate::store_reader::StoreReader;
+use crate::stream::Export;
+
+/// The former name of [`UnpausedMaintenance`].
+#[deprecated(note = "use `UnpausedMaintenance`")]
+pub type Hurry = UnpausedMaintenance;
+
+impl StoreReader {
+    /// True when the last compaction is [reclaimed](StoreReader::is_reclaimed_up_to).
+    #[deprecated(note = "use `is_reclaimed_up_to` with `compact_revision`")]
+    pub fn is_scrubbed(&self) -> bool {
+        self.is_reclaimed_up_to(self.compact_revision())
+    }
+
+    /// The former name of [`StoreReader::is_reclaimed_up_to`].
+    #[deprecated(note = "use `is_reclaimed_up_to`")]
+    pub fn is_scrubbed_up_to(&self, revision: i64) -> bool {
+        self.is_reclaimed_up_to(revision)
+    }
+
+    /// The former name of [`StoreReader::unpause`].
+    #[deprecated(note = "use `unpause`")]
+    pub fn hurry(&self) -> UnpausedMaintenance {
+        self.unpause()
+    }
+
+    /// The bytes that the running defragmentation has written, and those that it writes in all. Without one, 0 and the bytes
+    /// in use.
+    #[deprecated(note = "use `defragmentation`")]
+    pub fn moved_bytes(&self) -> (u64, u64) {
+        match self.defragmentation() {
+            Some(DefragmentationStatus::Running { done_bytes, total_bytes: total @ 1.. }) => {
+                (done_bytes, total)
+            }
+            _ => (0, self.in_use_bytes()),
+        }
+    }
+
+    /// An estimate of the disk space that a copy of the store takes. At most the total of [`StoreReader::moved_bytes`].
+    #[deprecated(note = "use `sizes`")]
+    pub fn copy_bytes(&self) -> u64 {
+        let sizes = self.sizes();
+        let (_, total_bytes) = self.moved_bytes();
+        total_bytes.min(sizes.disk_bytes + sizes.tail_bytes)
+    }
+}
+
+impl Follower {
+    /// The former name of [`Follower::pause`].
+    #[deprecated(note = "use `pause`")]
+    pub fn rest(&self) {
+        self.pause();
+    }
+
+    /// The former name of [`Follower::resume`].
+    #[deprecated(note = "use `resume`")]
+    pub fn wake(&self) {
+        self.resume();
+    }
+}
+
+impl Export {
+    /// Calls [`View::kept_changes`](crate::View::kept_changes) on the exported view. Fails after [`Export::without_index`].
+    #[deprecated(note = "use `View::kept_changes`")]
+    pub fn kept_changes(&self, block: Bytes) -> Result<Vec<Change>, RestoreError> {
+        let no_index = || RestoreError::Invalid { what: "the export has no index".to_owned() };
+        self.view().ok_or_else(no_index)?.kept_changes(block)
+    }
+}
+
+impl FileError {
+    /// The former name of [`FileError::is_out_of_space`].
+    #[deprecated(note = "use `is_out_of_space`")]
+    pub fn is_no_room(&self) -> bool {
+        self.is_out_of_space()
+    }
+}
