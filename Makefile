@@ -48,7 +48,7 @@ deny: ## Advisories, licences and sources of all dependencies (needs cargo-deny)
 	$(CARGO) deny check
 
 semver: ## Checks that programs written for the last release still compile (needs cargo-semver-checks).
-	$(CARGO) semver-checks --baseline-rev b1dc3ea --release-type minor $(addprefix -p kvorum-,client server testkit disk heap tls wal)
+	$(CARGO) semver-checks --baseline-rev 6f36af9 --release-type minor $(addprefix -p kvorum-,client server testkit disk heap tls wal)
 
 ##@ Comparisons with etcd
 

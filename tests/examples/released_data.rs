@@ -1,7 +1,8 @@
 //! Writes a data directory and a backup with the executable of a release, for `tests/tests/scenarios/released` to open.
 //!
 //! Usage: `released_data FOLDER [KVORUMCTL]`, as root, with `KVORUM_TEST_EXECUTABLE` set to the release's `kvorum`. With the
-//! release's `kvorumctl` the data has users, and the backup an increment; version 0.1.0 has neither. Each file is
+//! release's `kvorumctl` the data has users, and the backup an increment; version 0.1.0 has neither. From 0.3.0
+//! on the data also has quotas and compressed records, and the member uploads it to an encrypted location. Each file is
 //! compressed separately. `answers.txt` has the release's answers about the data, and `cluster.txt` those about the
 //! cluster. The member's data directory is on a small filesystem in memory: a member writes a checkpoint whenever its
 //! disk becomes full, so that a few keys are enough for several checkpoints.
@@ -15,7 +16,7 @@ use kvorum_client::admin::{SetRequest, Settings};
 use kvorum_client::{Client, Config};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_proto::api::etcdserverpb as pb;
-use kvorum_testkit::{Cluster, Endpoint, eventually};
+use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
 use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
 use pb::request_op::Request;
@@ -35,11 +36,18 @@ const COMPRESSION_LEVEL: i32 = 19;
 /// TTL in seconds, longer than any test runs.
 const TTL: i64 = 1_000_000_000;
 
+/// A key of `age` for tests only, and its public key.
+const SECRET_KEY: &str =
+    "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+const PUBLIC_KEY: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
+
 #[tokio::main]
 async fn main() {
     let folder = PathBuf::from(std::env::args_os().nth(1).expect("the folder to write to"));
     // Makes the member write a checkpoint of leases, which is a separate command in the log.
-    let flags = ["--lease-checkpoint-interval=1s"];
+    let mut flags = vec!["--lease-checkpoint-interval=1s".to_owned()];
+    let location = kvorum(&["--help"]).contains("--backup-url").then(Location::new);
+    flags.extend(location.iter().flat_map(Location::flags));
     let mut cluster = Cluster::of(1).as_processes().flags(flags).prepare();
     let disk = SmallDisk::mount(cluster.data_dir(0));
     cluster.restart(0).await;
@@ -48,22 +56,16 @@ async fn main() {
     let kvorumctl =
         std::env::args_os().nth(2).map(|path| Kvorumctl(path.into(), endpoint.url().to_owned()));
     let backups = cluster.data_dir(0).with_extension("backups");
+    if let (Some(kvorumctl), Some(_)) = (&kvorumctl, &location) {
+        kvorumctl.run("quota set limited/ --keys 2");
+        write_documents(&endpoint).await;
+    }
     write_keys(&endpoint, "a").await;
     kvorumctl.iter().for_each(Kvorumctl::add_users);
     write_leases(&endpoint).await;
     change_members(&mut cluster).await;
-    let mut checkpoints = Vec::new();
-    for round in ["b", "c", "d"] {
-        disk.fill();
-        // Only version 0.1.0 raises an alarm for a full disk.
-        if kvorumctl.is_none() {
-            wait_for_alarm(&endpoint).await;
-        }
-        checkpoints = wait_for_checkpoint(cluster.data_dir(0), &checkpoints).await;
-        disk.free();
-        end_alarms(&endpoint).await;
-        write_keys(&endpoint, round).await;
-    }
+    // Only version 0.1.0 raises an alarm for a full disk.
+    write_checkpoints(&endpoint, &disk, kvorumctl.is_none()).await;
     if let Some(kvorumctl) = &kvorumctl {
         fs::create_dir(&backups).expect("the folder is made");
         kvorumctl.run(&format!("snapshot save {}/backup.db", backups.display()));
@@ -75,6 +77,13 @@ async fn main() {
     cluster.stop(0).await;
     cluster.restart(0).await;
     let endpoint = cluster.endpoint(0);
+    if let (Some(kvorumctl), Some(location)) = (&kvorumctl, &location) {
+        let observer = cluster.add_observer().await;
+        cluster.remove_member(observer).await;
+        kvorumctl.run("quota set key/ --bytes 1MiB --history-bytes 2MiB");
+        endpoint.put("limited/a", "1").await.expect("a put");
+        location.save_after_write(&endpoint, &folder).await;
+    }
     leave_standing(&cluster, &endpoint).await;
 
     let data = answers::data(&endpoint).await.expect("the member answers");
@@ -93,6 +102,48 @@ async fn main() {
     save(cluster.data_dir(0), &folder.join("data"));
     fs::write(folder.join("answers.txt"), data).expect("the answers are written");
     fs::write(folder.join("cluster.txt"), members).expect("the answers are written");
+}
+
+/// Runs the release's server executable, and returns its output.
+fn kvorum(arguments: &[&str]) -> String {
+    let output = Command::new(executable()).args(arguments).output().expect("kvorum runs");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// A folder for encrypted, continuous backups.
+struct Location(tempfile::TempDir);
+
+impl Location {
+    fn new() -> Location {
+        Location(tempfile::tempdir().expect("a folder"))
+    }
+
+    fn url(&self) -> String {
+        format!("file://{}", self.0.path().display())
+    }
+
+    fn flags(&self) -> [String; 3] {
+        [
+            format!("--backup-url={}", self.url()),
+            format!("--backup-recipients={PUBLIC_KEY}"),
+            "--backup-interval=200ms".to_owned(),
+        ]
+    }
+
+    /// Makes the last write, waits until it is uploaded, and saves the objects with their key.
+    async fn save_after_write(&self, endpoint: &Endpoint, folder: &Path) {
+        let put = endpoint.put("limited/b", "2").await.expect("a put");
+        let revision = put.header.map_or(0, |header| header.revision);
+        eventually("the last revision in the location", async || {
+            let listed = kvorum(&["snapshot", "list", &self.url(), "-w", "json"]);
+            let spans: Vec<serde_json::Value> = serde_json::from_str(&listed).unwrap_or_default();
+            spans.iter().any(|span| span["to"]["revision"] == revision).then_some(()).ok_or(listed)
+        })
+        .await;
+        save(self.0.path(), &folder.join("location"));
+        fs::write(folder.join("identity.txt"), format!("{SECRET_KEY}\n"))
+            .expect("the key is written");
+    }
 }
 
 /// The release's command-line client, and its endpoint.
@@ -148,6 +199,31 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+    }
+}
+
+/// Fills the disk three times, so that the member writes checkpoints, and writes keys in between.
+async fn write_checkpoints(endpoint: &Endpoint, disk: &SmallDisk, raises_alarm: bool) {
+    let mut checkpoints = Vec::new();
+    for round in ["b", "c", "d"] {
+        disk.fill();
+        if raises_alarm {
+            wait_for_alarm(endpoint).await;
+        }
+        checkpoints = wait_for_checkpoint(&disk.0, &checkpoints).await;
+        disk.free();
+        end_alarms(endpoint).await;
+        write_keys(endpoint, round).await;
+    }
+}
+
+/// Writes enough similar values for the store to train a dictionary, so that it compresses the last one.
+async fn write_documents(endpoint: &Endpoint) {
+    for number in 0..1200 {
+        let items = (0..24).map(|item| format!(r#"{{"name":"item-{item}","state":"running"}}"#));
+        let items = items.collect::<Vec<_>>().join(",");
+        let document = format!(r#"{{"generation":{number},"items":[{items}]}}"#);
+        endpoint.put("document", document).await.expect("a put");
     }
 }
 
@@ -245,8 +321,10 @@ async fn change_alarm(endpoint: &Endpoint, member_id: u64, action: AlarmAction) 
 /// Waits until there is a newer checkpoint than before.
 async fn wait_for_checkpoint(data_dir: &Path, before: &[String]) -> Vec<String> {
     eventually("a checkpoint", async || {
-        let found = RealDisk::new().list(&data_dir.join("member/checkpoint")).unwrap_or_default();
-        let found: Vec<String> = found.into_iter().filter(|name| name.ends_with(".ckpt")).collect();
+        let list = |dir: &str| RealDisk::new().list(&data_dir.join(dir)).unwrap_or_default();
+        let mut found = [list("member/checkpoint"), list("member/state")].concat();
+        let is_manifest = |name: &str| name.starts_with("manifest-") && !name.contains('.');
+        found.retain(|name| name.ends_with(".ckpt") || is_manifest(name));
         if found.last() > before.last() { Ok(found) } else { Err(found) }
     })
     .await

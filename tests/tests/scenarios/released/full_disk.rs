@@ -7,7 +7,7 @@ use kvorum_consensus::write_old_layout;
 use kvorum_disk::{Disk, FaultyDisk, OpenMode};
 use kvorum_testkit::Cluster;
 
-use super::{RELEASES, assert_has_data, files};
+use super::{OLD_LAYOUT, assert_has_data, files};
 
 /// Fills the disk, and begins to list its operations.
 fn leave_100_bytes(disk: &FaultyDisk, dir: &Path) {
@@ -19,7 +19,7 @@ fn leave_100_bytes(disk: &FaultyDisk, dir: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn too_little_space_for_a_conversion_is_said_before_anything_changes() {
-    for release in RELEASES {
+    for release in OLD_LAYOUT {
         let mut cluster = Cluster::of(1).on_faulty_disks().prepare();
         let (disk, dir) = (cluster.disk(0).clone(), cluster.data_dir(0).join("member"));
         for (path, bytes) in files(release, cluster.data_dir(0)) {

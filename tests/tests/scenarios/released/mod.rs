@@ -1,16 +1,18 @@
-//! Tests that data of a released version is converted completely, can be written to, and can be converted back.
+//! Tests that data of a released version opens completely and can be written to, and that the old layout can be converted back.
 //!
 //! Each folder holds the data directory and a backup of a member of that commit, and its content as text. The README there
 //! says how they were made.
 
 pub mod answers;
 mod full_disk;
+mod location;
 mod way_back;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use kvorum_client::admin::{ChangesRequest, Quota};
 use kvorum_client::{Client, Config, Credentials};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_proto::api::etcdserverpb as pb;
@@ -18,7 +20,7 @@ use kvorum_testkit::{Cluster, Endpoint};
 use pb::alarm_request::AlarmAction;
 use walkdir::WalkDir;
 
-use crate::damage::files::{contents, flip};
+use crate::damage::files::{contents, damage_manifest, flip, state_files};
 
 /// The log lines at the beginning and at the end of a conversion.
 pub const CONVERTING: &str = "converting the data directory to segments";
@@ -31,12 +33,20 @@ struct Release {
     /// The files of its backup, the newest last.
     backup: &'static [&'static str],
     has_users: bool,
+    has_quotas: bool,
 }
 
-const RELEASES: [Release; 2] = [
-    Release { commit: "a482b5d", backup: &["backup.db"], has_users: false },
-    Release { commit: "b1dc3ea", backup: &["backup.db", "increment.db"], has_users: true },
+const INCREMENTAL: &[&str] = &["backup.db", "increment.db"];
+
+/// The releases whose data directory a start converts.
+const OLD_LAYOUT: [Release; 2] = [
+    Release { commit: "a482b5d", backup: &["backup.db"], has_users: false, has_quotas: false },
+    Release { commit: "b1dc3ea", backup: INCREMENTAL, has_users: true, has_quotas: false },
 ];
+
+/// The releases with segments and manifests. Each has a backup location too.
+const SEGMENTS: [Release; 1] =
+    [Release { commit: "6f36af9", backup: INCREMENTAL, has_users: true, has_quotas: true }];
 
 impl Release {
     fn path(self, name: &str) -> PathBuf {
@@ -53,10 +63,14 @@ impl Release {
 
 /// The files of a release's data directory, with the paths that they have in `dir`.
 fn files(release: Release, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let from = release.path("data");
-    let entries = WalkDir::new(&from).into_iter().map(|entry| entry.expect("the data is there"));
+    files_below(&release.path("data"), dir)
+}
+
+/// The decompressed files of a folder, with the paths that they have in `dir`.
+fn files_below(from: &Path, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let entries = WalkDir::new(from).into_iter().map(|entry| entry.expect("the data is there"));
     let file = |entry: walkdir::DirEntry| {
-        let name = entry.path().strip_prefix(&from).expect("it is below the folder");
+        let name = entry.path().strip_prefix(from).expect("it is below the folder");
         let packed = fs::read(entry.path()).expect("a file");
         (dir.join(name).with_extension(""), zstd::decode_all(&packed[..]).expect("it is whole"))
     };
@@ -66,11 +80,15 @@ fn files(release: Release, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 /// A process that was never started, with a copy of a release's data directory.
 fn unpacked(release: Release) -> Cluster {
     let cluster = Cluster::of(1).as_processes().prepare();
-    for (path, bytes) in files(release, cluster.data_dir(0)) {
+    write_all(files(release, cluster.data_dir(0)));
+    cluster
+}
+
+fn write_all(files: Vec<(PathBuf, Vec<u8>)>) {
+    for (path, bytes) in files {
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("a folder");
         fs::write(path, bytes).expect("a copy");
     }
-    cluster
 }
 
 /// The checkpoints of the old layout, the newest last.
@@ -113,6 +131,37 @@ async fn go_on(cluster: &mut Cluster) {
     assert_eq!(endpoint.hash_kv(0).await.expect("a hash").hash, hash.hash);
 }
 
+/// Checks the release's quotas, and that one of them refuses a key.
+async fn assert_quotas(release: Release, cluster: &Cluster) {
+    if !release.has_quotas {
+        return;
+    }
+    let quotas = cluster.client().quotas().await.expect("the quotas");
+    let quotas: Vec<_> = quotas.into_iter().filter_map(|listed| listed.quota).collect();
+    let expected = [
+        Quota {
+            prefix: "key/".into(),
+            key_count_max: None,
+            live_bytes_max: Some(1 << 20),
+            history_bytes_max: Some(2 << 20),
+        },
+        Quota { prefix: "limited/".into(), key_count_max: Some(2), ..Quota::default() },
+    ];
+    assert_eq!(quotas, expected);
+    let endpoint = cluster.endpoint(0);
+    let refusal = endpoint.put("limited/c", "3").await.expect_err("the prefix has two keys");
+    assert!(refusal.message().contains("quota"), "{refusal}");
+    endpoint.delete("limited/a").await.expect("a delete");
+    endpoint.put("limited/c", "3").await.expect("the prefix has one key");
+}
+
+/// Checks that a member with a release's data takes writes, and has its quotas and users.
+async fn assert_usable(release: Release, cluster: &mut Cluster) {
+    go_on(cluster).await;
+    assert_quotas(release, cluster).await;
+    assert_users(release, cluster).await;
+}
+
 /// Turns authentication on, and checks the password and the permissions of the release's user.
 async fn assert_users(release: Release, cluster: &Cluster) {
     if !release.has_users {
@@ -149,14 +198,13 @@ async fn assert_converts(release: Release, prepare: impl Fn(&Path)) -> String {
     }
     assert_eq!(layout(cluster.data_dir(0)), ["state"]);
     assert_has_data(release, &cluster).await;
-    go_on(&mut cluster).await;
-    assert_users(release, &cluster).await;
+    assert_usable(release, &mut cluster).await;
     log
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_a_release_is_converted() {
-    for release in RELEASES {
+    for release in OLD_LAYOUT {
         let log = assert_converts(release, |_| {}).await;
         assert!(!log.contains("cannot use a stored state"), "{log}");
     }
@@ -169,15 +217,54 @@ async fn a_conversion_needs_neither_the_store_nor_the_newest_checkpoint() {
         let newest = old_checkpoints(dir).pop().expect("there are two checkpoints");
         flip(&newest, fs::metadata(&newest).expect("it is there").len() - 40);
     };
-    for release in RELEASES {
+    for release in OLD_LAYOUT {
         let log = assert_converts(release, damage).await;
+        assert!(log.contains("cannot use a stored state"), "{log}");
+    }
+}
+
+/// Starts a member on a release's segments after `prepare` has changed the directory. Returns the log of that start.
+async fn assert_opens(release: Release, prepare: impl Fn(&Path)) -> String {
+    let mut cluster = unpacked(release);
+    prepare(cluster.data_dir(0));
+    cluster.restart(0).await;
+    assert_has_data(release, &cluster).await;
+    let changes = cluster
+        .client()
+        .changes(ChangesRequest { key: "limited/b".into(), ..Default::default() })
+        .await;
+    let changes = changes.expect("the history of a key").changes;
+    assert!(matches!(&changes[..], [put] if put.unix_seconds > 0), "{changes:?}");
+    let log = cluster.process(0).log();
+    assert!(log.contains("origin=the checkpoint at") && !log.contains(CONVERTING), "{log}");
+    assert_usable(release, &mut cluster).await;
+    log
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_segments_of_a_release_are_opened_as_they_are() {
+    for release in SEGMENTS {
+        let log = assert_opens(release, |_| {}).await;
+        for line in ["cannot use a stored state", "damaged", "catalog"] {
+            assert!(!log.contains(line), "the log has `{line}`:\n{log}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_of_a_release_is_applied_to_its_older_manifest() {
+    let damage = |dir: &Path| {
+        damage_manifest(&state_files(dir, "manifest-").pop().expect("there are two"), false);
+    };
+    for release in SEGMENTS {
+        let log = assert_opens(release, damage).await;
         assert!(log.contains("cannot use a stored state"), "{log}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_begins_with_a_backup_of_the_release() {
-    for release in RELEASES {
+    for release in OLD_LAYOUT.into_iter().chain(SEGMENTS) {
         assert_restores(release).await;
     }
 }
@@ -201,6 +288,5 @@ async fn assert_restores(release: Release) {
     cluster.restart(0).await;
     let data = answers::data(&cluster.endpoint(0)).await.expect("the member answers");
     assert_eq!(data, release.text("answers.txt"));
-    go_on(&mut cluster).await;
-    assert_users(release, &cluster).await;
+    assert_usable(release, &mut cluster).await;
 }

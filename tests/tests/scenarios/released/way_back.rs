@@ -7,7 +7,7 @@ use std::process::Command;
 use kvorum_testkit::{Cluster, executable};
 
 use super::{
-    CONVERTED, RELEASES, assert_has_data, assert_users, layout, old_checkpoints, unpacked,
+    CONVERTED, OLD_LAYOUT, assert_has_data, assert_users, layout, old_checkpoints, unpacked,
 };
 use crate::damage::files::{contents, damage_manifests, short_segments};
 
@@ -36,7 +36,7 @@ fn format_version(wal_dir: &Path) -> u8 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_converted_directory_goes_back_and_is_converted_again() {
-    let release = RELEASES[1];
+    let release = OLD_LAYOUT[1];
     let mut cluster = unpacked(release);
     let dir = cluster.data_dir(0).to_owned();
     cluster.restart(0).await;

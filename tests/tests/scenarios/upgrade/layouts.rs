@@ -71,12 +71,14 @@ async fn a_stopped_or_killed_member_keeps_keys_leases_and_users_in_both_directio
         assert_eq!(content(&cluster.endpoint(0)).await, before, "round {round}");
     }
     let log = cluster.process(0).log();
-    assert_eq!([CONVERTING, CONVERTED].map(|line| log.matches(line).count()), [2, 2], "{log}");
+    let conversions = if versions.old_has_segments() { 0 } else { 2 };
+    let counts = [CONVERTING, CONVERTED].map(|line| log.matches(line).count());
+    assert_eq!(counts, [conversions; 2], "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released version: make upgrade"]
-async fn the_release_refuses_a_converted_or_new_directory_and_changes_nothing() {
+async fn the_release_opens_a_directory_with_segments_or_refuses_it_and_changes_nothing() {
     for first in [Version::Old, Version::New] {
         let versions = Versions::new();
         versions.choose(0, first);
@@ -85,10 +87,16 @@ async fn the_release_refuses_a_converted_or_new_directory_and_changes_nothing() 
         cluster.stop(0).await;
         versions.choose(0, Version::New);
         cluster.restart(0).await;
+        let expected = content(&cluster.endpoint(0)).await;
         cluster.stop(0).await;
 
         let before = contents(cluster.data_dir(0));
         versions.choose(0, Version::Old);
+        if versions.old_has_segments() {
+            cluster.restart(0).await;
+            assert_eq!(content(&cluster.endpoint(0)).await, expected);
+            continue;
+        }
         cluster.launch(0).await;
         assert_eq!(cluster.process(0).wait(WAIT_MAX).code(), Some(1));
         let log = cluster.process(0).last_log_lines();

@@ -55,6 +55,9 @@ async fn raise(server: &Server) -> Result<(), ProposeError> {
 #[ignore = "needs the released version: make upgrade"]
 async fn the_level_waits_for_the_last_member_and_then_shuts_the_old_version_out() {
     let versions = Versions::new();
+    if versions.old_supports(LEVEL) {
+        return eprintln!("skipped: the release supports the newest level");
+    }
     let mut cluster = start(&versions).await;
     cluster.endpoint(0).put("before", "1").await.expect("a put");
     cluster.stop(2).await;
@@ -84,5 +87,23 @@ async fn the_level_waits_for_the_last_member_and_then_shuts_the_old_version_out(
     cluster.restart(0).await;
     let found = cluster.endpoint(0).get("before").await.expect("a read");
     assert_eq!(found.as_deref(), Some("1"));
+    cluster.assert_members_agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released version: make upgrade"]
+async fn a_level_that_the_release_supports_is_raised_while_its_members_run() {
+    let versions = Versions::new();
+    if !versions.old_supports(LEVEL) {
+        return eprintln!("skipped: the release lacks the newest level");
+    }
+    let mut cluster = start(&versions).await;
+    cluster.stop(2).await;
+    let server = embed(&cluster, 2).await;
+    raise(&server).await.expect("all members support the level");
+    assert_eq!(server.member().reader().level(), LEVEL);
+    server.stop().await.expect("the member ends well");
+    cluster.restart(2).await;
+    cluster.endpoint(2).put("after", "1").await.expect("the release serves at that level");
     cluster.assert_members_agree().await;
 }

@@ -3,6 +3,7 @@
 //! `make upgrade` builds the released versions and runs these tests with each. Each member is a process of one of two versions.
 //! The judges are those of `tests/tests/scenarios/outside`.
 
+mod autopilot;
 mod layouts;
 mod levels;
 mod pauses;

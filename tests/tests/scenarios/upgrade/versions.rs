@@ -6,6 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 
+use kvorum_machine::level::first_version;
 use kvorum_testkit::Cluster;
 
 /// A version of the server.
@@ -22,6 +23,8 @@ pub struct Versions {
     old: PathBuf,
     new: PathBuf,
     members: PathBuf,
+    /// The version that the old executable reports. 0.2.0 calls itself 0.1.0.
+    old_version: Vec<u32>,
 }
 
 impl Versions {
@@ -32,12 +35,25 @@ impl Versions {
             old: path("UPGRADE_OLD"),
             new: path("UPGRADE_NEW"),
             members: path("UPGRADE_MEMBERS"),
+            old_version: numbers(
+                &env::var("UPGRADE_OLD_VERSION").expect("run this by `make upgrade`"),
+            ),
         }
+    }
+
+    /// True if the release has segments, quotas, observers and the autopilot.
+    pub fn old_has_segments(&self) -> bool {
+        self.old_version >= numbers("0.3.0")
+    }
+
+    /// True if the release is known to support a level.
+    pub fn old_supports(&self, level: u32) -> bool {
+        self.old_version >= numbers(first_version(level))
     }
 
     /// Prepares a dead member for a start with another version, as `docs/upgrades.md` says.
     pub fn replace(&self, cluster: &Cluster, member: usize, version: Version) {
-        if version == Version::Old {
+        if version == Version::Old && !self.old_has_segments() {
             let mut command = Command::new(&self.new);
             let output = command.arg("downgrade-layout").arg(cluster.data_dir(member)).output();
             let output = output.expect("the current version starts");
@@ -58,4 +74,8 @@ impl Versions {
         };
         symlink(executable, link).expect("a link can be made");
     }
+}
+
+fn numbers(version: &str) -> Vec<u32> {
+    version.split('.').map(|number| number.parse().expect("a version has numbers")).collect()
 }
