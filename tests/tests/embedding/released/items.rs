@@ -396,6 +396,7 @@ methods! {
         has_removed(&This, MemberId) -> bool; has_vote(&This) -> bool;
         change_members(&This, consensus::MemberChange, consensus::Reconfiguration).await -> Result<Vec<machine::Member>, consensus::MemberChangeError>;
         shutdown(&This).await; fail(&This, consensus::FatalError); fatal(&This);
+        serve(&This, consensus::Lane, MemberId, peer::PeerTx, peer::PeerRx).await;
     }
     consensus::MilestoneRecorder { read(&This) -> consensus::Milestones; }
     consensus::RepairWaiter { wait(&mut This, Revision).await -> Result<(), consensus::RepairError>; }
