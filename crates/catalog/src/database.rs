@@ -28,6 +28,10 @@ const LOCK_PAUSE: Duration = Duration::from_millis(5);
 /// The name of sled's main file.
 const MAIN_FILE: &str = "db";
 
+/// The names of sled's file of settings, and of its directory for large values.
+const SETTINGS_FILE: &str = "conf";
+const BLOBS_DIR: &str = "blobs";
+
 /// The end of the name of an unfinished index snapshot.
 const UNFINISHED_SUFFIX: &str = ".generating";
 
@@ -65,6 +69,15 @@ impl Database {
     /// True if `dir` holds a database.
     pub(crate) fn exists(dir: &Path) -> bool {
         dir.join(MAIN_FILE).exists()
+    }
+
+    /// Deletes the files of the database in `dir`, and no others.
+    pub(crate) fn remove(dir: &Path) {
+        remove_files(dir, |name| name == MAIN_FILE || name == SETTINGS_FILE || is_snapshot(name));
+        remove_files(&dir.join(BLOBS_DIR), |name| name.bytes().all(|byte| byte.is_ascii_digit()));
+        // These fail for a directory that holds other files.
+        let _ = fs::remove_dir(dir.join(BLOBS_DIR));
+        let _ = fs::remove_dir(dir);
     }
 
     /// The rows in `keys`, in ascending order.
@@ -105,8 +118,18 @@ fn failure(error: sled::Error) -> Failure {
 
 /// Deletes unfinished index snapshots. If one cannot be deleted, opening the database reports the error.
 fn remove_unfinished_snapshots(dir: &Path) {
+    remove_files(dir, |name| is_snapshot(name) && name.ends_with(UNFINISHED_SUFFIX));
+}
+
+/// True for the name of an index snapshot, finished or not.
+fn is_snapshot(name: &str) -> bool {
+    let number = name.strip_suffix(UNFINISHED_SUFFIX).unwrap_or(name).strip_prefix("snap.");
+    number.is_some_and(|number| u64::from_str_radix(number, 16).is_ok())
+}
+
+fn remove_files(dir: &Path, is_own: impl Fn(&str) -> bool) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        if entry.file_name().to_string_lossy().ends_with(UNFINISHED_SUFFIX) {
+        if entry.file_name().to_str().is_some_and(&is_own) {
             let _ = fs::remove_file(entry.path());
         }
     }

@@ -1,7 +1,6 @@
 //! The thread that calls sled, and the containment of what sled does with damaged files: errors, panics and hangs.
 
 use std::convert::Infallible;
-use std::fs;
 use std::mem::ManuallyDrop;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -186,7 +185,7 @@ impl Shared {
 
     fn discard(&self, failure: &Failure) {
         // If the files stay, the next job fails on them, and this is tried again.
-        let _ = fs::remove_dir_all(&self.options.dir);
+        Database::remove(&self.options.dir);
         (self.options.on_discard)(failure);
     }
 }
@@ -227,6 +226,18 @@ mod tests {
             assert_eq!(failures.recv().unwrap(), "sled panicked");
             assert_eq!(read(&worker), after);
         }
+    }
+
+    #[test]
+    fn a_discarded_database_leaves_the_files_of_others() {
+        let dir = TempDir::new().unwrap();
+        let (worker, failures) = worker(&dir);
+        let foreign = dir.path().join("catalog/report.generating");
+        std::fs::write(&foreign, "").unwrap();
+        assert_eq!(worker.call::<()>(|_| Err(Failure::Mismatch)), Err(Unavailable));
+        failures.recv().unwrap();
+        assert_eq!(read(&worker), Ok(None));
+        assert!(foreign.exists());
     }
 
     #[test]

@@ -13,6 +13,7 @@
 //! | [`Disk::sync_dir`] | the names in that directory |
 //! | [`Disk::create_dir_all`], [`Disk::rename`], [`Disk::remove`], [`Disk::remove_dir_all`] | the change of names |
 //! | [`RemovedFiles::remove`], [`RemovedFiles::remove_dir_all`] | the change of names |
+//! | [`KnownFiles::remove`], [`remove_if_empty`] | the change of names |
 //! | [`write_atomically`] | the whole file under its name: a crash leaves the old or the new file, never a mixture |
 //!
 //! After a failed sync the state of the bytes written before it is unknown. A second sync that succeeds proves nothing
@@ -23,11 +24,13 @@
 mod atomic;
 mod disk;
 mod faulty;
+mod known_files;
 mod real;
 mod removed_files;
 
 pub use atomic::write_atomically;
 pub use disk::{Disk, DiskFile, DiskLock, LockError, OpenMode, UNKNOWN_BYTES, is_out_of_space};
 pub use faulty::{FaultyDisk, Op, OpCounts, OpKind, SECTOR_BYTES};
+pub use known_files::{KnownFiles, remove_if_empty};
 pub use real::RealDisk;
 pub use removed_files::RemovedFiles;

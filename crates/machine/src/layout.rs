@@ -17,7 +17,15 @@ pub struct Layout {
     pub dir: PathBuf,
 }
 
+/// The patterns of the files that a crash may leave incomplete.
+pub(crate) const TEMPORARY_PATTERNS: &[&str] = &["state/new-manifest-#.tmp", "state/backup-#.tmp"];
+
 impl Layout {
+    /// The patterns of the state's files below a member's directory, for [`kvorum_disk::KnownFiles`]. Manifests come first,
+    /// so that an interrupted deletion leaves none without its segments.
+    pub const FILE_PATTERNS: &[&str] =
+        &["state/manifest-#-#", "state/segment-#", TEMPORARY_PATTERNS[0], TEMPORARY_PATTERNS[1]];
+
     /// The directory of the segments and manifests.
     pub fn state(&self) -> PathBuf {
         self.dir.join("state")

@@ -7,10 +7,10 @@
 //! Neither direction has a step that must not be interrupted. [`open`](crate::open) takes the newest state of either
 //! layout, and one layout is removed only when the other one is durable.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_disk::{Disk, OpenMode};
+use kvorum_disk::{Disk, KnownFiles, OpenMode};
 use kvorum_mvcc as mvcc;
 use kvorum_types::Position;
 
@@ -20,15 +20,35 @@ use crate::checkpoint::{
 use crate::layout::Layout;
 use crate::open::{LogExtent, OpenError, open};
 
-const STORE_PREFIX: &str = "store-";
-const CURRENT: &str = "CURRENT";
+/// The patterns of the old layout's files below a member's directory, for [`KnownFiles`]. The checkpoints come last: the
+/// store is only a copy of them.
+pub const FILE_PATTERNS: &[&str] = &[
+    "CURRENT",
+    "CURRENT.tmp",
+    "store-#/index",
+    "store-#/index.tmp",
+    "store-#/blocks",
+    "store-#/db",
+    "store-#/conf",
+    "store-#/spare",
+    "store-#/snap.????????????????",
+    "store-#/snap.????????????????.generating",
+    "store-#/blobs/#",
+    "checkpoint/backup-#.tmp",
+    "checkpoint/received-#.tmp",
+    "checkpoint/#.tmp",
+    "checkpoint/#.ckpt.tmp",
+    "checkpoint/#.ckpt.refused",
+    "checkpoint/#.ckpt",
+];
 
 /// The bytes of a checkpoint that are copied at a time.
 const COPY_BYTES: usize = 1 << 20;
 
 /// True if the member's directory has a part of the old layout.
 pub fn is_present(disk: &dyn Disk, member_dir: &Path) -> Result<bool, CheckpointError> {
-    Ok(!parts(disk, member_dir)?.is_empty())
+    let known = KnownFiles::find(disk, member_dir, FILE_PATTERNS);
+    known.and_then(|known| known.has_any(disk)).map_err(CheckpointError::io(member_dir))
 }
 
 /// Returns an error if a conversion is due, and the disk has too little free space for the newest checkpoint and
@@ -64,12 +84,7 @@ pub fn check_space(disk: &dyn Disk, member_dir: &Path, log_bytes: u64) -> Result
 
 /// Deletes the old layout. Call it after [`open`](crate::open), once the old versions refuse the directory.
 pub fn remove(disk: &dyn Disk, member_dir: &Path) -> Result<(), CheckpointError> {
-    for path in parts(disk, member_dir)? {
-        let is_file = path.ends_with(CURRENT);
-        let removed = if is_file { disk.remove(&path) } else { disk.remove_dir_all(&path) };
-        removed.map_err(CheckpointError::io(&path))?;
-    }
-    Ok(())
+    remove_known(disk, member_dir, FILE_PATTERNS)
 }
 
 /// Writes the state of a stopped member as a checkpoint of the old layout, and verifies it. Returns its position; None
@@ -116,23 +131,10 @@ pub fn write_checkpoint(
 
 /// Deletes the segments and manifests, after [`write_checkpoint`].
 pub fn remove_new(disk: &dyn Disk, member_dir: &Path) -> Result<(), CheckpointError> {
-    let layout = Layout { dir: member_dir.to_owned() };
-    if !disk.exists(&layout.state()).map_err(CheckpointError::io(&layout.state()))? {
-        return Ok(());
-    }
-    // Manifests go first, so that none is left without its segments.
-    for (_, path) in manifest_files(disk, &layout)? {
-        disk.remove(&path).map_err(CheckpointError::io(&path))?;
-    }
-    disk.remove_dir_all(&layout.state()).map_err(CheckpointError::io(&layout.state()))
+    remove_known(disk, member_dir, Layout::FILE_PATTERNS)
 }
 
-/// The files and directories of the old layout, the checkpoints last.
-fn parts(disk: &dyn Disk, member_dir: &Path) -> Result<Vec<PathBuf>, CheckpointError> {
-    let checkpoints = Layout { dir: member_dir.to_owned() }.old_checkpoints();
-    let names = names_in(disk, member_dir)?;
-    let paths = || names.iter().map(|name| (name, member_dir.join(name)));
-    let copies = paths().filter(|(name, _)| *name == CURRENT || name.starts_with(STORE_PREFIX));
-    let all = copies.chain(paths().filter(|(_, path)| *path == checkpoints));
-    Ok(all.map(|(_, path)| path).collect())
+fn remove_known(disk: &dyn Disk, dir: &Path, patterns: &[&str]) -> Result<(), CheckpointError> {
+    let known = KnownFiles::find(disk, dir, patterns);
+    known.and_then(|known| known.remove(disk)).map_err(CheckpointError::io(dir))
 }

@@ -19,6 +19,16 @@ pub fn is_unused(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
     Ok(inspect::verify(disk, dir)?.records == 0)
 }
 
+/// True if a segment in `dir` has a record, also in a log that has lost its identity.
+pub fn has_records(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
+    for segment in log_scan::segments(disk, dir)? {
+        if log_scan::has_records(disk, dir, segment)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Removes the owner of a log without any record, so that the next opening creates a new log. A log with records is left
 /// as it is. Durable on return.
 pub fn discard_unused(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {

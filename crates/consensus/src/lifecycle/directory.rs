@@ -5,11 +5,14 @@
 
 use std::sync::Arc;
 
-use kvorum_machine::LogEvidence;
-use kvorum_wal::{OpenError, Wal};
+use kvorum_disk::remove_if_empty;
+use kvorum_machine::{Layout, LogEvidence};
+use kvorum_wal::Wal;
 
+use super::member_files::{self, RESTORING};
 use super::peer_list::{self, PeerList};
-use super::{conversion, newcomer};
+use super::set_aside::OldData;
+use super::{conversion, newcomer, wal_location};
 use crate::environment::{Environment, random};
 use crate::errors::{FatalError, StartError};
 use crate::health::StartRecords;
@@ -29,6 +32,10 @@ pub(super) struct Directory {
 pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Directory, StartError> {
     let Start { disk, data_dir, wal_dir, settings: Settings { cluster, id, .. }, .. } = start;
     let io_error = |error| StartError::Fatal(FatalError::Log(Arc::new(error)));
+    wal_location::check(&**disk, data_dir, wal_dir)?;
+    let old_data = OldData { disk: &**disk, member_dir: data_dir, wal_dir };
+    old_data.finish_interrupted().map_err(io_error)?;
+    wal_location::check_present(&**disk, data_dir, wal_dir)?;
     let evidence = LogEvidence::read(&**disk, data_dir)?;
     conversion::check(&**disk, data_dir, wal_dir)?;
     let owner = kvorum_wal::identity(&**disk, wal_dir)?.map(|found| (found.cluster, found.member));
@@ -36,12 +43,15 @@ pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
     let is_blank = kvorum_wal::is_unused(&**disk, wal_dir)?;
     if is_blank && owner != Some((*cluster, *id)) {
         if evidence.has_state() {
-            let what =
-                "there is no log here, though the data directory has a state (is --wal-dir right?)";
-            return Err(OpenError::BadIdentity { path: wal_dir.clone(), what }.into());
+            return Err(wal_location::missing(wal_dir));
         }
         // These files are about the identity that an earlier start had.
         peer_list::remove(&**disk, data_dir).and_then(|()| marker.remove()).map_err(io_error)?;
+        if owner.is_some() {
+            // Beside this directory, a start that is killed before it has a new log would count as having lost one.
+            let state_dir = Layout { dir: data_dir.clone() }.state();
+            remove_if_empty(&**disk, &state_dir).map_err(io_error)?;
+        }
         kvorum_wal::discard_unused(&**disk, wal_dir)?;
     }
     marker.check()?;
@@ -54,6 +64,11 @@ pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
     let starts = StartRecords::load(disk.clone(), data_dir, needs, random).map_err(io_error)?;
     let (options, synced_index) = (start.wal.clone(), evidence.synced_index());
     let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, *cluster, *id, options, synced_index)?;
+    wal_location::record(&**disk, data_dir, wal_dir, wal.recovered.identity).map_err(io_error)?;
+    if evidence.has_state() {
+        // A start without autopilot has come upon a restore that was complete. From now on its data is in use.
+        member_files::remove(&**disk, &data_dir.join(RESTORING)).map_err(io_error)?;
+    }
     if let Some(torn) = &wal.recovered.torn {
         tracing::warn!(
             segment = torn.segment,

@@ -23,7 +23,7 @@ use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
 use kvorum_types::{ClusterId, MemberId};
 use tracing::info;
 
-use super::peer_list;
+use super::{peer_list, wal_location};
 use crate::messages::codec;
 use crate::settings::InitialMember;
 
@@ -82,6 +82,7 @@ pub async fn identify<D: Discovery>(
     configured: Identity,
     discovery: &D,
 ) -> Result<Identity, IdentityError<D::Error>> {
+    wal_location::check(disk, member_dir, wal_dir).map_err(IdentityError::Log)?;
     let stored = kvorum_wal::identity(disk, wal_dir).map_err(IdentityError::Log)?;
     let stored = stored.map(|kvorum_wal::Identity { cluster, member, .. }| {
         let is_configured = (cluster, member) == (configured.cluster, configured.member);

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_disk::{Disk, DiskFile, RemovedFiles};
+use kvorum_disk::{Disk, DiskFile, KnownFiles, RemovedFiles};
 use kvorum_lease::Table;
 use kvorum_mvcc::{KeptFiles, Options, Sealed, SegmentDirectory};
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use super::kept::{KeptCheckpoints, Known};
 use super::loaded::Loaded;
 use super::manifest::{CheckpointInfo, Manifest, ManifestName, manifest_files};
 use super::scanner;
-use crate::layout::Layout;
+use crate::layout::{Layout, TEMPORARY_PATTERNS};
 use crate::reader::AppliedReader;
 use crate::state::State;
 
@@ -63,9 +63,9 @@ impl Checkpoints {
         for (name, path) in manifest_files(&*shared.disk, &layout)? {
             shared.take_in(name, path)?;
         }
-        let names = shared.disk.list(&shared.dir).map_err(CheckpointError::io(&shared.dir))?;
-        for name in names.iter().filter(|name| name.ends_with(TEMPORARY_SUFFIX)) {
-            let path = shared.dir.join(name);
+        let temporary = KnownFiles::find(&*shared.disk, member_dir, TEMPORARY_PATTERNS);
+        for file in temporary.map_err(CheckpointError::io(&shared.dir))?.files() {
+            let path = member_dir.join(file);
             shared.disk.remove(&path).map_err(CheckpointError::io(&path))?;
         }
         Ok(Checkpoints { shared: Arc::new(shared) })

@@ -327,3 +327,20 @@ fn the_way_back_deletes_nothing_if_its_checkpoint_is_not_intact() {
         assert_eq!(files(&disk, &member_dir()), before);
     }
 }
+
+#[test]
+fn a_start_and_the_removal_of_either_layout_leave_the_files_of_others() {
+    let disk = FaultyDisk::new();
+    let foreign = ["state/notes.tmp", "checkpoint/notes", "store-3/notes", "store-of-others/db"];
+    for path in foreign.map(|name| member_dir().join(name)) {
+        disk.create_dir_all(path.parent().unwrap()).unwrap();
+        disk.set_contents(&path, b"").unwrap();
+    }
+    add_old_files(&disk, 1, b"never read");
+    let shared = Arc::new(disk.clone());
+    kvorum_machine::Checkpoints::find(shared, &member_dir(), Default::default()).unwrap();
+    old_layout::remove(&disk, &member_dir()).unwrap();
+    old_layout::remove_new(&disk, &member_dir()).unwrap();
+    assert!(!old_layout::is_present(&disk, &member_dir()).unwrap());
+    assert_eq!(foreign.map(|name| disk.exists(&member_dir().join(name)).unwrap()), [true; 4]);
+}

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net as unix;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,7 +39,9 @@ struct SocketFile(PathBuf);
 impl Drop for SocketFile {
     fn drop(&mut self) {
         // The next bind removes a leftover file, so a failure here is harmless.
-        let _ = std::fs::remove_file(&self.0);
+        if is_socket(&self.0) {
+            let _ = std::fs::remove_file(&self.0);
+        }
     }
 }
 
@@ -172,11 +175,16 @@ fn bind_unix(path: &Path) -> io::Result<BoundSocket> {
 /// Removes the file of a Unix socket that has no listener any more.
 fn remove_dead_socket(path: &Path) -> io::Result<()> {
     match unix::UnixStream::connect(path) {
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+        // A file that is no socket refuses connections too.
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && is_socket(path) => {
             std::fs::remove_file(path)
         }
         _ => Err(io::ErrorKind::AddrInUse.into()),
     }
+}
+
+fn is_socket(path: &Path) -> bool {
+    std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket())
 }
 
 /// A listening socket, registered with the runtime it was created on.
@@ -252,6 +260,15 @@ mod tests {
         let output = again.env(IN_NAMESPACE, "1").output().unwrap();
         let report = String::from_utf8_lossy(&output.stdout);
         assert!(report.contains("test result: ok. 1 passed"), "{report}");
+    }
+
+    #[test]
+    fn a_file_that_is_no_socket_is_not_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("file");
+        std::fs::write(&file, "kept").unwrap();
+        assert!(bind_unix(&file).is_err());
+        assert_eq!(std::fs::read(&file).unwrap(), b"kept");
     }
 
     #[tokio::test]

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use kvorum_consensus::last_wal_dir;
 use kvorum_disk::{Disk, DiskLock, LockError, OpenMode, RealDisk};
 use kvorum_machine::salvage::{Losses, REGRANTED_TTL, SalvageError, Salvaged};
 use kvorum_machine::{Backup, RejectedState};
@@ -44,8 +45,9 @@ fn salvage(
     if path.exists() {
         return Err(format!("{} exists: name a new file", path.display()));
     }
-    let wal_dir = wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
     let disk = RealDisk::new();
+    let wal_dir = wal_dir.clone().map_or_else(|| last_wal_dir(&disk, &member_dir), Ok);
+    let wal_dir = wal_dir.map_err(|error| format!("{}: {error}", member_dir.display()))?;
     let _lock = lock_out_member(&disk, data_dir)?;
     let beside = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let scratch = TempDir::with_prefix_in("kvorum-salvage-", beside)

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{FoundError, Founding, found};
+use kvorum_consensus::{FoundError, Founding, found, remove_log_files, remove_member_files};
 use kvorum_disk::{Disk, is_out_of_space};
 use kvorum_etcd_data::{DataError, EtcdData, ReadOptions, database_in};
 use kvorum_machine::InitialState;
@@ -45,7 +45,7 @@ pub(crate) fn convert(
     convert_with_log(disk, source, data_dir, None, bootstrap)
 }
 
-/// Like [`convert`]. With `new_log` the log goes to that directory, whose content is replaced.
+/// Like [`convert`]. With `new_log` the log goes to that directory, in place of an earlier one.
 pub(crate) fn convert_with_log(
     disk: &Arc<dyn Disk>,
     source: &dyn InitialState,
@@ -55,11 +55,8 @@ pub(crate) fn convert_with_log(
 ) -> Result<(), FoundError> {
     let new = data_dir.join(NEW);
     let new_log = new_log.map_or_else(|| new.join("wal"), Path::to_owned);
-    for dir in [&new, &new_log] {
-        if disk.exists(dir)? {
-            disk.remove_dir_all(dir)?;
-        }
-    }
+    remove_log_files(&**disk, &new_log)?;
+    remove_member_files(&**disk, &new)?;
     disk.create_dir_all(&new)?;
     found(disk.clone(), &new, &new_log, Default::default(), source, bootstrap)
 }

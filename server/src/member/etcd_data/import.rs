@@ -280,6 +280,10 @@ fn put_in_place(disk: &dyn Disk, data_dir: &Path, separate_log: Option<&Path>) -
         && disk.exists(&new_log(log))?
     {
         if disk.exists(log)? {
+            // Only etcd's log is set aside. Other files are back at their paths after the two renames.
+            for name in disk.list(log)?.iter().filter(|name| !is_log_of_etcd(name)) {
+                disk.rename(&log.join(name), &new_log(log).join(name))?;
+            }
             disk.rename(log, &free_name(disk, &log.with_added_extension("etcd"))?)?;
         }
         disk.rename(&new_log(log), log)?;

@@ -199,6 +199,11 @@ fn a_restored_directory_needs_no_flag_wherever_its_log_is_and_its_conversion_is_
         for interrupted in 0.. {
             let (disk, at) = (FaultyDisk::new(), format!("{log}, after {interrupted} changes"));
             add_history(&disk, "just-restored.stopped", log);
+            let foreign = ["/log/notes", "/log.kvorum-new/more-notes", "/data/member.new/notes"];
+            for path in foreign.map(Path::new) {
+                disk.create_dir_all(path.parent().unwrap()).unwrap();
+                disk.set_contents(path, b"").unwrap();
+            }
             disk.halt_after(interrupted);
             let is_done = import_with_log(&disk, &without_flag(), log).is_ok();
             disk.clear_faults();
@@ -212,6 +217,9 @@ fn a_restored_directory_needs_no_flag_wherever_its_log_is_and_its_conversion_is_
             assert_eq!(found.unwrap().latest().unwrap().revision, 8, "{at}");
             assert!(!kvorum_wal::is_unused(&disk, Path::new(log)).unwrap(), "{at}");
             assert_eq!(disk.list(Path::new(kept_log)).unwrap(), [LOG], "{at}");
+            let exists = |path: &str| disk.exists(Path::new(path)).unwrap();
+            assert!(exists("/log/notes") && exists("/data/member/notes"), "{at}");
+            assert!(exists("/log/more-notes") || exists("/log.kvorum-new/more-notes"), "{at}");
             if is_done {
                 break;
             }

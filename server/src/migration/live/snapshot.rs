@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use kvorum_client::{Error, SnapshotFormat};
+use kvorum_consensus::remove_member_files;
 use kvorum_disk::{Disk, RealDisk};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -26,10 +27,19 @@ pub(super) const BACKUP: &str = "etcd-backup.db";
 /// The directory of the member once it is complete.
 const MEMBER: &str = "member";
 /// The directory of a member that starts again, until it is deleted.
-const FORGOTTEN: &str = "member.old";
+const FORGOTTEN: &str = "member.deleted";
 /// Files and directories that an interrupted run may leave.
-const LEFT: [&str; 7] =
-    [BACKUP, FORGOTTEN, "LOCK", "member.new", "migrate.sock", origin::FILE, origin::UNFINISHED];
+const LEFT: [&str; 8] = [
+    BACKUP,
+    FORGOTTEN,
+    // The name of `FORGOTTEN` up to version 0.3.0.
+    "member.old",
+    "LOCK",
+    "member.new",
+    "migrate.sock",
+    origin::FILE,
+    origin::UNFINISHED,
+];
 
 /// Interval between two messages about the progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -101,12 +111,9 @@ pub(crate) fn delete_member(settings: &FollowArguments) -> Result<()> {
     delete(&forgotten)
 }
 
-/// Deletes a directory, if it exists.
+/// Deletes a member's files in a directory, and the directory unless it has others.
 fn delete(dir: &Path) -> Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(MigrateError::of_file(dir)),
-    }
+    remove_member_files(&RealDisk::new(), dir).map_err(MigrateError::of_file(dir))
 }
 
 /// Checks the settings and the directory of the first member.

@@ -283,10 +283,13 @@ async fn a_member_follows_only_the_cluster_that_it_was_made_for() {
     let data_dir = new.dir.path().join("data");
     // An earlier run was killed before it had deleted these.
     fs::write(data_dir.join("etcd-backup.db"), "x").unwrap();
+    fs::create_dir_all(data_dir.join("member.deleted/wal")).unwrap();
+    // The autopilot has set this aside.
     fs::create_dir_all(data_dir.join("member.old/wal")).unwrap();
     new.start();
     new.wait_until_ready().await;
-    assert!(!data_dir.join("etcd-backup.db").exists() && !data_dir.join("member.old").exists());
+    assert!(!data_dir.join("etcd-backup.db").exists() && !data_dir.join("member.deleted").exists());
+    assert!(data_dir.join("member.old/wal").exists());
     new.kill();
 
     let other = Cluster::of(1).start().await;

@@ -18,8 +18,9 @@
 
 mod holders;
 mod lobby;
-mod own_data;
 mod search;
+mod small_files;
+mod verdict;
 
 use std::io;
 use std::path::Path;
@@ -31,17 +32,19 @@ use kvorum_proto::peer::{self, JoinReply, Joined, Newcomer};
 use kvorum_types::{ClusterId, MemberId};
 
 use self::holders::Holders;
-use self::own_data::{Found, OwnData};
 use self::search::{Conclusion, Search};
-use super::Identity;
+use self::small_files::SmallFiles;
+use self::verdict::Found;
+use super::set_aside::OldData;
+use super::{Identity, wal_location};
 use crate::environment::{Runtime, random};
 use crate::errors::{FatalError, StartError};
 use crate::observe::Decision;
 use crate::settings::{Autopilot, InitialMember};
 
 pub use self::lobby::Lobby;
-pub(super) use self::own_data::clear_unusable;
-pub use self::own_data::{can_rejoin, is_cured_by_restart, prepare_rejoin};
+pub(super) use self::verdict::clear_unusable;
+pub use self::verdict::{can_rejoin, is_cured_by_restart, prepare_rejoin};
 
 /// The number of election timeouts after which a failed restore is repeated.
 const RESTORE_RETRY_ELECTIONS: u32 = 10;
@@ -90,9 +93,12 @@ pub async fn identify_by_autopilot<R: Runtime>(
     arrival: &Arrival<'_>,
     peers: &impl JoinPeers,
 ) -> Result<Identity, StartError> {
-    let own = OwnData::of(arrival);
+    let Arrival { disk, member_dir, wal_dir, .. } = *arrival;
+    let (own, old_data) = (SmallFiles::of(arrival), OldData { disk, member_dir, wal_dir });
+    wal_location::check(disk, member_dir, wal_dir)?;
+    old_data.finish_interrupted().map_err(disk_error)?;
     own.discard_unfinished_restore().map_err(disk_error)?;
-    let (unusable, id) = match own.examine(arrival)? {
+    let (unusable, id) = match verdict::examine(arrival)? {
         Found::Usable(cluster, member) => {
             tracing::info!(%cluster, %member, "starting a member that has a log");
             return Ok(Identity {
@@ -128,7 +134,8 @@ pub async fn identify_by_autopilot<R: Runtime>(
     };
     let Identity { cluster, member, initialise: is_bootstrap, .. } = identity;
     if let Some(unusable) = unusable {
-        own.set_aside(&unusable).map_err(disk_error)?;
+        let kept = old_data.give_up(unusable.has_data).map_err(disk_error)?;
+        tracing::info!(?kept, "autopilot: set the old data aside: this member has a new id");
         peers.count(Decision::SetAside);
     }
     own.save_id(member).and_then(|()| own.save_holders(&Holders::default())).map_err(disk_error)?;
@@ -147,7 +154,7 @@ async fn restore<R: Runtime>(
     peers: &impl JoinPeers,
     identity: Identity,
 ) -> Result<Option<Identity>, StartError> {
-    let own = OwnData::of(arrival);
+    let own = SmallFiles::of(arrival);
     own.save_id(identity.member).and_then(|()| own.begin_restore()).map_err(disk_error)?;
     if let Err(error) = peers.restore(&identity).await {
         own.discard_unfinished_restore().map_err(disk_error)?;

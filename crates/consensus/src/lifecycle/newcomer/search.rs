@@ -11,7 +11,7 @@ use kvorum_types::MemberId;
 use prost::Message;
 
 use super::holders::Holders;
-use super::own_data::OwnData;
+use super::small_files::SmallFiles;
 use super::{Arrival, JoinPeers, new_id};
 use crate::environment::{Clock, Runtime};
 
@@ -137,7 +137,7 @@ impl<'a> Search<'a> {
     fn update_holders(&mut self) -> io::Result<()> {
         self.arrival.lobby.take_callers().into_iter().for_each(|id| self.holders.note(id, None));
         if self.holders != self.saved_holders && self.newcomer.former.is_none() {
-            OwnData::of(self.arrival).save_holders(&self.holders)?;
+            SmallFiles::of(self.arrival).save_holders(&self.holders)?;
             self.saved_holders = self.holders.clone();
         }
         Ok(())

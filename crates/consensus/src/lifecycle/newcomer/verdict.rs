@@ -1,0 +1,115 @@
+//! Decides whether a member with autopilot can use its data.
+
+use std::io;
+use std::path::Path;
+
+use kvorum_disk::{Disk, write_atomically};
+use kvorum_machine::{self as machine, LogEvidence};
+use kvorum_proto::peer::FormerIdentity;
+use kvorum_types::{ClusterId, MemberId};
+use kvorum_wal::OpenError;
+
+use super::{Arrival, disk_error};
+use crate::errors::{FatalError, StartError};
+use crate::lifecycle::member_files::{self, UNUSABLE};
+use crate::lifecycle::wal_location;
+use crate::settings::Autopilot;
+
+/// True if a member cannot start on its data, but may under a new id.
+pub fn can_rejoin(autopilot: &Autopilot, error: &StartError) -> bool {
+    autopilot.others().next().is_some() && reason_of(error).is_some()
+}
+
+/// True if the next start of a member with autopilot cures the error that has stopped it.
+pub fn is_cured_by_restart(error: &FatalError) -> bool {
+    matches!(error, FatalError::NotAdmitted) || reason_of_fatal(error).is_some()
+}
+
+/// Notes for the next start of a member with autopilot that it cannot use its data, if `error` says so.
+pub fn prepare_rejoin(
+    disk: &dyn Disk,
+    member_dir: &Path,
+    autopilot: &Autopilot,
+    error: &FatalError,
+) {
+    if let Some(reason) = reason_of_fatal(error).filter(|_| autopilot.others().next().is_some()) {
+        // Without the file the next start meets the error again.
+        drop(write_atomically(disk, &member_dir.join(UNUSABLE), &[reason.as_bytes()]));
+    }
+}
+
+/// Lets a member use its data again, which an operator forces to form a new cluster.
+pub(in super::super) fn clear_unusable(disk: &dyn Disk, member_dir: &Path) -> io::Result<()> {
+    member_files::remove(disk, &member_dir.join(UNUSABLE))
+}
+
+fn reason_of(error: &StartError) -> Option<String> {
+    match error {
+        StartError::Log(error @ (OpenError::Corrupt { .. } | OpenError::BadIdentity { .. })) => {
+            Some(format!("its log is damaged: {error}"))
+        }
+        StartError::Removed => reason_of_fatal(&FatalError::Removed),
+        StartError::Fatal(error) => reason_of_fatal(error),
+        _ => None,
+    }
+}
+
+fn reason_of_fatal(error: &FatalError) -> Option<String> {
+    match error {
+        FatalError::Removed => Some("it was removed from the cluster".to_owned()),
+        FatalError::LogLost { peer } => {
+            Some(format!("it has lost the log that member {peer} has seen"))
+        }
+        FatalError::Outdated { peer, what, .. } => {
+            Some(format!("it is an older copy: member {peer} has seen {what}"))
+        }
+        FatalError::Machine(error) => match &**error {
+            machine::FatalError::RecordLost { record, .. } => {
+                Some(format!("an entry needs {record}, which is lost"))
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// The content of a member's directories.
+pub(super) enum Found {
+    Usable(ClusterId, MemberId),
+    /// No vote, no entry and no state.
+    Empty,
+    Unusable(Unusable),
+}
+
+pub(super) struct Unusable {
+    pub(super) reason: String,
+    pub(super) former: FormerIdentity,
+    /// False if the directories hold nothing worth keeping.
+    pub(super) has_data: bool,
+}
+
+/// Changes no file.
+pub(super) fn examine(arrival: &Arrival<'_>) -> Result<Found, StartError> {
+    let Arrival { disk, member_dir, wal_dir, .. } = *arrival;
+    let stored = kvorum_wal::identity(disk, wal_dir).ok().flatten();
+    let (has_data, damage) = match has_data(arrival) {
+        Ok(has_data) => (has_data, None),
+        Err(error) if can_rejoin(arrival.autopilot, &error) => (true, reason_of(&error)),
+        Err(error) => return Err(error),
+    };
+    let marked = member_files::read(disk, &member_dir.join(UNUSABLE)).map_err(disk_error)?;
+    let reason = marked.or(damage).or(arrival.failure.and_then(reason_of));
+    let (cluster, member) = stored.map(|it| (it.cluster, it.member)).unwrap_or_default();
+    let former = FormerIdentity { cluster_id: cluster.0, member_id: member.0 };
+    Ok(match reason {
+        Some(reason) => Found::Unusable(Unusable { reason, former, has_data }),
+        None if has_data => Found::Usable(cluster, member),
+        None => Found::Empty,
+    })
+}
+
+fn has_data(arrival: &Arrival<'_>) -> Result<bool, StartError> {
+    let Arrival { disk, member_dir, wal_dir, .. } = *arrival;
+    wal_location::check_present(disk, member_dir, wal_dir)?;
+    Ok(LogEvidence::read(disk, member_dir)?.has_state() || !kvorum_wal::is_unused(disk, wal_dir)?)
+}

@@ -1,0 +1,281 @@
+//! Takes a member's old data out of its directories, so that it can start there under a new id.
+//!
+//! The directories stay, with all files that are not kvorum's (`member_files`): they may be mount points.
+//!
+//! | files | are kept in |
+//! |---|---|
+//! | in the member's directory, with a log in its default place | `member.old`, in the same layout |
+//! | of a log elsewhere, and any that are on another file system than `member.old` | `kvorum.old` in their own directory |
+//!
+//! # Steps
+//!
+//! 1. The data that was kept last time is deleted, if this data is to be kept.
+//! 2. A marker file is created, whose name is the [`Disposal`].
+//! 3. The files are moved or deleted one by one, the log's identity first.
+//! 4. The marker is removed.
+//!
+//! A start that finds the marker and no identity repeats steps 3 and 4. With the identity in place no file has left, and
+//! the start only removes the marker.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use kvorum_disk::{Disk, KnownFiles, OpenMode};
+use kvorum_machine::old_layout;
+
+use super::member_files::{self, DEFAULT_WAL_DIR};
+
+/// The directory for files that cannot leave the file system of their own directory.
+const ASIDE_WITHIN: &str = "kvorum.old";
+
+/// Old data is kept if its disks have this many times its size free.
+const FREE_TIMES: u64 = 2;
+
+/// The fate of a member's old data.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Disposal {
+    Keep,
+    Delete,
+}
+
+impl Disposal {
+    fn marker(self) -> &'static str {
+        match self {
+            Disposal::Keep => "setting-aside",
+            Disposal::Delete => "deleting",
+        }
+    }
+}
+
+/// The directories of a member whose data is given up.
+pub(super) struct OldData<'a> {
+    pub(super) disk: &'a dyn Disk,
+    pub(super) member_dir: &'a Path,
+    pub(super) wal_dir: &'a Path,
+}
+
+impl OldData<'_> {
+    /// Sets the data aside, or deletes it. Returns the directories that hold it now. Durable on return.
+    pub(super) fn give_up(&self, has_data: bool) -> io::Result<BTreeSet<PathBuf>> {
+        if has_data {
+            self.remove_earlier()?;
+        }
+        let disposal =
+            if has_data && self.has_space()? { Disposal::Keep } else { Disposal::Delete };
+        self.disk.create_dir_all(self.member_dir)?;
+        // An empty file needs no space.
+        self.disk.open(&self.member_dir.join(disposal.marker()), OpenMode::Replace)?;
+        self.disk.sync_dir(self.member_dir)?;
+        self.clear(disposal)
+    }
+
+    /// Completes an interrupted [`OldData::give_up`], or cancels one that has not touched the data.
+    pub(super) fn finish_interrupted(&self) -> io::Result<()> {
+        for disposal in [Disposal::Keep, Disposal::Delete] {
+            let marker = self.member_dir.join(disposal.marker());
+            if !self.disk.exists(&marker)? {
+                continue;
+            }
+            match kvorum_wal::identity(self.disk, self.wal_dir) {
+                Ok(None) => drop(self.clear(disposal)?),
+                Err(kvorum_wal::OpenError::Io { source, .. }) => return Err(source),
+                Ok(Some(_)) | Err(_) => self.disk.remove(&marker)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn clear(&self, disposal: Disposal) -> io::Result<BTreeSet<PathBuf>> {
+        let mut kept = BTreeSet::new();
+        for (known, aside) in self.parts()? {
+            for file in known.files() {
+                match disposal {
+                    Disposal::Keep => drop(kept.insert(self.move_file(&known, file, &aside)?)),
+                    Disposal::Delete => self.disk.remove(&known.dir().join(file))?,
+                }
+            }
+        }
+        // Its empty directories would look like data to convert.
+        old_layout::remove(self.disk, self.member_dir).map_err(io::Error::other)?;
+        self.disk.remove(&self.member_dir.join(disposal.marker()))?;
+        Ok(kept)
+    }
+
+    /// The member's files, the log first, each part with the directory that keeps it.
+    fn parts(&self) -> io::Result<[(KnownFiles, PathBuf); 3]> {
+        let aside = self.aside();
+        let log_aside = match self.wal_dir == self.member_dir.join(DEFAULT_WAL_DIR) {
+            true => aside.join(DEFAULT_WAL_DIR),
+            false => self.wal_dir.join(ASIDE_WITHIN),
+        };
+        Ok([
+            (member_files::of_log(self.disk, self.wal_dir)?, log_aside),
+            (member_files::of_state(self.disk, self.member_dir)?, aside.clone()),
+            (member_files::small(self.disk, self.member_dir)?, aside),
+        ])
+    }
+
+    fn aside(&self) -> PathBuf {
+        self.member_dir.with_added_extension("old")
+    }
+
+    /// Returns the directory that keeps the file.
+    fn move_file(&self, known: &KnownFiles, file: &Path, aside: &Path) -> io::Result<PathBuf> {
+        let move_to = |dir: &Path| {
+            let target = dir.join(file);
+            self.disk.create_dir_all(target.parent().unwrap_or(dir))?;
+            self.disk.rename(&known.dir().join(file), &target).map(|()| dir.to_owned())
+        };
+        let crosses = |error: &io::Error| error.kind() == io::ErrorKind::CrossesDevices;
+        match move_to(aside) {
+            Err(error) if crosses(&error) => {}
+            moved => return moved,
+        }
+        match move_to(&known.dir().join(ASIDE_WITHIN)) {
+            Err(error) if crosses(&error) => {}
+            moved => return moved,
+        }
+        // The file's subdirectory is a mount point of its own.
+        let subdir: PathBuf = file.components().take(1).collect();
+        move_to(&known.dir().join(subdir).join(ASIDE_WITHIN))
+    }
+
+    fn remove_earlier(&self) -> io::Result<()> {
+        member_files::remove_log_files(self.disk, &self.wal_dir.join(ASIDE_WITHIN))?;
+        let subdirs = ["state", "catalog"].map(|name| self.member_dir.join(name));
+        for dir in subdirs.iter().map(PathBuf::as_path).chain([self.member_dir]) {
+            member_files::remove_member_files(self.disk, &dir.join(ASIDE_WITHIN))?;
+        }
+        member_files::remove_member_files(self.disk, &self.aside())
+    }
+
+    /// True if each disk has enough free space to keep its part of the data.
+    fn has_space(&self) -> io::Result<bool> {
+        let [(log, _), (state, _), _] = self.parts()?;
+        let log_bytes = self.bytes_of(&log);
+        let inner_log_bytes = if self.wal_dir.starts_with(self.member_dir) { log_bytes } else { 0 };
+        let state_bytes = self.bytes_of(&state) + inner_log_bytes;
+        for (dir, bytes) in [(self.wal_dir, log_bytes), (self.member_dir, state_bytes)] {
+            if bytes > 0 && self.disk.available_bytes(dir)? / FREE_TIMES < bytes {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn bytes_of(&self, known: &KnownFiles) -> u64 {
+        let length =
+            |file: &PathBuf| self.disk.open(&known.dir().join(file), OpenMode::Read)?.len();
+        known.files().iter().flat_map(length).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_disk::{FaultyDisk, OpKind};
+
+    use super::*;
+
+    const MEMBER: &str = "/data/member";
+    const LOG_FILES: [&str; 3] = ["identity", "0000000000000001.wal", "stopped"];
+    const MEMBER_FILES: [&str; 5] =
+        ["state/segment-000000000001", "state/manifest-5-1", "catalog/db", "starts", "id"];
+
+    fn put(disk: &FaultyDisk, path: &Path, text: &str) {
+        disk.create_dir_all(path.parent().unwrap()).unwrap();
+        disk.set_contents(path, text.as_bytes()).unwrap();
+    }
+
+    fn own_files(member_dir: &str, wal_dir: &str) -> Vec<PathBuf> {
+        let log = LOG_FILES.iter().map(|name| Path::new(wal_dir).join(name));
+        log.chain(MEMBER_FILES.iter().map(|name| Path::new(member_dir).join(name))).collect()
+    }
+
+    /// Files of others, in every directory that is touched.
+    fn foreign_files(wal_dir: &str, log_aside: &str) -> Vec<PathBuf> {
+        let dirs =
+            [wal_dir, log_aside, "/log.old", MEMBER, "/data/member/state", "/data/member.old"];
+        let names = ["notes.tmp", "other-program/identity"];
+        dirs.iter().flat_map(|dir| names.map(|name| Path::new(dir).join(name))).collect()
+    }
+
+    fn old_data<'a>(disk: &'a FaultyDisk, wal_dir: &'a str) -> OldData<'a> {
+        OldData { disk, member_dir: Path::new(MEMBER), wal_dir: Path::new(wal_dir) }
+    }
+
+    fn all_are(disk: &FaultyDisk, paths: &[PathBuf], text: Option<&str>) -> bool {
+        paths.iter().all(|path| disk.contents(path).ok().as_deref() == text.map(str::as_bytes))
+    }
+
+    #[test]
+    fn an_interruption_leaves_the_data_whole_in_one_place_and_other_files_in_theirs() {
+        for (wal_dir, log_aside) in [
+            ("/data/member/wal", "/data/member.old/wal"),
+            ("/log", "/log/kvorum.old"),
+            ("/data", "/data/kvorum.old"),
+        ] {
+            let (before, foreign) = (FaultyDisk::new(), foreign_files(wal_dir, log_aside));
+            let (own, aside) =
+                (own_files(MEMBER, wal_dir), own_files("/data/member.old", log_aside));
+            let earlier_segment = [Path::new(log_aside).join("0000000000000007.wal")];
+            own.iter().for_each(|path| put(&before, path, "own"));
+            aside.iter().chain(&earlier_segment).for_each(|path| put(&before, path, "earlier"));
+            foreign.iter().for_each(|path| put(&before, path, "foreign"));
+            for changes in 0.. {
+                let (disk, at) = (before.fork(), format!("{wal_dir}, after {changes} changes"));
+                disk.halt_after(changes);
+                let is_done = old_data(&disk, wal_dir).give_up(true).is_ok();
+                disk.clear_faults();
+                disk.power_loss(changes);
+                old_data(&disk, wal_dir).finish_interrupted().expect(&at);
+                let is_moved = all_are(&disk, &own, None)
+                    && all_are(&disk, &aside, Some("own"))
+                    && all_are(&disk, &earlier_segment, None);
+                assert!(is_moved || (!is_done && all_are(&disk, &own, Some("own"))), "{at}");
+                assert!(all_are(&disk, &foreign, Some("foreign")), "{at}");
+                assert!(!disk.exists(&Path::new(MEMBER).join("setting-aside")).unwrap(), "{at}");
+                if is_done {
+                    assert!(changes > 20, "{at}");
+                    break;
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_full_disk_loses_the_member_s_files_and_no_others() {
+        let (before, own) = (FaultyDisk::new(), own_files(MEMBER, "/log"));
+        let foreign = foreign_files("/log", "/log/kvorum.old");
+        own.iter().for_each(|path| put(&before, path, "own"));
+        foreign.iter().for_each(|path| put(&before, path, "foreign"));
+        for changes in 0.. {
+            let disk = before.fork();
+            disk.set_capacity(Some(1));
+            disk.halt_after(changes);
+            let kept = old_data(&disk, "/log").give_up(true);
+            disk.clear_faults();
+            disk.power_loss(changes);
+            old_data(&disk, "/log").finish_interrupted().unwrap();
+            let is_untouched = kept.is_err() && all_are(&disk, &own, Some("own"));
+            assert!(all_are(&disk, &own, None) || is_untouched, "after {changes} changes");
+            assert!(all_are(&disk, &foreign, Some("foreign")), "after {changes} changes");
+            if let Ok(kept) = kept {
+                return assert_eq!(kept, BTreeSet::new());
+            }
+            assert!(changes < 100, "{kept:?}");
+        }
+    }
+
+    #[test]
+    fn a_file_on_another_file_system_is_kept_there_until_the_next_time() {
+        let (disk, wal_dir) = (FaultyDisk::new(), "/data/member/wal");
+        let within = [PathBuf::from("/data/member/wal/kvorum.old/identity")];
+        put(&disk, &Path::new(wal_dir).join("identity"), "own");
+        disk.fail_next_on("identity", OpKind::Rename, io::ErrorKind::CrossesDevices);
+        old_data(&disk, wal_dir).give_up(true).unwrap();
+        assert!(all_are(&disk, &within, Some("own")));
+        old_data(&disk, wal_dir).give_up(true).unwrap();
+        assert!(all_are(&disk, &within, None));
+    }
+}
