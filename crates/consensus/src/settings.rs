@@ -137,6 +137,8 @@ pub struct Autopilot {
     pub remove_after: Duration,
     /// True if a new cluster is restored from a backup.
     pub restores: bool,
+    /// False if the operator says that the cluster exists. This member then joins it, restores it, or waits.
+    pub may_start_empty: bool,
 }
 
 impl Autopilot {

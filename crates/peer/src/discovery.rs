@@ -22,12 +22,12 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tracing::debug;
 
+use super::dial::dial;
 use super::handshake::{self, HANDSHAKE_TIME_MAX, HandshakeError};
 use super::host::Host;
 use super::join::{self, JoinCredentials};
 use super::pipe::{self, PeerRx, PeerTx};
 use super::tls::PeerTls;
-use super::transport::dial;
 use crate::traffic::TrafficOf;
 use crate::url::ServerUrl;
 

@@ -28,6 +28,7 @@ mod member;
 mod accept;
 mod address;
 mod attempts;
+mod dial;
 mod discovery;
 mod frame;
 mod handshake;

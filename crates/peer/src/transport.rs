@@ -2,28 +2,30 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::OnceLock;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use kvorum_consensus::{Lane, OtherRun, Removed, Transport};
 use kvorum_metrics::Counter;
 use kvorum_pool::BufferPool;
-use kvorum_proto::peer::Refusal;
+use kvorum_proto::peer::join_reply::Outcome;
+use kvorum_proto::peer::{JoinReply, Newcomer, Refusal};
 use kvorum_types::{ClusterId, Incarnation, MemberId};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tracing::info;
 
 use super::attempts::first_success;
+use super::dial::dial;
 use super::handshake::{self, HANDSHAKE_TIME_MAX, HandshakeError, Local};
 use super::pipe::{self, PeerRx, PeerTx};
 use super::tls::PeerTls;
-use super::{CONNECT_TIME_MAX, DEAD_TIME_MAX};
 use crate::cuts::PeerCuts;
-use crate::socket::Socket;
+use crate::discovery::ask_to_join;
+use crate::join::JoinCredentials;
 use crate::traffic::{PEERS_MAX, Traffic, TrafficOf};
-use crate::url::{Address, ServerUrl};
+use crate::url::ServerUrl;
 
 /// Carries messages between members over sockets.
 ///
@@ -43,6 +45,8 @@ pub struct PeerTransport {
     logged_peers: Mutex<BTreeSet<MemberId>>,
     /// The peers that a test has cut this member off from. `None` unless the member is part of a test.
     cuts: Option<PeerCuts>,
+    /// The proof for announcements. `None` without autopilot.
+    join_credentials: Option<Arc<JoinCredentials>>,
 }
 
 impl PeerTransport {
@@ -64,6 +68,7 @@ impl PeerTransport {
             local_address: None,
             logged_peers: Mutex::default(),
             cuts: None,
+            join_credentials: None,
         }
     }
 
@@ -80,6 +85,11 @@ impl PeerTransport {
     /// Opens and serves no connection to a peer in `cuts`.
     pub fn with_cuts(self, cuts: Option<PeerCuts>) -> PeerTransport {
         PeerTransport { cuts, ..self }
+    }
+
+    /// Proves announcements with these credentials.
+    pub fn with_join_credentials(self, credentials: Option<Arc<JoinCredentials>>) -> PeerTransport {
+        PeerTransport { join_credentials: credentials, ..self }
     }
 
     /// Readies a connection with a member for messages, after its handshake.
@@ -142,40 +152,6 @@ impl PeerTransport {
     }
 }
 
-/// Connects to one URL, whose host name may resolve to several addresses. The kernel closes the connection when the
-/// peer is dead.
-pub(super) async fn dial(
-    from: Option<IpAddr>,
-    url: &ServerUrl,
-    tls: &PeerTls,
-) -> io::Result<Socket> {
-    let addresses = within_limit(resolve(url.address())).await?;
-    let connect = |address| within_limit(Socket::connect_from(from, address));
-    let attempts: Vec<_> = addresses.iter().map(connect).collect();
-    let socket = first_success(attempts, |_| false).await?;
-    socket.set_nodelay()?;
-    socket.set_liveness(DEAD_TIME_MAX)?;
-    if url.is_tls() { within_limit(tls.connect(url, socket)).await } else { Ok(socket) }
-}
-
-/// Resolves a host name.
-async fn resolve(address: &Address) -> io::Result<Vec<Address>> {
-    let Address::Tcp { host, port } = address else { return Ok(vec![address.clone()]) };
-    let found = tokio::net::lookup_host((host.as_str(), *port)).await?;
-    let as_host = |found: SocketAddr| {
-        // The text form keeps the zone of a link-local address.
-        let text = found.to_string();
-        let host = text.rsplit_once(':').map_or(&*text, |(host, _)| host);
-        Address::Tcp { host: host.trim_matches(['[', ']']).to_owned(), port: *port }
-    };
-    Ok(found.map(as_host).collect())
-}
-
-async fn within_limit<T>(connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let connected = timeout(CONNECT_TIME_MAX, connecting).await;
-    connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
-}
-
 impl Transport for PeerTransport {
     type Tx = PeerTx;
     type Rx = PeerRx;
@@ -203,6 +179,20 @@ impl Transport for PeerTransport {
         let connected = first_success(attempts, is_over).await;
         attempt.is_open = connected.is_ok();
         connected
+    }
+
+    async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
+        let credentials = self.join_credentials.as_deref().ok_or(io::ErrorKind::Unsupported)?;
+        let url = url.parse().map_err(io::Error::other)?;
+        let (way, means) = ((self.local_address, &url), (&self.pool, &self.tls));
+        let reply = ask_to_join(way, means, credentials, &announcement).await?;
+        let is_cut = |id| self.cuts.as_ref().is_some_and(|cuts| cuts.contains(MemberId(id)));
+        match &reply.outcome {
+            Some(Outcome::Deferral(deferral)) if is_cut(deferral.holder_id) => {
+                Err(io::ErrorKind::ConnectionRefused.into())
+            }
+            _ => Ok(reply),
+        }
     }
 }
 

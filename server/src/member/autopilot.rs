@@ -107,8 +107,9 @@ impl JoinPeers for Pilot<'_> {
     }
 
     #[cfg(feature = "backup")]
-    async fn restore(&self, identity: &Identity) -> Result<(), String> {
-        super::backups::restore::run(self.spec, (self.disk, self.dirs), identity).await
+    async fn restore(&self, identity: &Identity, needs_backup: bool) -> Result<(), String> {
+        super::backups::restore::run(self.spec, (self.disk, self.dirs), identity, needs_backup)
+            .await
     }
 
     fn count(&self, decision: Decision) {

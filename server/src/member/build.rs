@@ -51,7 +51,7 @@ pub(crate) async fn build(
     (sockets, tls): (&Sockets, &MemberTls),
     (metrics, memory_limit): (Arc<Metrics>, MemoryLimit),
 ) -> Result<Built, StartError> {
-    force::check(&mut spec.config, &*disk, dirs).map_err(|source| dirs.unusable(source))?;
+    let force = force::check(&mut spec.config, &*disk, dirs).map_err(|it| dirs.unusable(it))?;
     let (config, pool) = (Arc::new(spec.config.clone()), BufferPool::new(spec.sizes.pool_bytes));
     let join_credentials = autopilot::credentials(&config)?;
     let (memory, memory_monitor) = start_memory(&spec, &disk, (&pool, &memory_limit))?.unzip();
@@ -67,13 +67,13 @@ pub(crate) async fn build(
         dirs,
         sockets,
         tls,
-        credentials: join_credentials.as_deref(),
+        credentials: join_credentials.as_ref(),
         metrics: &metrics,
         pool: &pool,
         clock: &clock,
         left_bytes: space.left_bytes(),
     };
-    let Opened { member, mut workers, transport, is_joining } = opening.open().await?;
+    let Opened { member, mut workers, transport, is_joining } = opening.open(force).await?;
     let (scrubber, usage_log, timeline) = catalog_users(&spec, &member, catalog, &clock);
     observe(&member, metrics.clone(), slow_requests.clone());
     let (watches, watching) = Watches::new(&member, &config);

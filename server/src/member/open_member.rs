@@ -10,6 +10,7 @@ use kvorum_pool::BufferPool;
 use super::autopilot::Pilot;
 use super::dirs::Dirs;
 use super::error::StartError;
+use super::force::FirstUse;
 use super::identity;
 use super::spec::MemberSpec;
 use crate::net::certificates::MemberTls;
@@ -24,7 +25,7 @@ pub(super) struct Opening<'a> {
     pub(super) sockets: &'a Sockets,
     pub(super) tls: &'a MemberTls,
     /// None without autopilot.
-    pub(super) credentials: Option<&'a JoinCredentials>,
+    pub(super) credentials: Option<&'a Arc<JoinCredentials>>,
     pub(super) metrics: &'a Metrics,
     pub(super) pool: &'a BufferPool,
     pub(super) clock: &'a Clock,
@@ -42,8 +43,17 @@ pub(super) struct Opened {
 }
 
 impl Opening<'_> {
+    /// Opens the member. Only a start that gets this far uses `--force-new-cluster` up.
+    pub(super) async fn open(&self, force: Option<FirstUse>) -> Result<Opened, StartError> {
+        let opened = self.open_or_rejoin().await?;
+        if let Some(Err(error)) = force.map(|first_use| first_use.record(&*self.disk)) {
+            return Err(self.dirs.unusable(error));
+        }
+        Ok(opened)
+    }
+
     /// With autopilot, data that turns out to be unusable is replaced once.
-    pub(super) async fn open(&self) -> Result<Opened, StartError> {
+    async fn open_or_rejoin(&self) -> Result<Opened, StartError> {
         let config = &self.spec.config;
         let autopilot = config.autopilot(&self.sockets.peer_urls);
         let may_rejoin = |error| {
@@ -90,9 +100,9 @@ impl Opening<'_> {
             pool.clone(),
             metrics.traffic.clone(),
         );
-        let transport = Arc::new(
-            transport.with_tls(tls).with_local_address(local).with_cuts(spec.cuts.clone()),
-        );
+        let transport = transport.with_tls(tls).with_local_address(local);
+        let transport = transport.with_join_credentials(self.credentials.cloned());
+        let transport = Arc::new(transport.with_cuts(spec.cuts.clone()));
         let is_joining = !identity.initialise;
         let start = Start {
             settings: self.settings(identity, autopilot.cloned()),

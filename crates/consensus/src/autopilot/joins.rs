@@ -19,7 +19,7 @@ use kvorum_proto::peer::{self, JoinDeferral, JoinReply, Joined, Newcomer};
 use kvorum_types::{ClusterId, MemberId};
 use tokio::sync::oneshot;
 
-use super::{PilotContext, are_same};
+use super::{PilotContext, announcements, are_same};
 use crate::environment::Environment;
 use crate::health::member_probe;
 use crate::members::{MemberChange, MemberChangeError, reconfigure};
@@ -63,7 +63,10 @@ async fn decide<E: Environment>(
 ) -> Result<Outcome, JoinDeferral> {
     let autopilot = shared.settings.autopilot.as_ref();
     let autopilot = autopilot.ok_or_else(|| deferral("it runs without --autopilot"))?;
-    check(shared, newcomer)?;
+    if newcomer.is_announcement {
+        return Err(announcements::answer(shared, newcomer));
+    }
+    check(shared, newcomer).map_err(deferral)?;
     if let Some(outcome) = look_up(shared, newcomer) {
         return Ok(outcome);
     }
@@ -85,20 +88,18 @@ async fn decide<E: Environment>(
     look_up(shared, newcomer).ok_or_else(|| deferral(""))
 }
 
-fn check<E: Environment>(
-    shared: &PilotContext<E>,
-    newcomer: &Newcomer,
-) -> Result<(), JoinDeferral> {
+/// Fails with the reason why a request can never succeed.
+fn check<E: Environment>(shared: &PilotContext<E>, newcomer: &Newcomer) -> Result<(), String> {
     if newcomer.member_id == 0 || newcomer.name.is_empty() || newcomer.peer_urls.is_empty() {
-        return Err(deferral("a member needs a name and a peer URL"));
+        return Err("a member needs a name and a peer URL".to_owned());
     }
     let (own, former) =
         (shared.settings.cluster, newcomer.former.map(|it| ClusterId(it.cluster_id)));
     match former.filter(|former| former.0 != 0 && *former != own) {
         None => Ok(()),
-        Some(former) => Err(deferral(format!(
+        Some(former) => Err(format!(
             "it is in cluster {own}, and this member's data is of cluster {former}: move the data directory away to join"
-        ))),
+        )),
     }
 }
 
@@ -120,7 +121,8 @@ fn look_up<E: Environment>(shared: &PilotContext<E>, newcomer: &Newcomer) -> Opt
     let own =
         members.iter().find(|node| node.id == asked.0).or(members.iter().find(is_reserved))?;
     let (cluster_id, member_id) = (shared.settings.cluster.0, own.id);
-    Some(Outcome::Joined(Joined { cluster_id, member_id, members, is_bootstrap }))
+    let known_urls = shared.known_urls.list().urls;
+    Some(Outcome::Joined(Joined { cluster_id, member_id, members, is_bootstrap, known_urls }))
 }
 
 /// The members, and true if they are the initial ones of a cluster that has applied nothing here yet.

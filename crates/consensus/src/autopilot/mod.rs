@@ -6,13 +6,16 @@
 //! | `maintenance` | the leader | promotes learners, and removes dead members |
 //! | `voter_count` | every member | combines the numbers of voters that the members want |
 //! | `address` | every member | keeps its own peer URLs listed |
+//! | `announcements` | every member | makes the cluster known where no member answers |
 //!
 //! The newcomer's side is `lifecycle::newcomer`. Every decision is an ordinary change of the members, so it needs a quorum.
 //! It is made from the current list, and nothing is left to finish for the next leader: a voter is removed in the same entry that
 //! lists its successor as a voter.
 
 mod address;
+mod announcements;
 mod joins;
+pub(crate) mod known_urls;
 mod maintenance;
 mod voter_count;
 
@@ -22,6 +25,7 @@ use std::time::Duration;
 
 use kvorum_types::MemberId;
 
+use self::known_urls::KnownUrls;
 use crate::environment::Environment;
 use crate::health::{Silence, member_probe};
 use crate::members::ChangeContext;
@@ -33,6 +37,7 @@ pub(crate) use self::voter_count::is_spare;
 /// Shared state of the autopilot's tasks.
 pub(crate) struct PilotContext<E: Environment> {
     changes: Arc<ChangeContext<E>>,
+    known_urls: Arc<KnownUrls>,
     /// Held from the checks of a leader's decision until it is applied.
     turn: tokio::sync::Mutex<()>,
 }
@@ -46,8 +51,11 @@ impl<E: Environment> Deref for PilotContext<E> {
 }
 
 impl<E: Environment> PilotContext<E> {
-    pub(crate) fn new(changes: Arc<ChangeContext<E>>) -> PilotContext<E> {
-        PilotContext { changes, turn: Default::default() }
+    pub(crate) fn new(
+        changes: Arc<ChangeContext<E>>,
+        known_urls: Arc<KnownUrls>,
+    ) -> PilotContext<E> {
+        PilotContext { changes, known_urls, turn: Default::default() }
     }
 
     /// The silence of a member towards all that answer, since this one may have been cut off from it alone. Time without a
@@ -70,6 +78,7 @@ impl<E: Environment> PilotContext<E> {
 /// Starts the tasks, if this member has autopilot. They end when it stops.
 pub(crate) fn spawn<E: Environment>(shared: &Arc<PilotContext<E>>) {
     let Some(autopilot) = shared.settings.autopilot.clone() else { return };
+    announcements::spawn(shared.clone(), autopilot.clone());
     let shared = shared.clone();
     E::spawn(async move {
         let (maintenance, address) =

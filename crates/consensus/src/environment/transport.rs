@@ -103,6 +103,16 @@ pub trait Transport: Send + Sync + 'static {
         peer_urls: &[String],
         lane: Lane,
     ) -> impl Future<Output = io::Result<(Self::Tx, Self::Rx)>> + Send;
+
+    /// Sends the announcement of a member with autopilot to whoever is at `url`, as a request to join. The caller bounds
+    /// the time by dropping the future.
+    fn announce(
+        &self,
+        _url: &str,
+        _announcement: peer::Newcomer,
+    ) -> impl Future<Output = io::Result<peer::JoinReply>> + Send {
+        async { Err(io::ErrorKind::Unsupported.into()) }
+    }
 }
 
 /// The sending half of a pipe.

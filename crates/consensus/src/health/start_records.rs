@@ -8,7 +8,7 @@
 //! The file is drawn in `docs/formats/starts.md`. If it is lost or damaged, the member list still shows who has published
 //! its client URLs, and the records come back with the next probes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,6 +47,8 @@ pub(crate) struct StartRecords {
     /// The records in the file.
     saved: watch::Sender<Records>,
     changed: Notify,
+    /// The members that have reported a vote or an entry since this start; at most [`RECORDS_MAX`].
+    heard_with_log: Mutex<BTreeSet<MemberId>>,
 }
 
 impl StartRecords {
@@ -68,7 +70,15 @@ impl StartRecords {
             write_atomically(&*disk, &path, &[&encode(directory_id, &records)])?;
         }
         let (known, saved) = (Mutex::new(records.clone()), watch::Sender::new(records));
-        Ok(StartRecords { disk, path, directory_id, known, saved, changed: Notify::new() })
+        Ok(StartRecords {
+            disk,
+            path,
+            directory_id,
+            known,
+            saved,
+            changed: Notify::new(),
+            heard_with_log: Mutex::default(),
+        })
     }
 
     pub(crate) fn directory_id(&self) -> u64 {
@@ -89,6 +99,15 @@ impl StartRecords {
     /// Records that a member has voted or holds entries. That is saved soon.
     pub(crate) fn record_use(&self, id: MemberId) {
         self.record(id, |known| *known = USED);
+        let mut heard = self.heard_with_log.lock();
+        if heard.len() < RECORDS_MAX {
+            heard.insert(id);
+        }
+    }
+
+    /// The members that have reported a vote or an entry since this start.
+    pub(crate) fn heard_with_log(&self) -> Vec<MemberId> {
+        self.heard_with_log.lock().iter().copied().collect()
     }
 
     /// Records a member's first start, and waits until the record is durable. False if the member has another record, or

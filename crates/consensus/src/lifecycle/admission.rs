@@ -10,6 +10,9 @@
 //!
 //! A peer that knows of an earlier start, or of a removal, stops the member. Each round needs enough voters to make a
 //! majority with this member. The voters are those of the newest Raft membership that a peer has, or the initial members.
+//!
+//! The initial members may all be wiped, and the cluster go on with later ones. If such a member calls, it is asked too, and
+//! the initial members are no majority any more.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,6 +59,10 @@ pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
 /// Asks until enough voters have recorded this start, and returns their answers. None if the member has to stop.
 async fn record_start<E: Environment>(shared: &HealthContext<E>) -> Option<Replies> {
     loop {
+        for id in later_members(shared) {
+            // Its URLs are unknown, so it has to offer a connection (`peers::dialer`).
+            shared.peers.addresses.add_fallback(id, &[]);
+        }
         let replies = ask(shared, shared.peers.addresses.known(), false).await?;
         if is_quorum(shared, &replies, |_| true) {
             let has_leader = replies.iter().any(|(_, reply)| reply.leads);
@@ -102,6 +109,18 @@ async fn ask<E: Environment>(
     Some(replies)
 }
 
+/// The members with a log that have called an initial member, and are none themselves.
+fn later_members<E: Environment>(shared: &HealthContext<E>) -> Vec<MemberId> {
+    let settings = &shared.settings;
+    let is_later = |id: &MemberId| !settings.initial_members.iter().any(|it| it.id == *id);
+    shared
+        .starts
+        .heard_with_log()
+        .into_iter()
+        .filter(|id| settings.initialise && is_later(id))
+        .collect()
+}
+
 fn newest_membership(replies: &Replies) -> Option<Membership> {
     let configurations = replies.iter().filter_map(|(_, reply)| reply.configuration.as_ref());
     let newest = configurations.max_by_key(|it| it.at.map(codec::position_from_wire))?;
@@ -117,6 +136,7 @@ fn is_quorum<E: Environment>(
     let settings = &shared.settings;
     let mut voters: BTreeSet<MemberId> = match newest_membership(replies) {
         Some(membership) => membership.voter_ids().map(MemberId).collect(),
+        None if settings.initialise && !later_members(shared).is_empty() => return false,
         None if settings.initialise => settings.initial_members.iter().map(|it| it.id).collect(),
         // Only a leader of an older version answers without a membership.
         None => return replies.iter().any(|(_, reply)| reply.leads && counts(reply)),

@@ -18,6 +18,7 @@ use super::peer_list::PeerList;
 use super::startup_workers::StartupWorkers;
 use super::worker_steps::{StoreRoom, WorkerSteps};
 use crate::autopilot::PilotContext;
+use crate::autopilot::known_urls::KnownUrls;
 use crate::engine::{Engine, EngineView, Voters};
 use crate::environment::{
     Bell, Clock, Environment, LOG_WRITER, OnHang, Step, Watchdog, Worker, Workers,
@@ -75,6 +76,7 @@ pub(super) struct Parts {
     /// True if the log has neither a vote nor an entry.
     pub(super) is_unused: bool,
     pub(super) starts: Arc<StartRecords>,
+    pub(super) known_urls: Arc<KnownUrls>,
     pub(super) schedule: Arc<Schedule>,
     pub(super) transfers: Transfers,
     /// The entry that makes this member the only one of its cluster, if it is still to be applied.
@@ -207,7 +209,7 @@ impl Assembly {
                 health: health.clone(),
                 proposals: proposals.clone(),
             }),
-            piloting: Arc::new(PilotContext::new(changes.clone())),
+            piloting: Arc::new(PilotContext::new(changes.clone(), parts.known_urls.clone())),
             changes,
             leasing: Arc::new(LeaseContext {
                 raft: raft.clone(),

@@ -13,6 +13,7 @@ use super::member_files::{self, RESTORING};
 use super::peer_list::{self, PeerList};
 use super::set_aside::OldData;
 use super::{conversion, newcomer, wal_location};
+use crate::autopilot::known_urls::KnownUrls;
 use crate::environment::{Environment, random};
 use crate::errors::{FatalError, StartError};
 use crate::health::StartRecords;
@@ -80,4 +81,15 @@ pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
     let has_voted = wal.recovered.vote.is_some_and(|vote| vote.term > 0);
     let is_unused = !has_voted && wal.recovered.last.or(wal.recovered.purged).is_none();
     Ok(Directory { wal, starts: Arc::new(starts), peer_list, is_unused })
+}
+
+/// Loads the URLs that the member announces itself at. `has_force_entry` is true while its log has an entry to apply that
+/// makes it the only member.
+pub(super) fn known_urls<T>(
+    start: &Start<T>,
+    has_force_entry: bool,
+) -> Result<Arc<KnownUrls>, StartError> {
+    let is_forced = has_force_entry || start.settings.force_new_cluster;
+    let known_urls = KnownUrls::load(start.disk.clone(), &start.data_dir, is_forced);
+    Ok(Arc::new(known_urls.map_err(|error| FatalError::Log(Arc::new(error)))?))
 }

@@ -9,6 +9,8 @@ use std::path::Path;
 use kvorum_disk::{Disk, KnownFiles, OpenMode, remove_if_empty};
 use kvorum_machine::{Layout, old_layout};
 
+use crate::autopilot::known_urls;
+
 /// The directory of the log in a member's directory, without `--wal-dir`.
 pub(super) const DEFAULT_WAL_DIR: &str = "wal";
 
@@ -28,8 +30,18 @@ pub(super) const RESTORING: &str = "restoring";
 pub(super) const WAL_LOCATION: &str = "wal-location";
 
 /// The files directly in a member's directory. Each is written by way of `NAME.tmp`.
-const SMALL_FILES: &[&str] =
-    &["starts", "joined", "removed", WAL_LOCATION, HOLDERS, UNUSABLE, ID, RESTORING];
+const SMALL_FILES: &[&str] = &[
+    "starts",
+    "joined",
+    "removed",
+    "outdated",
+    known_urls::FILE,
+    WAL_LOCATION,
+    HOLDERS,
+    UNUSABLE,
+    ID,
+    RESTORING,
+];
 
 /// The files of the server's catalog, which is a sled database.
 const CATALOG_PATTERNS: &[&str] = &[

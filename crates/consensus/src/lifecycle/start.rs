@@ -63,6 +63,7 @@ pub(crate) async fn start<E: Environment>(
     let outdated = outdated.map_err(replay::log_error)?;
     let logged = replay::unapplied_leaderships(&machine, &log, &mut startup).await?;
     let history = Arc::new(OwnHistory::new(machine.reader(), log.clone(), logged));
+    let known_urls = directory::known_urls(&start, forced.is_some())?;
     let room = StoreRoom::new(start.disk.clone(), &start.data_dir, wal.segment_bytes);
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let (checkpointer, schedule, transfers) = checkpoints::new(
@@ -83,6 +84,7 @@ pub(crate) async fn start<E: Environment>(
         history,
         is_unused,
         starts,
+        known_urls,
         schedule,
         transfers,
         forced,

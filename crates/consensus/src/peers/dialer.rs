@@ -24,7 +24,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kvorum_proto::peer;
+use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
@@ -125,6 +127,32 @@ impl<T: Transport> Dialer<T> {
             Ok(Ok(reply)) => reply.is_some_and(|reply| reply.run_id != self.greeter.run_id),
             Ok(Err(error)) => OtherRun::is_in(&error),
             Err(_) => false,
+        }
+    }
+
+    /// Sends the announcement of a member with autopilot to whoever is at `url`. None without a reply in time.
+    pub(crate) async fn announce<R: Runtime>(
+        &self,
+        url: &str,
+        announcement: peer::Newcomer,
+    ) -> Option<peer::JoinReply> {
+        if self.is_quiet.load(Ordering::Acquire) {
+            return None;
+        }
+        let sending = Box::pin(self.transport.announce(url, announcement));
+        R::timeout(self.timeout, sending).await.ok()?.ok()
+    }
+
+    /// The encoded greeting with which this member refuses a peer.
+    pub(crate) fn refusal(&self, refusal: Refusal) -> Bytes {
+        self.greeter.encode(Some(refusal))
+    }
+
+    /// Records the refusal in the reply to an announcement, if it has one, as if a connection had ended with it.
+    pub(crate) fn note_refusal(&self, by: MemberId, encoded: &Bytes) {
+        let greeting = greeting::of(encoded).ok().flatten();
+        if let Some(greeting) = greeting.filter(|it| it.refusal() != Refusal::Unspecified) {
+            drop(self.greeter.judge(by, greeting, OpenedBy::ThisMember));
         }
     }
 

@@ -24,6 +24,7 @@ fn pilot(settings: &mut Settings) -> &mut Autopilot {
         voters_min: 3,
         remove_after: 10 * PATIENCE,
         restores: false,
+        may_start_empty: true,
     })
 }
 

@@ -769,6 +769,9 @@ pub struct Newcomer {
     /// The time for which it has been told that its name is in use.
     #[prost(uint64, tag = "5")]
     pub duplicate_millis: u64,
+    /// The sender is a running member that only makes itself known. `former` has its ids, and `member_id` is 0.
+    #[prost(bool, tag = "6")]
+    pub is_announcement: bool,
 }
 /// The ids in a data directory; 0 if they cannot be read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -810,6 +813,9 @@ pub struct BootstrapOffer {
     /// The new cluster is restored from a backup, by the first of these names.
     #[prost(bool, tag = "3")]
     pub restores: bool,
+    /// The cluster is known to have existed, so it must not start empty if there is no backup.
+    #[prost(bool, tag = "4")]
+    pub needs_backup: bool,
 }
 /// The newcomer is a member.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -825,6 +831,9 @@ pub struct Joined {
     /// These are the initial members, so the newcomer writes the same first entry.
     #[prost(bool, tag = "4")]
     pub is_bootstrap: bool,
+    /// The peer URLs at which the cluster has or has had a member, the oldest first.
+    #[prost(string, repeated, tag = "5")]
+    pub known_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The newcomer has to ask again, or to ask another member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -844,6 +853,12 @@ pub struct JoinDeferral {
     /// The replying member has no data.
     #[prost(bool, tag = "5")]
     pub is_empty: bool,
+    /// The replying member is a newcomer with data that it cannot use.
+    #[prost(bool, tag = "6")]
+    pub is_unusable: bool,
+    /// If the sender of an announcement was removed from this cluster: the encoded Envelope that refuses its connections.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub removal: ::prost::bytes::Bytes,
 }
 /// A change of members, to be checked and proposed by the leader. The leader handles them one at a time, whoever sends
 /// them.

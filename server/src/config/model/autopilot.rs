@@ -175,6 +175,7 @@ impl MemberConfig {
                 .max(REMOVE_AFTER_ELECTIONS_MIN * self.raft.election_timeout),
             listed,
             restores: self.backup.restore_from.is_some(),
+            may_start_empty: self.bootstrap.initial_cluster_state == ClusterState::New,
         })
     }
 }

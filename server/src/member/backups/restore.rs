@@ -32,6 +32,7 @@ pub(in crate::member) async fn run(
     spec: &MemberSpec,
     (disk, dirs): (&Arc<dyn Disk>, &Dirs),
     identity: &Identity,
+    needs_backup: bool,
 ) -> Result<(), String> {
     let options = &spec.config.backup;
     let url = options.restore_from.clone().unwrap_or_default();
@@ -81,20 +82,27 @@ pub(in crate::member) async fn run(
                     (state.line(), state.revision(), utc(state.unix_seconds()));
                 info!(%cluster, url, %from, revision, time, "autopilot: restored a new cluster: all initial members are empty");
             }
-            Err(Error::Empty) if may_be_empty => {
+            Err(Error::Empty) if may_be_empty && !needs_backup => {
                 create(&EmptyState, false)?;
                 info!(%cluster, url, "autopilot: bootstrapping a new cluster: all initial members are empty, and there are no backups");
             }
-            Err(Error::Empty) => {
-                return Err(format!(
-                    "{url} has no backups: correct it, or add --allow-empty-start"
-                ));
-            }
+            Err(Error::Empty) => return Err(no_backups(&url, needs_backup)),
             Err(error) => return Err(format!("{url}: {error}")),
         }
         Ok(())
     });
     restoring.await.map_err(|error| error.to_string())?
+}
+
+/// The error for a location without backups, with the next step.
+fn no_backups(url: &str, needs_backup: bool) -> String {
+    match needs_backup {
+        true => format!(
+            "{url} has no backups, and a member has --initial-cluster-state existing: check the location, and that the \
+             members' volumes are mounted"
+        ),
+        false => format!("{url} has no backups: correct it, or add --allow-empty-start"),
+    }
 }
 
 /// True if `--restore-from` names a backup file, and no location.

@@ -2,7 +2,9 @@
 
 mod alerts;
 pub mod autopilot;
+mod bootstraps;
 mod copies;
+mod directories;
 mod errors;
 mod grow;
 mod hashes;

@@ -11,7 +11,7 @@ use kvorum_types::MemberId;
 /// The most holders that are remembered. Anybody can call a plain port.
 const HOLDERS_MAX: usize = 16;
 
-/// Each holder with its peer URL, which is empty if it has only called.
+/// Each holder with its peer URL, which is empty if it has called without naming one.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Holders(BTreeMap<MemberId, String>);
 
@@ -33,6 +33,11 @@ impl Holders {
 
     pub(super) fn note_empty(&mut self, url: &str) {
         self.0.retain(|_, known| known != url);
+    }
+
+    /// The peer URLs that are known.
+    pub(super) fn urls(&self) -> impl Iterator<Item = &String> {
+        self.0.values().filter(|url| !url.is_empty())
     }
 
     pub(super) fn first(&self) -> Option<MemberId> {

@@ -1,6 +1,6 @@
 //! A newcomer's answers to its peers, before it is a member.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{BootstrapOffer, JoinDeferral, JoinReply, Newcomer};
@@ -11,6 +11,9 @@ use crate::autopilot::deferral;
 
 /// The most callers that are kept between two looks.
 const CALLERS_MAX: usize = 16;
+
+/// Members with data that have called, each with its peer URL if it has named one.
+pub(super) type Callers = BTreeMap<MemberId, Option<String>>;
 
 /// Answers for a newcomer on its peer port.
 #[derive(Debug, Default)]
@@ -24,24 +27,32 @@ struct State {
     /// The id in its data, if it has any.
     former: Option<MemberId>,
     offer: Option<BootstrapOffer>,
-    /// The members with data that have called since the last look.
-    callers: BTreeSet<MemberId>,
+    /// The reason that other newcomers get if this one will never make an offer.
+    refusal: Option<&'static str>,
+    /// The callers since the last look.
+    callers: Callers,
 }
 
 impl Lobby {
-    /// Answers another newcomer. The caller has checked its proof.
+    /// Answers another newcomer, or the announcement of a member. The caller has checked its proof.
     pub fn answer(&self, newcomer: &Newcomer) -> JoinReply {
         let mut state = self.state.lock();
-        former_id(newcomer).into_iter().for_each(|id| state.note_caller(id));
+        if let Some(id) = former_id(newcomer) {
+            state.note_caller(id, newcomer.peer_urls.first());
+        }
         let outcome = match (state.offer.clone(), state.former) {
             (Some(offer), _) => Outcome::Offer(offer),
             (None, Some(id)) => Outcome::Deferral(JoinDeferral {
                 holder_id: id.0,
+                is_unusable: true,
                 ..deferral("it has data that it cannot use")
             }),
             // It has not looked at its directory yet.
             (None, None) if state.id == MemberId::default() => Outcome::Deferral(deferral("")),
-            (None, None) => Outcome::Deferral(JoinDeferral { is_empty: true, ..deferral("") }),
+            (None, None) => Outcome::Deferral(JoinDeferral {
+                is_empty: true,
+                ..deferral(state.refusal.unwrap_or_default())
+            }),
         };
         JoinReply { outcome: Some(outcome) }
     }
@@ -51,12 +62,16 @@ impl Lobby {
     pub fn note_call(&self, from: MemberId, to: MemberId) {
         let mut state = self.state.lock();
         if to != state.id {
-            state.note_caller(from);
+            state.note_caller(from, None);
         }
     }
 
-    pub(super) fn take_callers(&self) -> BTreeSet<MemberId> {
+    pub(super) fn take_callers(&self) -> Callers {
         std::mem::take(&mut self.state.lock().callers)
+    }
+
+    pub(super) fn refuse_bootstrap(&self, reason: &'static str) {
+        self.state.lock().refusal = Some(reason);
     }
 
     pub(super) fn set(&self, own: &Newcomer, offer: Option<BootstrapOffer>) {
@@ -67,10 +82,11 @@ impl Lobby {
 }
 
 impl State {
-    fn note_caller(&mut self, id: MemberId) {
+    fn note_caller(&mut self, id: MemberId, url: Option<&String>) {
         self.offer = None;
-        if self.callers.len() < CALLERS_MAX {
-            self.callers.insert(id);
+        if self.callers.len() < CALLERS_MAX || self.callers.contains_key(&id) {
+            let known = self.callers.entry(id).or_default();
+            *known = url.cloned().or(known.take());
         }
     }
 }

@@ -9,6 +9,10 @@
 //! | every initial member is empty, and offers its id | bootstraps a cluster of these ids |
 //!
 //! If the cluster is to be restored, the first name alone bootstraps it, from a backup. The others then find their ids listed.
+//! A member that must not start empty ([`Autopilot::may_start_empty`]) offers its id for a restore only.
+//!
+//! Members of a running cluster call at the addresses that it has had (`autopilot::announcements`). A newcomer that is called
+//! offers nothing, and asks the caller if none of its listed peers is a member.
 //!
 //! A wiped member draws another id, so it never votes under one whose votes it has forgotten. Data that it cannot use stays
 //! untouched until its new id is listed. Until then it counts as a member with data, which rules a bootstrap out.
@@ -37,6 +41,7 @@ use self::small_files::SmallFiles;
 use self::verdict::Found;
 use super::set_aside::OldData;
 use super::{Identity, wal_location};
+use crate::autopilot::known_urls::KnownUrls;
 use crate::environment::{Runtime, random};
 use crate::errors::{FatalError, StartError};
 use crate::observe::Decision;
@@ -77,7 +82,12 @@ pub trait JoinPeers: Sync {
     ) -> impl Future<Output = io::Result<JoinReply>> + Send;
 
     /// Creates the files of this member of a new cluster from a backup, if [`Autopilot::restores`]. Fails with the reason.
-    fn restore(&self, _identity: &Identity) -> impl Future<Output = Result<(), String>> + Send {
+    /// With `needs_backup` it fails without a backup, whatever the operator allows.
+    fn restore(
+        &self,
+        _identity: &Identity,
+        _needs_backup: bool,
+    ) -> impl Future<Output = Result<(), String>> + Send {
         async { Err("this program reads no backups".to_owned()) }
     }
 
@@ -101,6 +111,8 @@ pub async fn identify_by_autopilot<R: Runtime>(
     let (unusable, id) = match verdict::examine(arrival)? {
         Found::Usable(cluster, member) => {
             tracing::info!(%cluster, %member, "starting a member that has a log");
+            // The file is of no use now, and does no harm if it stays.
+            drop(own.save_holders(&Holders::default()));
             return Ok(Identity {
                 cluster,
                 member,
@@ -119,26 +131,36 @@ pub async fn identify_by_autopilot<R: Runtime>(
     }
     let Autopilot { name, peer_urls, .. } = arrival.autopilot.clone();
     let former = unusable.as_ref().map(|it| it.former);
-    let newcomer = Newcomer { member_id: id.0, name, peer_urls, former, duplicate_millis: 0 };
-    let identity = loop {
+    let newcomer = Newcomer { member_id: id.0, name, peer_urls, former, ..Newcomer::default() };
+    let (joined, holders) = loop {
+        let (reason, holders) = (unusable.as_ref().map(|it| &*it.reason), own.holders());
         let search =
-            Search::new::<R>(arrival, newcomer.clone(), own.holders().map_err(disk_error)?);
+            Search::new::<R>(arrival, newcomer.clone(), reason, holders.map_err(disk_error)?);
         match search.run::<R>(peers).await.map_err(disk_error)? {
-            Conclusion::AllEmpty(joined) if arrival.autopilot.restores => {
-                if let Some(restored) = restore::<R>(arrival, peers, identity_of(joined)).await? {
+            Conclusion::AllEmpty { joined, needs_backup } if arrival.autopilot.restores => {
+                let identity = identity_of(joined);
+                if let Some(restored) = restore::<R>(arrival, peers, identity, needs_backup).await?
+                {
                     return Ok(restored);
                 }
             }
-            Conclusion::AllEmpty(joined) | Conclusion::Listed(joined) => break identity_of(joined),
+            Conclusion::AllEmpty { joined, .. } => break (joined, Holders::default()),
+            Conclusion::Listed { joined, url } => {
+                let holders = holders_after_join(&joined, &url);
+                break (joined, holders);
+            }
         }
     };
-    let Identity { cluster, member, initialise: is_bootstrap, .. } = identity;
     if let Some(unusable) = unusable {
         let kept = old_data.give_up(unusable.has_data).map_err(disk_error)?;
         tracing::info!(?kept, "autopilot: set the old data aside: this member has a new id");
         peers.count(Decision::SetAside);
     }
-    own.save_id(member).and_then(|()| own.save_holders(&Holders::default())).map_err(disk_error)?;
+    own.save_id(MemberId(joined.member_id)).map_err(disk_error)?;
+    own.save_holders(&holders).map_err(disk_error)?;
+    KnownUrls::inherit(disk, member_dir, joined.known_urls.clone()).map_err(disk_error)?;
+    let identity = identity_of(joined);
+    let Identity { cluster, member, initialise: is_bootstrap, .. } = identity;
     if is_bootstrap {
         tracing::info!(%cluster, %member, "autopilot: bootstrapping a new cluster: all initial members are empty");
     } else {
@@ -148,15 +170,28 @@ pub async fn identify_by_autopilot<R: Runtime>(
     Ok(identity)
 }
 
+/// The member at `url`, which has listed the newcomer. If that is restarted before its first entry, it is empty again, and
+/// still must not bootstrap.
+fn holders_after_join(joined: &Joined, url: &str) -> Holders {
+    let mut holders = Holders::default();
+    let others = || joined.members.iter().filter(|node| node.id != joined.member_id);
+    let replier = others().find(|node| node.peer_urls.iter().any(|it| it == url));
+    if let Some(node) = replier.or(others().next()).filter(|_| !joined.is_bootstrap) {
+        holders.note(MemberId(node.id), Some(url));
+    }
+    holders
+}
+
 /// Restores a new cluster. None after a failure and a pause: the peers are asked again then.
 async fn restore<R: Runtime>(
     arrival: &Arrival<'_>,
     peers: &impl JoinPeers,
     identity: Identity,
+    needs_backup: bool,
 ) -> Result<Option<Identity>, StartError> {
     let own = SmallFiles::of(arrival);
     own.save_id(identity.member).and_then(|()| own.begin_restore()).map_err(disk_error)?;
-    if let Err(error) = peers.restore(&identity).await {
+    if let Err(error) = peers.restore(&identity, needs_backup).await {
         own.discard_unfinished_restore().map_err(disk_error)?;
         tracing::error!(
             error,

@@ -22,18 +22,24 @@ const REQUESTS_PER_ELECTION: u32 = 10;
 const FIRST_WARNING_ELECTIONS: u32 = 5;
 const WARNING_ELECTIONS: u32 = 30;
 
-/// The most URLs that are asked. Those of leaders are added to the operator's.
+/// The most URLs that are asked. Those of leaders and of callers are added to the operator's.
 const URLS_MAX: usize = 256;
 
 /// The end of a search.
 pub(super) enum Conclusion {
-    Listed(Joined),
-    AllEmpty(Joined),
+    /// The member at `url` has the newcomer in its list.
+    Listed { joined: Joined, url: String },
+    /// `needs_backup` is true if an initial member must not start empty.
+    AllEmpty { joined: Joined, needs_backup: bool },
 }
 
 /// The last answer of one URL.
 enum Answer {
     Offer(BootstrapOffer),
+    /// Another newcomer without data makes no offer, for this reason or for a moment.
+    Empty(String),
+    /// Another newcomer has data that it cannot use.
+    Unusable(String),
     /// A member with data has deferred the newcomer, for this reason or for a moment.
     Deferred(String),
     Failed(String),
@@ -43,6 +49,8 @@ enum Answer {
 pub(super) struct Search<'a> {
     arrival: &'a Arrival<'a>,
     newcomer: Newcomer,
+    /// The reason why the newcomer cannot use its data, if it has any.
+    unusable: Option<&'a str>,
     clock: Clock,
     answers: BTreeMap<String, Answer>,
     holders: Holders,
@@ -55,11 +63,13 @@ impl<'a> Search<'a> {
     pub(super) fn new<R: Runtime>(
         arrival: &'a Arrival<'a>,
         newcomer: Newcomer,
+        unusable: Option<&'a str>,
         holders: Holders,
     ) -> Search<'a> {
         Search {
             arrival,
             newcomer,
+            unusable,
             clock: Clock::start::<R>(),
             answers: BTreeMap::new(),
             saved_holders: holders.clone(),
@@ -80,13 +90,20 @@ impl<'a> Search<'a> {
             let reply = peers.ask(&url, newcomer).await;
             (url, reply)
         };
-        let mut urls: BTreeSet<String> = self.arrival.autopilot.others().cloned().collect();
-        let first = urls.iter().map(|url| ask(url.clone(), self.newcomer.clone(), Duration::ZERO));
-        let mut asking: FuturesUnordered<_> = first.collect();
+        let (mut urls, mut asking) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut more_urls: Vec<String> = self.arrival.autopilot.others().cloned().collect();
         loop {
             self.update_holders()?;
-            if let Some(joined) = self.offer().and_then(|own| self.bootstrap(&own)) {
-                return Ok(Conclusion::AllEmpty(joined));
+            if let Some(conclusion) = self.offer().and_then(|own| self.bootstrap(&own)) {
+                return Ok(conclusion);
+            }
+            if self.are_all_listed_newcomers() {
+                more_urls.extend(self.holders.urls().cloned());
+            }
+            for url in more_urls.drain(..) {
+                if urls.len() < URLS_MAX && urls.insert(url.clone()) {
+                    asking.push(ask(url, self.newcomer.clone(), Duration::ZERO));
+                }
             }
             self.report(peers);
             if asking.is_empty() {
@@ -94,19 +111,19 @@ impl<'a> Search<'a> {
             }
             let Ok(Some((url, reply))) = R::timeout(pause, asking.next()).await else { continue };
             let answer = match reply.map(|reply| reply.outcome) {
-                Ok(Some(Outcome::Joined(joined))) => return Ok(Conclusion::Listed(joined)),
+                Ok(Some(Outcome::Joined(joined))) => return Ok(Conclusion::Listed { joined, url }),
                 Ok(Some(Outcome::Offer(offer))) => {
                     self.holders.note_empty(&url);
                     Answer::Offer(offer)
                 }
                 Ok(Some(Outcome::Deferral(deferral))) => {
                     self.note(&url, &deferral);
-                    for url in deferral.peer_urls {
-                        if urls.len() < URLS_MAX && urls.insert(url.clone()) {
-                            asking.push(ask(url, self.newcomer.clone(), Duration::ZERO));
-                        }
+                    more_urls.extend(deferral.peer_urls);
+                    match deferral.reason {
+                        reason if deferral.is_empty => Answer::Empty(reason),
+                        reason if deferral.is_unusable => Answer::Unusable(reason),
+                        reason => Answer::Deferred(reason),
                     }
-                    Answer::Deferred(deferral.reason)
                 }
                 Ok(Some(Outcome::IsRemoved(_))) => {
                     self.newcomer.member_id = new_id::<R>().0;
@@ -118,6 +135,21 @@ impl<'a> Search<'a> {
             asking.push(ask(url.clone(), self.newcomer.clone(), pause));
             self.answers.insert(url, answer);
         }
+    }
+
+    /// True if every other initial member has answered as a newcomer. Only then are members asked that have merely called:
+    /// the caller may be a copy of the cluster, and a silent initial member the original.
+    fn are_all_listed_newcomers(&self) -> bool {
+        let is_newcomer = |url: &String| {
+            let answer = self.answers.get(url);
+            matches!(answer, Some(Answer::Offer(_) | Answer::Empty(_) | Answer::Unusable(_)))
+        };
+        let mut listed = self.arrival.autopilot.listed.iter();
+        listed.all(|(name, urls)| *name == self.newcomer.name || urls.iter().any(is_newcomer))
+    }
+
+    fn is_listed(&self, url: &str) -> bool {
+        self.arrival.autopilot.others().any(|listed| listed == url)
     }
 
     fn note(&mut self, url: &str, deferral: &JoinDeferral) {
@@ -135,7 +167,11 @@ impl<'a> Search<'a> {
 
     /// Adds the callers, and saves a change. Data that this member cannot use stays untouched.
     fn update_holders(&mut self) -> io::Result<()> {
-        self.arrival.lobby.take_callers().into_iter().for_each(|id| self.holders.note(id, None));
+        for (id, url) in self.arrival.lobby.take_callers() {
+            // At its own URL this member would find itself empty, and forget the caller.
+            let url = url.filter(|url| !self.newcomer.peer_urls.contains(url));
+            self.holders.note(id, url.as_deref());
+        }
         if self.holders != self.saved_holders && self.newcomer.former.is_none() {
             SmallFiles::of(self.arrival).save_holders(&self.holders)?;
             self.saved_holders = self.holders.clone();
@@ -149,22 +185,32 @@ impl<'a> Search<'a> {
         // Members with data have had time to call by then.
         let is_alone = self.clock.now() >= *election_timeout && self.holders.first().is_none();
         let Newcomer { member_id: id, name, peer_urls, former, .. } = self.newcomer.clone();
-        let offer = (former.is_none() && is_alone).then(|| BootstrapOffer {
+        let is_willing = former.is_none() && !self.waits_for_cluster();
+        let offer = (is_willing && is_alone).then(|| BootstrapOffer {
             member: Some(peer::Node { id, name, peer_urls }),
             initial_names: autopilot.listed.keys().cloned().collect(),
             restores: autopilot.restores,
+            needs_backup: !autopilot.may_start_empty,
         });
+        if self.waits_for_cluster() {
+            lobby.refuse_bootstrap("it is empty, and has --initial-cluster-state existing");
+        }
         lobby.set(&self.newcomer, offer.clone());
         offer
     }
 
+    /// True if this member may neither start empty nor restore a backup.
+    fn waits_for_cluster(&self) -> bool {
+        !self.arrival.autopilot.may_start_empty && !self.arrival.autopilot.restores
+    }
+
     /// The new cluster, if this member is an initial one, all of these are empty, and nobody has answered otherwise.
-    fn bootstrap(&self, own: &BootstrapOffer) -> Option<Joined> {
+    fn bootstrap(&self, own: &BootstrapOffer) -> Option<Conclusion> {
         if own.restores && own.initial_names.first() != Some(&self.newcomer.name) {
             return None;
         }
         let mut offers = vec![own];
-        for answer in self.answers.values() {
+        for (url, answer) in &self.answers {
             match answer {
                 Answer::Offer(offer)
                     if (&offer.initial_names, offer.restores)
@@ -173,7 +219,8 @@ impl<'a> Search<'a> {
                     offers.push(offer)
                 }
                 Answer::Offer(_) | Answer::Failed(_) => {}
-                Answer::Deferred(_) => return None,
+                Answer::Empty(_) if !self.is_listed(url) => {}
+                Answer::Empty(_) | Answer::Unusable(_) | Answer::Deferred(_) => return None,
             }
         }
         let nodes = || offers.iter().filter_map(|offer| offer.member.as_ref());
@@ -186,21 +233,34 @@ impl<'a> Search<'a> {
             id ^ node.id ^ u64::from(crc32c::crc32c(&node.encode_to_vec()))
         };
         let cluster_id = members.iter().fold(0, mix).max(1);
-        Some(Joined { cluster_id, member_id, members, is_bootstrap: true })
+        let joined =
+            Joined { cluster_id, member_id, members, is_bootstrap: true, known_urls: Vec::new() };
+        Some(Conclusion::AllEmpty { joined, needs_backup: offers.iter().any(|it| it.needs_backup) })
     }
 
     /// The reason why this member offers no bootstrap.
     fn obstacle(&self) -> Option<String> {
-        if self.newcomer.former.is_some() {
-            let advice =
-                "if no member has better data, restore a backup, or see `kvorum snapshot salvage`";
-            return Some(format!("this member has data that it cannot use: {advice}"));
+        if let Some(reason) = self.unusable {
+            return Some(format!(
+                "this member has data that it cannot use: {reason}. If no volume is missing and no member has better data, \
+                 restore a backup, or see `kvorum snapshot salvage`"
+            ));
         }
-        self.holders.first().map(|id| {
-            format!(
+        if let Some(id) = self.holders.first() {
+            let urls: Vec<&str> = self.holders.urls().map(String::as_str).collect();
+            let heard_at = match urls.is_empty() {
+                true => String::new(),
+                false => format!(" (there was one at {})", urls.join(", ")),
+            };
+            return Some(format!(
                 "member {id} has data, so no new cluster is bootstrapped: start it, and list a running member in \
-                 --initial-cluster. To give its data up, stop all members and wipe them"
-            )
+                 --initial-cluster{heard_at}. To give its data up, stop all members and wipe them"
+            ));
+        }
+        self.waits_for_cluster().then(|| {
+            "this member is empty, and --initial-cluster-state existing forbids a new cluster: check that its volume is \
+             mounted, and start a member with data. To begin anew, start all members without that flag"
+                .to_owned()
         })
     }
 
@@ -223,14 +283,18 @@ impl<'a> Search<'a> {
             Answer::Offer(_) => {
                 Some(format!("{url}: it is empty, and has another --initial-cluster"))
             }
-            Answer::Deferred(reason) if reason.is_empty() => None,
-            Answer::Deferred(reason) | Answer::Failed(reason) => Some(format!("{url}: {reason}")),
+            Answer::Empty(reason) | Answer::Deferred(reason) if reason.is_empty() => None,
+            Answer::Empty(reason)
+            | Answer::Unusable(reason)
+            | Answer::Deferred(reason)
+            | Answer::Failed(reason) => Some(format!("{url}: {reason}")),
         };
         let mut reasons: Vec<String> = self.answers.iter().filter_map(describe).collect();
         let now = self.clock.now();
-        let is_deferred =
-            |answer: &Answer| matches!(answer, Answer::Deferred(reason) if !reason.is_empty());
-        if !self.answers.values().any(is_deferred) {
+        let is_deferred = |(url, answer): (&String, &Answer)| {
+            self.is_listed(url) && matches!(answer, Answer::Deferred(reason) if !reason.is_empty())
+        };
+        if !self.answers.iter().any(is_deferred) {
             reasons.extend(self.obstacle());
         }
         let reasons = reasons.join("; ");

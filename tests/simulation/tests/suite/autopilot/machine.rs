@@ -190,6 +190,7 @@ impl Site {
         let listed = (0..self.voter_count).map(|at| (format!("m{at}"), vec![self.url(at)]));
         let autopilot = Autopilot {
             restores: false,
+            may_start_empty: true,
             name: format!("m{at}"),
             peer_urls: vec![self.url(at)],
             listed: listed.collect::<BTreeMap<_, _>>(),

@@ -81,6 +81,10 @@ impl Transport for Endpoint {
         }
         connected
     }
+
+    async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
+        self.ask(url, announcement).await
+    }
 }
 
 impl JoinPeers for Endpoint {

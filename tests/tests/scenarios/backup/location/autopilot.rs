@@ -104,3 +104,19 @@ async fn empty_members_wait_for_a_backup_file_in_either_format() {
         assert_eq!(all(&new.endpoint(2), 2 + BUMP).await, all(&old.endpoint(0), 2).await);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_has_existed_is_restored_and_never_starts_empty() {
+    let folder = Folder::new();
+    let mut cluster = piloted(&folder).flags(["--allow-empty-start"]).prepare();
+    cluster.launch(0).await;
+    (1..3).for_each(|member| cluster.launch_with(member, &["--initial-cluster-state=existing"]));
+    wait_for_page(&cluster, 0, "/readyz", "a member has --initial-cluster-state existing").await;
+    cluster.kill(0);
+    let old = folder.cluster(1, |_| {}).start().await;
+    old.endpoint(0).put("key", "value").await.unwrap();
+    folder.save(&old).await;
+    cluster.launch_with(0, &["--initial-cluster-state=existing"]);
+    wait_for_readyz(&cluster, 2).await;
+    assert_eq!(cluster.endpoint(2).get("key").await.unwrap().as_deref(), Some("value"));
+}
