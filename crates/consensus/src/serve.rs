@@ -102,8 +102,10 @@ pub(crate) async fn serve<E: Environment>(
 /// Stops this member if it is the only voter that it knows, and a stranger sends it a message of Raft. It would have had
 /// to add that member itself. So it began the cluster alone, was wiped, and had no peer to ask when it bootstrapped again.
 fn stops_as_wiped<E: Environment>(shared: &Shared<E>, from: MemberId) -> bool {
-    // A cluster that was forced to one member may have had members that it never saw.
-    let is_wiped = shared.view.nodes().into_iter().all(|id| id != from)
+    // A cluster that was forced to one member may have had members that it never saw. Its state shows the removals only
+    // once it is admitted.
+    let is_wiped = shared.is_admitted()
+        && shared.view.nodes().into_iter().all(|id| id != from)
         && shared.view.voters().into_iter().eq([shared.settings.id])
         && shared.reader.removed().is_empty();
     if is_wiped {

@@ -135,6 +135,7 @@ async fn pending_force_entry(
 /// Waits until `last` is applied, the entry that makes this member the only one. Then lets the member take part in
 /// elections and replication.
 pub(crate) async fn run<E: Environment>(shared: Arc<RaftMember<E>>, last: Position) {
+    let former = shared.reader.members();
     let applying = async {
         while !is_applied(&shared, last) {
             E::sleep(shared.settings.heartbeat_interval).await;
@@ -145,7 +146,10 @@ pub(crate) async fn run<E: Environment>(shared: Arc<RaftMember<E>>, last: Positi
         Select2::Second(()) => {}
     }
     let members = shared.reader.members();
-    let is_alone = matches!(&members[..], [only] if shared.is_me(only.id) && !only.is_learner);
+    // Clients are served already, and may have added a member since.
+    let mut remaining = members.iter().filter(|it| former.iter().any(|old| old.id == it.id));
+    let is_alone = remaining.all(|it| shared.is_me(it.id))
+        && members.iter().any(|it| shared.is_me(it.id) && !it.is_learner);
     // Without the flag, the member may have been given new peers in the meantime.
     if is_alone || !shared.settings.force_new_cluster {
         tracing::info!("this member is now the only one of its cluster");
