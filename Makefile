@@ -144,10 +144,10 @@ members: ## Grows to five and shrinks to one under load N times, and replaces me
 	KVORUM_TEST_MEMBER_ROUNDS=$(N) KVORUM_TEST_MEMBER_REPLACEMENTS=50 $(CARGO) test --release -p kvorum-tests --test scenarios -- cluster::grow --nocapture
 
 wipes: N = 200
-wipes: ## Wipes members with autopilot and 100 MB under load N times, and runs 1,000 seeds of the autopilot (N=200).
+wipes: ## Wipes members with autopilot and 100 MB under load N times, and runs about 1,000 seeds with autopilot (N=200).
 	$(CARGO) build --release --workspace --bins
 	KVORUM_TEST_WIPES=$(N) KVORUM_TEST_WIPE_MB=100 $(CARGO) test --release -p kvorum-tests --test scenarios -- cluster::wipes --nocapture
-	KVORUM_TEST_AUTOPILOT_SEEDS=1000 $(CARGO) test --release -p kvorum-simulation --test suite -- autopilot
+	$(CARGO) run --release -p kvorum-simulation --bin kvorum-sim -- --only-autopilot --seeds 4000
 
 snapshot-kills: N = 50
 snapshot-kills: ## Kills followers while they install snapshots, and their senders, N times each (N=50).

@@ -4,6 +4,7 @@
 
 pub mod answers;
 pub mod cluster;
+pub mod custody;
 pub mod fault;
 pub mod history;
 mod key_range;
@@ -14,6 +15,7 @@ pub mod lock;
 pub mod model;
 pub mod monotonic;
 pub mod quorum;
+pub mod recovery;
 #[cfg(test)]
 mod sample;
 pub mod verdict;

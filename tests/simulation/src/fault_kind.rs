@@ -71,11 +71,29 @@ pub enum Kind {
     WrongFlags,
     /// Connections to a member are refused or dropped, from one member or all. Those that it opens work.
     PortClosed,
+    /// A member with autopilot starts at another address, with its disk.
+    Moved,
+    /// Copies of one disk or of all run at other addresses for a while.
+    DiskCopied,
+    /// A copy of a disk is started at another address with `--force-new-cluster`.
+    CopyForced,
+    /// A member is forced although the others are a working quorum.
+    ForcedWrongly,
+    /// A majority is lost, and the member with the newest log is forced.
+    ForcedRightly,
+    /// One member or all start before their volumes are mounted.
+    MountForgotten,
+    /// `--wal-dir` is added or dropped, and the log is not moved.
+    WalDirChanged,
+    /// All members but one return on older disks, in a history of their own.
+    QuorumReverted,
+    /// The initial members are wiped beside members with data, in a history of their own.
+    FoundersReinstalled,
 }
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Kind; 34] = [
+    pub const ALL: [Kind; 43] = [
         Kind::Kill,
         Kind::PowerLoss,
         Kind::PowerLossEverywhere,
@@ -110,7 +128,27 @@ impl Kind {
         Kind::Wiped,
         Kind::WrongFlags,
         Kind::PortClosed,
+        Kind::Moved,
+        Kind::DiskCopied,
+        Kind::CopyForced,
+        Kind::ForcedWrongly,
+        Kind::ForcedRightly,
+        Kind::MountForgotten,
+        Kind::WalDirChanged,
+        Kind::QuorumReverted,
+        Kind::FoundersReinstalled,
     ];
+
+    /// The factor of this kind's weight in a seed with or without autopilot. 0 where it does not occur.
+    pub fn frequency(self, has_autopilot: bool) -> u64 {
+        match (self, has_autopilot) {
+            (Kind::DiskPutBack, _) | (Kind::Moved | Kind::FoundersReinstalled, false) => 0,
+            (Kind::LearnerAdded | Kind::LearnerPromoted | Kind::WrongFlags, true) => 0,
+            (Kind::Wiped, true) => 6,
+            (Kind::MachineLost | Kind::MemberRemoved | Kind::Moved | Kind::LongOutage, true) => 3,
+            _ => 1,
+        }
+    }
 
     /// The name of this kind in reports.
     pub fn name(self) -> &'static str {
@@ -149,6 +187,15 @@ impl Kind {
             Kind::Wiped => "wiped",
             Kind::WrongFlags => "wrong flags",
             Kind::PortClosed => "port closed",
+            Kind::Moved => "moved",
+            Kind::DiskCopied => "disk copied",
+            Kind::CopyForced => "copy forced",
+            Kind::ForcedWrongly => "forced wrongly",
+            Kind::ForcedRightly => "forced rightly",
+            Kind::MountForgotten => "mount forgotten",
+            Kind::WalDirChanged => "wal dir changed",
+            Kind::QuorumReverted => "quorum reverted",
+            Kind::FoundersReinstalled => "founders reinstalled",
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_judges::cluster::{self, Observation, Sighting};
 use kvorum_judges::history::History as JudgedHistory;
 use kvorum_judges::verdict::Found;
-use kvorum_judges::{lease, linear, quorum, verdict};
+use kvorum_judges::{custody, lease, linear, quorum, recovery, verdict};
 
 use crate::profile::Profile;
 use crate::workload::last::RECOVERY;
@@ -51,6 +51,9 @@ pub fn judge(
     let bound = u64::try_from(profile.writes_resume_within().as_nanos()).unwrap_or(u64::MAX);
     let stalls = quorum::check(&record.quorum_events, bound);
     wrong.extend(stalls.iter().map(|fault| Found::by("quorum", fault)));
+    wrong.extend(custody::check(&record.custody_events).iter().map(|it| Found::by("custody", it)));
+    let stuck = recovery::check(&record.recovery_events);
+    wrong.extend(stuck.iter().map(|fault| Found::by("recovery", fault)));
     (wrong, found.is_undecided)
 }
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use kvorum_types::MemberId;
-
 use crate::fault_kind::Kind;
+use crate::machine_id::MachineId;
+use crate::switches::Switches;
 
 /// The heartbeat interval of a leader, unless the members are far apart. Etcd recommends one round trip for it, and ten
 /// times as much for the election timeout.
@@ -17,8 +17,10 @@ pub const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The properties of the world of one seed.
 #[derive(Clone, Debug)]
 pub struct Profile {
-    /// The number of members at the start.
+    /// The number of members that bootstrap the cluster.
     pub member_count: u64,
+    /// The features that are on.
+    pub switches: Switches,
     /// The simulated time during which faults occur.
     pub time: Duration,
     /// The average time between two faults.
@@ -67,10 +69,10 @@ impl Profile {
     pub fn draw(mut random: impl FnMut(u64) -> u64) -> Profile {
         let member_counts = [1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7];
         let member_count = member_counts.get(random(11) as usize).copied().unwrap_or(3);
+        let switches = Switches::draw(member_count, &mut random);
         let mut weigh = |kind: &Kind| match random(3) {
-            _ if *kind == Kind::DiskPutBack => 0,
             0 => 0,
-            _ => 1 + random(8),
+            _ => (1 + random(8)) * kind.frequency(switches.autopilot.is_some()),
         };
         let weights = Kind::ALL.iter().map(|kind| (*kind, weigh(kind))).collect();
         let slowest_link = [500_000, 2_000_000, 20_000_000].get(random(3) as usize).copied();
@@ -86,6 +88,7 @@ impl Profile {
         let patience = if heartbeat_interval > HEARTBEAT_INTERVAL { 1 } else { patience };
         let profile = Profile {
             member_count,
+            switches,
             time: Duration::from_secs(20 + random(20)),
             fault_interval: Duration::from_millis(300 + random(3000)),
             weights,
@@ -100,7 +103,7 @@ impl Profile {
             health_interval: Duration::from_secs(
                 [0, 1, 5].get(random(3) as usize).copied().unwrap_or(0),
             ),
-            auto_promote: random(4) == 0,
+            auto_promote: random(4) == 0 && switches.autopilot.is_none(),
             catchup_entries: 4 + random(50),
             catchup_bytes: (16 << 10) << random(6),
             checkpoint_bytes: (8 << 10) << random(4),
@@ -120,9 +123,14 @@ impl Profile {
 }
 
 impl Profile {
+    /// The number of machines at the start.
+    pub fn machine_count(&self) -> u64 {
+        self.member_count + self.switches.autopilot.map_or(0, |it| it.joining_count)
+    }
+
     /// The member with the longer election timeout, if there is one.
-    pub fn patient_member(&self) -> Option<MemberId> {
-        (self.patience > 1 && self.member_count > 1).then_some(MemberId(1))
+    pub fn patient_member(&self) -> Option<MachineId> {
+        (self.patience > 1 && self.member_count > 1).then_some(MachineId(1))
     }
 
     /// The time in which a connected majority has to take writes: for dead connections to break, and for split votes.
@@ -131,7 +139,7 @@ impl Profile {
     }
 
     /// The election timeout of a member.
-    pub fn election_timeout_of(&self, id: MemberId) -> Duration {
+    pub fn election_timeout_of(&self, id: MachineId) -> Duration {
         let is_patient = self.patient_member() == Some(id);
         self.election_timeout * if is_patient { self.patience } else { 1 }
     }

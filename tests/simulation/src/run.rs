@@ -10,18 +10,18 @@ use futures_util::FutureExt;
 use futures_util::future::Either;
 use kvorum_judges::history as judges;
 use kvorum_judges::verdict::Found;
-use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
 use crate::cut::Cut;
 use crate::faults::{self, Fault};
 use crate::judging::{self, noted};
+use crate::machine_id::MachineId;
 use crate::profile::Profile;
 use crate::runtime::{Scheduler, Stuck, scheduler, words_of};
 use crate::trial::Trial;
 use crate::workload::connection::ClientWorld;
 use crate::workload::record::{History, Recorder};
-use crate::workload::{self, Mix};
+use crate::workload::{self, Mix, administrator};
 use crate::world::World;
 
 /// The time limit of the last phase.
@@ -195,11 +195,13 @@ impl Plan {
     async fn live(&self, recorder: &Recorder, held: &Mutex<Option<World>>) -> u64 {
         let world = World::new(self.profile.clone());
         *held.lock() = Some(world.clone());
-        for id in world.members() {
+        for id in world.machines() {
             world.start(id);
         }
         world.look_on();
         let last = workload::start(&world, self.cut.mix, recorder);
+        let administrator = administrator::run(world.clone(), self.profile.switches);
+        world.spawn(administrator.boxed());
         if let Some(trial) = self.trial {
             world.spawn(trial.run(world.clone(), recorder.clone()).boxed());
         }
@@ -219,6 +221,7 @@ impl Plan {
         match futures_util::future::select(finishing.boxed(), waiting).await {
             Either::Left((Ok(held), _)) => {
                 world.check_leader_stayed();
+                administrator::check(&world).into_iter().for_each(|what| world.note_wrong(what));
                 let first = held.values().next();
                 if held.values().any(|other| Some(other) != first) {
                     world.note_wrong(format_args!("members differ: {held:?}"));
@@ -249,7 +252,7 @@ async fn repair(world: &World) {
     const REPAIRED: Duration = Duration::from_secs(10);
     world.sleep(REPAIRED).await;
     world.heal();
-    let members: Vec<MemberId> = world.members();
+    let members: Vec<MachineId> = world.machines();
     for id in members {
         world.set_halted(id, false);
         world.set_slow(id, Duration::ZERO);
@@ -259,7 +262,9 @@ async fn repair(world: &World) {
         });
         world.start(id);
     }
+    world.await_writes().await;
     if let Err(what) = world.settle().await {
         world.note_wrong(format_args!("the members do not settle: {what}"));
     }
+    world.record_voter_count();
 }

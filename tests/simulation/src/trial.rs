@@ -9,6 +9,7 @@
 //! | addition | a member is added while one of five is down | it is added |
 //! | replacement | a member is replaced, and the leader dies when that is answered | the other two take writes |
 //! | old disk | a disk is replaced by an older copy of it | the member stops |
+//! | priority | the preferred one of five reaches only one other member | the leader stays |
 //! | restarts | members are killed and started again | the judges' rules for every cluster |
 //! | late answers | a leader gets old answers after it was replaced | the same |
 //!
@@ -18,10 +19,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::Reconfiguration;
-use kvorum_types::MemberId;
 
 use crate::faults::{self, Fault, Kind};
+use crate::machine_id::MachineId;
 use crate::profile::Profile;
+use crate::switches::{AutopilotSwitch, Switches};
 use crate::workload::client::Client;
 use crate::workload::connection::ClientWorld;
 use crate::workload::record::Recorder;
@@ -57,6 +59,10 @@ const LOG_BYTES: u64 = 1 << 20;
 const WRITERS: u64 = 900;
 const WRITERS_REST: Duration = Duration::from_millis(30);
 
+/// The priorities 3, 2, 1, 1, 1 for the machines 1 to 5, and the time by which the second one leads.
+const PRIORITIES: u64 = 0b01_01_01_10_11_00;
+const PRIORITY_ELECTED: Duration = Duration::from_secs(20);
+
 /// The kind of a trial.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Trial {
@@ -76,10 +82,12 @@ pub enum Trial {
     Restarts,
     /// A leader gets old answers after it was replaced.
     LateAnswers,
+    /// The member with the highest priority reaches no quorum.
+    Priority,
 }
 
 impl Trial {
-    const ALL: [Trial; 8] = [
+    const ALL: [Trial; 9] = [
         Trial::Distance,
         Trial::SlowFollower,
         Trial::FullDisk,
@@ -88,6 +96,7 @@ impl Trial {
         Trial::Restarts,
         Trial::LateAnswers,
         Trial::Replacement,
+        Trial::Priority,
     ];
 
     /// The trial of a seed, if the seed is one.
@@ -107,6 +116,7 @@ impl Trial {
             Trial::OldDisk => "trial: old disk",
             Trial::Restarts => "trial: restarts",
             Trial::LateAnswers => "trial: late answers",
+            Trial::Priority => "trial: priority",
         }
     }
 
@@ -119,13 +129,23 @@ impl Trial {
         let distance = Duration::from_millis(distance);
         let nearest = distance.as_nanos() as u64;
         profile.weights.clear();
-        profile.member_count = if self == Trial::Addition { 5 } else { 3 };
+        profile.member_count =
+            if matches!(self, Trial::Addition | Trial::Priority) { 5 } else { 3 };
         profile.delay_nanos = (nearest + 100_000, nearest + 1_000_000);
         profile.heartbeat_interval = (2 * distance).max(Duration::from_millis(100));
         profile.election_timeout = 10 * profile.heartbeat_interval;
         profile.patience = if self == Trial::LateAnswers { 8 } else { 1 };
         profile.pre_vote = true;
         profile.auto_promote = false;
+        // The other trials need an operator, or a leader that stays.
+        let has_autopilot = matches!(self, Trial::OldDisk | Trial::Restarts) && random(2) == 0;
+        let autopilot = has_autopilot.then(|| AutopilotSwitch::draw(3, &mut random));
+        profile.switches = Switches { autopilot, ..Switches::default() };
+        if self == Trial::Priority {
+            profile.switches.priorities = Some(PRIORITIES);
+            profile.time = 2 * PRIORITY_ELECTED;
+            *mix = Mix { kv: 1, ..Mix::of_counts([0; 8]) };
+        }
         if matches!(self, Trial::Restarts | Trial::LateAnswers) {
             let writers = u64::from(self == Trial::Restarts);
             *mix = Mix { kv: writers, readers: 6, ..Mix::of_counts([0; 8]) };
@@ -147,6 +167,7 @@ impl Trial {
             Trial::Addition => addition(&world).await,
             Trial::Replacement => replacement(&world).await,
             Trial::OldDisk => old_disk(&world).await,
+            Trial::Priority => priority(&world).await,
             Trial::Restarts => restarts(&world).await,
             Trial::LateAnswers => late_answers(&world, recorder).await,
         }
@@ -154,10 +175,10 @@ impl Trial {
 }
 
 /// The leader and another member, once there is a leader. None if the world is over first.
-async fn leader_and_other(world: &World) -> Option<(MemberId, MemberId)> {
+async fn leader_and_other(world: &World) -> Option<(MachineId, MachineId)> {
     while !world.is_over() {
         if let Some(leader) = world.leader() {
-            let other = world.members().into_iter().find(|id| *id != leader)?;
+            let other = world.machines().into_iter().find(|id| *id != leader)?;
             return Some((leader, other));
         }
         world.sleep(LOOK).await;
@@ -167,10 +188,10 @@ async fn leader_and_other(world: &World) -> Option<(MemberId, MemberId)> {
 
 /// Writes through all members except `spared`, one after the other, until the world is over. Records a write that fails
 /// and an election. Calls `look` after each write.
-async fn keep_writing(world: &World, spared: Option<MemberId>, look: impl Fn(&World)) {
+async fn keep_writing(world: &World, spared: Option<MachineId>, look: impl Fn(&World)) {
     let term = world.newest_term();
-    let members: Vec<MemberId> =
-        world.members().into_iter().filter(|id| Some(*id) != spared).collect();
+    let members: Vec<MachineId> =
+        world.machines().into_iter().filter(|id| Some(*id) != spared).collect();
     for via in members.into_iter().cycle() {
         if world.is_over() {
             return;
@@ -251,10 +272,20 @@ async fn old_disk(world: &World) {
     world.put_disk_back(id, rules).await;
 }
 
+/// Trial: the second choice hears the preferred member, and must not hand over to it again and again.
+async fn priority(world: &World) {
+    let preferred = MachineId(1);
+    let others = (3..=5).map(MachineId);
+    let ways: Vec<_> = others.flat_map(|id| [(preferred, id), (id, preferred)]).collect();
+    world.cut(&ways);
+    world.sleep(PRIORITY_ELECTED - BEGUN).await;
+    keep_writing(world, Some(preferred), |_| ()).await;
+}
+
 async fn restarts(world: &World) {
     while !world.is_over() {
         world.sleep(Duration::from_millis(500 + world.random(3_000))).await;
-        let members = world.members();
+        let members = world.machines();
         let Some(id) = members.get(world.random(members.len() as u64) as usize) else { return };
         world.kill(*id);
         world.sleep(Duration::from_millis(10 + world.random(200))).await;

@@ -22,6 +22,9 @@ struct Options {
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
+    /// Skip the seeds without autopilot. They count for --seeds.
+    #[arg(long)]
+    only_autopilot: bool,
     /// Start no further seed after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
@@ -79,6 +82,9 @@ fn main() -> ExitCode {
             eprintln!("kvorum-sim: --clients needs one number for each kind of client");
             return ExitCode::from(2);
         };
+        if options.only_autopilot && plan.profile.switches.autopilot.is_none() {
+            continue;
+        }
         if options.history {
             print!("{}", plan.history());
         }

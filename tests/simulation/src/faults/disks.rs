@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_disk::{Disk, OpKind};
-use kvorum_types::MemberId;
 
 use super::drawn::Draws;
 use super::repair::{later, restart_after};
 use crate::fault_kind::Kind;
+use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
 use crate::world::World;
 
@@ -18,7 +18,7 @@ use crate::world::World;
 const LITTLE_ROOM: u64 = 1 << 30;
 
 /// Makes an operation of the disk fail, and restarts the member later.
-pub(super) fn fail(world: &World, id: MemberId, draws: &mut Draws) {
+pub(super) fn fail(world: &World, id: MachineId, draws: &mut Draws) {
     let kinds = [None, Some(OpKind::Write), Some(OpKind::Sync), Some(OpKind::Sync)];
     let kind = kinds.get(draws.below(4) as usize).copied().flatten();
     let nth = 1 + draws.below(20);
@@ -40,7 +40,7 @@ pub(super) fn fail(world: &World, id: MemberId, draws: &mut Draws) {
 }
 
 /// Leaves a disk nearly full for a while.
-pub(super) fn fill(world: &World, id: MemberId, draws: &mut Draws) {
+pub(super) fn fill(world: &World, id: MachineId, draws: &mut Draws) {
     let left = draws.below(200_000);
     let time = draws.millis(500, 5_000);
     world.note_fault(Kind::FullDisk.name(), format_args!("{id}: {left} bytes left for {time:?}"));
@@ -58,7 +58,7 @@ pub(super) fn fill(world: &World, id: MemberId, draws: &mut Draws) {
 }
 
 /// Tells a member that its disk has little room, although it has enough: this tests how the member makes room.
-pub(super) fn tighten(world: &World, id: MemberId, draws: &mut Draws) {
+pub(super) fn tighten(world: &World, id: MachineId, draws: &mut Draws) {
     let times = 1 + draws.below(4);
     let pauses: Vec<Duration> = (0..times).map(|_| draws.millis(20, 1_000)).collect();
     let Some(member) = world.member(id) else { return };
@@ -75,7 +75,7 @@ pub(super) fn tighten(world: &World, id: MemberId, draws: &mut Draws) {
 }
 
 /// Makes each step of a member's workers slower for a while.
-pub(super) fn slow_down(world: &World, id: MemberId, draws: &mut Draws) {
+pub(super) fn slow_down(world: &World, id: MachineId, draws: &mut Draws) {
     let (by, time) = (draws.millis(1, 1_000), draws.millis(100, 6_000));
     world.note_fault(Kind::SlowDisk.name(), format_args!("{id} by up to {by:?} for {time:?}"));
     world.set_slow(id, by);
@@ -85,7 +85,7 @@ pub(super) fn slow_down(world: &World, id: MemberId, draws: &mut Draws) {
 /// Makes a follower's disk so slow for so long that the follower lags behind by more than its leader keeps for it. In
 /// half of the cases its connections break again and again, and the leader has little room, so that one snapshot
 /// follows the other.
-pub(super) fn lag(world: &World, id: MemberId, draws: &mut Draws) {
+pub(super) fn lag(world: &World, id: MachineId, draws: &mut Draws) {
     let Some(leader) = world.leader().filter(|leader| *leader != id) else { return };
     let (by, time) = (draws.millis(300, 1_500), draws.millis(8_000, 20_000));
     let breaks = if draws.below(2) == 0 { 0 } else { 4 + draws.below(12) };

@@ -4,9 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use kvorum_random::Random;
-use kvorum_types::MemberId;
 
 use crate::fault_kind::Kind;
+use crate::machine_id::MachineId;
 use crate::profile::Profile;
 
 /// A planned fault.
@@ -71,7 +71,7 @@ impl Draws {
         self.0.below(bound)
     }
 
-    pub fn one_of(&mut self, members: &[MemberId]) -> Option<MemberId> {
+    pub fn one_of(&mut self, members: &[MachineId]) -> Option<MachineId> {
         members.get(self.below(members.len().max(1) as u64) as usize).copied()
     }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use kvorum_consensus::Reconfiguration;
 use kvorum_mvcc::DefragmentationStatus;
-use kvorum_types::MemberId;
 use openraft_rt::AsyncRuntime;
 
 use super::drawn::{Draws, Fault};
 use super::repair::{later, restart_after};
-use super::{disks, links};
+use super::{disks, links, losses, operator};
 use crate::fault_kind::Kind;
+use crate::machine_id::MachineId;
 use crate::runtime::SimRuntime;
 use crate::workload::connection::ClientWorld;
 use crate::world::{MACHINES_MAX, World};
@@ -19,14 +19,14 @@ use crate::world::{MACHINES_MAX, World};
 /// Starts a fault. Its repair follows by itself.
 pub fn happen(world: &World, fault: Fault) {
     let mut draws = Draws::new(fault.seed);
-    let members = world.members();
+    let members = world.machines();
     let Some(id) = draws.one_of(&members) else { return };
     let kind = fault.kind.name();
     match fault.kind {
         Kind::Kill => restart_after(world, id, draws.millis(10, 5_000), kind, World::kill),
         Kind::PowerLoss => lose_power(world, id, (kind, 5_000), &mut draws),
         Kind::PowerLossEverywhere => {
-            for id in world.members() {
+            for id in world.machines() {
                 lose_power(world, id, (kind, 1_000), &mut draws);
             }
         }
@@ -57,19 +57,15 @@ pub fn happen(world: &World, fault: Fault) {
         Kind::SlowFollower => disks::lag(world, id, &mut draws),
         Kind::FullDisk => disks::fill(world, id, &mut draws),
         Kind::TightDisk => disks::tighten(world, id, &mut draws),
-        Kind::ClockRate => {
-            let (least, most) = world.profile().clock_rates;
-            let rate = least + draws.below(most - least + 1);
-            world.note_fault(kind, format_args!("{id} at {rate}"));
-            world.set_rate(id, rate);
-        }
-        Kind::ClockLeap => {
-            let by = draws.millis(1, 20_000);
-            world.note_fault(kind, format_args!("{id} by {by:?}"));
-            world.leap(id, by);
-        }
+        Kind::ClockRate | Kind::ClockLeap => disturb_clock(world, fault.kind, id, &mut draws),
         Kind::LeaderMove => leader_move(world, id),
         Kind::Defragmentation | Kind::Restore => maintain(world, fault.kind, id),
+        Kind::DiskCopied | Kind::CopyForced | Kind::QuorumReverted | Kind::FoundersReinstalled => {
+            operator::copy(world, fault.kind, id, &mut draws);
+        }
+        Kind::ForcedWrongly | Kind::ForcedRightly | Kind::MountForgotten | Kind::WalDirChanged => {
+            operator::operate(world, fault.kind, id, &mut draws);
+        }
         Kind::MemberAdded
         | Kind::LearnerAdded
         | Kind::LearnerPromoted
@@ -79,14 +75,31 @@ pub fn happen(world: &World, fault: Fault) {
         | Kind::StateDamage
         | Kind::Wiped
         | Kind::DiskReverted
-        | Kind::DiskPutBack => change_members(world, fault.kind, id, &mut draws),
+        | Kind::Moved
+        | Kind::DiskPutBack => match world.has_autopilot() {
+            true => losses::happen(world, fault.kind, id, &mut draws),
+            false => change_members(world, fault.kind, id, &mut draws),
+        },
     }
+}
+
+/// Changes the rate of a clock, or lets it leap.
+fn disturb_clock(world: &World, kind: Kind, id: MachineId, draws: &mut Draws) {
+    if kind == Kind::ClockRate {
+        let (least, most) = world.profile().clock_rates;
+        let rate = least + draws.below(most - least + 1);
+        world.note_fault(kind.name(), format_args!("{id} at {rate}"));
+        return world.set_rate(id, rate);
+    }
+    let by = draws.millis(1, 20_000);
+    world.note_fault(kind.name(), format_args!("{id} by {by:?}"));
+    world.leap(id, by);
 }
 
 /// Cuts a member's power, at once or in the middle of a write of its disk, which stays half done.
 fn lose_power(
     world: &World,
-    id: MemberId,
+    id: MachineId,
     (kind, millis_max): (&'static str, u64),
     draws: &mut Draws,
 ) {
@@ -106,7 +119,7 @@ fn lose_power(
 }
 
 /// Damages the newest manifest of a stopped member, or of a running one.
-fn checkpoint_rot(world: &World, id: MemberId, draws: &mut Draws) {
+fn checkpoint_rot(world: &World, id: MachineId, draws: &mut Draws) {
     let (time, kind) = (draws.millis(10, 5_000), Kind::CheckpointRot.name());
     match draws.below(2) {
         0 => restart_after(world, id, time, kind, World::rot_checkpoint),
@@ -118,14 +131,14 @@ fn checkpoint_rot(world: &World, id: MemberId, draws: &mut Draws) {
 }
 
 /// Asks the leader to hand over to `id`, or to any member if `id` leads itself.
-fn leader_move(world: &World, id: MemberId) {
+fn leader_move(world: &World, id: MachineId) {
     let Some(leader) = world.leader() else { return };
     let to = (id != leader).then_some(id);
     world.note_fault(Kind::LeaderMove.name(), format_args!("{leader} to {to:?}"));
     world.hand_over(leader, to);
 }
 
-fn maintain(world: &World, kind: Kind, id: MemberId) {
+fn maintain(world: &World, kind: Kind, id: MachineId) {
     let Some(member) = world.member(id) else { return };
     world.note_fault(kind.name(), id);
     if kind == Kind::Restore {
@@ -144,9 +157,11 @@ fn maintain(world: &World, kind: Kind, id: MemberId) {
 
 /// Makes one membership change, as an operator does, with or without etcd's health rules. Or starts a fault
 /// during which the members must stay the same.
-fn change_members(world: &World, kind: Kind, id: MemberId, draws: &mut Draws) {
-    let Some(operator) = world.try_operate() else { return };
-    let machines = world.members().len();
+fn change_members(world: &World, kind: Kind, id: MachineId, draws: &mut Draws) {
+    let Some(operator) = world.try_operate() else {
+        return losses::lose_second(world, kind, id, draws);
+    };
+    let machines = world.machines().len();
     let is_possible = match kind {
         Kind::LearnerPromoted => world.roster().iter().any(|member| member.is_learner),
         Kind::MemberRemoved => world.has_started_voter_besides(id),
@@ -156,6 +171,7 @@ fn change_members(world: &World, kind: Kind, id: MemberId, draws: &mut Draws) {
         | Kind::DiskPutBack
         | Kind::DiskReverted => world.can_spare_one(),
         Kind::Wiped => world.can_spare_one() && world.is_known_to_all(id),
+        Kind::Moved => false,
         _ => machines < MACHINES_MAX,
     };
     if !is_possible {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_types::MemberId;
 
 use super::drawn::Draws;
 use super::repair::later;
 use crate::fault_kind::Kind;
+use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
 use crate::world::{Blocked, Way, World};
 
@@ -15,9 +15,9 @@ use crate::world::{Blocked, Way, World};
 const APART_MAX: Duration = Duration::from_secs(5);
 
 /// Disturbs a link. Does nothing if there are fewer than two members.
-pub(super) fn disturb(world: &World, kind: Kind, id: MemberId, draws: &mut Draws) {
-    let members = world.members();
-    let others: Vec<MemberId> = members.iter().copied().filter(|member| *member != id).collect();
+pub(super) fn disturb(world: &World, kind: Kind, id: MachineId, draws: &mut Draws) {
+    let members = world.machines();
+    let others: Vec<MachineId> = members.iter().copied().filter(|member| *member != id).collect();
     let Some(other) = draws.one_of(&others) else { return };
     if kind == Kind::Reset {
         world.note_fault(kind.name(), format_args!("{id} {other}"));
@@ -35,7 +35,7 @@ pub(super) fn disturb(world: &World, kind: Kind, id: MemberId, draws: &mut Draws
     }
     // Draws a split with at least one member on each side.
     let side = 1 + draws.below((1 << members.len()) - 2);
-    let is_apart = |member: &MemberId| match kind {
+    let is_apart = |member: &MachineId| match kind {
         Kind::Isolation => *member == id,
         _ => {
             members.iter().position(|other| other == member).is_some_and(|at| (side >> at) & 1 == 1)
@@ -50,10 +50,10 @@ pub(super) fn disturb(world: &World, kind: Kind, id: MemberId, draws: &mut Draws
 }
 
 /// Refuses or drops the connections that one member or all open to `id`, or to the leader.
-pub(super) fn close_port(world: &World, id: MemberId, draws: &mut Draws) {
+pub(super) fn close_port(world: &World, id: MachineId, draws: &mut Draws) {
     let callee = world.leader().filter(|_| draws.below(2) == 0).unwrap_or(id);
-    let mut callers: Vec<MemberId> =
-        world.members().into_iter().filter(|it| *it != callee).collect();
+    let mut callers: Vec<MachineId> =
+        world.machines().into_iter().filter(|it| *it != callee).collect();
     if draws.below(3) == 0 {
         callers = Vec::from_iter(draws.one_of(&callers));
     }
@@ -69,7 +69,7 @@ pub(super) fn close_port(world: &World, id: MemberId, draws: &mut Draws) {
 }
 
 /// All links between the two sides, in both directions.
-fn between((here, there): (Vec<MemberId>, Vec<MemberId>)) -> Vec<Way> {
+fn between((here, there): (Vec<MachineId>, Vec<MachineId>)) -> Vec<Way> {
     let pairs = here.iter().flat_map(|one| there.iter().map(|another| (*one, *another)));
     pairs.flat_map(|(one, another)| [(one, another), (another, one)]).collect()
 }
@@ -86,8 +86,8 @@ pub(super) fn answer_late(world: &World, draws: &mut Draws) {
     let happening = async move {
         then.lead_patiently().await;
         let Some(leader) = then.leader() else { return };
-        let others: Vec<MemberId> =
-            then.members().into_iter().filter(|member| *member != leader).collect();
+        let others: Vec<MachineId> =
+            then.machines().into_iter().filter(|member| *member != leader).collect();
         let answers: Vec<Way> = others.iter().map(|other| (*other, leader)).collect();
         let questions: Vec<Way> = others.iter().map(|other| (leader, *other)).collect();
         then.note_fault(

@@ -3,13 +3,17 @@
 //! Operations that change what clients see, such as a compaction, are no faults: clients request them, and judges see
 //! that.
 //!
-//! A machine is lost for good only if the other members can do without the data on it, and is replaced before the next
-//! one is lost. Every other fault may hit all members at once, one after the other, or the same one again.
+//! An operator's mistakes with copies, mounts and `--force-new-cluster` are in `operator`.
+//!
+//! A machine is lost for good only if the other members can do without the data on it. The next one may be lost before
+//! it is replaced. Every other fault may hit all members at once, one after the other, or the same one again.
 
 mod disks;
 mod drawn;
 mod happen;
 mod links;
+mod losses;
+mod operator;
 mod repair;
 
 pub use self::drawn::{Fault, draw};

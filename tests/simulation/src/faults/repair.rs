@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_types::MemberId;
 
+use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
 use crate::world::World;
 
@@ -22,10 +22,10 @@ pub(super) fn later(world: &World, time: Duration, act: impl FnOnce(&World) + Se
 /// Ends a member's run by `end`, and starts the member again after this time.
 pub(super) fn restart_after(
     world: &World,
-    id: MemberId,
+    id: MachineId,
     time: Duration,
     kind: &'static str,
-    end: impl FnOnce(&World, MemberId),
+    end: impl FnOnce(&World, MachineId),
 ) {
     if !world.is_running(id) {
         return;

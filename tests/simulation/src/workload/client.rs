@@ -19,11 +19,12 @@ use kvorum_proto::wire::{
     LeaseRevokeRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest,
     TxnResponse,
 };
-use kvorum_types::{LeaseId, MemberId};
+use kvorum_types::LeaseId;
 use prost::Message;
 
 use super::connection::{ClientWorld, MemberConnection};
 use super::record::{Call, ClientRequest, ClientResponse, Recorder};
+use crate::machine_id::MachineId;
 
 /// The client's request timeout, which is longer than a member's own.
 pub const PATIENCE: Duration = Duration::from_secs(9);
@@ -70,8 +71,8 @@ pub struct Client<S> {
     /// The client's request timeout.
     pub patience: Duration,
     /// The only member that the client uses, if set.
-    fixed: Option<MemberId>,
-    at: Option<MemberId>,
+    fixed: Option<MachineId>,
+    at: Option<MachineId>,
     made: u64,
 }
 
@@ -115,7 +116,7 @@ impl<S: ClientWorld> Client<S> {
     }
 
     /// Sends all further requests to this member.
-    pub fn stay_at(&mut self, id: MemberId) {
+    pub fn stay_at(&mut self, id: MachineId) {
         self.fixed = Some(id);
     }
 
@@ -123,7 +124,7 @@ impl<S: ClientWorld> Client<S> {
     /// passed then.
     pub async fn connection(&mut self) -> Option<MemberConnection> {
         if let Some(id) = self.fixed {
-            if self.world.members().contains(&id) {
+            if self.world.machines().contains(&id) {
                 return self.world.connection(id);
             }
             // That member was removed for good.
@@ -133,7 +134,7 @@ impl<S: ClientWorld> Client<S> {
         let id = match self.at {
             Some(id) if !moves => id,
             _ => {
-                let members = self.world.members();
+                let members = self.world.machines();
                 if members.is_empty() {
                     self.world.sleep(PAUSE).await;
                     return None;
@@ -181,7 +182,7 @@ impl<S: ClientWorld> Client<S> {
     }
 
     /// Sets a key through the given member.
-    pub async fn put_at(&mut self, member: MemberId, request: PutRequest) -> Answer<PutResponse> {
+    pub async fn put_at(&mut self, member: MachineId, request: PutRequest) -> Answer<PutResponse> {
         self.fixed = Some(member);
         let put = self.put(request).await;
         self.fixed = None;
@@ -191,7 +192,7 @@ impl<S: ClientWorld> Client<S> {
     /// Reads keys through the given member.
     pub async fn range_at(
         &mut self,
-        member: MemberId,
+        member: MachineId,
         request: RangeRequest,
     ) -> Answer<RangeResponse> {
         self.fixed = Some(member);
@@ -423,6 +424,10 @@ fn failed(error: &ProposeError) -> Failed {
         | ProposeError::MemberSilent { .. }
         | ProposeError::LeaderChanged
         | ProposeError::NotLeader => Failed::Refused,
+        // The judges' model has no quotas and no users. They notice if such a request has changed anything.
+        ProposeError::Command(CommandError::QuotaExceeded(_) | CommandError::Auth(_)) => {
+            Failed::Refused
+        }
         ProposeError::Command(error) => Failed::Rejected(error.clone()),
         ProposeError::Timeout
         | ProposeError::TimeoutLeaderFailed

@@ -16,6 +16,8 @@ use kvorum_types::{LeaseId, MemberId};
 use kvorum_watch::Hub;
 use tokio::sync::watch;
 
+use crate::machine_id::MachineId;
+
 /// The world as clients see it. Everything in it follows from the world's seed.
 pub trait ClientWorld: Clone + Send + Sync + 'static {
     /// Nanoseconds since the world began.
@@ -30,11 +32,11 @@ pub trait ClientWorld: Clone + Send + Sync + 'static {
     /// Starts a task that outlives every member.
     fn spawn(&self, task: BoxFuture<'static, ()>);
 
-    /// The members that clients know, running or not.
-    fn members(&self) -> Vec<MemberId>;
+    /// The machines that clients know, running or not.
+    fn machines(&self) -> Vec<MachineId>;
 
-    /// A connection to a member, if it runs.
-    fn connection(&self, id: MemberId) -> Option<MemberConnection>;
+    /// A connection to the member on a machine, if it runs.
+    fn connection(&self, id: MachineId) -> Option<MemberConnection>;
 
     /// The rates of the slowest and the fastest clock of a member, in thousandths of the world's.
     fn clock_rates(&self) -> (u64, u64);
@@ -43,7 +45,7 @@ pub trait ClientWorld: Clone + Send + Sync + 'static {
     fn is_over(&self) -> bool;
 
     /// Called for each member that works again in the last phase, after a write and a linearizable read.
-    fn has_served(&self, _: MemberId) {}
+    fn has_served(&self, _: MachineId) {}
 }
 
 /// A connection to one run of a member.

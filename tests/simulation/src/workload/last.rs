@@ -22,6 +22,7 @@ use super::connection::ClientWorld;
 use super::record::Recorder;
 use super::words::{get, list, put};
 use super::{leases, locks};
+use crate::machine_id::MachineId;
 
 /// The time in which every member has to work again, elections, restarts and snapshots included.
 pub const RECOVERY: Duration = Duration::from_secs(120);
@@ -43,17 +44,17 @@ pub enum Stuck {
     /// A member did not answer a write in time.
     Writes {
         /// The member's id.
-        member: MemberId,
+        member: MachineId,
     },
     /// The members did not reach the same revision in time.
     Behind {
         /// The revision of each member; None if it does not run.
-        revisions: BTreeMap<MemberId, Option<i64>>,
+        revisions: BTreeMap<MachineId, Option<i64>>,
     },
     /// The members did not reach the same member list in time.
     Lists {
         /// The voters that each member knows.
-        voters: BTreeMap<MemberId, Vec<MemberId>>,
+        voters: BTreeMap<MachineId, Vec<MemberId>>,
     },
     /// A key is still attached to a lease that should have ended.
     Leases {
@@ -108,7 +109,7 @@ impl Last {
         mut self,
         world: &S,
         recorder: &Recorder,
-    ) -> Result<BTreeMap<MemberId, Held>, Stuck> {
+    ) -> Result<BTreeMap<MachineId, Held>, Stuck> {
         let mut client = Client::new(world.clone(), self.client, recorder.clone());
         let deadline = after(world, RECOVERY);
         while self.idle.sender_strong_count() > 0 {
@@ -117,7 +118,7 @@ impl Last {
             }
             world.sleep(LOOK).await;
         }
-        for member in world.members() {
+        for member in world.machines() {
             write_at(&mut client, member, deadline).await?;
             world.has_served(member);
         }
@@ -125,14 +126,14 @@ impl Last {
         let goal = agree(&client, deadline.max(after(world, CATCHING_UP))).await?;
         self.goal.send_replace(Some(goal));
         self.hear(world, 1).await?;
-        let member = *client.one_of(&world.members());
+        let member = *client.one_of(&world.machines());
         write_at(&mut client, member, after(world, CATCHING_UP)).await?;
         self.hear(world, 2).await?;
         // Some member may still lack the last write.
         loop {
             let held = held(world);
             let newest = held.values().map(|held| held.revision).max();
-            if held.len() == world.members().len()
+            if held.len() == world.machines().len()
                 && held.values().all(|held| Some(held.revision) == newest)
             {
                 return Ok(held);
@@ -166,7 +167,7 @@ fn after(world: &impl ClientWorld, time: Duration) -> u64 {
 /// Writes and reads through one member until both are answered.
 async fn write_at<S: ClientWorld>(
     client: &mut Client<S>,
-    member: MemberId,
+    member: MachineId,
     deadline: u64,
 ) -> Result<(), Stuck> {
     let key: Bytes = format!("last/{member}").into();
@@ -231,21 +232,21 @@ async fn agree<S: ClientWorld>(client: &Client<S>, deadline: u64) -> Result<i64,
     }
 }
 
-fn revisions(world: &impl ClientWorld) -> BTreeMap<MemberId, Option<i64>> {
+fn revisions(world: &impl ClientWorld) -> BTreeMap<MachineId, Option<i64>> {
     let revision = |id| world.connection(id).map(|connection| connection.reader.store().revision());
-    world.members().into_iter().map(|id| (id, revision(id))).collect()
+    world.machines().into_iter().map(|id| (id, revision(id))).collect()
 }
 
 /// The member list that each running member has.
-fn lists(world: &impl ClientWorld) -> BTreeMap<MemberId, Arc<Vec<Member>>> {
+fn lists(world: &impl ClientWorld) -> BTreeMap<MachineId, Arc<Vec<Member>>> {
     let list = |id| Some((id, world.connection(id)?.reader.members()));
-    world.members().into_iter().filter_map(list).collect()
+    world.machines().into_iter().filter_map(list).collect()
 }
 
 /// The final state of each running member.
-pub fn held(world: &impl ClientWorld) -> BTreeMap<MemberId, Held> {
+pub fn held(world: &impl ClientWorld) -> BTreeMap<MachineId, Held> {
     let mut all = BTreeMap::new();
-    for id in world.members() {
+    for id in world.machines() {
         let Some(connection) = world.connection(id) else { continue };
         let view = connection.reader.store().view();
         if let Ok(found) = view.hash(0) {

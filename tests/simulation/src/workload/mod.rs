@@ -16,8 +16,11 @@
 //! | Kubernetes | `kubernetes` | conditional writes, paged lists at one revision, watches from there on |
 //! | readers | `readers` | reads of one member in quick succession, from the first moment after its start |
 //!
+//! In a seed with quotas or users, an `administrator` changes these meanwhile.
+//!
 //! Every choice is the world's ([`ClientWorld::random`]), so that a seed gives the same clients again.
 
+pub mod administrator;
 pub mod client;
 pub mod connection;
 mod judged;
@@ -39,7 +42,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_types::MemberId;
 use tokio::sync::{mpsc, watch};
 
 use self::client::Client;
@@ -47,6 +49,7 @@ use self::connection::ClientWorld;
 use self::last::Last;
 use self::record::Recorder;
 use self::watches::Goals;
+use crate::machine_id::MachineId;
 
 /// The first number for clients at members that are added later.
 const NEWCOMERS: u64 = 1_000;
@@ -134,7 +137,7 @@ pub fn start<S: ClientWorld>(world: &S, mix: Mix, recorder: &Recorder) -> Last {
     // Clients that only watch stay active in the last phase.
     clients.busy = None;
     clients.start(mix.watches, |client| watches::run(client, goals.clone()));
-    let members = world.members();
+    let members = world.machines();
     for member in &members {
         clients.start(1, |client| watches::observe(client, *member, goals.clone()));
     }
@@ -152,10 +155,10 @@ async fn observe_newcomers<S: ClientWorld>(
     world: S,
     recorder: Recorder,
     goals: Goals,
-    (mut known, watchers): (BTreeSet<MemberId>, Arc<AtomicU64>),
+    (mut known, watchers): (BTreeSet<MachineId>, Arc<AtomicU64>),
 ) {
     while !world.is_over() {
-        for member in world.members() {
+        for member in world.machines() {
             if !known.insert(member) {
                 continue;
             }

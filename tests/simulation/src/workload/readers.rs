@@ -26,7 +26,7 @@ const STAY_MILLIS: u64 = 15_000;
 /// Reads until the world is over, from one member after the other.
 pub async fn run<S: ClientWorld>(mut client: Client<S>) {
     while !client.world.is_over() {
-        let members = client.world.members();
+        let members = client.world.machines();
         let Some(newest) = members.last() else { return };
         // The newest member may have joined just now.
         let member = if client.once_in(3) { *newest } else { *client.one_of(&members) };

@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use kvorum_proto::wire::Event;
-use kvorum_types::MemberId;
 use kvorum_watch::{Create, Filters, Reply, Stream};
 use tokio::sync::Notify;
 
@@ -20,6 +19,7 @@ use super::client::Client;
 use super::connection::{ClientWorld, MemberConnection};
 use super::record::ReceivedResponse;
 use super::words::prefix_end;
+use crate::machine_id::MachineId;
 
 /// The options for a series of watchers.
 #[derive(Clone, Copy, Debug, Default)]
@@ -97,7 +97,7 @@ pub async fn run<S: ClientWorld>(mut client: Client<S>, goals: Goals) {
 }
 
 /// Watches everything at one member from the first revision on, which shows that member's view of the history.
-pub async fn observe<S: ClientWorld>(mut client: Client<S>, member: MemberId, goals: Goals) {
+pub async fn observe<S: ClientWorld>(mut client: Client<S>, member: MachineId, goals: Goals) {
     client.stay_at(member);
     let mut at = Ending::new(&client, 1);
     while !client.world.is_over() {

@@ -7,12 +7,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use kvorum_consensus::{Discovery, Identity, IdentityError, InitialMember, identify};
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
-use kvorum_types::{ClusterId, MemberId};
+use kvorum_types::ClusterId;
 use openraft_rt::AsyncRuntime;
 use tokio::sync::oneshot;
 
-use super::disk_layout::{DATA_DIR, WAL_DIR};
+use super::disk_layout::DATA_DIR;
+use super::node::first_url;
 use super::{CLUSTER, World};
+use crate::machine_id::MachineId;
 use crate::runtime::SimRuntime;
 use crate::workload::connection::ClientWorld;
 
@@ -22,9 +24,9 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after which a member is started again that no peer has given a list.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 
-/// The URLs at which other members reach a member.
-pub(super) fn peer_urls(id: MemberId) -> Vec<String> {
-    vec![format!("http://m{}:2380", id.0)]
+/// The URLs at which other members reach a machine that has not moved.
+pub(super) fn peer_urls(id: MachineId) -> Vec<String> {
+    vec![first_url(id)]
 }
 
 /// The error of a member that the cluster does not list.
@@ -34,7 +36,7 @@ pub(super) struct NotListed;
 /// The peers of a member, as its operator lists them: all other machines.
 struct Machines<'a> {
     world: &'a World,
-    me: MemberId,
+    me: MachineId,
 }
 
 impl Discovery for Machines<'_> {
@@ -45,14 +47,13 @@ impl Discovery for Machines<'_> {
     }
 
     fn peer_urls(&self) -> Vec<String> {
-        self.world.members().into_iter().filter(|id| *id != self.me).flat_map(peer_urls).collect()
+        self.world.machines().into_iter().filter(|id| *id != self.me).flat_map(peer_urls).collect()
     }
 
     async fn ask(&self, url: &str) -> io::Result<DiscoverReply> {
-        let peer = self.world.members().into_iter().find(|id| peer_urls(*id) == [url]);
-        let peer = peer.ok_or(io::ErrorKind::HostUnreachable)?;
         let asking = async {
-            let member = self.world.reach((self.me, peer)).await?;
+            let peer = self.world.reach(self.me, url).await?;
+            let member = self.world.member(peer).ok_or(io::ErrorKind::ConnectionRefused)?;
             let (reply, replied) = oneshot::channel();
             self.world.spawn_on(
                 peer,
@@ -77,9 +78,9 @@ impl World {
     /// The identity of a starting member. One that finds no peer ends, and is started again until it does.
     pub(super) async fn identify(
         &self,
-        id: MemberId,
+        id: MachineId,
     ) -> Result<Identity, IdentityError<NotListed>> {
-        let dirs = (Path::new(DATA_DIR), Path::new(WAL_DIR));
+        let dirs = (Path::new(DATA_DIR), self.configured_wal_dir(id));
         let disk = self.on_disk(id, Clone::clone).ok_or(IdentityError::List(NotListed))?;
         loop {
             match identify(&disk, dirs, self.configured(id), &Machines { world: self, me: id })
@@ -92,32 +93,40 @@ impl World {
     }
 
     /// The identity by a member's flags. The list of one that was added gives another cluster id than the first list.
-    fn configured(&self, id: MemberId) -> Identity {
+    fn configured(&self, machine: MachineId) -> Identity {
+        let id = self.name_of(machine);
         let first_count = self.profile().member_count;
         let is_first = id.0 <= first_count;
         let (cluster, ids) = match is_first {
-            true => (CLUSTER, (1..=first_count).map(MemberId).collect()),
-            false => (ClusterId(CLUSTER.0 + id.0), vec![MemberId(1), id]),
+            true => (CLUSTER, (1..=first_count).map(MachineId).collect()),
+            false => (ClusterId(CLUSTER.0 + id.0), vec![MachineId(1), id]),
         };
-        let listed = |id: MemberId| InitialMember {
-            id,
-            name: format!("m{}", id.0),
+        let listed = |id: MachineId| InitialMember {
+            id: id.assigned_member(),
+            name: id.to_string(),
             peer_urls: peer_urls(id),
         };
-        let has_wrong_flags = self.state().nodes.get(&id).is_some_and(|node| node.has_wrong_flags);
+        let has_wrong_flags = self.node_is(machine, |node| node.has_wrong_flags);
+        let must_join = self.node_is(machine, |node| node.must_join);
         let initial_members = ids.into_iter().map(listed).collect();
-        Identity { cluster, member: id, initial_members, initialise: is_first != has_wrong_flags }
+        let member = id.assigned_member();
+        Identity {
+            cluster,
+            member,
+            initial_members,
+            initialise: is_first != has_wrong_flags && !must_join,
+        }
     }
 
     /// Starts a member anew with the other value of `--initial-cluster-state`, and after `time` with the right one.
-    pub async fn start_with_wrong_flags(&self, id: MemberId, time: Duration) {
+    pub async fn start_with_wrong_flags(&self, id: MachineId, time: Duration) {
         self.note_fault("wrong flags", format_args!("{id} for {time:?}"));
         self.restart_with_flags(id, true);
         self.sleep(time).await;
         self.restart_with_flags(id, false);
     }
 
-    pub(super) fn restart_with_flags(&self, id: MemberId, are_wrong: bool) {
+    pub(super) fn restart_with_flags(&self, id: MachineId, are_wrong: bool) {
         self.kill(id);
         self.change_node(id, |node| node.has_wrong_flags = are_wrong);
         self.start(id);

@@ -19,6 +19,7 @@ use prost::Message;
 use super::network::Contact;
 use super::node::Node;
 use super::{State, World, nanos};
+use crate::machine_id::MachineId;
 use crate::runtime::{GroupId, SimRuntime};
 use crate::workload::connection::ClientWorld;
 
@@ -36,7 +37,7 @@ impl World {
     pub async fn hold(&self) {
         self.shared.is_held.send_replace(true);
         self.state().links.speed_up_all();
-        self.members().into_iter().for_each(|id| self.set_slow(id, Duration::ZERO));
+        self.machines().into_iter().for_each(|id| self.set_slow(id, Duration::ZERO));
         while self.write_until_change().await {}
         self.record_for_quorum(Event::Began(Situation::default()));
         self.shared.is_held.send_replace(false);
@@ -51,7 +52,7 @@ impl World {
     /// Sends a write through a member that changes nothing.
     pub async fn test_write(
         &self,
-        via: MemberId,
+        via: MachineId,
         bytes: usize,
         time_max: Duration,
     ) -> Result<(), String> {
@@ -60,7 +61,10 @@ impl World {
         let request = PutRequest { key, value, lease: NO_LEASE, ..PutRequest::default() };
         let putting = connection.served.propose(CommandKind::Put, request.encode_to_vec().into());
         match SimRuntime::timeout(time_max, putting).await {
-            Ok(Ok(_) | Err(ProposeError::Command(CommandError::LeaseNotFound))) => Ok(()),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(ProposeError::Command(CommandError::LeaseNotFound | CommandError::Auth(_)))) => {
+                Ok(())
+            }
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("no answer within {time_max:?}")),
         }
@@ -68,7 +72,7 @@ impl World {
 
     /// Writes through each voter of the majority until it has succeeded. True if the situation changes before.
     async fn write_until_change(&self) -> bool {
-        let first = self.state().majority();
+        let first = self.majority();
         let (situation, _) = &first;
         self.note(format_args!("the faults are held: {situation:?}"));
         self.record_for_quorum(Event::Began(situation.clone()));
@@ -80,18 +84,38 @@ impl World {
         let time_max = WRITE_ELECTIONS * self.profile().election_timeout;
         while !waiting.is_empty() && self.now() <= deadline {
             let writes = waiting.iter().map(|id| async move {
-                self.test_write(MemberId(*id), 0, time_max).await.ok().map(|()| *id)
+                let via = self.machine_of(MemberId(*id))?;
+                self.test_write(via, 0, time_max).await.ok().map(|()| *id)
             });
             for id in join_all(writes).await.into_iter().flatten() {
                 self.record_for_quorum(Event::Wrote(id));
                 waiting.remove(&id);
             }
             self.sleep(LOOK).await;
-            if self.state().majority() != first {
+            if self.majority() != first {
                 return true;
             }
         }
         false
+    }
+
+    fn majority(&self) -> (Situation, Vec<GroupId>) {
+        if !self.has_autopilot() {
+            let state = self.state();
+            return state.majority(|connected| state.answered.situation(connected));
+        }
+        // No operator is told of the autopilot's changes. A voter is certain if all members know it as one.
+        self.machines().into_iter().for_each(|id| self.see_log(id));
+        let numbers = |voters: BTreeSet<MemberId>| voters.iter().map(|id| id.0).collect();
+        let known: Vec<BTreeSet<u64>> = self.known_voters().into_iter().map(numbers).collect();
+        let possible = known.iter().flatten().copied();
+        let (voters, uncertain): (BTreeSet<u64>, BTreeSet<u64>) =
+            possible.partition(|id| known.iter().all(|voters| voters.contains(id)));
+        self.state().majority(|connected| Situation {
+            voters: voters.clone(),
+            uncertain: uncertain.clone(),
+            connected,
+        })
     }
 
     fn record_for_quorum(&self, event: Event) {
@@ -102,11 +126,15 @@ impl World {
 
 impl State {
     /// The situation of the group that has to take writes, with the runs of its members. No group if none has to.
-    fn majority(&self) -> (Situation, Vec<GroupId>) {
+    fn majority(
+        &self,
+        situation: impl Fn(BTreeSet<u64>) -> Situation,
+    ) -> (Situation, Vec<GroupId>) {
         let groups =
-            self.nodes.values().filter(|node| node.takes_part()).map(|node| self.group_of(node));
+            self.own_nodes().filter(|node| node.takes_part()).map(|node| self.group_of(node));
         let mut found = groups.filter(|group| self.is_sound(group)).map(|group| {
-            let situation = self.answered.situation(group.iter().map(|node| node.id.0).collect());
+            let situation =
+                situation(group.iter().filter_map(|node| Some(node.member_id?.0)).collect());
             (situation, group.iter().map(|node| node.group).collect())
         });
         found.find(|(situation, _)| !situation.obliged().is_empty()).unwrap_or_default()
@@ -115,14 +143,14 @@ impl State {
     /// The members that have any contact with one, directly or through others.
     fn group_of(&self, first: &Node) -> Vec<&Node> {
         let mut ids = BTreeSet::from([first.id]);
-        for _ in 0..self.nodes.len() {
-            for node in self.nodes.values().filter(|node| node.takes_part()) {
+        for _ in self.own_nodes() {
+            for node in self.own_nodes().filter(|node| node.takes_part()) {
                 if ids.iter().any(|id| self.links.contact(*id, node.id) != Contact::None) {
                     ids.insert(node.id);
                 }
             }
         }
-        self.nodes.values().filter(|node| ids.contains(&node.id)).collect()
+        self.own_nodes().filter(|node| ids.contains(&node.id)).collect()
     }
 
     /// True if all members of a group are healthy and connected to each other. One that is still starting takes no

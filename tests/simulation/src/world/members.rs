@@ -1,14 +1,14 @@
 //! Membership changes as an operator makes them: additions, removals and promotions, one after the other.
 //!
 //! A machine exists from the moment its member is listed until the member knows that it was removed and refuses to
-//! start again, or until the operator, who has the answer to the removal, switches it off.
+//! start again, or until the operator, who has the answer to the removal, switches it off. Its member has the id of the
+//! machine. For clusters with autopilot, see `autopilot`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{MemberChange, MemberChangeError, ProposeError, Reconfiguration};
-use kvorum_judges::cluster::Observation;
 use kvorum_machine as machine;
 use kvorum_types::MemberId;
 use openraft_rt::AsyncRuntime;
@@ -17,6 +17,7 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 use super::flags::peer_urls;
 use super::node::Node;
 use super::{SimMember, World, nanos};
+use crate::machine_id::MachineId;
 use crate::runtime::{SimRuntime, scheduler};
 use crate::workload::connection::ClientWorld;
 
@@ -45,7 +46,7 @@ const ATTEMPTS: u32 = 3;
 const INSTALLATION_MILLIS: u64 = 8_000;
 
 /// Rules for removing a lost machine and replacing it, which must not wait for any member's health.
-const ANY_HEALTH: Reconfiguration = Reconfiguration { strict: false, learners_max: 1 };
+pub(super) const ANY_HEALTH: Reconfiguration = Reconfiguration { strict: false, learners_max: 1 };
 
 /// The outcome of a membership change.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -87,17 +88,17 @@ impl World {
     /// The member list of the running member that has applied most.
     pub fn roster(&self) -> Vec<machine::Member> {
         let state = self.state();
-        let readers =
-            state.nodes.values().filter_map(|node| Some(&node.connection.as_ref()?.reader));
+        let readers = state.own_nodes().filter_map(|node| Some(&node.connection.as_ref()?.reader));
         let newest = readers.max_by_key(|reader| reader.applied());
         newest.map(|reader| reader.members().to_vec()).unwrap_or_default()
     }
 
     /// Asks a random running member for a change.
     async fn change(&self, change: MemberChange, rules: Reconfiguration) -> Changed {
-        let running: Vec<(MemberId, SimMember)> = {
+        self.wait_while_hands_off().await;
+        let running: Vec<(MachineId, SimMember)> = {
             let state = self.state();
-            let nodes = state.nodes.values();
+            let nodes = state.own_nodes();
             nodes.filter_map(|node| Some((node.id, node.member.clone()?))).collect()
         };
         let place = self.random(running.len().max(1) as u64) as usize;
@@ -130,9 +131,9 @@ impl World {
     }
 
     /// Removes a member, and tries again if that fails. Its machine may be switched off as soon as the answer is there.
-    pub async fn retire(&self, id: MemberId, rules: Reconfiguration) {
+    pub async fn retire(&self, id: MachineId, rules: Reconfiguration) {
         for _ in 0..ATTEMPTS {
-            if self.remove(id, rules).await {
+            if self.remove(id.assigned_member(), rules).await {
                 if self.random(2) == 0 {
                     self.destroy_machine(id);
                 }
@@ -143,8 +144,8 @@ impl World {
     }
 
     /// Starts a new member: at once, after a while, or with the wrong flags first.
-    fn install(&self, id: MemberId) {
-        self.state().nodes.insert(id, Node::new(id));
+    fn install(&self, id: MachineId) {
+        self.state().nodes.insert(id, Node::new(id, self.profile()));
         let (world, way) = (self.clone(), self.random(4));
         let time = Duration::from_millis(self.random(INSTALLATION_MILLIS));
         let starting = async move {
@@ -158,20 +159,28 @@ impl World {
         self.spawn(starting.boxed());
     }
 
+    pub(super) fn new_machine_id(&self) -> MachineId {
+        let mut state = self.state();
+        state.last_id += 1;
+        MachineId(state.last_id)
+    }
+
+    /// The machine of a member.
+    pub(super) fn machine_of(&self, id: MemberId) -> Option<MachineId> {
+        self.machines().into_iter().find(|machine| self.member_id(*machine) == Some(id))
+    }
+
     /// Adds a member and gives it a machine. None if the member was not listed.
-    pub async fn add(&self, is_learner: bool, rules: Reconfiguration) -> Option<MemberId> {
-        let id = {
-            let mut state = self.state();
-            state.last_id += 1;
-            MemberId(state.last_id)
-        };
-        let change = MemberChange::Add { id, peer_urls: peer_urls(id), is_learner };
+    pub async fn add(&self, is_learner: bool, rules: Reconfiguration) -> Option<MachineId> {
+        let id = self.new_machine_id();
+        let change =
+            MemberChange::Add { id: id.assigned_member(), peer_urls: peer_urls(id), is_learner };
         if self.change(change, rules).await == Changed::Refused {
             return None;
         }
         let deadline = self.now() + nanos(LISTED);
         while self.now() < deadline {
-            if self.roster().iter().any(|member| member.id == id) {
+            if self.roster().iter().any(|member| member.id == id.assigned_member()) {
                 self.install(id);
                 return Some(id);
             }
@@ -185,7 +194,7 @@ impl World {
     pub async fn promote(&self, rules: Reconfiguration) {
         let (times, pause) = PROMOTIONS;
         for _ in 0..times {
-            let learner = self.roster().into_iter().find(|member| member.is_learner);
+            let learner = self.roster().into_iter().find(|it| it.is_learner && !it.is_observer);
             let Some(id) = learner.map(|member| member.id) else { return };
             if self.change(MemberChange::Promote { id }, rules).await == Changed::Done {
                 return;
@@ -205,31 +214,51 @@ impl World {
     }
 
     /// True if a voter other than `id` has started and stays. Without one, a removal leaves no member to join.
-    pub fn has_started_voter_besides(&self, id: MemberId) -> bool {
-        let (machines, roster) = (self.members(), self.roster());
+    pub fn has_started_voter_besides(&self, id: MachineId) -> bool {
+        let roster = self.roster();
         let mut voters = roster.iter().filter(|it| !it.is_learner && !it.client_urls.is_empty());
         voters.any(|voter| {
-            voter.id != id && machines.contains(&voter.id) && !self.is_removal(voter.id)
+            self.machine_of(voter.id).is_some_and(|other| other != id) && !self.is_removal(voter.id)
         })
     }
 
     /// True if any one machine can be lost with its data: other members hold everything that it helped to commit, and
     /// will go on to. A removal that nobody has refused may still take effect, so its member does not count.
     pub fn can_spare_one(&self) -> bool {
-        let (machines, roster) = (self.members(), self.roster());
+        let (machines, roster) = (self.machines(), self.roster());
         machines.iter().for_each(|id| self.see_log(*id));
         let configs = self.known_voters();
         let removals = self.state().removals.clone();
-        let has_machine = |id: &MemberId| machines.contains(id);
+        let has_machine = |id: &MemberId| self.machine_of(*id).is_some();
         let is_large = |voters: &BTreeSet<MemberId>| voters.difference(&removals).count() >= 3;
         !configs.is_empty()
             && configs.iter().all(|voters| is_large(voters) && voters.iter().all(has_machine))
             && roster.iter().all(|member| has_machine(&member.id))
     }
 
-    /// Destroys a member's machine and puts a new member in its place.
-    pub async fn replace(&self, lost: MemberId, rules: Reconfiguration) {
+    /// Destroys a member's machine and puts a new member in its place. A member with autopilot is left to help itself.
+    pub async fn replace(&self, lost: MachineId, rules: Reconfiguration) {
+        if self.has_autopilot() {
+            return self.start(lost);
+        }
         self.destroy_machine(lost);
+        self.state().replacement_count += 1;
+        self.replace_member(lost.assigned_member(), rules).await;
+    }
+
+    /// Destroys a machine while the operator replaces another one. Its replacement waits for that.
+    pub fn lose_second(&self, lost: MachineId, rules: Reconfiguration) {
+        self.destroy_machine(lost);
+        self.state().replacement_count += 1;
+        let world = self.clone();
+        let replacing = async move {
+            let _operator = world.shared.operator.lock().await;
+            world.replace_member(lost.assigned_member(), rules).await;
+        };
+        self.spawn(replacing.boxed());
+    }
+
+    async fn replace_member(&self, lost: MemberId, rules: Reconfiguration) {
         let deadline = self.now() + nanos(REPLACED);
         let may_be_listed = || {
             let roster = self.roster();
@@ -244,13 +273,15 @@ impl World {
             new = self.add(false, rules).await;
             self.sleep(LOOK).await;
         }
-        let has_vote = |id: MemberId| {
+        let has_vote = |id: MachineId| {
+            let id = id.assigned_member();
             let leader = self.leader().and_then(|leader| self.member(leader));
             leader.is_some_and(|leader| leader.voters().iter().all(|voters| voters.contains(&id)))
         };
         while !new.is_some_and(has_vote) && self.now() < deadline {
             self.sleep(LOOK).await;
         }
+        self.state().replacement_count -= 1;
     }
 
     /// True if a member may report that it was removed.
@@ -258,17 +289,24 @@ impl World {
         self.state().removals.contains(&id)
     }
 
-    /// Destroys a member's machine with its data.
-    pub(super) fn destroy_machine(&self, id: MemberId) {
-        self.kill(id);
-        let node = self.state().nodes.remove(&id);
-        drop(node);
-        self.note(format_args!("{id} and its machine are destroyed"));
-        self.record_observation(id, Observation::Removed);
+    /// True if any member has applied the removal of a member.
+    pub(super) fn is_removed(&self, id: MemberId) -> bool {
+        self.state().logs.removed.contains(&id)
     }
 
-    /// Waits until the member list matches the machines and every voter votes. Removes members without a machine. To be
-    /// called once the faults are over.
+    /// Destroys a member's machine with its data.
+    pub fn destroy_machine(&self, id: MachineId) {
+        self.kill(id);
+        let node = self.state().nodes.remove(&id);
+        self.note(format_args!("{id} and its machine are destroyed"));
+        node.filter(|node| !node.is_apart)
+            .and_then(|node| node.member_id)
+            .into_iter()
+            .for_each(|id| self.record_gone(id));
+    }
+
+    /// Waits until the member list matches the machines, every voter votes, and one with the highest priority leads.
+    /// Without autopilot, removes members without a machine. To be called once the faults are over.
     pub async fn settle(&self) -> Result<(), String> {
         let settling = async {
             let _operator = self.shared.operator.lock().await;
@@ -279,7 +317,9 @@ impl World {
         let settled = SimRuntime::timeout(SETTLED, settling.boxed()).await;
         settled.map_err(|_| {
             let roster: Vec<String> = self.roster().iter().map(machine_member).collect();
-            let (leader, machines) = (self.leader(), self.members());
+            let leader = self.leader();
+            let describe = |id| (id, self.member_id(id), self.member(id).is_some());
+            let machines: Vec<_> = self.machines().into_iter().map(describe).collect();
             let voters = leader.and_then(|id| self.member(id)).map(|member| member.voters());
             format!("listed: {roster:?}, machines: {machines:?}, led by {leader:?}: {voters:?}")
         })
@@ -299,18 +339,25 @@ impl World {
             return false;
         }
         let roster = leader.reader().members();
-        let machines = self.members();
-        if let Some(gone) = roster.iter().find(|member| !machines.contains(&member.id)) {
-            self.remove(gone.id, ANY_HEALTH).await;
+        let machines = self.machines();
+        if let Some(gone) = roster.iter().find(|member| self.machine_of(member.id).is_none()) {
+            if !self.has_autopilot() {
+                self.remove(gone.id, ANY_HEALTH).await;
+            }
             return false;
         }
         let voting = roster.iter().filter(|member| !member.is_learner);
         let voting: BTreeSet<MemberId> = voting.map(|member| member.id).collect();
-        machines.len() == roster.len() && leader.voters() == [voting]
+        let priority = |id: MachineId| self.profile().switches.priority_of(id);
+        let mut voting_machines = voting.iter().filter_map(|voter| self.machine_of(*voter));
+        voting_machines.all(|other| priority(other) <= priority(id))
+            && machines.len() == roster.len()
+            && leader.voters() == [voting]
+            && self.has_autopilot_finished(&roster)
     }
 }
 
 fn machine_member(member: &machine::Member) -> String {
     let kind = if member.is_learner { "learner" } else { "voter" };
-    format!("{} ({kind}, {:?})", member.id, member.client_urls)
+    format!("{} ({kind}, {:?}, {:?})", member.id, member.name, member.peer_urls)
 }

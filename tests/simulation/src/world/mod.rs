@@ -3,27 +3,41 @@
 //! ```text
 //! run of a member        engine and tasks of one Member (crates/consensus), its workers (log, state, store,
 //!                        checkpoints, leases) a task each, its watch hub: one group, which ends as one
-//! machine                FaultyDisk with the log, the segments and the manifests; outlives its runs
+//! machine                an address, and a FaultyDisk with the log, the segments and the manifests; outlives its runs
 //! ```
+//!
+//! Faults and clients name machines. Members find each other by address, and the id of the member on a machine can
+//! change: with autopilot it is random, and new after each loss of the data.
 //!
 //! Everything runs in one thread, on [`SimRuntime`]. A run of a member ends between two turns of its tasks: data that
 //! it had not written stays unwritten, and after a loss of power the seed decides about data that it had not synced.
 
 mod answered;
+mod apart;
+mod autopilot;
+mod copies;
+mod custody;
 mod damaged_files;
+mod disaster;
 mod disk_layout;
 mod excuse;
 mod flags;
+mod handshake;
 mod hold;
+mod losses;
 mod members;
+mod mounts;
 mod network;
 mod node;
+mod process;
 mod put_back;
+mod recovery;
 mod restore;
 mod rot;
 mod sightings;
 mod state_damage;
 mod wipe;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -37,26 +51,30 @@ use futures_util::future::BoxFuture;
 use kvorum_consensus::Member;
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::ClockJump;
-use kvorum_judges::quorum;
-use kvorum_types::{ClusterId, MemberId};
+use kvorum_judges::{custody as custody_judge, quorum, recovery as recovery_judge};
+use kvorum_types::{ClusterId, MemberId, Position};
 use openraft_rt::AsyncRuntime;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use self::answered::AnsweredVoters;
+use self::copies::Guard;
 use self::network::Links;
 use self::node::Node;
 use self::sightings::Logs;
+use crate::machine_id::MachineId;
 use crate::profile::{Profile, SILENCE_MAX};
 use crate::runtime::{GroupId, SimRuntime, scheduler};
 use crate::workload::connection::{ClientWorld, MemberConnection};
 
+pub use self::handshake::Endpoint;
 pub use self::members::MACHINES_MAX;
-pub use self::network::{Blocked, Endpoint, Way};
+pub use self::network::{Blocked, Way};
 
 /// A simulated member.
 pub type SimMember = Member<(SimRuntime, Endpoint)>;
 
+/// The id of the cluster without autopilot.
 const CLUSTER: ClusterId = ClusterId(0x51);
 
 /// The number of recent events kept for reports.
@@ -74,23 +92,31 @@ pub struct World {
 
 struct Shared {
     profile: Profile,
+    /// The world that this one was copied from, and reports to.
+    parent: Option<World>,
     state: Mutex<State>,
     is_over: AtomicBool,
     /// True while no fault is repaired.
     is_held: watch::Sender<bool>,
+    /// True while the operator gives no commands.
+    is_hands_off: watch::Sender<bool>,
     /// Held during a membership change.
     operator: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct State {
-    /// The existing machines by member id.
-    nodes: BTreeMap<MemberId, Node>,
-    /// The newest member id. Ids are never reused.
+    /// The existing machines.
+    nodes: BTreeMap<MachineId, Node>,
+    /// The newest machine id. Ids are never reused.
     last_id: u64,
     /// The members whose removal was requested, and may have happened.
     removals: BTreeSet<MemberId>,
+    /// The number of lost members that the operator is replacing, or is about to.
+    replacement_count: usize,
     answered: AnsweredVoters,
     quorum_events: Vec<(u64, quorum::Event)>,
+    custody_events: Vec<custody_judge::Event>,
+    recovery_events: Vec<recovery_judge::Event>,
     links: Links,
     events: VecDeque<String>,
     /// Errors that were noticed during the run.
@@ -103,6 +129,19 @@ struct State {
     leaps: Vec<ClockJump>,
     /// The newest term at the time when the last member served again after the faults.
     calm_term: Option<u64>,
+    /// Set while copies run beside the cluster.
+    guard: Option<Guard>,
+    /// The world in which a history of its own is made now.
+    second_world: Option<World>,
+    /// In such a world: the last entry that was acknowledged before it was copied.
+    split_at: Option<Position>,
+}
+
+impl State {
+    /// The machines of the cluster, without copies that run beside it.
+    fn own_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().filter(|node| !node.is_apart)
+    }
 }
 
 /// The records of a world after its end.
@@ -118,6 +157,10 @@ pub struct Record {
     pub sightings: Vec<Sighting>,
     /// The majorities that were connected, and the writes that they took.
     pub quorum_events: Vec<(u64, quorum::Event)>,
+    /// The data that members gave up, and the empty clusters that they founded.
+    pub custody_events: Vec<custody_judge::Event>,
+    /// The state that the cluster reached by itself after the faults.
+    pub recovery_events: Vec<recovery_judge::Event>,
     /// Clock jumps.
     pub leaps: Vec<ClockJump>,
 }
@@ -131,12 +174,18 @@ impl fmt::Debug for World {
 impl World {
     /// A world whose members are not started yet. Use it only within a running simulation.
     pub fn new(profile: Profile) -> World {
-        let ids = (1..=profile.member_count).map(MemberId);
+        let ids = (1..=profile.machine_count()).map(MachineId);
         let state = State {
-            nodes: ids.clone().map(|id| (id, Node::new(id))).collect(),
-            answered: AnsweredVoters::new(ids, profile.auto_promote),
+            nodes: ids.clone().map(|id| (id, Node::new(id, &profile))).collect(),
+            answered: AnsweredVoters::new(
+                ids.map(MachineId::assigned_member),
+                profile.auto_promote,
+            ),
             quorum_events: Vec::new(),
-            last_id: profile.member_count,
+            custody_events: Vec::new(),
+            recovery_events: Vec::new(),
+            replacement_count: 0,
+            last_id: profile.machine_count(),
             removals: BTreeSet::new(),
             links: Links::new(profile.delay_nanos),
             events: VecDeque::new(),
@@ -146,12 +195,17 @@ impl World {
             logs: Logs::default(),
             leaps: Vec::new(),
             calm_term: None,
+            guard: None,
+            second_world: None,
+            split_at: None,
         };
         let shared = Shared {
             profile,
+            parent: None,
             state: Mutex::new(state),
             is_over: AtomicBool::new(false),
             is_held: watch::Sender::new(false),
+            is_hands_off: watch::Sender::new(false),
             operator: Arc::default(),
         };
         World { shared: Arc::new(shared) }
@@ -166,8 +220,16 @@ impl World {
         &self.shared.profile
     }
 
+    /// True if the members run with autopilot.
+    pub fn has_autopilot(&self) -> bool {
+        self.profile().switches.autopilot.is_some()
+    }
+
     /// Records an event.
     pub fn note(&self, what: impl fmt::Display) {
+        if let Some(parent) = &self.shared.parent {
+            return parent.note(&format_args!("apart: {what}") as &dyn fmt::Display);
+        }
         let now = Duration::from_nanos(scheduler::now());
         let line = format!("{:>12.6} {what}", now.as_secs_f64());
         scheduler::note(line.as_bytes());
@@ -181,7 +243,7 @@ impl World {
     /// Records an error.
     pub fn note_wrong(&self, what: impl fmt::Display) {
         self.note(format_args!("WRONG {what}"));
-        self.state().wrong.push(what.to_string());
+        self.shared.parent.as_ref().unwrap_or(self).state().wrong.push(what.to_string());
     }
 
     /// Counts a fault and records it.
@@ -204,6 +266,8 @@ impl World {
             faults: mem::take(&mut state.faults),
             sightings: mem::take(&mut state.sightings),
             quorum_events: mem::take(&mut state.quorum_events),
+            custody_events: mem::take(&mut state.custody_events),
+            recovery_events: mem::take(&mut state.recovery_events),
             leaps: mem::take(&mut state.leaps),
         }
     }
@@ -212,6 +276,8 @@ impl World {
     pub fn take_apart(&self) {
         let nodes = mem::take(&mut self.state().nodes);
         drop(nodes);
+        let second_world = self.state().second_world.take();
+        second_world.iter().for_each(World::take_apart);
     }
 
     /// Tells clients to stop.
@@ -222,7 +288,7 @@ impl World {
 
     /// Records that the faults are over, and returns the time.
     pub fn be_calm(&self) -> u64 {
-        self.record_observation(MemberId::default(), Observation::FaultsOver);
+        self.record_sighting(MemberId::default(), Observation::FaultsOver);
         self.now()
     }
 
@@ -240,15 +306,14 @@ impl World {
     /// The newest term that a running member knows.
     pub fn newest_term(&self) -> u64 {
         let state = self.state();
-        let running = state.nodes.values().filter_map(|node| node.member.as_ref());
+        let running = state.own_nodes().filter_map(|node| node.member.as_ref());
         running.map(|member| member.status().term).max().unwrap_or_default()
     }
 
     /// The leader, as running members know it.
-    pub fn leader(&self) -> Option<MemberId> {
+    pub fn leader(&self) -> Option<MachineId> {
         let state = self.state();
-        let running =
-            state.nodes.values().filter_map(|node| Some((node.id, node.member.as_ref()?)));
+        let running = state.own_nodes().filter_map(|node| Some((node.id, node.member.as_ref()?)));
         let mut leading = running.filter(|(_, member)| member.status().is_leader);
         leading.next().map(|(id, _)| id)
     }
@@ -268,26 +333,32 @@ impl World {
     }
 
     /// Asks a leader to hand over to a member, or to any.
-    pub fn hand_over(&self, leader: MemberId, to: Option<MemberId>) {
+    pub fn hand_over(&self, leader: MachineId, to: Option<MachineId>) {
         let Some(member) = self.member(leader) else { return };
+        let to = to.and_then(|to| self.member_id(to));
         self.spawn_on(
             leader,
             async move { member.transfer_leadership(to).await }.map(|_| ()).boxed(),
         );
     }
 
-    /// A member, while it runs.
-    pub fn member(&self, id: MemberId) -> Option<SimMember> {
+    /// The id of the member on a machine. None while a member with autopilot has none.
+    pub fn member_id(&self, id: MachineId) -> Option<MemberId> {
+        self.state().nodes.get(&id)?.member_id
+    }
+
+    /// The member on a machine, while it runs.
+    pub fn member(&self, id: MachineId) -> Option<SimMember> {
         self.state().nodes.get(&id)?.member.clone()
     }
 
     /// Runs a task in a member's process. It ends with the process.
-    pub fn spawn_on(&self, id: MemberId, task: BoxFuture<'static, ()>) {
+    pub fn spawn_on(&self, id: MachineId, task: BoxFuture<'static, ()>) {
         scheduler::spawn_in(self.group(id), task);
     }
 
     /// The group of a member's current or last run.
-    fn group(&self, id: MemberId) -> GroupId {
+    fn group(&self, id: MachineId) -> GroupId {
         self.state().nodes.get(&id).map(|node| node.group).unwrap_or_default()
     }
 
@@ -340,7 +411,7 @@ impl World {
     }
 
     /// Breaks every connection between two members.
-    pub fn break_between(&self, one: MemberId, other: MemberId) {
+    pub fn break_between(&self, one: MachineId, other: MachineId) {
         self.state().links.break_between(one, other);
     }
 }
@@ -362,11 +433,11 @@ impl ClientWorld for World {
         scheduler::spawn_in(Default::default(), task);
     }
 
-    fn members(&self) -> Vec<MemberId> {
-        self.state().nodes.keys().copied().collect()
+    fn machines(&self) -> Vec<MachineId> {
+        self.state().own_nodes().map(|node| node.id).collect()
     }
 
-    fn connection(&self, id: MemberId) -> Option<MemberConnection> {
+    fn connection(&self, id: MachineId) -> Option<MemberConnection> {
         self.state().nodes.get(&id)?.connection.clone()
     }
 
@@ -378,7 +449,7 @@ impl ClientWorld for World {
         self.shared.is_over.load(Ordering::Relaxed)
     }
 
-    fn has_served(&self, id: MemberId) {
+    fn has_served(&self, id: MachineId) {
         self.record_observation(id, Observation::Served);
         let term = self.newest_term();
         self.state().calm_term = Some(term);

@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
-use kvorum_consensus::{Lane, PipeRx, PipeTx, Transport};
+use kvorum_consensus::{PipeRx, PipeTx};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::{ClusterId, MemberId};
+use kvorum_types::MemberId;
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 use tokio::sync::mpsc;
 
-use super::{CLUSTER, SimMember, World, nanos};
+use super::{World, nanos};
+use crate::machine_id::MachineId;
 use crate::profile::SILENCE_MAX;
 use crate::runtime::{SimRuntime, scheduler};
 
@@ -36,7 +36,7 @@ const LOOK: Duration = Duration::from_millis(20);
 const REPEATED_BEHIND: u64 = 5;
 
 /// A link in one direction: from the first member to the second.
-pub type Way = (MemberId, MemberId);
+pub type Way = (MachineId, MachineId);
 
 /// The way in which the connections that one member opens to another fail.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -151,7 +151,7 @@ impl Links {
         self.break_where(|between| silent.contains(&between));
     }
 
-    pub fn contact(&self, one: MemberId, other: MemberId) -> Contact {
+    pub fn contact(&self, one: MachineId, other: MachineId) -> Contact {
         let ways = [(one, other), (other, one)];
         let is_slow = |way: &Way| self.slow.get(way).is_some_and(|by| !by.is_zero());
         let is_poor =
@@ -165,6 +165,13 @@ impl Links {
         } else {
             Contact::Good
         }
+    }
+
+    /// True if no fault affects the links between two machines.
+    pub fn is_flawless(&self, one: MachineId, other: MachineId) -> bool {
+        self.contact(one, other) == Contact::Good
+            && !self.is_blocked((one, other))
+            && !self.is_blocked((other, one))
     }
 
     /// Removes all added delay.
@@ -193,7 +200,7 @@ impl Links {
     }
 
     /// Breaks every connection between two members, with the messages under way.
-    pub fn break_between(&mut self, one: MemberId, other: MemberId) {
+    pub fn break_between(&mut self, one: MachineId, other: MachineId) {
         self.break_where(|way| way == (one, other) || way == (other, one));
     }
 
@@ -220,74 +227,65 @@ impl Links {
     }
 }
 
-/// A member's access to the network.
-pub struct Endpoint {
-    pub(super) me: MemberId,
-    /// The cluster that the member takes itself to be in. The members of any other refuse it.
-    pub(super) cluster: ClusterId,
-    pub(super) world: World,
-}
-
 impl World {
-    /// Opens a connection of the first member to the second, which takes a round trip. Returns the callee.
-    pub(super) async fn reach(&self, (from, to): Way) -> io::Result<SimMember> {
+    /// Opens a connection from a machine to an address, which takes a round trip. Returns the machine that has it.
+    pub(super) async fn reach(&self, from: MachineId, url: &str) -> io::Result<MachineId> {
+        let found = self.machine_at(url);
+        let to = found.unwrap_or_default();
         let there = (from, to);
         for way in [there, (to, from)] {
-            let (is_cut, delay) = {
-                let links = &self.state().links;
-                (links.is_cut(way, there), links.delay(way, scheduler::random()))
-            };
-            if is_cut {
-                return pending().await;
-            }
-            SimRuntime::sleep(Duration::from_nanos(delay)).await;
+            self.travel(way, there).await;
         }
         let is_refused = self.state().links.blocked_since(there, Blocked::Refused).is_some();
-        self.member(to).filter(|_| !is_refused).ok_or(io::ErrorKind::ConnectionRefused.into())
+        let is_open =
+            !is_refused && self.machine_at(url) == found && self.state().may_connect(from, to);
+        found.filter(|_| is_open).ok_or(io::ErrorKind::ConnectionRefused.into())
     }
-}
 
-impl Transport for Endpoint {
-    type Tx = Tx;
-    type Rx = Rx;
-
-    async fn connect(&self, to: MemberId, _urls: &[String], lane: Lane) -> io::Result<(Tx, Rx)> {
-        let (there, back) = ((self.me, to), (to, self.me));
-        if to == self.me {
-            self.world.note_wrong(format_args!("a member calls itself: {to}"));
-        }
-        let member = self.world.reach(there).await?;
-        if self.cluster != CLUSTER {
-            return Err(io::ErrorKind::ConnectionRefused.into());
-        }
-        let (connection, group) = {
-            let mut state = self.world.state();
-            let group = state.nodes.get(&to).map(|node| node.group).unwrap_or_default();
-            (state.links.connect(there), group)
+    /// Waits for one packet of a connection to arrive. On a cut link it never does.
+    pub(super) async fn travel(&self, way: Way, between: Way) {
+        let (is_cut, delay) = {
+            let links = &self.state().links;
+            (links.is_cut(way, between), links.delay(way, scheduler::random()))
         };
-        let half = |way| {
+        if is_cut {
+            return pending().await;
+        }
+        SimRuntime::sleep(Duration::from_nanos(delay)).await;
+    }
+
+    fn machine_at(&self, url: &str) -> Option<MachineId> {
+        // A forced member that is apart takes the address of its machine, which is switched off.
+        self.state().nodes.values().rev().find(|node| node.url == url).map(|node| node.id)
+    }
+
+    /// The two ends of a new connection between two machines and their members, the caller's first.
+    pub(super) fn pipe(&self, there: Way, (caller, callee): (MemberId, MemberId)) -> [(Tx, Rx); 2] {
+        let connection = self.state().links.connect(there);
+        let half = |way, receiver| {
             let (tx, rx) = mpsc::channel(PIPE_MESSAGES);
             let tx = Tx {
                 way,
+                receiver,
                 tx,
-                world: self.world.clone(),
+                world: self.clone(),
                 connection: connection.clone(),
                 last: 0,
                 repeated: None,
             };
-            (tx, Rx { way, rx, world: self.world.clone(), connection: connection.clone() })
+            (tx, Rx { way, rx, world: self.clone(), connection: connection.clone() })
         };
-        let ((tx, there_rx), (back_tx, rx)) = (half(there), half(back));
-        let me = self.me;
-        let serving = async move { member.serve(lane, me, back_tx, there_rx).await };
-        scheduler::spawn_in(group, serving.boxed());
-        Ok((tx, rx))
+        let (tx, there_rx) = half(there, callee);
+        let (back_tx, rx) = half((there.1, there.0), caller);
+        [(tx, rx), (back_tx, there_rx)]
     }
 }
 
 /// The sending half of a pipe.
 pub struct Tx {
     way: Way,
+    /// The member at the other end.
+    receiver: MemberId,
     tx: mpsc::Sender<(u64, Bytes)>,
     world: World,
     connection: Arc<Connection>,
@@ -358,7 +356,7 @@ impl PipeTx for Tx {
         match body(&message) {
             // A refusal names the vote that the member gave last.
             Some(Body::VoteReply(peer::VoteReply { vote: Some(vote), granted: true, .. }))
-                if vote.candidate == self.way.1.0 =>
+                if vote.candidate == self.receiver.0 =>
             {
                 self.world.check_vote(self.way.0, &vote);
             }

@@ -1,71 +1,80 @@
 //! A member's machine: its disk, its clock, and the member's current run.
 
-use std::fmt;
 use std::mem;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_consensus::{
-    Clock, FatalError, Identity, IdentityError, ProposeError, Settings, Start, StartError, Step,
-    Worker,
-};
+use kvorum_consensus::Lobby;
 use kvorum_disk::{Disk, FaultyDisk, Op};
-use kvorum_judges::cluster::Observation;
 use kvorum_judges::history::ClockJump;
-use kvorum_pool::BufferPool;
-use kvorum_proto::entry::{CommandKind, MemberAttributes};
-use kvorum_types::MemberId;
-use kvorum_wal::OpenError;
-use kvorum_watch::Hub;
-use openraft_rt::AsyncRuntime;
-use prost::Message;
-use tokio::sync::{Notify, watch};
+use kvorum_types::{MemberId, Position};
+use tokio::sync::watch;
 
 use super::damaged_files::DamagedFiles;
-use super::disk_layout::{DATA_DIR, WAL_DIR};
-use super::excuse;
-use super::network::Endpoint;
+use super::disk_layout::{WAL_DIR, other_wal_dir};
 use super::rot::Rot;
-use super::{CLUSTER, SimMember, World};
+use super::{SimMember, World};
+use crate::machine_id::MachineId;
 use crate::profile::Profile;
-use crate::runtime::{GroupId, SimRuntime, scheduler};
+use crate::runtime::{GroupId, scheduler};
 use crate::workload::connection::{ClientWorld, MemberConnection};
-
-const POOL_BYTES: usize = 1 << 20;
 
 /// The capacity of a healthy disk. A smaller one means that a fault filled the disk.
 const ROOM: u64 = 1 << 40;
 
-/// The time after which a member that stopped because it was removed is started once more. It has to refuse.
-const STARTED_AGAIN: Duration = Duration::from_millis(50);
-
-/// The retry interval of a member that could not announce its client URLs.
-const TOLD_AGAIN: Duration = Duration::from_millis(100);
-
-/// The name of the worker that writes manifests.
-const CHECKPOINT_WORKER: &str = "kv-checkpoint";
-
 /// A machine.
 pub(super) struct Node {
-    pub id: MemberId,
+    pub id: MachineId,
+    /// The machine whose name its member has: itself, or the original of a copy.
+    pub name: MachineId,
+    /// The machine runs a copy beside the cluster, and is no part of it.
+    pub is_apart: bool,
+    /// The next start has `--force-new-cluster`.
+    pub is_forced: bool,
+    /// The member starts with `--initial-cluster-state existing`.
+    pub must_join: bool,
+    /// The disk is an empty directory in place of the member's volume.
+    pub is_unmounted: bool,
+    /// The directory of the log.
+    pub wal_dir: &'static Path,
+    /// `--wal-dir` names another directory.
+    pub has_wrong_wal_dir: bool,
+    /// The last entry that a reverted disk has in common with the history that it was taken from.
+    pub shares_up_to: Option<Position>,
+    /// The address of its peer port.
+    pub url: String,
+    /// The address that its flags name in place of `url`: a clone keeps that of its original.
+    pub claimed_url: Option<String>,
+    /// The id of its member. With autopilot it is that of the last start on this disk, and None before the first.
+    pub member_id: Option<MemberId>,
+    /// The newest entry that the disk was seen with.
+    pub held: Option<Position>,
+    /// Set if the member was started to bootstrap a cluster although one existed: the last entry applied in that one.
+    pub bootstraps_beside: Option<Position>,
+    /// The member has moved, and its new address is not listed yet.
+    pub has_moved: bool,
+    /// The disk is an older copy, and the member has not caught up with this index since.
+    pub forgot_up_to: Option<u64>,
+    /// Answers on the peer port while a member with autopilot looks for its cluster.
+    pub lobby: Option<Arc<Lobby>>,
     /// An initial member is told to join, or an added one to bootstrap.
     pub has_wrong_flags: bool,
     /// The directory was wiped, so the member has to be refused.
     pub is_wiped: bool,
     /// The operator works on the machine, and nothing starts the member.
     pub is_switched_off: bool,
-    is_halted: bool,
+    pub is_halted: bool,
     /// The group of the current or last run.
     pub group: GroupId,
     pub disk: FaultyDisk,
     /// True if the member runs or is about to.
-    is_up: bool,
+    pub is_up: bool,
     pub member: Option<SimMember>,
     pub connection: Option<MemberConnection>,
-    closed: watch::Sender<bool>,
+    pub closed: watch::Sender<bool>,
     /// A fault was planned on the disk of this run, which may stop the member or keep it from starting.
     pub may_fail: bool,
     /// Damage in the middle of the log.
@@ -77,20 +86,36 @@ pub(super) struct Node {
     /// The member has stopped for a damaged record that its peers have compacted.
     pub has_lost_record: bool,
     /// The disk was replaced by an older copy, so the member has to stop once its peers have told it.
-    is_put_back: bool,
+    pub is_put_back: bool,
     /// The time by which the clock jumped ahead, in nanoseconds.
-    leapt: Arc<AtomicU64>,
-    rate: u64,
+    pub leapt: Arc<AtomicU64>,
+    pub rate: u64,
     /// The machine has lost its power, so the clock starts anew with the next run.
-    is_rebooted: bool,
+    pub is_rebooted: bool,
     /// The added delay of each worker step, in nanoseconds.
-    slow: Arc<AtomicU64>,
+    pub slow: Arc<AtomicU64>,
 }
 
 impl Node {
-    pub fn new(id: MemberId) -> Node {
+    pub fn new(id: MachineId, profile: &Profile) -> Node {
         Node {
             id,
+            name: id,
+            is_apart: false,
+            is_forced: false,
+            must_join: false,
+            is_unmounted: false,
+            wal_dir: Path::new(WAL_DIR),
+            has_wrong_wal_dir: false,
+            shares_up_to: None,
+            url: first_url(id),
+            claimed_url: None,
+            member_id: profile.switches.autopilot.is_none().then(|| id.assigned_member()),
+            held: None,
+            bootstraps_beside: None,
+            has_moved: false,
+            forgot_up_to: None,
+            lobby: None,
             has_wrong_flags: false,
             is_wiped: false,
             is_switched_off: false,
@@ -114,64 +139,52 @@ impl Node {
         }
     }
 
-    /// The machine of the only member of a cluster that was restored from a backup onto `disk`.
-    pub fn restored(id: MemberId, disk: FaultyDisk, group: GroupId) -> Node {
-        Node { disk, group, ..Node::new(id) }
-    }
-
     /// True if the member runs or starts, and need not be refused.
     pub fn takes_part(&self) -> bool {
-        self.is_up && !self.is_halted && !self.is_wiped
+        self.is_up && !self.is_halted && !self.is_wiped && !self.has_wrong_wal_dir
     }
 
     /// True if nothing on the machine keeps the member from working.
     pub fn is_healthy(&self) -> bool {
         let is_slow = self.slow.load(Ordering::Relaxed) > 0;
         let has_damage = self.rot.is_some() || self.is_damaged;
-        !(self.may_fail || has_damage || self.has_wrong_flags || is_slow)
+        !(self.may_fail || has_damage || self.has_wrong_flags || self.has_moved || is_slow)
     }
 
-    fn settings(&self, identity: Identity, profile: &Profile) -> Settings {
-        let mut settings =
-            Settings::new(identity.member, identity.cluster, identity.initial_members);
-        settings.initialise = identity.initialise;
-        settings.health_interval = profile.health_interval;
-        settings.auto_promote = profile.auto_promote;
-        settings.pre_vote = profile.pre_vote;
-        settings.heartbeat_interval = profile.heartbeat_interval;
-        settings.election_timeout = profile.election_timeout_of(self.id);
-        settings.catchup_entries = profile.catchup_entries;
-        settings.catchup_bytes = profile.catchup_bytes;
-        settings.checkpoint_bytes = profile.checkpoint_bytes;
-        settings.lease_checkpoint_interval = profile.lease_checkpoint_interval;
-        // A machine that stands still for a minute is not a hanging disk.
-        settings.step_time_max = Duration::from_secs(3600);
-        settings
+    /// The address that `--initial-advertise-peer-urls` names.
+    pub fn advertised_urls(&self) -> Vec<String> {
+        vec![self.claimed_url.as_ref().unwrap_or(&self.url).clone()]
     }
 
-    pub fn start_with(&self, identity: Identity, world: &World) -> Start<Endpoint> {
-        let (profile, cluster) = (world.profile(), identity.cluster);
-        let (group, leapt) = (self.group, self.leapt.clone());
-        let clock = Clock::new(move || {
-            scheduler::shown(group) + Duration::from_nanos(leapt.load(Ordering::Relaxed))
-        });
-        Start {
-            settings: self.settings(identity, profile),
-            disk: Arc::new(self.disk.clone()),
-            data_dir: PathBuf::from(DATA_DIR),
-            wal_dir: PathBuf::from(WAL_DIR),
-            mvcc: profile.mvcc.clone(),
-            wal: profile.wal.clone(),
-            transport: Arc::new(Endpoint { me: self.id, cluster, world: world.clone() }),
-            pool: BufferPool::new(POOL_BYTES),
-            clock: Some(clock),
-        }
+    /// The directory that `--wal-dir` names.
+    pub fn configured_wal_dir(&self) -> &'static Path {
+        if self.has_wrong_wal_dir { other_wal_dir(self.wal_dir) } else { self.wal_dir }
     }
+
+    /// True if a fault is at work on the data of this machine, so that no other may begin.
+    pub fn is_under_fault(&self) -> bool {
+        self.rot.is_some()
+            || self.is_damaged
+            || self.is_switched_off
+            || self.is_unmounted
+            || self.has_wrong_wal_dir
+    }
+
+    /// The id of the member, if the disk has everything that it has voted for and acknowledged under that id.
+    pub fn current_id(&self) -> Option<MemberId> {
+        let has_lost = self.is_wiped || self.has_lost_record || self.forgot_up_to.is_some();
+        self.member_id.filter(|_| !has_lost && self.rot.is_none())
+    }
+}
+
+/// The address of a machine that has not moved.
+pub(super) fn first_url(id: MachineId) -> String {
+    format!("http://{id}:2380")
 }
 
 impl World {
     /// Starts a stopped member with the data on its disk.
-    pub fn start(&self, id: MemberId) {
+    pub fn start(&self, id: MachineId) {
         let mut state = self.state();
         let is_stopped = |node: &&mut Node| !node.is_up && !node.is_switched_off;
         let Some(node) = state.nodes.get_mut(&id).filter(is_stopped) else { return };
@@ -199,141 +212,12 @@ impl World {
         scheduler::spawn_in(group, starting.boxed());
     }
 
-    async fn run_member(&self, id: MemberId) {
-        let identity = match self.identify(id).await {
-            Ok(identity) => identity,
-            Err(IdentityError::Log(error)) => return self.not_started(id, &StartError::Log(error)),
-            Err(IdentityError::List(_)) => return self.not_started(id, &StartError::Removed),
-            Err(error) => return self.refused(id, format!("{error:?}"), self.is_wiped(id), false),
-        };
-        let is_foreign = identity.cluster != CLUSTER;
-        let Some(start) = self.state().nodes.get(&id).map(|it| it.start_with(identity, self))
-        else {
-            return;
-        };
-        let (member, workers) = match SimMember::start(start).await {
-            Ok(started) => started,
-            Err(error) => return self.not_started(id, &error),
-        };
-        let slow = self.state().nodes.get(&id).map(|node| node.slow.clone()).unwrap_or_default();
-        for worker in workers.all {
-            drop(SimRuntime::spawn(run_worker(self.clone(), id, worker, slow.clone())));
-        }
-        if is_foreign {
-            // Neither peers nor clients reach a member of another cluster.
-            self.note(format_args!("{id} runs as a member of another cluster"));
-            return self.failed(id, &member.fatal().await);
-        }
-        let reader = member.reader().clone();
-        let hub = Hub::new(reader.store().clone(), self.profile().hub.clone());
-        let repairs = member.repairs().clone();
-        hub.set_repair_check(Box::new(move |revision| repairs.outcome(revision)));
-        drop(SimRuntime::spawn(run_hub(self.clone(), id, hub.clone())));
-        self.note(format_args!("{id} runs"));
-        self.record_observation(id, Observation::Started);
-        let fatal = member.fatal();
-        let is_rotten;
-        drop(SimRuntime::spawn(announce(member.clone(), id)));
-        {
-            let mut state = self.state();
-            let Some(node) = state.nodes.get_mut(&id) else { return };
-            is_rotten = node.rot.is_some();
-            let closed = node.closed.subscribe();
-            let served = Arc::new(member.clone());
-            node.connection = Some(MemberConnection { id, served, reader, hub, closed });
-            node.member = Some(member);
-        }
-        if is_rotten {
-            self.note_wrong(format_args!("{id} starts on a log that is damaged in its middle"));
-        }
-        let failure = fatal.await;
-        self.failed(id, &failure);
-    }
-
-    fn not_started(&self, id: MemberId, error: &StartError) {
-        let is_removed = matches!(error, StartError::Removed);
-        let is_excused = match error {
-            StartError::Removed => self.is_removal(id),
-            StartError::Log(OpenError::Corrupt { .. }) => self.found(id),
-            StartError::NoSnapshot(_) if self.is_damaged(id) => true,
-            StartError::Fatal(error) if self.damage_explains(id, error) => true,
-            _ => self.may_fail(id) && excuse::explains_start(error),
-        };
-        self.refused(id, error.to_string(), is_excused, is_removed);
-    }
-
-    fn refused(&self, id: MemberId, why: String, is_excused: bool, is_removed: bool) {
-        self.note_end(id, is_excused, format_args!("does not start: {why}"));
-        self.record_observation(id, Observation::StartFailed { why, is_excused });
-        self.end_run(
-            id,
-            move |world| if is_removed { world.destroy_machine(id) } else { world.kill(id) },
-        );
-    }
-
-    fn failed(&self, id: MemberId, failure: &FatalError) {
-        let is_removed = matches!(failure, FatalError::Removed);
-        let is_rotten = || self.state().nodes.get(&id).is_some_and(|node| node.rot.is_some());
-        let is_excused = match failure {
-            FatalError::Removed => self.is_removal(id),
-            FatalError::Log(_) if is_rotten() => true,
-            FatalError::Outdated { .. } => self.is_put_back(id) || self.is_wiped(id),
-            FatalError::LogLost { .. } => self.is_wiped(id),
-            _ if self.damage_explains(id, failure) => true,
-            _ => self.may_fail(id) && excuse::explains_stop(failure),
-        };
-        self.note_end(id, is_excused, format_args!("stops: {failure}"));
-        self.record_observation(id, Observation::Stopped { why: failure.to_string(), is_excused });
-        self.end_run(id, move |world| {
-            world.kill(id);
-            if !is_removed {
-                return;
-            }
-            let then = world.clone();
-            let starting = async move {
-                then.sleep(STARTED_AGAIN).await;
-                then.start(id);
-            };
-            world.spawn(starting.boxed());
-        });
-    }
-
-    /// Marks the damage in a member's log as found. False if there is none.
-    fn found(&self, id: MemberId) -> bool {
-        let mut state = self.state();
-        let rot = state.nodes.get_mut(&id).and_then(|node| node.rot.as_mut());
-        rot.is_some_and(|rot| {
-            rot.is_found = true;
-            true
-        })
-    }
-
-    pub(super) fn may_fail(&self, id: MemberId) -> bool {
+    pub(super) fn may_fail(&self, id: MachineId) -> bool {
         self.state().nodes.get(&id).is_some_and(|node| node.may_fail)
     }
 
-    /// Records why a run of a member ended, among the events and for the judge.
-    fn note_end(&self, id: MemberId, is_excused: bool, why: fmt::Arguments<'_>) {
-        if is_excused {
-            self.note(format_args!("{id} {why}"));
-        } else {
-            self.note_wrong(format_args!("{id} {why}"));
-        }
-    }
-
-    /// Ends the current run of a member from a task outside of it.
-    fn end_run(&self, id: MemberId, end: impl FnOnce(&World) + Send + 'static) {
-        let (world, group) = (self.clone(), self.group(id));
-        let ending = async move {
-            if world.group(id) == group {
-                end(&world);
-            }
-        };
-        self.spawn(ending.boxed());
-    }
-
     /// Ends the run of a member as SIGKILL does: written data stays.
-    pub fn kill(&self, id: MemberId) {
+    pub fn kill(&self, id: MachineId) {
         self.see_log(id);
         let mut state = self.state();
         let Some(node) = state.nodes.get_mut(&id) else { return };
@@ -342,6 +226,7 @@ impl World {
         // The fork has no planned faults, but a full disk stays full.
         node.may_fail = node.disk.total_bytes(Path::new("/data")).is_ok_and(|bytes| bytes < ROOM);
         node.is_up = false;
+        node.lobby = None;
         let (group, member, connection) = (node.group, node.member.take(), node.connection.take());
         node.closed.send_replace(true);
         drop(state);
@@ -350,7 +235,7 @@ impl World {
     }
 
     /// Ends the run of a member as a loss of power does: unsynced data is lost, torn or kept.
-    pub fn cut_power(&self, id: MemberId) {
+    pub fn cut_power(&self, id: MachineId) {
         self.kill(id);
         let seed = self.random(u64::MAX);
         let mut state = self.state();
@@ -360,34 +245,55 @@ impl World {
     }
 
     /// Replaces the disk of a stopped member by an older copy.
-    pub(super) fn give_old_disk(&self, id: MemberId, copy: FaultyDisk) {
+    pub(super) fn give_old_disk(&self, id: MachineId, copy: FaultyDisk) {
+        let applied = self.state().logs.applied_index();
         if let Some(node) = self.state().nodes.get_mut(&id) {
             // The copy may have been taken while a fault filled the disk.
             copy.set_capacity(None);
             node.disk = copy;
             node.is_put_back = true;
+            node.forgot_up_to = Some(applied);
         }
     }
 
-    pub(super) fn change_node(&self, id: MemberId, change: impl FnOnce(&mut Node)) {
+    pub(super) fn change_node(&self, id: MachineId, change: impl FnOnce(&mut Node)) {
         self.state().nodes.get_mut(&id).map(change);
     }
 
-    fn is_wiped(&self, id: MemberId) -> bool {
-        self.state().nodes.get(&id).is_some_and(|node| node.is_wiped)
+    /// The directory of a member's log.
+    pub(super) fn wal_dir(&self, id: MachineId) -> &'static Path {
+        self.state().nodes.get(&id).map_or(Path::new(WAL_DIR), |node| node.wal_dir)
     }
 
-    fn is_put_back(&self, id: MemberId) -> bool {
-        self.state().nodes.get(&id).is_some_and(|node| node.is_put_back)
+    /// The directory that `--wal-dir` names on a machine.
+    pub(super) fn configured_wal_dir(&self, id: MachineId) -> &'static Path {
+        self.state().nodes.get(&id).map_or(Path::new(WAL_DIR), Node::configured_wal_dir)
+    }
+
+    /// True if the member on a machine has voted or taken an entry.
+    pub(super) fn has_log(&self, id: MachineId) -> bool {
+        self.node_is(id, |node| {
+            matches!(kvorum_wal::is_unused(&node.disk.fork(), node.wal_dir), Ok(false))
+        })
+    }
+
+    /// The machine whose name and flags a machine has.
+    pub(super) fn name_of(&self, id: MachineId) -> MachineId {
+        self.state().nodes.get(&id).map_or(id, |node| node.name)
+    }
+
+    /// True if a machine exists and `test` holds for it.
+    pub(super) fn node_is(&self, id: MachineId, test: impl FnOnce(&Node) -> bool) -> bool {
+        self.state().nodes.get(&id).is_some_and(test)
     }
 
     /// True if a member runs, or is about to.
-    pub fn is_running(&self, id: MemberId) -> bool {
+    pub fn is_running(&self, id: MachineId) -> bool {
         self.state().nodes.get(&id).is_some_and(|node| node.is_up)
     }
 
     /// Plans a fault on a member's disk. From now on the disk excuses a stop of the member.
-    pub fn plan_on_disk(&self, id: MemberId, plan: impl FnOnce(&FaultyDisk)) {
+    pub fn plan_on_disk(&self, id: MachineId, plan: impl FnOnce(&FaultyDisk)) {
         let mut state = self.state();
         let Some(node) = state.nodes.get_mut(&id) else { return };
         node.may_fail = true;
@@ -395,19 +301,19 @@ impl World {
     }
 
     /// Reads a member's disk, or changes something that a healthy member has to tolerate.
-    pub fn on_disk<T>(&self, id: MemberId, look: impl FnOnce(&FaultyDisk) -> T) -> Option<T> {
+    pub fn on_disk<T>(&self, id: MachineId, look: impl FnOnce(&FaultyDisk) -> T) -> Option<T> {
         self.state().nodes.get(&id).map(|node| look(&node.disk))
     }
 
     /// Halts or resumes a machine.
-    pub fn set_halted(&self, id: MemberId, is_halted: bool) {
+    pub fn set_halted(&self, id: MachineId, is_halted: bool) {
         let Some(group) = self.state().nodes.get(&id).map(|node| node.group) else { return };
         self.change_node(id, |node| node.is_halted = is_halted);
         if is_halted { scheduler::halt(group) } else { scheduler::resume(group) }
     }
 
     /// Sets the rate of a machine's clock, in thousandths.
-    pub fn set_rate(&self, id: MemberId, rate: u64) {
+    pub fn set_rate(&self, id: MachineId, rate: u64) {
         let mut state = self.state();
         let Some(node) = state.nodes.get_mut(&id) else { return };
         node.rate = rate;
@@ -415,14 +321,14 @@ impl World {
     }
 
     /// Adds a delay of up to `time` to each worker step.
-    pub fn set_slow(&self, id: MemberId, time: Duration) {
+    pub fn set_slow(&self, id: MachineId, time: Duration) {
         if let Some(node) = self.state().nodes.get(&id) {
             node.slow.store(super::nanos(time), Ordering::Relaxed);
         }
     }
 
     /// Lets the clock of a machine jump ahead, as after a suspension.
-    pub fn leap(&self, id: MemberId, by: Duration) {
+    pub fn leap(&self, id: MachineId, by: Duration) {
         let (at, by) = (self.now(), super::nanos(by));
         let mut state = self.state();
         if let Some(node) = state.nodes.get(&id) {
@@ -432,88 +338,10 @@ impl World {
     }
 }
 
-/// Announces the member's client URLs to the cluster, as every member does once it runs.
-async fn announce(member: SimMember, id: MemberId) {
-    let client_urls = vec![format!("http://m{}:2379", id.0)];
-    let name = format!("m{}", id.0);
-    let attributes = MemberAttributes {
-        member_id: id.0,
-        name,
-        client_urls: client_urls.clone(),
-        history_mark: 0,
-    };
-    let request = attributes.encode_to_vec();
-    let is_known = || {
-        let members = member.reader().members();
-        members.iter().any(|known| known.id == id && known.client_urls == client_urls)
-    };
-    while !is_known() {
-        let told = member.propose(CommandKind::MemberAttributes, request.clone().into()).await;
-        if matches!(told, Err(ProposeError::Stopped)) {
-            return;
-        }
-        SimRuntime::sleep(TOLD_AGAIN).await;
-    }
-}
-
 /// Adds a disk operation to the hash of events. The world may be locked now, so it is not used.
 fn note_op(op: &Op) {
     scheduler::note(&[op.kind as u8]);
     scheduler::note(op.path.as_os_str().as_encoded_bytes());
     scheduler::note(&op.offset.to_le_bytes());
     scheduler::note(&op.bytes.to_le_bytes());
-}
-
-/// Runs a worker's steps whenever it has work, with the delay of a disk between two steps.
-pub(super) async fn run_worker(
-    world: World,
-    id: MemberId,
-    mut worker: Worker,
-    slow: Arc<AtomicU64>,
-) {
-    let rung = Arc::new(Notify::new());
-    let ring = rung.clone();
-    worker.bell().on_ring(move || ring.notify_one());
-    let (least, most) = world.profile().step_nanos;
-    loop {
-        let wait = slow.load(Ordering::Relaxed);
-        if wait > 0 {
-            SimRuntime::sleep(Duration::from_nanos(world.random(wait))).await;
-        }
-        worker.bell().take();
-        let step = worker.step();
-        world.after_step(id);
-        if worker.name == CHECKPOINT_WORKER {
-            world.check_manifest(id);
-        }
-        match step {
-            Step::Again => {
-                let time = least + world.random((most - least).max(1));
-                SimRuntime::sleep(Duration::from_nanos(time)).await;
-            }
-            Step::Wait(None) => rung.notified().await,
-            Step::Wait(Some(time)) => {
-                let _ = SimRuntime::timeout(time, rung.notified()).await;
-            }
-            Step::Stopped => return,
-        }
-    }
-}
-
-async fn run_hub(world: World, id: MemberId, hub: Hub) {
-    let rung = Arc::new(Notify::new());
-    let ring = rung.clone();
-    hub.set_wake(Arc::new(move || ring.notify_one()));
-    loop {
-        match hub.step(Duration::from_nanos(scheduler::now())) {
-            kvorum_watch::Step::Again => SimRuntime::sleep(Duration::from_micros(20)).await,
-            kvorum_watch::Step::Wait(None) => rung.notified().await,
-            kvorum_watch::Step::Wait(Some(time)) => {
-                let _ = SimRuntime::timeout(time, rung.notified()).await;
-            }
-            kvorum_watch::Step::Failed(error) => {
-                return world.note_wrong(format_args!("the hub of {id} failed: {error}"));
-            }
-        }
-    }
 }

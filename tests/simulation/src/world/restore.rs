@@ -21,8 +21,10 @@ use prost::Message;
 use tokio::sync::oneshot;
 
 use super::disk_layout::{DATA_DIR, WAL_DIR};
-use super::node::{Node, run_worker};
+use super::node::Node;
+use super::workers::run_worker;
 use super::{SimMember, World};
+use crate::machine_id::MachineId;
 use crate::runtime::{SimRuntime, scheduler};
 
 /// The id of the restored cluster.
@@ -53,7 +55,7 @@ async fn read(member: &SimMember) -> Result<Vec<u8>, BackupError> {
 
 impl World {
     /// Takes a backup of a member, if it gives one, and restores a cluster from it.
-    pub async fn restore(&self, id: MemberId) {
+    pub async fn restore(&self, id: MachineId) {
         let Some(source) = self.member(id) else { return };
         let (answer, answered) = oneshot::channel();
         let asked = source.clone();
@@ -66,13 +68,17 @@ impl World {
             Ok(Err(error)) => return self.note(format_args!("no backup of {id}: {error}")),
             Err(_) => return self.note(format_args!("no backup of {id}: it has stopped")),
         };
-        match self.found_on(&source, &bytes).await {
+        match self.found_on((id, &source), &bytes).await {
             Ok(()) => self.note(format_args!("a cluster was founded on a backup of {id}")),
             Err(what) => self.note_wrong(format_args!("a backup of {id} cannot be used: {what}")),
         }
     }
 
-    async fn found_on(&self, source: &SimMember, bytes: &[u8]) -> Result<(), String> {
+    async fn found_on(
+        &self,
+        (id, source): (MachineId, &SimMember),
+        bytes: &[u8],
+    ) -> Result<(), String> {
         let disk = FaultyDisk::new();
         disk.set_contents(Path::new(BACKUP), bytes).map_err(|error| error.to_string())?;
         let backup = BackupFile::verify(&disk, Path::new(BACKUP), BackupCheck::Digest);
@@ -94,9 +100,9 @@ impl World {
         let group = scheduler::new_group();
         let (answer, answered) = oneshot::channel();
         let (world, source) = (self.clone(), source.clone());
-        let node = Node::restored(ALONE, disk, group);
+        let node = Node { disk, group, ..Node::new(MachineId(ALONE.0), self.profile()) };
         let running = async move {
-            let _ = answer.send(world.run_restored(&node, &source, revision).await);
+            let _ = answer.send(world.run_restored(&node, (id, &source), revision).await);
         };
         scheduler::spawn_in(group, running.boxed());
         let ended = SimRuntime::timeout(PATIENCE, answered).await;
@@ -112,7 +118,7 @@ impl World {
     async fn run_restored(
         &self,
         node: &Node,
-        source: &SimMember,
+        (id, source): (MachineId, &SimMember),
         revision: i64,
     ) -> Result<(), String> {
         let identity = Identity {
@@ -121,14 +127,14 @@ impl World {
             initial_members: Vec::new(),
             initialise: false,
         };
-        let started = SimMember::start(node.start_with(identity, self)).await;
+        let started = SimMember::start(node.start_with(identity, None, self)).await;
         let (member, workers) = started.map_err(|error| error.to_string())?;
         let here = member.reader().store().view();
         let there = source.reader().store().view();
         if here.revision() != revision {
             return Err(format!("its revision is {}, not {revision}", here.revision()));
         }
-        let is_readable = !self.is_damaged(source.status().id) || there.hash(revision).is_ok();
+        let is_readable = !self.is_damaged(id) || there.hash(revision).is_ok();
         if here.compact_revision() == there.compact_revision() && is_readable {
             let hashes = (here.hash(revision), there.hash(revision));
             let (Ok(here), Ok(there)) = hashes else { return Err(format!("{hashes:?}")) };

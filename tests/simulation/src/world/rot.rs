@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use kvorum_consensus::Reconfiguration;
 use kvorum_disk::FaultyDisk;
-use kvorum_types::MemberId;
 use kvorum_wal::inspect::{self, Shown};
 
 use super::World;
-use super::disk_layout::{MANIFEST, WAL_DIR, checkpoints, state_files};
+use super::disk_layout::{MANIFEST, checkpoints, state_files};
 use super::state_damage::are_manifests_intact;
+use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
 
 /// The longest time that a member runs on before it is started on the damaged log, in milliseconds.
@@ -66,7 +66,7 @@ fn byte_at(disk: &FaultyDisk, path: &Path, offset: u64) -> Option<u8> {
 impl World {
     /// Damages the middle of a member's log and restarts the member on it. If the member refuses the log, another one
     /// replaces it.
-    pub async fn rot_log(&self, id: MemberId, rules: Reconfiguration) {
+    pub async fn rot_log(&self, id: MachineId, rules: Reconfiguration) {
         if !self.damage_log(id) {
             return;
         }
@@ -91,16 +91,16 @@ impl World {
 
     /// Cuts a machine's power, and damages the newest checkpoint. The checkpoint stays whole if the
     /// state could not be recovered without it.
-    pub fn rot_checkpoint(&self, id: MemberId) {
+    pub fn rot_checkpoint(&self, id: MachineId) {
         self.cut_power(id);
         self.flip_in_checkpoint(id);
     }
 
     /// Flips a bit in a member's newest checkpoint, if its state could be recovered without it.
-    pub fn flip_in_checkpoint(&self, id: MemberId) {
+    pub fn flip_in_checkpoint(&self, id: MachineId) {
         let disk = self.on_disk(id, FaultyDisk::clone).filter(|_| !self.is_damaged(id));
         let Some(disk) = disk else { return };
-        let Ok(log) = inspect::verify(&disk.fork(), Path::new(WAL_DIR)) else { return };
+        let Ok(log) = inspect::verify(&disk.fork(), self.wal_dir(id)) else { return };
         let purged = log.purged.map(|purged| purged.index);
         // A checkpoint that waits to be installed is all that the member has: the member stops if it is damaged.
         let applied = self.member(id).map(|member| member.status().applied_index);
@@ -126,7 +126,7 @@ impl World {
         let _ = disk.flip(&path, offset, 1 << bit);
     }
 
-    fn rot_of(&self, id: MemberId) -> RotSeen {
+    fn rot_of(&self, id: MachineId) -> RotSeen {
         match self.state().nodes.get(&id).map(|node| node.rot.as_ref()) {
             Some(Some(rot)) if !rot.is_found => RotSeen::Nothing,
             Some(None) => RotSeen::Gone,
@@ -135,11 +135,11 @@ impl World {
     }
 
     /// Damages a record that was certainly synced, as later batches follow it. False if there is none.
-    fn damage_log(&self, id: MemberId) -> bool {
+    fn damage_log(&self, id: MachineId) -> bool {
         let Some(disk) = self.on_disk(id, FaultyDisk::clone) else { return false };
         let mut records = Vec::new();
-        let dumped = inspect::dump(&disk.fork(), Path::new(WAL_DIR), &mut |shown| {
-            records.push((shown.batch, Place::of(&shown)));
+        let dumped = inspect::dump(&disk.fork(), self.wal_dir(id), &mut |shown| {
+            records.push((shown.batch, Place::of(self.wal_dir(id), &shown)));
         });
         let last = records.last().map_or(0, |(batch, _)| *batch);
         // The last batch may not be synced yet.
@@ -193,18 +193,19 @@ impl World {
 
 /// The position of a record in a log.
 struct Place {
+    dir: &'static Path,
     segment: u64,
     offset: u64,
     bytes: u64,
 }
 
 impl Place {
-    fn of(shown: &Shown<'_>) -> Place {
-        Place { segment: shown.segment, offset: shown.offset, bytes: shown.bytes }
+    fn of(dir: &'static Path, shown: &Shown<'_>) -> Place {
+        Place { dir, segment: shown.segment, offset: shown.offset, bytes: shown.bytes }
     }
 
     fn path(&self) -> PathBuf {
-        Path::new(WAL_DIR).join(format!("{:016x}.wal", self.segment))
+        self.dir.join(format!("{:016x}.wal", self.segment))
     }
 
     /// The bytes at this position; empty if the file is gone.

@@ -9,15 +9,16 @@ use futures_util::FutureExt;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::Moment;
-use kvorum_machine::{CheckpointError, LogEvidence, LogExtent, RejectedState};
+use kvorum_machine::{CheckpointError, LogEvidence, LogExtent, MachineReader, RejectedState};
 use kvorum_mvcc::{Read, StoreReader};
 use kvorum_proto::peer;
-use kvorum_types::MemberId;
+use kvorum_types::{MemberId, Position};
 use kvorum_wal::Recovered;
 
-use super::disk_layout::{DATA_DIR, WAL_DIR, checkpoints};
+use super::disk_layout::{DATA_DIR, checkpoints};
 use super::node::Node;
-use super::{CLUSTER, SimMember, World};
+use super::{SimMember, World};
+use crate::machine_id::MachineId;
 use crate::workload::connection::{ClientWorld, MemberConnection};
 
 /// The interval at which members are observed.
@@ -29,49 +30,72 @@ const LOOKS_A_HASH: u64 = 8;
 /// The last observations of all logs.
 #[derive(Debug, Default)]
 pub(super) struct Logs {
-    /// The newest index that any member has applied.
-    applied: u64,
+    /// The newest entry that any member has applied.
+    pub applied: Option<Position>,
+    /// The members whose removal any member has applied.
+    pub removed: Arc<BTreeSet<MemberId>>,
+    /// The members whose data was destroyed or given up.
+    pub gone: BTreeSet<MemberId>,
     /// The durable index of each member's log.
     durable: BTreeMap<MemberId, u64>,
     /// The voters that each member knows.
-    voters: BTreeMap<MemberId, Vec<BTreeSet<MemberId>>>,
+    pub voters: BTreeMap<MemberId, Vec<BTreeSet<MemberId>>>,
+}
+
+impl Logs {
+    /// The newest index that any member has applied; 0 before the first.
+    pub fn applied_index(&self) -> u64 {
+        self.applied.map_or(0, |applied| applied.index)
+    }
 }
 
 impl World {
     /// Called after each step of a member's worker. An entry that is applied for the first time anywhere must be
     /// durable on a quorum by now.
-    pub(super) fn after_step(&self, id: MemberId) {
+    pub(super) fn after_step(&self, id: MachineId) {
+        if self.node_is(id, |node| node.is_apart) {
+            return;
+        }
+        self.check_bootstrap(id);
         let Some((index, revision)) = self.newly_applied(id) else { return };
-        for other in self.members() {
+        for other in self.machines() {
             self.see_log(other);
         }
         self.record_observation(id, Observation::Applied { index, revision });
     }
 
-    fn newly_applied(&self, id: MemberId) -> Option<(u64, i64)> {
+    fn newly_applied(&self, id: MachineId) -> Option<(u64, i64)> {
         let mut state = self.state();
         let connection = state.nodes.get(&id)?.connection.as_ref()?;
-        let index = connection.reader.applied()?.index;
-        let revision = connection.reader.store().revision();
-        let is_new = index > state.logs.applied;
-        state.logs.applied = state.logs.applied.max(index);
-        is_new.then_some((index, revision))
+        let applied = connection.reader.applied()?;
+        let (revision, removed) =
+            (connection.reader.store().revision(), connection.reader.removed());
+        if applied.index <= state.logs.applied_index() {
+            return None;
+        }
+        state.logs.applied = Some(applied);
+        state.logs.removed = removed;
+        Some((applied.index, revision))
     }
 
     /// Records a running member's durable index and the voters that it knows, if they have changed.
-    pub(super) fn see_log(&self, id: MemberId) {
-        let Some(member) = self.member(id) else { return };
+    pub(super) fn see_log(&self, id: MachineId) {
+        let Some((member, member_id)) = self.member(id).zip(self.judged_id(id)) else { return };
         let (durable, voters) = (member.durable_index(), member.voters());
+        self.change_node(id, |node| {
+            node.held = node.held.max(member.reader().applied());
+            node.forgot_up_to.take_if(|index| member.has_caught_up() && durable >= Some(*index));
+        });
         if member.has_vote() {
-            self.state().answered.record_vote(id);
+            self.state().answered.record_vote(member_id);
         }
         let news = {
             let logs = &mut self.state().logs;
-            let is_durable_news = logs.durable.get(&id).copied() != durable;
-            logs.durable.extend(durable.map(|index| (id, index)));
-            let is_voters_news = logs.voters.get(&id) != Some(&voters);
+            let is_durable_news = logs.durable.get(&member_id).copied() != durable;
+            logs.durable.extend(durable.map(|index| (member_id, index)));
+            let is_voters_news = logs.voters.get(&member_id) != Some(&voters);
             if is_voters_news {
-                logs.voters.insert(id, voters.clone());
+                logs.voters.insert(member_id, voters.clone());
             }
             (durable.filter(|_| is_durable_news), is_voters_news.then_some(voters))
         };
@@ -90,12 +114,12 @@ impl World {
     /// The voter configurations known to members whose machines exist.
     pub(super) fn known_voters(&self) -> Vec<BTreeSet<MemberId>> {
         let state = self.state();
-        let known = state.nodes.keys().filter_map(|id| state.logs.voters.get(id));
+        let known = state.own_nodes().filter_map(|node| state.logs.voters.get(&node.member_id?));
         known.flatten().cloned().collect()
     }
 
     /// Checks that the log up to the member's durable index would survive a loss of power at this moment.
-    fn check_durable(&self, id: MemberId, member: &SimMember) {
+    fn check_durable(&self, id: MachineId, member: &SimMember) {
         let Some(durable) = member.durable_index() else { return };
         let Some((recovered, checkpoint)) = self.left_without_power(id) else { return };
         // Recovery must have wiped the torn end: whole records in it would seem to follow the next writes.
@@ -112,7 +136,7 @@ impl World {
     }
 
     /// Checks that a manifest calls its entry synced only if it is: a start refuses a log that ends before that entry.
-    pub(super) fn check_manifest(&self, id: MemberId) {
+    pub(super) fn check_manifest(&self, id: MachineId) {
         let Some(member) = self.member(id) else { return };
         let durable = member.durable_index();
         if member.reader().applied().map(|applied| applied.index) <= durable {
@@ -129,7 +153,7 @@ impl World {
     }
 
     /// Checks that the segments of a member's newest manifest would survive a loss of power at this moment.
-    fn check_segments(&self, id: MemberId) {
+    fn check_segments(&self, id: MachineId) {
         let Some(disk) = self.on_disk(id, FaultyDisk::fork) else { return };
         disk.power_loss_taking_all();
         let (dir, options) = (Path::new(DATA_DIR), self.profile().mvcc.clone());
@@ -145,7 +169,7 @@ impl World {
     }
 
     /// Checks that only faults damage segments, and counts the signs of the store's background work.
-    fn look_at_store(&self, id: MemberId, store: &StoreReader) {
+    fn look_at_store(&self, id: MachineId, store: &StoreReader) {
         // A record that cannot be read counts as damaged. Regression, seed 25: the disk had lost its power.
         if store.damaged_segment_count() > 0 && !self.is_damaged(id) && !self.may_fail(id) {
             self.note_wrong(format_args!("{id} has a damaged segment without a fault"));
@@ -162,9 +186,19 @@ impl World {
         signs.iter().filter(|(_, is_seen)| *is_seen).for_each(|(sign, _)| self.count_fault(sign));
     }
 
+    /// Counts the signs of the features that a seed switches on.
+    fn look_at_features(&self, reader: &MachineReader) {
+        let signs = [
+            ("seen: observers", reader.members().iter().any(|member| member.is_observer)),
+            ("seen: quotas", !reader.quotas().is_empty()),
+            ("seen: users", reader.auth().is_enabled()),
+        ];
+        signs.iter().filter(|(_, is_seen)| *is_seen).for_each(|(sign, _)| self.count_fault(sign));
+    }
+
     /// Checks that a vote which a member gives would survive a loss of power at this moment; otherwise the member could
     /// vote twice. A leader of the same term may have replaced it, because no other candidate gets a vote then.
-    pub(super) fn check_vote(&self, id: MemberId, given: &peer::Vote) {
+    pub(super) fn check_vote(&self, id: MachineId, given: &peer::Vote) {
         if self.may_lose(id) {
             return;
         }
@@ -180,12 +214,13 @@ impl World {
     }
 
     /// The log that a member would recover after a loss of power now, and its newest checkpoint.
-    fn left_without_power(&self, id: MemberId) -> Option<(Recovered, Option<u64>)> {
+    fn left_without_power(&self, id: MachineId) -> Option<(Recovered, Option<u64>)> {
         let disk = self.on_disk(id, FaultyDisk::fork)?;
         disk.power_loss_taking_all();
         let checkpoint = checkpoints(&disk).last().copied();
-        let (dir, options) = (Path::new(WAL_DIR), self.profile().wal.clone());
-        let opened = kvorum_wal::open(Arc::new(disk), dir, CLUSTER, id, options);
+        let (dir, options) = (self.wal_dir(id), self.profile().wal.clone());
+        let status = self.member(id)?.status();
+        let opened = kvorum_wal::open(Arc::new(disk), dir, status.cluster, status.id, options);
         match opened {
             Ok(wal) => Some((wal.recovered, checkpoint)),
             Err(error) => {
@@ -196,14 +231,14 @@ impl World {
     }
 
     /// True if a fault of its disk excuses lost data.
-    fn may_lose(&self, id: MemberId) -> bool {
+    fn may_lose(&self, id: MachineId) -> bool {
         let may_lose = |node: &Node| node.may_fail || node.rot.is_some();
         self.state().nodes.get(&id).is_some_and(may_lose)
     }
 
     /// The size of a member's log on its disk, in bytes.
-    pub fn log_bytes(&self, id: MemberId) -> u64 {
-        let dir = Path::new(WAL_DIR);
+    pub fn log_bytes(&self, id: MachineId) -> u64 {
+        let dir = self.wal_dir(id);
         let size_of = |disk: &FaultyDisk, name: &String| {
             disk.contents(&dir.join(name)).map_or(0, |bytes| bytes.len() as u64)
         };
@@ -219,7 +254,7 @@ impl World {
         let looking = async move {
             for look in 0_u64.. {
                 world.sleep(LOOK).await;
-                for id in world.members() {
+                for id in world.machines() {
                     let Some(connection) = world.connection(id) else { continue };
                     world.look_at(id, &connection, look % LOOKS_A_HASH == 0);
                     if look % LOOKS_A_HASH == id.0 % LOOKS_A_HASH {
@@ -231,7 +266,7 @@ impl World {
         self.spawn(looking.boxed());
     }
 
-    fn look_at_disk(&self, id: MemberId) {
+    fn look_at_disk(&self, id: MachineId) {
         if let Some(member) = self.member(id).filter(|_| !self.may_lose(id)) {
             self.check_durable(id, &member);
             if !self.is_damaged(id) {
@@ -240,8 +275,10 @@ impl World {
         }
     }
 
-    fn look_at(&self, id: MemberId, connection: &MemberConnection, with_hash: bool) {
+    fn look_at(&self, id: MachineId, connection: &MemberConnection, with_hash: bool) {
         let store = connection.reader.store();
+        self.see_log(id);
+        self.see_address(id);
         if let Some(applied) = connection.reader.applied() {
             let (index, revision) = (applied.index, store.revision());
             self.record_observation(id, Observation::Applied { index, revision });
@@ -250,6 +287,7 @@ impl World {
             return;
         }
         self.look_at_store(id, store);
+        self.look_at_features(&connection.reader);
         let view = store.view();
         if let Ok(found) = view.hash(0) {
             let (revision, compact_revision) = (view.revision(), view.compact_revision());
@@ -260,8 +298,26 @@ impl World {
         }
     }
 
-    /// Records an observation of a member.
-    pub(super) fn record_observation(&self, id: MemberId, what: Observation) {
+    /// Records an observation of the member on a machine.
+    pub(super) fn record_observation(&self, id: MachineId, what: Observation) {
+        if let Some(member) = self.judged_id(id) {
+            self.record_sighting(member, what);
+        }
+    }
+
+    /// The id of the member on a machine, unless that is apart.
+    fn judged_id(&self, id: MachineId) -> Option<MemberId> {
+        self.state().nodes.get(&id).filter(|node| !node.is_apart)?.member_id
+    }
+
+    /// Records that no machine has a member's data any more.
+    pub(super) fn record_gone(&self, id: MemberId) {
+        self.state().logs.voters.remove(&id);
+        self.state().logs.gone.insert(id);
+        self.record_sighting(id, Observation::Removed);
+    }
+
+    pub(super) fn record_sighting(&self, id: MemberId, what: Observation) {
         let at = self.now();
         let mut state = self.state();
         let place = u64::try_from(state.sightings.len()).unwrap_or(u64::MAX);

@@ -15,10 +15,11 @@ use kvorum_consensus::{FatalError, Reconfiguration};
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::{self as machine, Checkpoints};
 use kvorum_mvcc::Scrub;
-use kvorum_types::{MemberId, Revision};
+use kvorum_types::Revision;
 
 use super::disk_layout::{DATA_DIR, MANIFEST, NEW_MANIFEST, SEGMENT, state_files};
 use super::{World, nanos};
+use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
 
 /// The longest time that a member is down with its damage, and that it runs before its disk is checked, in milliseconds.
@@ -37,7 +38,7 @@ const MENDED: Duration = Duration::from_secs(90);
 
 impl World {
     /// Damages the state of a member while it runs or while it is down, and returns when the damage is gone.
-    pub async fn damage_state(&self, id: MemberId, rules: Reconfiguration) {
+    pub async fn damage_state(&self, id: MachineId, rules: Reconfiguration) {
         self.change_node(id, |node| node.is_damaged = true);
         match self.random(3) {
             0 => self.plan_stray_write(id),
@@ -60,7 +61,7 @@ impl World {
         let mut time_left = nanos(MENDED);
         while self.has_damaged_files(id) {
             self.wait_while_held().await;
-            if self.state().nodes.get(&id).is_some_and(|node| node.has_lost_record) {
+            if self.node_is(id, |node| node.has_lost_record) && !self.has_autopilot() {
                 self.note_fault("damaged record that the peers have compacted", id);
                 return self.replace(id, rules).await;
             }
@@ -82,11 +83,11 @@ impl World {
     }
 
     /// True if a member still has a file that was damaged, or a damaged manifest. A manifest is renamed after it was written.
-    fn has_damaged_files(&self, id: MemberId) -> bool {
+    fn has_damaged_files(&self, id: MachineId) -> bool {
         !self.damaged_files(id).is_empty() || self.on_disk(id, are_manifests_intact) == Some(false)
     }
 
-    fn damaged_files(&self, id: MemberId) -> BTreeSet<PathBuf> {
+    fn damaged_files(&self, id: MachineId) -> BTreeSet<PathBuf> {
         self.state()
             .nodes
             .get(&id)
@@ -95,7 +96,7 @@ impl World {
     }
 
     /// The damaged files that a member still has, and what its store knows of them.
-    fn describe_damage(&self, id: MemberId) -> String {
+    fn describe_damage(&self, id: MachineId) -> String {
         let left = self.damaged_files(id);
         let Some(member) = self.member(id) else { return format!("{left:?}, and is down") };
         let store = member.reader().store().clone();
@@ -109,12 +110,12 @@ impl World {
     }
 
     /// True if a fault may have damaged the segments of a member.
-    pub(super) fn is_damaged(&self, id: MemberId) -> bool {
+    pub(super) fn is_damaged(&self, id: MachineId) -> bool {
         self.state().nodes.get(&id).is_some_and(|node| node.is_damaged)
     }
 
     /// True if the damage of a member excuses this failure. Notes it if the member has to be replaced.
-    pub(super) fn damage_explains(&self, id: MemberId, failure: &FatalError) -> bool {
+    pub(super) fn damage_explains(&self, id: MachineId, failure: &FatalError) -> bool {
         match failure {
             _ if !self.is_damaged(id) => false,
             // A new manifest is read back.
@@ -122,7 +123,7 @@ impl World {
             FatalError::Machine(error) => {
                 let machine::FatalError::RecordLost { record, .. } = &**error else { return false };
                 self.change_node(id, |node| node.has_lost_record = true);
-                let others = self.members().into_iter().filter(|other| *other != id);
+                let others = self.machines().into_iter().filter(|other| *other != id);
                 let mut running = others.filter_map(|other| self.connection(other));
                 running.all(|other| other.reader.store().compact_revision() > record.revision.main)
             }
@@ -131,7 +132,7 @@ impl World {
     }
 
     /// Lets a running member read all of its files.
-    fn check_disk(&self, id: MemberId) {
+    fn check_disk(&self, id: MachineId) {
         let Some(member) = self.member(id) else { return };
         let mut scrub = Scrub::new(member.reader().store().clone(), 0);
         while !scrub.step().is_done {}
@@ -139,7 +140,7 @@ impl World {
     }
 
     /// Lets one of the next writes to a segment or to a manifest get lost, or go to another place.
-    fn plan_stray_write(&self, id: MemberId) {
+    fn plan_stray_write(&self, id: MachineId) {
         let (prefix, nth) = if self.random(4) == 0 { (NEW_MANIFEST, 3) } else { (SEGMENT, 12) };
         let (nth, seed) = (1 + self.random(nth), self.random(u64::MAX));
         let is_lost = seed.is_multiple_of(2);
@@ -151,7 +152,7 @@ impl World {
     }
 
     /// Damages some of the files that exist.
-    fn damage_files(&self, id: MemberId) {
+    fn damage_files(&self, id: MachineId) {
         let Some(disk) = self.on_disk(id, FaultyDisk::clone) else { return };
         let before = disk.fork();
         let any = || {

@@ -11,9 +11,11 @@ use kvorum_judges::cluster::{Rule, Rules, check};
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::PutRequest;
 use kvorum_simulation::faults::{Fault, Kind, happen};
+use kvorum_simulation::machine_id::MachineId;
 use kvorum_simulation::profile::Profile;
 use kvorum_simulation::run::Plan;
 use kvorum_simulation::runtime::Scheduler;
+use kvorum_simulation::switches::{AutopilotSwitch, Switches};
 use kvorum_simulation::workload::connection::ClientWorld;
 use kvorum_simulation::workload::last::held;
 use kvorum_simulation::world::World;
@@ -33,6 +35,7 @@ fn in_a_world(member_count: u64, change: impl Fn(&mut Profile), act: impl AsyncF
     profile.member_count = member_count;
     profile.health_interval = Duration::ZERO;
     profile.auto_promote = false;
+    profile.switches = Switches::default();
     (profile.delay_nanos, profile.patience) = ((100_000, 500_000), 1);
     profile.heartbeat_interval = Duration::from_millis(100);
     profile.election_timeout = 10 * profile.heartbeat_interval;
@@ -40,7 +43,7 @@ fn in_a_world(member_count: u64, change: impl Fn(&mut Profile), act: impl AsyncF
     let mut scheduler = Scheduler::new(1);
     let running = async {
         let world = World::new(profile);
-        for id in world.members() {
+        for id in world.machines() {
             world.start(id);
         }
         act(&world).await;
@@ -73,7 +76,7 @@ fn a_leader_transfers_its_leadership_on_request() {
         let mut leader = until(world, "a first leader", || world.leader()).await;
         for seed in 1..=5 {
             happen(world, fault(Kind::LeaderMove, seed));
-            let other = |id: &MemberId| *id != leader;
+            let other = |id: &MachineId| *id != leader;
             leader = until(world, "another leader", || world.leader().filter(other)).await;
         }
     });
@@ -96,7 +99,7 @@ fn members_come_get_a_vote_and_go() {
     in_a_calm_world(1, async |world| {
         until(world, "a leader", || world.leader()).await;
         let learners = || world.roster().iter().filter(|member| member.is_learner).count();
-        let has = |machines, learning| world.members().len() == machines && learners() == learning;
+        let has = |machines, learning| world.machines().len() == machines && learners() == learning;
         until_it_is_done(world, Kind::MemberAdded, || has(2, 0)).await;
         until_it_is_done(world, Kind::LearnerAdded, || has(3, 1)).await;
         until_it_is_done(world, Kind::LearnerPromoted, || has(3, 0)).await;
@@ -108,11 +111,45 @@ fn members_come_get_a_vote_and_go() {
 /// Tests that a fault destroys the machine of one of the first three members, and that another member replaces it.
 fn is_replaced(kind: Kind) {
     in_a_calm_world(3, async |world| {
-        let first = world.members();
+        let first = world.machines();
         until(world, "one can be spared", || world.can_spare_one().then_some(())).await;
-        until_it_is_done(world, kind, || world.members() != first).await;
-        assert_eq!(world.members().len(), 3);
-        assert_eq!(world.members().last(), Some(&MemberId(4)));
+        until_it_is_done(world, kind, || world.machines() != first).await;
+        assert_eq!(world.machines().len(), 3);
+        assert_eq!(world.machines().last(), Some(&MachineId(4)));
+    });
+}
+
+fn with_autopilot(profile: &mut Profile) {
+    let voters = profile.member_count as usize;
+    profile.switches.autopilot =
+        Some(AutopilotSwitch { voters, joining_count: 0, remove_after_elections: 8 });
+}
+
+fn member_ids(world: &World) -> Vec<MemberId> {
+    world.machines().into_iter().filter_map(|id| world.member_id(id)).collect()
+}
+
+#[test]
+fn a_second_member_is_lost_before_the_first_is_back_but_never_a_quorum() {
+    in_a_world(5, with_autopilot, async |world| {
+        world.settle().await.expect("the cluster is bootstrapped");
+        let first = member_ids(world);
+        (1..=20).for_each(|seed| happen(world, fault(Kind::Wiped, seed)));
+        assert_eq!(member_ids(world).len(), 3);
+        world.settle().await.expect("the autopilot replaces both");
+        assert_eq!(member_ids(world).iter().filter(|id| !first.contains(id)).count(), 2);
+    });
+}
+
+#[test]
+fn a_member_with_autopilot_that_moves_keeps_its_id() {
+    in_a_world(3, with_autopilot, async |world| {
+        world.settle().await.expect("the cluster is bootstrapped");
+        let (ids, roster) = (member_ids(world), world.roster());
+        happen(world, fault(Kind::Moved, 1));
+        world.settle().await.expect("the new address is listed");
+        assert_eq!(member_ids(world), ids);
+        assert_ne!(world.roster(), roster);
     });
 }
 
@@ -130,17 +167,17 @@ fn a_log_whose_middle_rots_is_refused_and_its_machine_replaced() {
 #[test]
 fn a_member_on_an_older_copy_of_its_disk_stops_and_is_replaced() {
     in_a_calm_world(3, async |world| {
-        let first = world.members();
+        let first = world.machines();
         until(world, "one can be spared", || world.can_spare_one().then_some(())).await;
         happen(world, fault(Kind::DiskPutBack, 1));
         for number in 0..200 {
-            let serving = world.members().into_iter().find(|id| world.connection(*id).is_some());
+            let serving = world.machines().into_iter().find(|id| world.connection(*id).is_some());
             write(world, serving.expect("two others serve"), number).await;
             world.sleep(Duration::from_millis(100)).await;
         }
         world.settle().await.expect("members and machines are the same");
-        assert_ne!(world.members(), first, "the member went on");
-        assert_eq!(world.members().len(), 3);
+        assert_ne!(world.machines(), first, "the member went on");
+        assert_eq!(world.machines().len(), 3);
     });
 }
 
@@ -150,7 +187,7 @@ fn a_member_whose_log_cannot_be_read_back_says_that_it_is_the_log() {
     let with_short_memory = |profile: &mut Profile| profile.wal.tail_bytes = 0;
     in_a_world(3, with_short_memory, async |world| {
         let leader = until(world, "a leader", || world.leader()).await;
-        let id = world.members().into_iter().find(|id| *id != leader).expect("three members");
+        let id = world.machines().into_iter().find(|id| *id != leader).expect("three members");
         world.plan_on_disk(id, |disk| {
             disk.fail_nth(Some(OpKind::Read), 1, io::ErrorKind::Other);
         });
@@ -195,7 +232,7 @@ fn a_member_that_does_not_serve_after_the_faults_is_reported() {
     in_a_calm_world(2, async |world| {
         until(world, "a leader", || world.leader()).await;
         world.be_calm();
-        world.has_served(MemberId(1));
+        world.has_served(MachineId(1));
         let faults = check(&world.take_record().sightings, &Rules { recovery_max: 0 });
         let rules: Vec<Rule> = faults.into_iter().map(|fault| fault.rule).collect();
         assert_eq!(rules, [Rule::ServesAgain]);
@@ -203,7 +240,7 @@ fn a_member_that_does_not_serve_after_the_faults_is_reported() {
 }
 
 /// Writes through one member and ignores the result.
-async fn write(world: &World, id: MemberId, number: u64) {
+async fn write(world: &World, id: MachineId, number: u64) {
     let (key, value) = (format!("{}", number % 10).into(), vec![b'x'; 500].into());
     let request = PutRequest { key, value, ..PutRequest::default() };
     let connection = world.connection(id).expect("it runs");
@@ -213,14 +250,14 @@ async fn write(world: &World, id: MemberId, number: u64) {
 }
 
 /// The manifests of a member, the newest last.
-fn manifests(world: &World, id: MemberId) -> Vec<PathBuf> {
+fn manifests(world: &World, id: MachineId) -> Vec<PathBuf> {
     let dir = Path::new("/data/member/state");
     let names = world.on_disk(id, |disk| disk.list(dir)).and_then(Result::ok).unwrap_or_default();
     names.iter().filter(|name| name.starts_with("manifest-")).map(|name| dir.join(name)).collect()
 }
 
 /// Flips a bit in the middle of a file.
-fn damage(world: &World, id: MemberId, path: &Path) {
+fn damage(world: &World, id: MachineId, path: &Path) {
     world.on_disk(id, |disk| {
         let bytes = disk.contents(path).expect("it is there").len() as u64;
         disk.flip(path, bytes / 2, 0x10).expect("it is there");
@@ -249,7 +286,7 @@ fn damaged_segments_and_manifests_are_mended() {
                     happen(world, fault(Kind::StateDamage, seed));
                 }
                 let serving =
-                    world.members().into_iter().find(|id| world.connection(*id).is_some());
+                    world.machines().into_iter().find(|id| world.connection(*id).is_some());
                 write(world, serving.expect("two others serve"), number).await;
             }
             world.settle().await.expect("the damage is gone");
@@ -307,8 +344,8 @@ fn a_joined_member_that_lost_its_state_is_sent_it_again() {
             write(world, leader, written).await;
             written += 1;
         }
-        until_it_is_done(world, Kind::MemberAdded, || world.members().len() == 4).await;
-        let id = MemberId(4);
+        until_it_is_done(world, Kind::MemberAdded, || world.machines().len() == 4).await;
+        let id = MachineId(4);
         world.cut_power(id);
         manifests(world, id).iter().for_each(|path| damage(world, id, path));
         world.start(id);
@@ -326,7 +363,7 @@ fn a_leader_whose_newest_checkpoint_is_damaged_brings_others_up_to_date() {
     };
     in_a_world(3, with_small_checkpoints, async |world| {
         let leader = until(world, "a leader", || world.leader()).await;
-        let away = world.members().into_iter().find(|id| *id != leader).expect("three");
+        let away = world.machines().into_iter().find(|id| *id != leader).expect("three");
         let last = world.member(away).and_then(|member| member.status().applied_index).unwrap_or(0);
         world.kill(away);
         let purged = || world.member(leader).and_then(|member| member.status().purged_index);
@@ -353,11 +390,11 @@ fn a_leader_that_hears_late_answers_has_been_replaced() {
     in_a_world(3, with_patience, async |world| {
         until(world, "a leader", || world.leader()).await;
         world.lead_patiently().await;
-        assert_eq!(world.leader(), Some(MemberId(1)), "the patient member leads");
+        assert_eq!(world.leader(), Some(MachineId(1)), "the patient member leads");
         happen(world, fault(Kind::LateAnswers, 1));
         let follower = || {
-            let member = world.member(MemberId(2))?;
-            member.status().leader.filter(|leader| *leader != MemberId(1))
+            let member = world.member(MachineId(2))?;
+            member.status().leader.filter(|leader| leader.0 != 1)
         };
         until(world, "the others elect one of them", follower).await;
     });
@@ -379,7 +416,7 @@ fn distance_alone_costs_no_election() {
             let term = || world.member(leader).map(|member| member.status().term);
             let before = term();
             for number in 0..50 {
-                write(world, MemberId(1 + number % 3), number).await;
+                write(world, MachineId(1 + number % 3), number).await;
                 world.sleep(Duration::from_secs(2)).await;
             }
             assert_eq!((world.leader(), term()), (Some(leader), before), "{millis} ms each way");

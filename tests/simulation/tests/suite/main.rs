@@ -1,6 +1,5 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
-mod autopilot;
 mod calm;
 mod faults;
 mod patches;

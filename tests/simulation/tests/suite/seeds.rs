@@ -54,12 +54,17 @@ fn nothing_is_wrong_in_any_seed() {
 }
 
 #[test]
-fn the_seeds_make_the_store_do_all_of_its_work() {
+fn the_seeds_make_the_members_do_all_of_their_work() {
     let mut unseen = vec![
         "seen: replaced segments",
         "seen: dropped tombstones",
         "seen: compressed segments",
         "seen: increments",
+        "seen: observers",
+        "seen: quotas",
+        "seen: users",
+        "autopilot: Replace",
+        "autopilot: Promote",
     ];
     for seed in 1..=SEEDS {
         let counts = Plan::draw(seed).run().faults;

@@ -17,6 +17,7 @@ use kvorum_consensus::{
 use kvorum_disk::FaultyDisk;
 use kvorum_pool::BufferPool;
 use kvorum_random::Random;
+use kvorum_simulation::machine_id::MachineId;
 use kvorum_simulation::workload::connection::{ClientWorld, MemberConnection};
 use kvorum_types::{ClusterId, MemberId};
 use kvorum_watch::{Hub, Options};
@@ -66,7 +67,7 @@ impl World {
 
     /// Starts every member.
     pub async fn start_all(&self) {
-        for id in self.members() {
+        for id in (1..=MEMBERS).map(MemberId) {
             self.start(id).await;
         }
     }
@@ -118,12 +119,12 @@ impl ClientWorld for World {
         tokio::spawn(task);
     }
 
-    fn members(&self) -> Vec<MemberId> {
-        (1..=MEMBERS).map(MemberId).collect()
+    fn machines(&self) -> Vec<MachineId> {
+        (1..=MEMBERS).map(MachineId).collect()
     }
 
-    fn connection(&self, id: MemberId) -> Option<MemberConnection> {
-        self.shared.connections.lock().get(&id).cloned()
+    fn connection(&self, id: MachineId) -> Option<MemberConnection> {
+        self.shared.connections.lock().get(&id.assigned_member()).cloned()
     }
 
     fn clock_rates(&self) -> (u64, u64) {

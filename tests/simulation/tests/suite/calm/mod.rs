@@ -35,7 +35,7 @@ async fn run(seed: u64, time: Duration) -> History {
     world.sleep(time).await;
     world.end();
     let held = last.run(&world, &recorder).await.expect("everything works");
-    assert_eq!(held.len(), world.members().len());
+    assert_eq!(held.len(), world.machines().len());
     let first = held.values().next();
     assert!(held.values().all(|other| Some(other) == first), "{held:?}");
     recorder.take()

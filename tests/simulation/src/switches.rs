@@ -1,0 +1,70 @@
+//! The features that a seed switches on, each independently of the others.
+
+use kvorum_consensus::DEFAULT_LEADER_PRIORITY;
+
+use crate::machine_id::MachineId;
+
+/// The features of a world. All are off by default.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Switches {
+    /// The members manage themselves, and the operator adds and promotes none.
+    pub autopilot: Option<AutopilotSwitch>,
+    /// Each machine with an even number runs with `--observer`, unless it is needed as a voter.
+    pub has_observers: bool,
+    /// The leader priorities of the machines, 0 to 3 in two bits each.
+    pub priorities: Option<u64>,
+    /// An administrator sets and deletes quotas that the clients' writes exceed.
+    pub has_quotas: bool,
+    /// Clients write as a user whose permissions an administrator changes.
+    pub has_users: bool,
+}
+
+/// The settings of a cluster with autopilot.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct AutopilotSwitch {
+    /// The wanted number of voters.
+    pub voters: usize,
+    /// The number of machines that start with the initial members, and are not in their list.
+    pub joining_count: u64,
+    /// The number of election timeouts after which a silent member is removed.
+    pub remove_after_elections: u32,
+}
+
+impl Switches {
+    /// Draws the switches for a cluster with this many initial members. `random` returns a number below its argument.
+    pub fn draw(member_count: u64, mut random: impl FnMut(u64) -> u64) -> Switches {
+        let has_autopilot = random(3) == 0 && member_count >= 3;
+        Switches {
+            autopilot: has_autopilot.then(|| AutopilotSwitch::draw(member_count, &mut random)),
+            has_observers: random(3) == 0,
+            priorities: (random(4) == 0).then(|| random(u64::MAX)),
+            has_quotas: random(5) == 0,
+            has_users: random(5) == 0,
+        }
+    }
+
+    /// The leader priority of the member on a machine.
+    pub fn priority_of(&self, id: MachineId) -> u32 {
+        let of_machine = |bits: u64| (bits >> (2 * (id.0 % 32))) as u32 & 3;
+        self.priorities.map_or(DEFAULT_LEADER_PRIORITY, of_machine)
+    }
+
+    /// True if a machine runs with `--observer`, in a cluster with this many initial members.
+    pub fn is_observer(&self, id: MachineId, member_count: u64) -> bool {
+        let voters = self.autopilot.map_or(member_count, |it| it.voters as u64);
+        self.has_observers && id.0 > voters && id.0.is_multiple_of(2)
+    }
+}
+
+impl AutopilotSwitch {
+    /// Draws the settings. One in three clusters of three grows to five voters, and half of the small ones have a spare.
+    pub fn draw(member_count: u64, mut random: impl FnMut(u64) -> u64) -> AutopilotSwitch {
+        let voters = if member_count == 3 && random(3) == 0 { 5 } else { member_count };
+        let spare_count = if voters <= 5 { random(2) } else { 0 };
+        AutopilotSwitch {
+            voters: voters as usize,
+            joining_count: voters - member_count + spare_count,
+            remove_after_elections: [8, 8, 20][random(3) as usize],
+        }
+    }
+}

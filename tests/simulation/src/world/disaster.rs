@@ -1,0 +1,60 @@
+//! The loss of a majority, and the recovery from it with `--force-new-cluster`.
+//!
+//! The member with the newest log survives, so every acknowledged write does, and the history goes on under all judges.
+
+use std::time::Duration;
+
+use kvorum_consensus::Reconfiguration;
+use kvorum_types::MemberId;
+
+use super::World;
+use super::answered::AnsweredVoters;
+use crate::machine_id::MachineId;
+use crate::workload::connection::ClientWorld;
+
+/// The longest time after which the other machines start, in milliseconds.
+const RETURN_MILLIS: u64 = 4_000;
+
+/// The number of members that the operator adds to the forced one.
+const ADDED_COUNT: usize = 2;
+
+impl World {
+    /// Takes the power of all machines, destroys the data of all but one or two, and forces the newest. The second one
+    /// returns, and has to learn that it was removed.
+    pub async fn force_rightly(&self, returning: MachineId, rules: Reconfiguration) {
+        let machines = self.machines();
+        if machines.iter().any(|id| self.node_is(*id, |node| node.is_under_fault())) {
+            return;
+        }
+        machines.iter().for_each(|id| self.cut_power(*id));
+        // Newcomers ask initial members only.
+        let is_asked =
+            |id: &MachineId| !self.has_autopilot() || id.0 <= self.profile().member_count;
+        let survivor = self.newest_machine().filter(is_asked);
+        let Some((survivor, member)) = survivor.and_then(|id| Some((id, self.reliable_id(id)?)))
+        else {
+            return machines.into_iter().for_each(|id| self.start(id));
+        };
+        self.note_fault("forced rightly: done", survivor);
+        let is_minority = self.known_voters().iter().all(|voters| voters.len() != 1);
+        for id in machines.into_iter().filter(|id| *id != survivor) {
+            let former: Option<MemberId> = self.member_id(id);
+            self.state().removals.extend(former);
+            match (id == returning && is_minority && self.has_log(id), self.has_autopilot()) {
+                (true, _) => {}
+                (false, true) => self.empty_disk(id),
+                (false, false) => self.destroy_machine(id),
+            }
+        }
+        let promotes_learners = self.profile().auto_promote;
+        self.state().answered = AnsweredVoters::new([member].into_iter(), promotes_learners);
+        self.change_node(survivor, |node| node.is_forced = true);
+        self.start(survivor);
+        self.sleep(Duration::from_millis(self.random(RETURN_MILLIS))).await;
+        self.wait_while_held().await;
+        self.machines().into_iter().for_each(|id| self.start(id));
+        for _ in (0..ADDED_COUNT).filter(|_| !self.has_autopilot()) {
+            self.grow(false, rules).await;
+        }
+    }
+}

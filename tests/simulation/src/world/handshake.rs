@@ -1,0 +1,121 @@
+//! A member's access to the network: connections by address, with the checks of a handshake.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use kvorum_consensus::{Lane, Transport};
+use kvorum_proto::peer::{JoinReply, Newcomer};
+use kvorum_types::{ClusterId, MemberId};
+use openraft_rt::AsyncRuntime;
+use tokio::sync::oneshot;
+
+use super::network::{Rx, Tx};
+use super::{SimMember, World};
+use crate::machine_id::MachineId;
+use crate::runtime::SimRuntime;
+
+/// The time limit for the answer to a newcomer.
+const JOIN_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The transport of one run of a member.
+pub struct Endpoint {
+    pub(super) machine: MachineId,
+    pub(super) me: MemberId,
+    /// The cluster that the member takes itself to be in. The members of any other refuse it.
+    pub(super) cluster: ClusterId,
+    pub(super) world: World,
+}
+
+impl Endpoint {
+    /// The handshake with whatever listens on the machine `at`. Returns the member `to`, if it is there.
+    fn shake_hands(&self, at: MachineId, to: MemberId) -> io::Result<SimMember> {
+        let lobby = self.world.state().nodes.get(&at).and_then(|node| node.lobby.clone());
+        if let Some(lobby) = lobby {
+            lobby.note_call(self.me, to);
+            return Err(io::ErrorKind::ConnectionReset.into());
+        }
+        let member = self.world.member(at).ok_or(io::ErrorKind::ConnectionRefused)?;
+        let found = member.status();
+        if (found.cluster, found.id) != (self.cluster, to) {
+            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "another member"));
+        }
+        Ok(member)
+    }
+
+    async fn connect_at(&self, to: MemberId, url: &str, lane: Lane) -> io::Result<(Tx, Rx)> {
+        let at = self.world.reach(self.machine, url).await?;
+        let member = self.shake_hands(at, to)?;
+        let [here, (tx, rx)] = self.world.pipe((self.machine, at), (self.me, to));
+        let me = self.me;
+        self.world.spawn_on(at, async move { member.serve(lane, me, tx, rx).await }.boxed());
+        Ok(here)
+    }
+}
+
+impl World {
+    /// Sends a newcomer's request, or an announcement, to whatever listens at an address.
+    pub(super) async fn ask_to_join(
+        &self,
+        me: MachineId,
+        url: &str,
+        newcomer: Newcomer,
+    ) -> io::Result<JoinReply> {
+        let asking = async {
+            let at = self.reach(me, url).await?;
+            let lobby = self.state().nodes.get(&at).and_then(|node| node.lobby.clone());
+            let reply = match (lobby, self.member(at)) {
+                (Some(lobby), _) => {
+                    let (reply, replied) = oneshot::channel();
+                    let answering = async move { drop(reply.send(lobby.answer(&newcomer))) };
+                    self.spawn_on(at, answering.boxed());
+                    replied
+                }
+                (None, Some(member)) => {
+                    let (reply, replied) = oneshot::channel();
+                    let answering =
+                        async move { drop(reply.send(member.answer_newcomer(newcomer).await)) };
+                    self.spawn_on(at, answering.boxed());
+                    replied
+                }
+                (None, None) => return Err(io::ErrorKind::ConnectionRefused.into()),
+            };
+            let reply = reply.await.map_err(io::Error::other)?;
+            self.travel((at, me), (me, at)).await;
+            Ok(reply)
+        };
+        let answered = SimRuntime::timeout(JOIN_TIME_MAX, asking.boxed()).await;
+        answered.map_err(|_| io::ErrorKind::TimedOut)?
+    }
+}
+
+impl Transport for Endpoint {
+    type Tx = Tx;
+    type Rx = Rx;
+
+    /// Tries all addresses at once, as the real transport does.
+    async fn connect(&self, to: MemberId, urls: &[String], lane: Lane) -> io::Result<(Tx, Rx)> {
+        // A member at a new address looks for another run of itself at the old one.
+        let is_own = |url: &String| self.world.node_is(self.machine, |node| node.url == *url);
+        if to == self.me && urls.iter().any(is_own) {
+            self.world.note_wrong(format_args!("a member calls itself: {}", self.machine));
+        }
+        let mut attempts = FuturesUnordered::new();
+        for url in urls {
+            attempts.push(self.connect_at(to, url, lane));
+        }
+        let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
+        while let Some(attempt) = attempts.next().await {
+            match attempt {
+                Ok(pipe) => return Ok(pipe),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
+        self.world.ask_to_join(self.machine, url, announcement).await
+    }
+}
