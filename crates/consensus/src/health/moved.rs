@@ -37,7 +37,7 @@ pub(crate) fn old_urls<E: Environment>(shared: &HealthContext<E>) -> Option<Vec<
     (is_known && !stored.iter().all(|url| own.contains(url))).then_some(stored)
 }
 
-/// Waits until no other run of this member answers at its old URLs.
+/// Waits until no other run of this member answers at its stored URLs, and calls no peer meanwhile.
 pub(super) async fn wait<E: Environment>(shared: &HealthContext<E>, old_urls: &[String]) {
     let (id, election_timeout) = (shared.settings.id, shared.settings.election_timeout);
     let mut seen: Option<Seen> = None;
@@ -45,10 +45,14 @@ pub(super) async fn wait<E: Environment>(shared: &HealthContext<E>, old_urls: &[
         let has_answered = shared.peers.dialer.finds_other_run::<E::Runtime>(id, old_urls).await;
         let now = shared.leadership.now();
         if has_answered {
+            shared.peers.dialer.forbid_calls();
             seen = Some(Seen { first: seen.map_or(now, |seen| seen.first), last: now });
             report(shared, &old_urls.join(","));
         } else if is_gone(seen, now, election_timeout) {
-            return shared.doubts.set_at_start(None);
+            if seen.is_some() {
+                shared.doubts.set_at_start(None);
+            }
+            return shared.peers.dialer.allow_calls();
         }
         E::sleep(election_timeout).await;
     }

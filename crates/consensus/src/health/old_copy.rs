@@ -103,6 +103,15 @@ impl OwnDisk {
         missing.or(self.saved.filter(|saved| saved.is_reached_by(reply)))
     }
 
+    /// Takes over the finding of an earlier start, unless the newer disk is back.
+    fn with_saved(self, saved: Option<Missing>) -> OwnDisk {
+        let still_lacks = |missing: &Missing| match *missing {
+            Missing::Vote { term } => self.voted_term < term,
+            Missing::Entry(entry) => self.last < Some(entry),
+        };
+        OwnDisk { saved: saved.filter(still_lacks), ..self }
+    }
+
     fn describe(&self, missing: Missing) -> String {
         match (missing, self.last) {
             (Missing::Vote { term }, _) => {
@@ -159,9 +168,10 @@ impl OutdatedFile {
 
 /// Lets a member that has a log vote and accept entries once the others have confirmed that they know nothing newer of
 /// it. If one of them does know something newer, the member is stopped. Ends when that is decided, or when the member
-/// stops.
+/// stops. `old_urls` are those of [`moved::old_urls`].
 pub(crate) async fn check<E: Environment>(
     shared: Arc<HealthContext<E>>,
+    old_urls: Option<Vec<String>>,
     file: OutdatedFile,
     transfers: Transfers,
 ) {
@@ -169,17 +179,17 @@ pub(crate) async fn check<E: Environment>(
     let found = OwnDisk {
         voted_term: log.vote().map_or(0, |vote| vote.term),
         last: log.last().or(log.purged()).max(shared.reader.applied()),
-        saved: file.saved,
+        saved: None,
     };
+    let found = found.with_saved(file.saved);
     let checking = async {
-        if let Some(old_urls) = moved::old_urls(&shared) {
+        if let Some(old_urls) = old_urls {
             moved::wait(&shared, &old_urls).await;
         }
-        shared.peers.dialer.allow_calls();
         let verdict = ask_all(&shared, found).await;
         shared.doubts.set_at_start(None);
         let missing = verdict.map(|(_, missing)| missing);
-        if missing != found.saved {
+        if missing != file.saved {
             let written = transfers.run(move || file.write(missing)).await.flatten();
             // The next start would stop on a finding that no longer holds. A lost finding is made again.
             if let (Err(error), None) = (written, missing) {
@@ -215,24 +225,35 @@ async fn ask_all<E: Environment>(
             Ok(None) => return None,
             // Members that do not answer in time do not keep this one out.
             Err(_) => {
-                report(shared, reason_to_wait(shared, found, &unanswered)?);
+                if let Some(reason) = duplicate(shared, &unanswered) {
+                    report(shared, reason);
+                    // A clone has the original's flags, so it has not counted as moved.
+                    let own_urls = shared.peers.addresses.of(shared.settings.id);
+                    moved::wait(shared, &own_urls).await;
+                } else {
+                    report(shared, silent_witness(shared, found, &unanswered)?);
+                }
                 deadline = shared.leadership.now() + shared.settings.election_timeout;
             }
         }
     }
 }
 
-fn reason_to_wait<E: Environment>(
+/// The reason to wait, if a peer refuses this member as a second process.
+fn duplicate<E: Environment>(shared: &HealthContext<E>, unanswered: &[MemberId]) -> Option<String> {
+    let refusing = shared.peers.refusals.peers(Refusal::Duplicate, shared.leadership.now());
+    let peer = refusing.iter().find(|peer| unanswered.contains(peer))?;
+    Some(format!(
+        "member {peer} has seen another process with this member's id: stop the one that runs on a copy"
+    ))
+}
+
+/// The reason to wait, if a silent voter may count on what an earlier start has found missing.
+fn silent_witness<E: Environment>(
     shared: &HealthContext<E>,
     found: OwnDisk,
     unanswered: &[MemberId],
 ) -> Option<String> {
-    let refusing = shared.peers.refusals.peers(Refusal::Duplicate, shared.leadership.now());
-    if let Some(peer) = refusing.iter().find(|peer| unanswered.contains(peer)) {
-        return Some(format!(
-            "member {peer} has seen another process with this member's id: stop the one that runs on a copy"
-        ));
-    }
     let voters = shared.view.voters();
     let (saved, silent) = found.saved.zip(unanswered.iter().find(|id| voters.contains(id)))?;
     Some(format!(
@@ -309,9 +330,15 @@ mod tests {
     }
 
     #[test]
+    fn a_saved_finding_ends_when_the_disk_has_what_was_missing() {
+        let held = [Missing::Vote { term: 3 }, Missing::Entry(Position::new(3, 70))];
+        assert_eq!(held.map(|saved| OWN_DISK.with_saved(Some(saved)).saved), [None, None]);
+    }
+
+    #[test]
     fn a_saved_finding_holds_against_a_peer_that_has_come_that_far() {
         for saved in [NEXT_ENTRY, Missing::Vote { term: 4 }] {
-            let disk = OwnDisk { saved: Missing::parse(&saved.encode()), ..OWN_DISK };
+            let disk = OWN_DISK.with_saved(Missing::parse(&saved.encode()));
             let reply =
                 |term, last| peer::ProbeReply { vote: vote(term), last, ..Default::default() };
             assert_eq!(disk.lacks(&reply(3, at(3, 70))), None);

@@ -17,7 +17,7 @@ use kvorum_wal::Log;
 use super::startup_workers::StartupWorkers;
 use super::{peer_list, replay};
 use crate::environment::{Bell, Clock, Environment, Lane, PipeTx, Transport};
-use crate::errors::StartError;
+use crate::errors::{FatalError, StartError};
 use crate::messages::{Membership, Payload, codec, membership};
 use crate::peers::Addresses;
 use crate::settings::Start;
@@ -63,6 +63,10 @@ pub(crate) async fn truncate_conflicting_end(
     startup: &mut StartupWorkers,
 ) -> io::Result<()> {
     let Some(keep) = last_agreed(log, at) else { return Ok(()) };
+    if let Some(committed) = log.committed().filter(|committed| committed.index >= at.index) {
+        let evidence = format_args!("the state at {at} is not of the log, which is committed up to {committed}");
+        return Err(io::Error::other(FatalError::split(evidence)));
+    }
     tracing::warn!(
         state = %at,
         last_kept_index = keep,

@@ -100,8 +100,8 @@ pub(crate) async fn start<E: Environment>(
 /// Starts the engine and all tasks. One of them decides when the member may vote.
 fn run<E: Environment>(shared: &Arc<Shared<E>>, parts: &Parts, outdated: OutdatedFile) {
     let is_checked = parts.forced.is_none() && !shared.is_admitted();
-    let may_be_copy = is_checked && !parts.is_unused && moved::old_urls(shared).is_some();
-    if may_be_copy || parts.forced.is_some() {
+    let old_urls = moved::old_urls(shared).filter(|_| is_checked && !parts.is_unused);
+    if old_urls.is_some() || parts.forced.is_some() {
         shared.peers.dialer.forbid_calls();
     }
     shared.engine.runtime_config().elect(!is_checked);
@@ -110,7 +110,7 @@ fn run<E: Environment>(shared: &Arc<Shared<E>>, parts: &Parts, outdated: Outdate
     if parts.is_unused {
         E::spawn(admission::run(shared.health.clone()));
     } else if is_checked {
-        E::spawn(old_copy::check(shared.health.clone(), outdated, parts.transfers.clone()));
+        E::spawn(old_copy::check(shared.health.clone(), old_urls, outdated, parts.transfers.clone()));
     }
     E::spawn(retention::run(shared.snapshots.clone()));
     if let Some(last) = parts.forced {

@@ -47,8 +47,8 @@ pub(super) fn decide(facts: &Facts) -> Verdict {
     let is_quorum = |counts: &dyn Fn(&MemberId) -> bool| {
         voters.iter().filter(|id| counts(id)).count() > voters.len() / 2
     };
-    if let Some(peer) = split.iter().copied().find(|peer| voters.contains(peer)) {
-        return match is_quorum(&|id| !split.contains(id)) {
+    if let Some(peer) = split.first().copied() {
+        return match voters.is_empty() || is_quorum(&|id| !split.contains(id)) {
             true => Verdict::StayApartFrom(peer),
             false => Verdict::StopAsSplit(peer),
         };
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn a_member_stops_only_where_no_quorum_can_have_its_history() {
         assert_eq!(verdict(&[1, 2, 3], &[], None), Stay);
-        assert_eq!(verdict(&[1, 2, 3], &[4], None), Stay, "a learner");
+        assert_eq!(verdict(&[1, 2, 3], &[4], None), StayApartFrom(MemberId(4)), "a learner");
         assert_eq!(verdict(&[1, 2, 3], &[2], None), StayApartFrom(MemberId(2)));
         assert_eq!(verdict(&[1, 2, 3], &[2, 3], None), StopAsSplit(MemberId(2)));
         assert_eq!(verdict(&[1, 2], &[2], None), StopAsSplit(MemberId(2)));

@@ -54,7 +54,8 @@ async fn copies_with_the_flags_of_running_members_are_refused_and_leave_no_trace
     let (cluster, leader, followers) = cluster_with_key().await;
     for id in followers {
         let copy = start_copy(&cluster, id, |_| {}).await;
-        wait_for_doubt(&copy, "another process").await;
+        wait_for_doubt(&copy, "is a copy of member").await;
+        assert!(cluster.network.calls_of_copies() > 0);
         assert!(!copy.member.has_caught_up());
         copy.stop(&cluster.network.for_copies()).await;
     }
