@@ -121,8 +121,11 @@ impl State {
         }
         let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = hash.finalize().into();
         self.history = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
-        let others = self.members.current.iter().map(|member| member.id).filter(|id| *id != kept);
-        Arc::make_mut(&mut self.removed_by_force).extend(others);
+        // The entries of a live migration name no member, and remove none.
+        if kept != MemberId::default() {
+            let others = self.members.current.iter().map(|member| member.id);
+            Arc::make_mut(&mut self.removed_by_force).extend(others.filter(|id| *id != kept));
+        }
         self.touch();
     }
 
@@ -359,5 +362,22 @@ impl From<EncodedMember> for Member {
             is_learner: member.is_learner,
             is_observer: member.is_observer,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_entry_that_keeps_a_member_removes_the_others_by_force() {
+        let mut state = State::default();
+        let member = |id| Member { id: MemberId(id), ..Member::default() };
+        state.members.current = Arc::new(vec![member(1), member(2)]);
+        state.branch_history(Position::new(1, 5), MemberId::default());
+        assert!(state.removed_by_force.is_empty());
+        state.branch_history(Position::new(2, 6), MemberId(1));
+        let decoded = State::decode(&state.encode()).unwrap();
+        assert_eq!(*decoded.removed_by_force, BTreeSet::from([MemberId(2)]));
     }
 }

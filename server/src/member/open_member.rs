@@ -122,7 +122,7 @@ impl Opening<'_> {
     fn settings(&self, identity: Identity, autopilot: Option<Autopilot>) -> Settings {
         let MemberSpec { config, sizes, checkpoint_bytes, .. } = self.spec;
         Settings {
-            peer_urls: self.sockets.peer_urls.clone(),
+            peer_urls: config.advertised_peer_urls(&self.sockets.peer_urls),
             initialise: identity.initialise,
             left_bytes: self.left_bytes,
             heartbeat_interval: config.raft.heartbeat_interval,

@@ -34,8 +34,10 @@ type Answerers = BTreeMap<String, MemberId>;
 /// Starts the task, which ends when the member stops.
 pub(super) fn spawn<E: Environment>(shared: Arc<PilotContext<E>>, autopilot: Autopilot) {
     E::spawn(async move {
-        let working =
-            E::select2(Box::pin(run(&shared, &autopilot)), Box::pin(remember_members(&shared)));
+        let working = E::select2(
+            Box::pin(run(&shared, &autopilot)),
+            Box::pin(remember_members(&shared, &autopilot)),
+        );
         E::select2(Box::pin(shared.stop.stopped()), Box::pin(working)).await;
     });
 }
@@ -72,12 +74,14 @@ async fn run<E: Environment>(shared: &Arc<PilotContext<E>>, autopilot: &Autopilo
 }
 
 /// Keeps the file of the known URLs current.
-async fn remember_members<E: Environment>(shared: &PilotContext<E>) {
+async fn remember_members<E: Environment>(shared: &PilotContext<E>, autopilot: &Autopilot) {
     loop {
         let members = shared.reader.members();
         // An older list may be from before a force.
         let is_current = shared.is_admitted() && members.iter().any(|it| shared.is_me(it.id));
-        let present: Vec<String> = members.iter().flat_map(|it| it.peer_urls.clone()).collect();
+        // A forced copy is listed under the URLs of its original at first.
+        let others = members.iter().filter(|it| !shared.is_me(it.id)).flat_map(|it| &it.peer_urls);
+        let present: Vec<String> = others.chain(&autopilot.peer_urls).cloned().collect();
         if is_current && shared.known_urls.update(&present) {
             let known_urls = shared.known_urls.clone();
             if let Err(error) = shared.transfers.run(move || known_urls.save()).await.flatten() {

@@ -120,9 +120,20 @@ fn look_up<E: Environment>(shared: &PilotContext<E>, newcomer: &Newcomer) -> Opt
     };
     let own =
         members.iter().find(|node| node.id == asked.0).or(members.iter().find(is_reserved))?;
-    let (cluster_id, member_id) = (shared.settings.cluster.0, own.id);
-    let known_urls = shared.known_urls.list().urls;
-    Some(Outcome::Joined(Joined { cluster_id, member_id, members, is_bootstrap, known_urls }))
+    Some(Outcome::Joined(Joined {
+        cluster_id: shared.settings.cluster.0,
+        member_id: own.id,
+        members,
+        is_bootstrap,
+        known_urls: shared.known_urls.list().urls,
+        was_removed_by_force: former.is_some_and(|id| may_be_forced_out(shared, MemberId(id))),
+    }))
+}
+
+/// True if a force has removed this id. Damaged data may have no readable one: then any force counts.
+fn may_be_forced_out<E: Environment>(shared: &PilotContext<E>, id: MemberId) -> bool {
+    let is_forced_out = |id: &MemberId| shared.reader.was_removed_by_force(*id);
+    is_forced_out(&id) || (id.0 == 0 && shared.reader.removed().iter().any(is_forced_out))
 }
 
 /// The members, and true if they are the initial ones of a cluster that has applied nothing here yet.
@@ -151,7 +162,8 @@ fn list<E: Environment>(shared: &PilotContext<E>) -> (Vec<peer::Node>, bool) {
     }
 }
 
-/// Removes the predecessors of a newcomer, and adds it in the same entry: as a voter if one of them was, else as a learner.
+/// Removes the predecessors of a newcomer, and adds it in the same entry: as a voter if one of them was and it is no
+/// observer, else as a learner.
 async fn admit<E: Environment>(
     shared: &PilotContext<E>,
     autopilot: &Autopilot,
@@ -168,7 +180,7 @@ async fn admit<E: Environment>(
     for predecessor in &predecessors {
         check_silence(shared, autopilot, newcomer, predecessor).await?;
     }
-    let is_learner = predecessors.iter().all(|it| it.is_learner);
+    let is_learner = newcomer.is_observer || predecessors.iter().all(|it| it.is_learner);
     let add = MemberChange::Add { id, peer_urls: newcomer.peer_urls.clone(), is_learner };
     let removed: Vec<MemberId> = predecessors.iter().map(|it| it.id).collect();
     let changed = match removed.is_empty() {

@@ -16,6 +16,9 @@ use crate::observe::Decision;
 use crate::raft::progress;
 use crate::settings::Autopilot;
 
+/// The number of election timeouts after which a spare takes the vote of a member that died while it joined.
+const UNFINISHED_ELECTIONS: u32 = 5;
+
 /// The members as the leader sees them, and its limits.
 struct Facts {
     members: Vec<Listed>,
@@ -24,11 +27,14 @@ struct Facts {
     voters_wanted: usize,
     voters_min: usize,
     remove_after: Duration,
+    replace_unfinished_after: Duration,
 }
 
 struct Listed {
     id: MemberId,
     is_voter: bool,
+    /// True if it has run, but never caught up. It has no name yet, so no newcomer can replace it by that.
+    is_unfinished: bool,
     /// The time for which it has been unresponsive while there was a quorum.
     silence: Duration,
 }
@@ -58,7 +64,12 @@ fn decide(facts: &Facts) -> Option<Action> {
     }
     let may_shrink = voter_count > facts.voters_min;
     let is_surplus = may_shrink && voter_count > facts.voters_wanted;
-    let mut dead = facts.members.iter().filter(|member| member.silence >= facts.remove_after);
+    let is_dead = |member: &&Listed| {
+        let is_replaceable = member.is_unfinished && member.is_voter && facts.spare.is_some();
+        member.silence >= facts.remove_after
+            || (is_replaceable && member.silence >= facts.replace_unfinished_after)
+    };
+    let mut dead = facts.members.iter().filter(is_dead);
     dead.find_map(|member| {
         let (heir, reason) = match facts.spare {
             _ if !member.is_voter => (None, "it has no vote"),
@@ -99,10 +110,14 @@ fn gather<E: Environment>(
     autopilot: &Autopilot,
     members: &[Member],
 ) -> Facts {
-    let listed = |member: &Member| Listed {
-        id: member.id,
-        is_voter: !member.is_learner,
-        silence: shared.peer_health.silences.with_quorum(member.id).time,
+    let listed = |member: &Member| {
+        let silence = shared.peer_health.silences.with_quorum(member.id);
+        Listed {
+            id: member.id,
+            is_voter: !member.is_learner,
+            is_unfinished: silence.has_answered && member.client_urls.is_empty(),
+            silence: silence.time,
+        }
     };
     // A learner publishes its client URLs through the log, and an observer declares itself before that.
     let within = shared.settings.election_timeout / 2;
@@ -117,6 +132,7 @@ fn gather<E: Environment>(
         voters_wanted: voter_count::wanted(shared, autopilot, members),
         voters_min: autopilot.voters_min,
         remove_after: autopilot.remove_after,
+        replace_unfinished_after: UNFINISHED_ELECTIONS * shared.settings.election_timeout,
     }
 }
 
@@ -188,14 +204,17 @@ mod tests {
     use super::*;
 
     /// One letter for each member, whose id is its position: `V` is a voter, `S` a spare that has caught up, and `L` another
-    /// learner. `v` and `l` are dead, and `u` is a voter that will be in a second.
+    /// learner. `v` and `l` are dead, and `u` is a voter that will be in a second. `j` is a voter that died while
+    /// it joined.
     fn facts(letters: &str, voters_wanted: usize, voters_min: usize) -> Facts {
         let listed = |(id, letter)| Listed {
             id: MemberId(id),
-            is_voter: "Vvu".contains(letter),
+            is_voter: "Vvuj".contains(letter),
+            is_unfinished: letter == 'j',
             silence: Duration::from_secs(match letter {
                 'v' | 'l' => 600,
                 'u' => 599,
+                'j' => 5,
                 _ => 0,
             }),
         };
@@ -205,6 +224,7 @@ mod tests {
             voters_wanted,
             voters_min,
             remove_after: Duration::from_secs(600),
+            replace_unfinished_after: Duration::from_secs(5),
         }
     }
 
@@ -225,6 +245,8 @@ mod tests {
             ("too few voters would remain", "VVvL", 3, 3, None),
             ("a voter that stays shields no learner", "VVvl", 3, 3, remove(3, "it has no vote")),
             ("a spare inherits the vote", "VVvS", 3, 3, replace(2, 3)),
+            ("soon from one that never caught up", "VVjS", 3, 3, replace(2, 3)),
+            ("which stays without a spare", "VVVjL", 3, 3, None),
             ("also if fewer are wanted than must remain", "VVvS", 1, 3, replace(2, 3)),
             ("also if enough would remain", "VVVVvS", 5, 3, replace(4, 5)),
             ("five shrink without a spare", "VVVvv", 5, 3, remove(3, "enough voters remain")),

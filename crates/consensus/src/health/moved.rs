@@ -15,15 +15,20 @@ const SILENT_ELECTIONS_MIN: u32 = 3;
 /// The longest silence that is needed, however long the original was seen.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// The first and the last time at which the original has answered.
+/// The first and the last time at which the original was known to run.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+pub(super) struct Seen {
     first: Duration,
     last: Duration,
 }
 
+/// Extends the time for which the original was seen up to now.
+pub(super) fn see(seen: &mut Option<Seen>, now: Duration) {
+    seen.get_or_insert(Seen { first: now, last: now }).last = now;
+}
+
 /// True if an original that does not answer now counts as gone.
-fn is_gone(seen: Option<Seen>, now: Duration, election_timeout: Duration) -> bool {
+pub(super) fn is_gone(seen: Option<Seen>, now: Duration, election_timeout: Duration) -> bool {
     seen.is_none_or(|Seen { first, last }| {
         let needed = (last - first).min(SILENCE_MAX).max(SILENT_ELECTIONS_MIN * election_timeout);
         now >= last + needed
@@ -37,7 +42,7 @@ pub(crate) fn old_urls<E: Environment>(shared: &HealthContext<E>) -> Option<Vec<
     (is_known && !stored.iter().all(|url| own.contains(url))).then_some(stored)
 }
 
-/// Waits until no other run of this member answers at its stored URLs, and calls no peer meanwhile.
+/// Waits until no other run of this member answers at its old URLs, and then lets it call its peers.
 pub(super) async fn wait<E: Environment>(shared: &HealthContext<E>, old_urls: &[String]) {
     let (id, election_timeout) = (shared.settings.id, shared.settings.election_timeout);
     let mut seen: Option<Seen> = None;
@@ -45,13 +50,10 @@ pub(super) async fn wait<E: Environment>(shared: &HealthContext<E>, old_urls: &[
         let has_answered = shared.peers.dialer.finds_other_run::<E::Runtime>(id, old_urls).await;
         let now = shared.leadership.now();
         if has_answered {
-            shared.peers.dialer.forbid_calls();
-            seen = Some(Seen { first: seen.map_or(now, |seen| seen.first), last: now });
+            see(&mut seen, now);
             report(shared, &old_urls.join(","));
         } else if is_gone(seen, now, election_timeout) {
-            if seen.is_some() {
-                shared.doubts.set_at_start(None);
-            }
+            shared.doubts.set_at_start(None);
             return shared.peers.dialer.allow_calls();
         }
         E::sleep(election_timeout).await;

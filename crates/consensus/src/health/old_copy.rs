@@ -36,7 +36,7 @@ use crate::peers::Refusal;
 use crate::state::Transfers;
 
 /// The file with what the disk lacks: `vote TERM` or `entry TERM INDEX`.
-const FILE: &str = "outdated";
+pub(crate) const FILE: &str = "outdated";
 const FILE_BYTES_MAX: usize = 64;
 
 /// A promise that this member has made, and that its disk lacks.
@@ -186,7 +186,7 @@ pub(crate) async fn check<E: Environment>(
         if let Some(old_urls) = old_urls {
             moved::wait(&shared, &old_urls).await;
         }
-        let verdict = ask_all(&shared, found).await;
+        let verdict = judge(&shared, found).await;
         shared.doubts.set_at_start(None);
         let missing = verdict.map(|(_, missing)| missing);
         if missing != file.saved {
@@ -205,14 +205,33 @@ pub(crate) async fn check<E: Environment>(
     E::select2(Box::pin(shared.stop.stopped()), Box::pin(checking)).await;
 }
 
+/// Asks the peers until their answers count. A clone with the flags of its original learns of that one by their refusals,
+/// and then waits for it as a member at other URLs does.
+async fn judge<E: Environment>(
+    shared: &HealthContext<E>,
+    found: OwnDisk,
+) -> Option<(MemberId, Missing)> {
+    let election_timeout = shared.settings.election_timeout;
+    let mut original = None;
+    loop {
+        let verdict = ask_all(shared, found, &mut original).await;
+        if moved::is_gone(original, shared.leadership.now(), election_timeout) {
+            return verdict;
+        }
+        E::sleep(election_timeout).await;
+    }
+}
+
 /// Asks all other members at once. Returns the first that knows something newer, and what it knows. Each answer is
 /// checked as it arrives, because another may never come.
 async fn ask_all<E: Environment>(
     shared: &HealthContext<E>,
     found: OwnDisk,
+    original: &mut Option<moved::Seen>,
 ) -> Option<(MemberId, Missing)> {
     let mut unanswered = peer_health::others(shared);
-    let ask = |&peer: &MemberId| async move { (peer, answer_of(shared, peer).await) };
+    let peer_count = unanswered.len();
+    let ask = |&peer: &MemberId| async move { (peer, answer_of(shared, found, peer).await) };
     let mut answers: FuturesUnordered<_> = unanswered.iter().map(ask).collect();
     let mut deadline = shared.leadership.now() + shared.settings.election_timeout;
     loop {
@@ -223,14 +242,12 @@ async fn ask_all<E: Environment>(
                 None => unanswered.retain(|id| *id != peer),
             },
             Ok(None) => return None,
-            // Members that do not answer in time do not keep this one out.
+            // Members that do not answer in time do not keep this one out. One that was refused needs one answer.
             Err(_) => {
                 if let Some(reason) = duplicate(shared, &unanswered) {
                     report(shared, reason);
-                    // A clone has the original's flags, so it has not counted as moved.
-                    let own_urls = shared.peers.addresses.of(shared.settings.id);
-                    moved::wait(shared, &own_urls).await;
-                } else {
+                    moved::see(original, shared.leadership.now());
+                } else if original.is_none() || unanswered.len() < peer_count {
                     report(shared, silent_witness(shared, found, &unanswered)?);
                 }
                 deadline = shared.leadership.now() + shared.settings.election_timeout;
@@ -270,10 +287,16 @@ fn report<E: Environment>(shared: &HealthContext<E>, reason: String) {
     shared.doubts.set_at_start(Some(reason));
 }
 
-/// Asks one member until it answers.
-async fn answer_of<E: Environment>(shared: &HealthContext<E>, peer: MemberId) -> peer::ProbeReply {
+/// Asks one member until it answers. An empty one cannot refute a saved finding: its disk may only be missing.
+async fn answer_of<E: Environment>(
+    shared: &HealthContext<E>,
+    found: OwnDisk,
+    peer: MemberId,
+) -> peer::ProbeReply {
     loop {
-        if let Some(reply) = member_probe::ask(shared, peer, shared.settings.id).await {
+        if let Some(reply) = member_probe::ask(shared, peer, shared.settings.id).await
+            && (reply.begun || found.saved.is_none())
+        {
             return reply;
         }
         E::sleep(shared.settings.heartbeat_interval / 2).await;

@@ -10,6 +10,7 @@ use kvorum_disk::{Disk, KnownFiles, OpenMode, remove_if_empty};
 use kvorum_machine::{Layout, old_layout};
 
 use crate::autopilot::known_urls;
+use crate::health::old_copy;
 
 /// The directory of the log in a member's directory, without `--wal-dir`.
 pub(super) const DEFAULT_WAL_DIR: &str = "wal";
@@ -34,7 +35,7 @@ const SMALL_FILES: &[&str] = &[
     "starts",
     "joined",
     "removed",
-    "outdated",
+    old_copy::FILE,
     known_urls::FILE,
     WAL_LOCATION,
     HOLDERS,

@@ -64,7 +64,9 @@ pub(crate) async fn truncate_conflicting_end(
 ) -> io::Result<()> {
     let Some(keep) = last_agreed(log, at) else { return Ok(()) };
     if let Some(committed) = log.committed().filter(|committed| committed.index >= at.index) {
-        let evidence = format_args!("the state at {at} is not of the log, which is committed up to {committed}");
+        let evidence = format_args!(
+            "the state at {at} is not of the log, which is committed up to {committed}"
+        );
         return Err(io::Error::other(FatalError::split(evidence)));
     }
     tracing::warn!(

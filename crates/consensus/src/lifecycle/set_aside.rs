@@ -7,6 +7,9 @@
 //! | in the member's directory, with a log in its default place | `member.old`, in the same layout |
 //! | of a log elsewhere, and any that are on another file system than `member.old` | `kvorum.old` in their own directory |
 //!
+//! Data of a member that a force has removed may be the last copy of acknowledged writes. It is kept whatever the free space,
+//! in `member.before-ID` and `kvorum.before-ID` with the member's new id. Only a person deletes those.
+//!
 //! # Steps
 //!
 //! 1. The data that was kept last time is deleted, if this data is to be kept.
@@ -23,11 +26,12 @@ use std::path::{Path, PathBuf};
 
 use kvorum_disk::{Disk, KnownFiles, OpenMode};
 use kvorum_machine::old_layout;
+use kvorum_types::MemberId;
 
 use super::member_files::{self, DEFAULT_WAL_DIR};
 
-/// The directory for files that cannot leave the file system of their own directory.
-const ASIDE_WITHIN: &str = "kvorum.old";
+/// The beginning of the marker's name for [`Disposal::Preserve`].
+const PRESERVING: &str = "preserving-";
 
 /// Old data is kept if its disks have this many times its size free.
 const FREE_TIMES: u64 = 2;
@@ -35,16 +39,42 @@ const FREE_TIMES: u64 = 2;
 /// The fate of a member's old data.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Disposal {
+    /// Kept until the next data is set aside.
     Keep,
+    /// Kept for good, under the member's new id.
+    Preserve(MemberId),
     Delete,
 }
 
 impl Disposal {
-    fn marker(self) -> &'static str {
+    fn marker(self) -> String {
         match self {
-            Disposal::Keep => "setting-aside",
-            Disposal::Delete => "deleting",
+            Disposal::Keep => "setting-aside".to_owned(),
+            Disposal::Preserve(id) => format!("{PRESERVING}{id}"),
+            Disposal::Delete => "deleting".to_owned(),
         }
+    }
+
+    fn of_marker(name: &str) -> Option<Disposal> {
+        let id = name.strip_prefix(PRESERVING).and_then(|id| u64::from_str_radix(id, 16).ok());
+        let preserve = id.map(|id| Disposal::Preserve(MemberId(id)));
+        [Disposal::Keep, Disposal::Delete]
+            .into_iter()
+            .chain(preserve)
+            .find(|it| it.marker() == name)
+    }
+
+    /// The extension of the directories that keep the data.
+    fn extension(self) -> String {
+        match self {
+            Disposal::Keep | Disposal::Delete => "old".to_owned(),
+            Disposal::Preserve(id) => format!("before-{id}"),
+        }
+    }
+
+    /// The directory for files that cannot leave the file system of `dir`.
+    fn within(self, dir: &Path) -> PathBuf {
+        dir.join("kvorum").with_extension(self.extension())
     }
 }
 
@@ -63,6 +93,15 @@ impl OldData<'_> {
         }
         let disposal =
             if has_data && self.has_space()? { Disposal::Keep } else { Disposal::Delete };
+        self.dispose(disposal)
+    }
+
+    /// Sets the data aside for good. `successor` is the member's new id. Returns as [`OldData::give_up`] does.
+    pub(super) fn preserve(&self, successor: MemberId) -> io::Result<BTreeSet<PathBuf>> {
+        self.dispose(Disposal::Preserve(successor))
+    }
+
+    fn dispose(&self, disposal: Disposal) -> io::Result<BTreeSet<PathBuf>> {
         self.disk.create_dir_all(self.member_dir)?;
         // An empty file needs no space.
         self.disk.open(&self.member_dir.join(disposal.marker()), OpenMode::Replace)?;
@@ -72,11 +111,12 @@ impl OldData<'_> {
 
     /// Completes an interrupted [`OldData::give_up`], or cancels one that has not touched the data.
     pub(super) fn finish_interrupted(&self) -> io::Result<()> {
-        for disposal in [Disposal::Keep, Disposal::Delete] {
+        if !self.disk.exists(self.member_dir)? {
+            return Ok(());
+        }
+        let names = self.disk.list(self.member_dir)?;
+        for disposal in names.iter().filter_map(|name| Disposal::of_marker(name)) {
             let marker = self.member_dir.join(disposal.marker());
-            if !self.disk.exists(&marker)? {
-                continue;
-            }
             match kvorum_wal::identity(self.disk, self.wal_dir) {
                 Ok(None) => drop(self.clear(disposal)?),
                 Err(kvorum_wal::OpenError::Io { source, .. }) => return Err(source),
@@ -88,10 +128,12 @@ impl OldData<'_> {
 
     fn clear(&self, disposal: Disposal) -> io::Result<BTreeSet<PathBuf>> {
         let mut kept = BTreeSet::new();
-        for (known, aside) in self.parts()? {
+        for (known, aside) in self.parts(disposal)? {
             for file in known.files() {
                 match disposal {
-                    Disposal::Keep => drop(kept.insert(self.move_file(&known, file, &aside)?)),
+                    Disposal::Keep | Disposal::Preserve(_) => {
+                        kept.insert(self.move_file(&known, file, &aside, disposal)?);
+                    }
                     Disposal::Delete => self.disk.remove(&known.dir().join(file))?,
                 }
             }
@@ -103,11 +145,11 @@ impl OldData<'_> {
     }
 
     /// The member's files, the log first, each part with the directory that keeps it.
-    fn parts(&self) -> io::Result<[(KnownFiles, PathBuf); 3]> {
-        let aside = self.aside();
+    fn parts(&self, disposal: Disposal) -> io::Result<[(KnownFiles, PathBuf); 3]> {
+        let aside = self.aside(disposal);
         let log_aside = match self.wal_dir == self.member_dir.join(DEFAULT_WAL_DIR) {
             true => aside.join(DEFAULT_WAL_DIR),
-            false => self.wal_dir.join(ASIDE_WITHIN),
+            false => disposal.within(self.wal_dir),
         };
         Ok([
             (member_files::of_log(self.disk, self.wal_dir)?, log_aside),
@@ -116,12 +158,18 @@ impl OldData<'_> {
         ])
     }
 
-    fn aside(&self) -> PathBuf {
-        self.member_dir.with_added_extension("old")
+    fn aside(&self, disposal: Disposal) -> PathBuf {
+        self.member_dir.with_added_extension(disposal.extension())
     }
 
     /// Returns the directory that keeps the file.
-    fn move_file(&self, known: &KnownFiles, file: &Path, aside: &Path) -> io::Result<PathBuf> {
+    fn move_file(
+        &self,
+        known: &KnownFiles,
+        file: &Path,
+        aside: &Path,
+        disposal: Disposal,
+    ) -> io::Result<PathBuf> {
         let move_to = |dir: &Path| {
             let target = dir.join(file);
             self.disk.create_dir_all(target.parent().unwrap_or(dir))?;
@@ -132,27 +180,27 @@ impl OldData<'_> {
             Err(error) if crosses(&error) => {}
             moved => return moved,
         }
-        match move_to(&known.dir().join(ASIDE_WITHIN)) {
+        match move_to(&disposal.within(known.dir())) {
             Err(error) if crosses(&error) => {}
             moved => return moved,
         }
         // The file's subdirectory is a mount point of its own.
         let subdir: PathBuf = file.components().take(1).collect();
-        move_to(&known.dir().join(subdir).join(ASIDE_WITHIN))
+        move_to(&disposal.within(&known.dir().join(subdir)))
     }
 
     fn remove_earlier(&self) -> io::Result<()> {
-        member_files::remove_log_files(self.disk, &self.wal_dir.join(ASIDE_WITHIN))?;
+        member_files::remove_log_files(self.disk, &Disposal::Keep.within(self.wal_dir))?;
         let subdirs = ["state", "catalog"].map(|name| self.member_dir.join(name));
         for dir in subdirs.iter().map(PathBuf::as_path).chain([self.member_dir]) {
-            member_files::remove_member_files(self.disk, &dir.join(ASIDE_WITHIN))?;
+            member_files::remove_member_files(self.disk, &Disposal::Keep.within(dir))?;
         }
-        member_files::remove_member_files(self.disk, &self.aside())
+        member_files::remove_member_files(self.disk, &self.aside(Disposal::Keep))
     }
 
     /// True if each disk has enough free space to keep its part of the data.
     fn has_space(&self) -> io::Result<bool> {
-        let [(log, _), (state, _), _] = self.parts()?;
+        let [(log, _), (state, _), _] = self.parts(Disposal::Keep)?;
         let log_bytes = self.bytes_of(&log);
         let inner_log_bytes = if self.wal_dir.starts_with(self.member_dir) { log_bytes } else { 0 };
         let state_bytes = self.bytes_of(&state) + inner_log_bytes;
@@ -264,6 +312,31 @@ mod tests {
                 return assert_eq!(kept, BTreeSet::new());
             }
             assert!(changes < 100, "{kept:?}");
+        }
+    }
+
+    #[test]
+    fn preserved_data_outlasts_an_interruption_a_full_disk_and_the_next_data() {
+        let (before, own) = (FaultyDisk::new(), own_files(MEMBER, "/log"));
+        let preserved = own_files("/data/member.before-2a", "/log/kvorum.before-2a");
+        own.iter().for_each(|path| put(&before, path, "own"));
+        for changes in 0.. {
+            let disk = before.fork();
+            disk.set_capacity(Some(1));
+            disk.halt_after(changes);
+            let is_done = old_data(&disk, "/log").preserve(MemberId(42)).is_ok();
+            disk.clear_faults();
+            disk.power_loss(changes);
+            old_data(&disk, "/log").finish_interrupted().unwrap();
+            let is_untouched = !is_done && all_are(&disk, &own, Some("own"));
+            assert!(all_are(&disk, &preserved, Some("own")) || is_untouched, "after {changes}");
+            if is_done {
+                disk.set_capacity(None);
+                own.iter().for_each(|path| put(&disk, path, "next"));
+                old_data(&disk, "/log").give_up(true).unwrap();
+                return assert!(all_are(&disk, &preserved, Some("own")));
+            }
+            assert!(changes < 200, "it never succeeds");
         }
     }
 

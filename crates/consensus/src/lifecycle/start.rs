@@ -110,7 +110,12 @@ fn run<E: Environment>(shared: &Arc<Shared<E>>, parts: &Parts, outdated: Outdate
     if parts.is_unused {
         E::spawn(admission::run(shared.health.clone()));
     } else if is_checked {
-        E::spawn(old_copy::check(shared.health.clone(), old_urls, outdated, parts.transfers.clone()));
+        E::spawn(old_copy::check(
+            shared.health.clone(),
+            old_urls,
+            outdated,
+            parts.transfers.clone(),
+        ));
     }
     E::spawn(retention::run(shared.snapshots.clone()));
     if let Some(last) = parts.forced {

@@ -89,7 +89,14 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
                     );
                     return shared.stop.fail(FatalError::split(evidence));
                 }
-                Verdict::YieldToForce(peer) => by = Some(peer),
+                Verdict::YieldToForce(peer) => {
+                    tracing::warn!(
+                        %peer,
+                        "a forced member has removed this one, which has no quorum: it may have acknowledged writes that \
+                         the forced one lacks; keep a copy of this data directory"
+                    );
+                    by = Some(peer);
+                }
                 verdict => report(&shared, verdict),
             }
             if by.is_some() || can_stop(&shared).await {

@@ -34,7 +34,12 @@ fn piloted(member_count: u64) -> Plan {
 
 /// Asks the leader until it has listed [`NEW`] under the name of the member `named`.
 async fn ask_to_join(cluster: &Cluster, named: MemberId) {
+    ask_to_join_as(cluster, named, false).await;
+}
+
+async fn ask_to_join_as(cluster: &Cluster, named: MemberId, is_observer: bool) {
     let newcomer = Newcomer {
+        is_observer,
         member_id: NEW.0,
         name: format!("m{named}"),
         peer_urls: vec![peer_url(NEW.0)],
@@ -152,5 +157,15 @@ async fn time_without_a_quorum_does_not_count_towards_a_removal() {
     let is_removed = || cluster.nodes[0].member.reader().removed().contains(&late);
     eventually("the removal", is_removed).await;
     assert!(healed_at.elapsed() > REMOVE_AFTER * 3 / 4, "after {:?}", healed_at.elapsed());
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_observer_inherits_no_vote() {
+    let mut cluster = Cluster::announced(piloted(3)).await;
+    let lost = kill_follower(&mut cluster).await;
+    ask_to_join_as(&cluster, lost, true).await;
+    let via = cluster.nodes[0].id;
+    eventually("it is a learner", || cluster.roles(via).contains(&-NEW.0.cast_signed())).await;
     cluster.stop().await;
 }

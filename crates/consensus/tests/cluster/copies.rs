@@ -1,10 +1,12 @@
 //! Copies of a member's disk that run beside the original, and quorums that return on older copies.
 
+use std::time::Duration;
+
 use kvorum_consensus::Settings;
 use kvorum_disk::FaultyDisk;
 use kvorum_types::MemberId;
 
-use crate::harness::{Cluster, Node, PATIENCE, Plan, eventually};
+use crate::harness::{Clocks, Cluster, Node, PATIENCE, Plan, eventually};
 
 /// A cluster with a key that all members have applied, its leader, and its followers.
 async fn cluster_with_key() -> (Cluster, MemberId, [MemberId; 2]) {
@@ -54,8 +56,7 @@ async fn copies_with_the_flags_of_running_members_are_refused_and_leave_no_trace
     let (cluster, leader, followers) = cluster_with_key().await;
     for id in followers {
         let copy = start_copy(&cluster, id, |_| {}).await;
-        wait_for_doubt(&copy, "is a copy of member").await;
-        assert!(cluster.network.calls_of_copies() > 0);
+        wait_for_doubt(&copy, "another process").await;
         assert!(!copy.member.has_caught_up());
         copy.stop(&cluster.network.for_copies()).await;
     }
@@ -83,6 +84,32 @@ async fn a_copy_at_another_address_counts_as_moved_once_the_original_is_silent()
     eventually("it calls its peers", || cluster.network.calls_of_copies() > 0).await;
     eventually("its doubt ends", || copy.member.doubt().is_none()).await;
     copy.stop(&cluster.network.for_copies()).await;
+    cluster.stop().await;
+}
+
+/// Regression: it was judged at once, and with autopilot then replaced the original.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clone_outwaits_a_restart_of_its_original() {
+    let clocks = Clocks::new();
+    let mut cluster = Cluster::announced(Plan::members(3)).await;
+    let leader = cluster.leader().await;
+    let id = cluster.other_than(leader).id;
+    let plan = Plan { clocks: Some(clocks.clone()), ..cluster.plan.clone() };
+    let (network, disk) = (cluster.network.for_copies(), cluster.node(id).disk.fork());
+    cluster.node(leader).put("key", "newer").await.expect("a put");
+    cluster.agree().await;
+    let copy = Node::start(&plan, id, &network, disk).await.expect("a copy starts");
+    wait_for_doubt(&copy, "another process").await;
+    clocks.leap(id, Duration::from_secs(3_600));
+    let calls = cluster.network.calls_of_copies();
+    eventually("more refusals", || cluster.network.calls_of_copies() > calls + 100).await;
+
+    let disk = cluster.take(id).stop(&cluster.network).await;
+    eventually("the peers answer the copy", || copy.member.reachable().len() == 2).await;
+    cluster.restart(id, disk).await;
+    cluster.all_serve().await;
+    assert!(!copy.member.is_stopped() && copy.member.doubt().is_some());
+    copy.stop(&network).await;
     cluster.stop().await;
 }
 
@@ -173,7 +200,8 @@ async fn a_leader_that_lacks_applied_entries_stops_the_member_without_a_greeting
     };
     while cluster.nodes[0].member.status().term <= term {
         let leader = cluster.leader().await;
-        drop(cluster.node(leader).member.transfer_leadership(None).await);
+        // The loop ends only once a transfer has begun a later term.
+        let _ = cluster.node(leader).member.transfer_leadership(None).await;
     }
     cluster.all_serve().await;
     cluster.network.set_rewrite(|_| {});

@@ -77,10 +77,13 @@ async fn a_copy_that_lacks_only_a_run_goes_on() {
 async fn an_older_copy_is_judged_anew_at_each_start() {
     let mut cluster = Cluster::announced(Plan::members(3)).await;
     cluster.agree().await;
+    // The copies are of one moment: the last two members to stop elect no leader.
+    cluster.network.set_filter(|_, _, _, _| false);
     let mut older = BTreeMap::new();
     for id in cluster.ids() {
         older.insert(id, cluster.take(id).stop(&cluster.network).await);
     }
+    cluster.network.set_filter(|_, _, _, _| true);
     for (id, disk) in &older {
         cluster.restart(*id, disk.fork()).await;
     }
@@ -102,6 +105,12 @@ async fn an_older_copy_is_judged_anew_at_each_start() {
     cluster.restart(id, copy).await;
     let waits = || cluster.node(id).member.doubt().is_some_and(|it| it.contains("may count on"));
     eventually("it waits for the third", waits).await;
+    // A member without its volume proves nothing.
+    cluster.restart(third, FaultyDisk::new()).await;
+    let empty = cluster.take(third);
+    tokio::time::timeout(PATIENCE, empty.member.fatal()).await.expect("it is refused");
+    empty.stop(&cluster.network).await;
+    assert!(cluster.node(id).member.doubt().is_some());
     cluster.restart(third, older[&third].clone()).await;
     cluster.all_serve().await;
     cluster.stop().await;

@@ -772,6 +772,9 @@ pub struct Newcomer {
     /// The sender is a running member that only makes itself known. `former` has its ids, and `member_id` is 0.
     #[prost(bool, tag = "6")]
     pub is_announcement: bool,
+    /// It is to be an observer, so it inherits no vote.
+    #[prost(bool, tag = "7")]
+    pub is_observer: bool,
 }
 /// The ids in a data directory; 0 if they cannot be read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -834,6 +837,9 @@ pub struct Joined {
     /// The peer URLs at which the cluster has or has had a member, the oldest first.
     #[prost(string, repeated, tag = "5")]
     pub known_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// --force-new-cluster has removed the newcomer's former id, so its data may have writes that the cluster lacks.
+    #[prost(bool, tag = "6")]
+    pub was_removed_by_force: bool,
 }
 /// The newcomer has to ask again, or to ask another member.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -151,14 +151,19 @@ impl MemberConfig {
         }
     }
 
+    /// The URLs at which peers reach this member. `bound` are those at which it listens for them.
+    pub(crate) fn advertised_peer_urls(&self, bound: &[String]) -> Vec<String> {
+        match &self.network.initial_advertise_peer_urls[..] {
+            [] => bound.to_vec(),
+            advertised => advertised.iter().map(ToString::to_string).collect(),
+        }
+    }
+
     /// The autopilot's settings for consensus. `bound` are the URLs at which this member listens for peers.
     pub(crate) fn autopilot(&self, bound: &[String]) -> Option<kvorum_consensus::Autopilot> {
         let autopilot = self.role.autopilot.as_ref()?;
         let texts = |urls: &[ServerUrl]| urls.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let peer_urls = match &self.network.initial_advertise_peer_urls[..] {
-            [] => bound.to_vec(),
-            advertised => texts(advertised),
-        };
+        let peer_urls = self.advertised_peer_urls(bound);
         let listed = self.bootstrap.initial_cluster.members();
         let mut listed: BTreeMap<_, _> =
             listed.map(|(name, urls)| (name.to_owned(), texts(urls))).collect();

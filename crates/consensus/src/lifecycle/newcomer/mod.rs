@@ -38,7 +38,7 @@ use kvorum_types::{ClusterId, MemberId};
 use self::holders::Holders;
 use self::search::{Conclusion, Search};
 use self::small_files::SmallFiles;
-use self::verdict::Found;
+use self::verdict::{Found, Unusable};
 use super::set_aside::OldData;
 use super::{Identity, wal_location};
 use crate::autopilot::known_urls::KnownUrls;
@@ -53,6 +53,10 @@ pub use self::verdict::{can_rejoin, is_cured_by_restart, prepare_rejoin};
 
 /// The number of election timeouts after which a failed restore is repeated.
 const RESTORE_RETRY_ELECTIONS: u32 = 10;
+
+/// The number of election timeouts for which an older copy looks for a leader. Then it is judged anew: the other disks may
+/// have been put back too.
+const OLDER_COPY_ELECTIONS: u32 = 20;
 
 /// A starting member with autopilot.
 pub struct Arrival<'a> {
@@ -113,12 +117,7 @@ pub async fn identify_by_autopilot<R: Runtime>(
             tracing::info!(%cluster, %member, "starting a member that has a log");
             // The file is of no use now, and does no harm if it stays.
             drop(own.save_holders(&Holders::default()));
-            return Ok(Identity {
-                cluster,
-                member,
-                initial_members: Vec::new(),
-                initialise: false,
-            });
+            return Ok(stored(cluster, member));
         }
         Found::Empty => (None, own.id(new_id::<R>()).map_err(disk_error)?),
         Found::Unusable(unusable) => (Some(unusable), new_id::<R>()),
@@ -132,27 +131,33 @@ pub async fn identify_by_autopilot<R: Runtime>(
     let Autopilot { name, peer_urls, .. } = arrival.autopilot.clone();
     let former = unusable.as_ref().map(|it| it.former);
     let newcomer = Newcomer { member_id: id.0, name, peer_urls, former, ..Newcomer::default() };
-    let (joined, holders) = loop {
-        let (reason, holders) = (unusable.as_ref().map(|it| &*it.reason), own.holders());
-        let search =
-            Search::new::<R>(arrival, newcomer.clone(), reason, holders.map_err(disk_error)?);
-        match search.run::<R>(peers).await.map_err(disk_error)? {
-            Conclusion::AllEmpty { joined, needs_backup } if arrival.autopilot.restores => {
-                let identity = identity_of(joined);
-                if let Some(restored) = restore::<R>(arrival, peers, identity, needs_backup).await?
-                {
-                    return Ok(restored);
+    let finding = Box::pin(find_cluster::<R>(arrival, peers, newcomer, unusable.as_ref()));
+    let found = match unusable.as_ref().filter(|it| it.is_older_copy) {
+        None => finding.await?,
+        Some(Unusable { former, .. }) => {
+            // The next start asks the peers again, whatever ends this one.
+            clear_unusable(disk, member_dir).map_err(disk_error)?;
+            match R::timeout(OLDER_COPY_ELECTIONS * arrival.election_timeout, finding).await {
+                Ok(found) => found?,
+                Err(_) => {
+                    tracing::info!(
+                        "autopilot: no leader has listed this member: asking the peers about its data again"
+                    );
+                    return Ok(stored(ClusterId(former.cluster_id), MemberId(former.member_id)));
                 }
-            }
-            Conclusion::AllEmpty { joined, .. } => break (joined, Holders::default()),
-            Conclusion::Listed { joined, url } => {
-                let holders = holders_after_join(&joined, &url);
-                break (joined, holders);
             }
         }
     };
+    let (joined, holders) = match found {
+        Cluster::Restored(identity) => return Ok(identity),
+        Cluster::Joined(joined, holders) => (joined, holders),
+    };
     if let Some(unusable) = unusable {
-        let kept = old_data.give_up(unusable.has_data).map_err(disk_error)?;
+        let kept = match joined.was_removed_by_force && unusable.has_data {
+            true => old_data.preserve(MemberId(joined.member_id)),
+            false => old_data.give_up(unusable.has_data),
+        };
+        let kept = kept.map_err(disk_error)?;
         tracing::info!(?kept, "autopilot: set the old data aside: this member has a new id");
         peers.count(Decision::SetAside);
     }
@@ -168,6 +173,48 @@ pub async fn identify_by_autopilot<R: Runtime>(
     }
     peers.count(if is_bootstrap { Decision::Bootstrap } else { Decision::Join });
     Ok(identity)
+}
+
+/// The identity of a member that starts on its log.
+fn stored(cluster: ClusterId, member: MemberId) -> Identity {
+    Identity { cluster, member, initial_members: Vec::new(), initialise: false }
+}
+
+/// The cluster of a newcomer.
+enum Cluster {
+    /// The newcomer has restored it from a backup.
+    Restored(Identity),
+    /// It lists the newcomer, or is bootstrapped with it.
+    Joined(Joined, Holders),
+}
+
+async fn find_cluster<R: Runtime>(
+    arrival: &Arrival<'_>,
+    peers: &impl JoinPeers,
+    newcomer: Newcomer,
+    unusable: Option<&Unusable>,
+) -> Result<Cluster, StartError> {
+    let reason = unusable.map(|it| &*it.reason);
+    loop {
+        let holders = SmallFiles::of(arrival).holders().map_err(disk_error)?;
+        let search = Search::new::<R>(arrival, newcomer.clone(), reason, holders);
+        match search.run::<R>(peers).await.map_err(disk_error)? {
+            Conclusion::AllEmpty { joined, needs_backup } if arrival.autopilot.restores => {
+                let identity = identity_of(joined);
+                if let Some(restored) = restore::<R>(arrival, peers, identity, needs_backup).await?
+                {
+                    return Ok(Cluster::Restored(restored));
+                }
+            }
+            Conclusion::AllEmpty { joined, .. } => {
+                return Ok(Cluster::Joined(joined, Holders::default()));
+            }
+            Conclusion::Listed { joined, url } => {
+                let holders = holders_after_join(&joined, &url);
+                return Ok(Cluster::Joined(joined, holders));
+            }
+        }
+    }
 }
 
 /// The member at `url`, which has listed the newcomer. If that is restarted before its first entry, it is empty again, and

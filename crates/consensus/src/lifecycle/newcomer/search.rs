@@ -234,7 +234,7 @@ impl<'a> Search<'a> {
         };
         let cluster_id = members.iter().fold(0, mix).max(1);
         let joined =
-            Joined { cluster_id, member_id, members, is_bootstrap: true, known_urls: Vec::new() };
+            Joined { cluster_id, member_id, members, is_bootstrap: true, ..Joined::default() };
         Some(Conclusion::AllEmpty { joined, needs_backup: offers.iter().any(|it| it.needs_backup) })
     }
 

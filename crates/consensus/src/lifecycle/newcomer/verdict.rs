@@ -11,9 +11,13 @@ use kvorum_wal::OpenError;
 
 use super::{Arrival, disk_error};
 use crate::errors::{FatalError, StartError};
+use crate::health::old_copy;
 use crate::lifecycle::member_files::{self, UNUSABLE};
 use crate::lifecycle::wal_location;
 use crate::settings::Autopilot;
+
+/// The beginning of the reason for an older copy.
+const OLDER_COPY: &str = "it is an older copy";
 
 /// True if a member cannot start on its data, but may under a new id.
 pub fn can_rejoin(autopilot: &Autopilot, error: &StartError) -> bool {
@@ -38,7 +42,7 @@ pub fn prepare_rejoin(
     }
 }
 
-/// Lets a member use its data again, which an operator forces to form a new cluster.
+/// Lets the next start judge the data anew.
 pub(in super::super) fn clear_unusable(disk: &dyn Disk, member_dir: &Path) -> io::Result<()> {
     member_files::remove(disk, &member_dir.join(UNUSABLE))
 }
@@ -61,7 +65,7 @@ fn reason_of_fatal(error: &FatalError) -> Option<String> {
             Some(format!("it has lost the log that member {peer} has seen"))
         }
         FatalError::Outdated { peer, what, .. } => {
-            Some(format!("it is an older copy: member {peer} has seen {what}"))
+            Some(format!("{OLDER_COPY}: member {peer} has seen {what}"))
         }
         FatalError::Machine(error) => match &**error {
             machine::FatalError::RecordLost { record, .. } => {
@@ -86,6 +90,8 @@ pub(super) struct Unusable {
     pub(super) former: FormerIdentity,
     /// False if the directories hold nothing worth keeping.
     pub(super) has_data: bool,
+    /// True if the data is intact, and only the peers have newer.
+    pub(super) is_older_copy: bool,
 }
 
 /// Changes no file.
@@ -98,11 +104,17 @@ pub(super) fn examine(arrival: &Arrival<'_>) -> Result<Found, StartError> {
         Err(error) => return Err(error),
     };
     let marked = member_files::read(disk, &member_dir.join(UNUSABLE)).map_err(disk_error)?;
-    let reason = marked.or(damage).or(arrival.failure.and_then(reason_of));
+    // Version 0.3.0 took a lower run number for an older copy, and saved no evidence.
+    let has_evidence = disk.exists(&member_dir.join(old_copy::FILE)).map_err(disk_error)?;
+    let marked = marked.filter(|reason| has_evidence || !reason.starts_with(OLDER_COPY));
+    let reason = damage.or(marked).or(arrival.failure.and_then(reason_of));
     let (cluster, member) = stored.map(|it| (it.cluster, it.member)).unwrap_or_default();
     let former = FormerIdentity { cluster_id: cluster.0, member_id: member.0 };
     Ok(match reason {
-        Some(reason) => Found::Unusable(Unusable { reason, former, has_data }),
+        Some(reason) => {
+            let is_older_copy = reason.starts_with(OLDER_COPY) && stored.is_some();
+            Found::Unusable(Unusable { reason, former, has_data, is_older_copy })
+        }
         None if has_data => Found::Usable(cluster, member),
         None => Found::Empty,
     })
