@@ -123,14 +123,20 @@ async fn current_vote<E: Environment>(shared: &SnapshotContext<E>) -> Option<Vot
 
 /// Waits until everything accepted is durable and everything committed is applied. The caller holds the lock that keeps
 /// out new appends. An append whose connection broke has released that lock, but may still be in progress.
+///
+/// After a change of leader openraft applies nothing until it has accepted an append, and a member that needs a snapshot gets
+/// none. So entries that it has not handed to the applier by the second look are not waited for.
 async fn wait_until_idle<E: Environment>(shared: &SnapshotContext<E>) {
+    let mut seen_before = None;
     loop {
         // This call goes through openraft's queue, so it waits for everything queued before it.
         let seen = shared.engine.with_raft_state(|state| state.local_committed().copied()).await;
         let Ok(committed) = seen else { return };
         let applied = shared.view.applied();
         let is_durable = shared.log.durable_index() >= shared.log.last().map(|last| last.index);
-        if is_durable && applied >= committed {
+        let is_withheld = seen_before.replace(committed) == Some(committed)
+            && applied.map(|at| at.index) >= shared.log.committed().map(|at| at.index);
+        if is_durable && (applied >= committed || is_withheld) {
             return;
         }
         E::sleep(IDLE_INTERVAL).await;
