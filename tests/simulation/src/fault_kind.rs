@@ -145,6 +145,7 @@ impl Kind {
             (Kind::DiskPutBack, _) | (Kind::Moved | Kind::FoundersReinstalled, false) => 0,
             (Kind::LearnerAdded | Kind::LearnerPromoted | Kind::WrongFlags, true) => 0,
             (Kind::Wiped, true) => 6,
+            (Kind::MountForgotten | Kind::FoundersReinstalled, true) => 2,
             (Kind::MachineLost | Kind::MemberRemoved | Kind::Moved | Kind::LongOutage, true) => 3,
             _ => 1,
         }

@@ -33,7 +33,8 @@ pub(super) fn operate(world: &World, kind: Kind, id: MachineId, draws: &mut Draw
     let then = world.clone();
     let operating = async move {
         let can_spare = if then.has_autopilot() { then.can_lose(id) } else { then.can_spare_one() };
-        if !can_spare && kind != Kind::WalDirChanged {
+        let waits = kind == Kind::MountForgotten && then.has_autopilot();
+        if !can_spare && !waits && kind != Kind::WalDirChanged {
             return;
         }
         then.note_fault(kind.name(), id);

@@ -45,7 +45,7 @@ const BESIDE_ELECTIONS: u32 = 6;
 impl World {
     /// All machines but one return on older disks and take writes. Then the newer one starts.
     pub async fn revert_quorum(&self, newer: MachineId) {
-        let Some(mut nodes) = self.copy_all() else { return };
+        let Some(mut nodes) = self.when_possible(|| self.copy_all()).await else { return };
         self.sleep(self.elections_up_to(AGE_ELECTIONS)).await;
         let seed = self.random(u64::MAX);
         let copy = self.state().nodes.get(&newer).and_then(|node| node.copy(newer, seed, self));
@@ -79,7 +79,8 @@ impl World {
 
     /// The initial members of a cluster with autopilot are reinstalled: all of them if it has others, or else all but one.
     pub async fn reinstall_founders(&self) {
-        let Some(apart) = self.copy_all().and_then(|nodes| self.second_world(nodes)) else {
+        let nodes = self.when_possible(|| self.copy_all()).await;
+        let Some(apart) = nodes.and_then(|nodes| self.second_world(nodes)) else {
             return;
         };
         let (machines, founder_count) = (apart.machines(), self.profile().member_count as usize);

@@ -25,6 +25,9 @@ const RUN_ELECTIONS: u64 = 8;
 /// The number of election timeouts for which members have to be undisturbed before a copy starts.
 const CALM_ELECTIONS: u32 = 2;
 
+/// The number of election timeouts for which a fault waits until it is possible.
+const POSSIBLE_ELECTIONS: u32 = 8;
+
 /// The number of times that a copy is started at most. Each start raises its run number.
 const STARTS_MAX: u64 = 3;
 
@@ -141,6 +144,18 @@ impl World {
     /// A random time of up to this many election timeouts.
     pub(super) fn elections_up_to(&self, count: u64) -> Duration {
         Duration::from_nanos(self.random(count * nanos(self.profile().election_timeout)))
+    }
+
+    /// Waits for a moment at which a fault can begin, for some election timeouts. Returns what `prepare` gives then.
+    pub(super) async fn when_possible<T>(&self, prepare: impl Fn() -> Option<T>) -> Option<T> {
+        let deadline = self.now() + nanos(POSSIBLE_ELECTIONS * self.profile().election_timeout);
+        while self.now() < deadline && !self.is_over() {
+            if let Some(prepared) = prepare() {
+                return Some(prepared);
+            }
+            self.sleep(4 * LOOK).await;
+        }
+        None
     }
 
     /// The guard for these machines, once they have been undisturbed for a while. None if they are not.

@@ -24,7 +24,12 @@ impl World {
                 && self.has_log(*id)
                 && (self.has_autopilot() || self.is_known_to_all(*id))
         };
-        if !ids.iter().all(is_ready) {
+        // One member with autopilot may be replaced meanwhile, so the others have to be a quorum.
+        let is_possible = || match ids[..] {
+            [id] if self.has_autopilot() => is_ready(&id) && self.can_do_without(id),
+            _ => ids.iter().all(is_ready) && (ids.len() == 1 || ids == self.machines()),
+        };
+        if self.when_possible(|| is_possible().then_some(())).await.is_none() {
             return;
         }
         let must_join = ids.len() > 1 || self.profile().member_count == 1 || self.random(2) == 0;

@@ -153,6 +153,28 @@ fn a_member_with_autopilot_that_moves_keeps_its_id() {
     });
 }
 
+/// Its former peers call before it has applied their removal.
+#[test]
+fn a_forced_member_runs_on_while_its_former_peers_call() {
+    const TIMES: u64 = 6;
+    in_a_calm_world(3, async |world| {
+        until(world, "one can be spared", || world.can_spare_one().then_some(())).await;
+        let mut count = 0;
+        for seed in 1..=4 * TIMES {
+            happen(world, fault(Kind::ForcedWrongly, seed));
+            world.settle().await.expect("members and machines are the same");
+            let record = world.take_record();
+            assert_eq!(record.wrong, Vec::<String>::new(), "{}", record.last_events.join("\n"));
+            count += record.faults.get("copy started").copied().unwrap_or(0);
+            if count >= TIMES {
+                return;
+            }
+            world.sleep(Duration::from_secs(6)).await;
+        }
+        panic!("a member was forced only {count} times");
+    });
+}
+
 #[test]
 fn a_machine_that_is_lost_is_replaced() {
     is_replaced(Kind::MachineLost);
