@@ -29,6 +29,10 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
     let watching = async {
         loop {
             shared.one_way.reported.notified().await;
+            // Peers that use a copy's connections would not notice when its original is back at the listed address.
+            if shared.doubts.has_any_at_start() {
+                continue;
+            }
             let blocked = shared.one_way.blocked(Duration::MAX).into_iter();
             for peer in blocked.filter(|peer| offered_to.lock().insert(*peer)) {
                 let (shared, offered_to) = (shared.clone(), offered_to.clone());

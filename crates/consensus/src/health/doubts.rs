@@ -20,6 +20,10 @@ impl Doubts {
         *self.about_peers.lock() = reason;
     }
 
+    pub(crate) fn has_any_at_start(&self) -> bool {
+        self.at_start.lock().is_some()
+    }
+
     pub(crate) fn first(&self) -> Option<String> {
         self.at_start.lock().clone().or_else(|| self.about_peers.lock().clone())
     }

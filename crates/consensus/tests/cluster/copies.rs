@@ -1,12 +1,15 @@
 //! Copies of a member's disk that run beside the original, and quorums that return on older copies.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvorum_consensus::Settings;
 use kvorum_disk::FaultyDisk;
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Clocks, Cluster, Node, PATIENCE, Plan, eventually};
+use crate::harness::{Clocks, Cluster, Node, PATIENCE, Plan, body_of, eventually};
 
 /// A cluster with a key that all members have applied, its leader, and its followers.
 async fn cluster_with_key() -> (Cluster, MemberId, [MemberId; 2]) {
@@ -106,6 +109,21 @@ async fn a_clone_outwaits_a_restart_of_its_original() {
 
     let disk = cluster.take(id).stop(&cluster.network).await;
     eventually("the peers answer the copy", || copy.member.reachable().len() == 2).await;
+    let offers = Arc::new(AtomicUsize::new(0));
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counts = (offers.clone(), requests.clone());
+    cluster.network.set_filter(move |_, to, _, message| {
+        match body_of(message) {
+            Body::ReverseOffer(_) => counts.0.fetch_add(1, Ordering::Relaxed),
+            Body::ProbeReply(reply) if to == id && reply.cannot_connect => {
+                counts.1.fetch_add(1, Ordering::Relaxed)
+            }
+            _ => 0,
+        };
+        true
+    });
+    eventually("the peers ask for connections", || requests.load(Ordering::Relaxed) > 10).await;
+    assert_eq!(offers.load(Ordering::Relaxed), 0, "the peers must keep dialing the original");
     cluster.restart(id, disk).await;
     cluster.all_serve().await;
     assert!(!copy.member.is_stopped() && copy.member.doubt().is_some());
