@@ -36,7 +36,8 @@ pub(super) async fn work(endpoint: &Endpoint, random: &mut Random) {
         }
     }
     let revision = endpoint.status().await.unwrap().header.unwrap().revision;
-    let _ = endpoint.compact(revision - random.in_range(0..80)).await;
+    // The hash of a compaction's own revision names the compaction before it, which would mislead `content`.
+    let _ = endpoint.compact(revision - random.in_range(1..80)).await;
 }
 
 /// A cluster's content: its leases, all keys now and ten revisions earlier, and the hash of its history.
