@@ -153,12 +153,7 @@ pub async fn identify_by_autopilot<R: Runtime>(
         Cluster::Joined(joined, holders) => (joined, holders),
     };
     if let Some(unusable) = unusable {
-        let kept = match joined.was_removed_by_force && unusable.has_data {
-            true => old_data.preserve(MemberId(joined.member_id)),
-            false => old_data.give_up(unusable.has_data),
-        };
-        let kept = kept.map_err(disk_error)?;
-        tracing::info!(?kept, "autopilot: set the old data aside: this member has a new id");
+        set_aside(&old_data, &unusable, &joined).map_err(disk_error)?;
         peers.count(Decision::SetAside);
     }
     own.save_id(MemberId(joined.member_id)).map_err(disk_error)?;
@@ -173,6 +168,15 @@ pub async fn identify_by_autopilot<R: Runtime>(
     }
     peers.count(if is_bootstrap { Decision::Bootstrap } else { Decision::Join });
     Ok(identity)
+}
+
+fn set_aside(old_data: &OldData<'_>, unusable: &Unusable, joined: &Joined) -> io::Result<()> {
+    let kept = match joined.was_removed_by_force && unusable.has_data {
+        true => old_data.preserve(MemberId(joined.member_id))?,
+        false => old_data.give_up(unusable.has_data)?,
+    };
+    tracing::info!(?kept, "autopilot: set the old data aside: this member has a new id");
+    Ok(())
 }
 
 /// The identity of a member that starts on its log.
