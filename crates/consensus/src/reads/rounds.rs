@@ -71,7 +71,10 @@ async fn ask_leader<E: Environment>(
     let question = Body::ReadIndexRequest(peer::ReadIndexRequest { vote });
     match shared.ask_leader(leader, question).await? {
         Body::ReadIndexReply(peer::ReadIndexReply { confirmed: true, read }) => {
-            read.map(codec::position_from_wire)
+            let read = codec::position_from_wire(read?);
+            // Reads wait for an index alone, which another history may have reached here. The next append stops this member.
+            let has_split = shared.history.is_contradicted(leader.term, std::iter::once(read));
+            (!has_split).then_some(read)
         }
         _ => None,
     }
