@@ -61,7 +61,8 @@ async fn run<E: Environment>(shared: &Arc<PilotContext<E>>, autopilot: &Autopilo
         let has_cluster = shared.has_log() || !shared.settings.initialise;
         // An attempt that hangs delays no later one.
         for url in urls.into_iter().filter(|_| has_cluster) {
-            let (shared, answerers) = (shared.clone(), answerers.clone());
+            let shared = shared.clone();
+            let answerers = answerers.clone();
             let announcement = announcement(&shared, autopilot);
             E::spawn(async move {
                 if let Some(id) = announce(&shared, &url, announcement).await {
@@ -115,7 +116,8 @@ fn targets(known: &UrlList, autopilot: &Autopilot, answering: &[String]) -> BTre
 
 /// Version 0.3.0 takes it for the request of a member with unusable data, which has no id to ask for.
 fn announcement<E: Environment>(shared: &PilotContext<E>, autopilot: &Autopilot) -> Newcomer {
-    let (cluster_id, member_id) = (shared.settings.cluster.0, shared.settings.id.0);
+    let cluster_id = shared.settings.cluster.0;
+    let member_id = shared.settings.id.0;
     Newcomer {
         name: autopilot.name.clone(),
         peer_urls: autopilot.peer_urls.clone(),

@@ -322,7 +322,8 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let (mut tickets, mut rooms) = (Vec::new(), Vec::new());
-        let (mut log_entries, mut leaderships) = (Vec::new(), Vec::new());
+        let mut log_entries = Vec::new();
+        let mut leaderships = Vec::new();
         for mut entry in entries {
             let position = entry.position();
             if let (Payload::Blank, Some((id, _))) = (&entry.payload, &self.history)

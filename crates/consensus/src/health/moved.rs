@@ -37,14 +37,16 @@ pub(super) fn is_gone(seen: Option<Seen>, now: Duration, election_timeout: Durat
 
 /// The stored peer URLs of this member, if it has started with others.
 pub(crate) fn old_urls<E: Environment>(shared: &HealthContext<E>) -> Option<Vec<String>> {
-    let (stored, own) = (shared.peers.addresses.of(shared.settings.id), shared.settings.own_urls());
+    let stored = shared.peers.addresses.of(shared.settings.id);
+    let own = shared.settings.own_urls();
     let is_known = !stored.is_empty() && !own.is_empty();
     (is_known && !stored.iter().all(|url| own.contains(url))).then_some(stored)
 }
 
 /// Waits until no other run of this member answers at its old URLs, and then lets it call its peers.
 pub(super) async fn wait<E: Environment>(shared: &HealthContext<E>, old_urls: &[String]) {
-    let (id, election_timeout) = (shared.settings.id, shared.settings.election_timeout);
+    let id = shared.settings.id;
+    let election_timeout = shared.settings.election_timeout;
     let mut seen: Option<Seen> = None;
     loop {
         let has_answered = shared.peers.dialer.finds_other_run::<E::Runtime>(id, old_urls).await;
