@@ -37,7 +37,10 @@ struct Peers<'a> {
 
 impl JoinPeers for Peers<'_> {
     async fn ask(&self, url: &str, newcomer: Newcomer) -> io::Result<JoinReply> {
-        self.world.ask_to_join(self.me, url, newcomer).await
+        let profile = self.world.profile();
+        let name = self.world.state().nodes.get(&self.me).map_or(self.me, |node| node.name);
+        let is_observer = profile.switches.is_observer(name, profile.member_count);
+        self.world.ask_to_join(self.me, url, Newcomer { is_observer, ..newcomer }).await
     }
 
     fn count(&self, decision: Decision) {
