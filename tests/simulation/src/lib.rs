@@ -5,6 +5,7 @@
 mod cut;
 mod fault_kind;
 pub mod faults;
+pub mod jobs;
 pub mod judging;
 pub mod logs;
 pub mod machine_id;

@@ -1,13 +1,19 @@
 //! Runs simulations from seeds, reports what was wrong, and shortens failing runs.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::ops::ControlFlow;
 use std::process::ExitCode;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kvorum_simulation::logs;
 use kvorum_simulation::run::{Outcome, Plan};
 use kvorum_simulation::shrink::{self, Numbers};
+use kvorum_simulation::{jobs, logs};
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Simulates whole clusters, each in one thread from one seed, and judges what their clients saw.
 #[derive(Debug, Parser)]
@@ -25,9 +31,12 @@ struct Options {
     /// Skip the seeds without autopilot. They count for --seeds.
     #[arg(long)]
     only_autopilot: bool,
-    /// Start no further seed after this many minutes.
+    /// End after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
+    /// The number of seeds that run at a time; by default one for each core.
+    #[arg(long, short)]
+    jobs: Option<NonZeroUsize>,
     /// Stop at the first seed that finds something wrong, and exit with 0 then.
     #[arg(long)]
     until_found: bool,
@@ -71,38 +80,30 @@ fn main() -> ExitCode {
         eprintln!("kvorum-sim: --logs: {error}");
         return ExitCode::from(2);
     }
-    let begun = Instant::now();
-    let mut figures = Figures::default();
-    for seed in options.seeds() {
-        let is_over = |minutes: u64| begun.elapsed() >= Duration::from_secs(60 * minutes);
-        if options.minutes.is_some_and(is_over) {
-            break;
-        }
-        let Some(plan) = options.plan(seed) else {
-            eprintln!("kvorum-sim: --clients needs one number for each kind of client");
-            return ExitCode::from(2);
-        };
-        if options.only_autopilot && plan.profile.switches.autopilot.is_none() {
-            continue;
-        }
-        if options.history {
-            print!("{}", plan.history());
-        }
-        let outcome = options.run(&plan);
-        figures.add(&outcome);
-        // An undecided history does not show that a planted bug was found.
-        let has_failed =
-            if options.until_found { !outcome.wrong.is_empty() } else { outcome.has_failed() };
-        if has_failed {
-            figures.failed.push(outcome.seed);
-            options.tell(&plan, &outcome);
-            if options.until_found {
-                break;
-            }
-        } else if options.verbose {
-            print!("{outcome}");
-        }
+    if options.clients.as_ref().is_some_and(|clients| clients.mix().is_none()) {
+        eprintln!("kvorum-sim: --clients needs one number for each kind of client");
+        return ExitCode::from(2);
     }
+    let begun = Instant::now();
+    let is_over = |minutes: u64| begun.elapsed() >= Duration::from_secs(60 * minutes);
+    let mut figures = Figures::default();
+    let cores = || thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+    let run = |seed| options.run_seed(seed);
+    jobs::run(options.seeds(), options.jobs.unwrap_or_else(cores), run, |ran| {
+        if options.minutes.is_some_and(is_over) {
+            return ControlFlow::Break(());
+        }
+        let Some((outcome, report)) = ran else { return ControlFlow::Continue(()) };
+        print!("{report}");
+        figures.add(&outcome);
+        if options.has_failed(&outcome) {
+            figures.failed.push(outcome.seed);
+            if options.until_found {
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
+    });
     figures.print(begun.elapsed());
     let is_found = !figures.failed.is_empty();
     if is_found == options.until_found { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -117,8 +118,8 @@ impl Options {
         self.from..self.from.saturating_add(self.seeds.unwrap_or(by_default))
     }
 
-    /// The plan of a seed with the cuts from the command line. None if these make no sense.
-    fn plan(&self, seed: u64) -> Option<Plan> {
+    /// The plan of a seed with the cuts from the command line.
+    fn plan(&self, seed: u64) -> Plan {
         let mut plan = Plan::draw(seed);
         if let Some(faults) = &self.faults {
             plan.cut.faults = faults.places();
@@ -126,20 +127,40 @@ impl Options {
         if let Some(millis) = self.millis {
             plan.cut.time = Duration::from_millis(millis);
         }
-        if let Some(clients) = &self.clients {
-            plan.cut.mix = clients.mix()?;
+        if let Some(mix) = self.clients.as_ref().and_then(Numbers::mix) {
+            plan.cut.mix = mix;
         }
-        Some(plan)
+        plan
+    }
+
+    /// Runs a seed, and returns its outcome with the text to print. None if the seed is skipped.
+    fn run_seed(&self, seed: u64) -> Option<(Outcome, String)> {
+        let plan = self.plan(seed);
+        if self.only_autopilot && plan.profile.switches.autopilot.is_none() {
+            return None;
+        }
+        if self.history {
+            print!("{}", plan.history());
+        }
+        let outcome = self.run(&plan);
+        let report = if self.has_failed(&outcome) {
+            let runs = self.shrink.unwrap_or(if self.until_found { 0 } else { SHRINK_RUNS });
+            shrink::tell((&plan, &outcome), runs, |plan| self.run(plan))
+        } else if self.verbose {
+            outcome.to_string()
+        } else {
+            String::new()
+        };
+        Some((outcome, report))
     }
 
     fn run(&self, plan: &Plan) -> Outcome {
         if self.twice { plan.run_twice() } else { plan.run() }
     }
 
-    /// Reports what was wrong and prints the commands that repeat the run, whole and shortened.
-    fn tell(&self, plan: &Plan, outcome: &Outcome) {
-        let runs = self.shrink.unwrap_or(if self.until_found { 0 } else { SHRINK_RUNS });
-        print!("{}", shrink::tell((plan, outcome), runs, |plan| self.run(plan)));
+    /// An undecided history does not show that a planted bug was found.
+    fn has_failed(&self, outcome: &Outcome) -> bool {
+        if self.until_found { !outcome.wrong.is_empty() } else { outcome.has_failed() }
     }
 }
 

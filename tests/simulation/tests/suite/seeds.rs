@@ -3,10 +3,12 @@
 //! `KVORUM_TEST_SEEDS` sets their number. A failure is reported with the command that repeats it, and the first one is
 //! shortened.
 
+use std::num::NonZeroUsize;
+use std::ops::ControlFlow;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::Command;
-use std::thread;
 
+use kvorum_simulation::jobs;
 use kvorum_simulation::run::{Outcome, Plan};
 use kvorum_simulation::shrink::tell;
 
@@ -14,7 +16,7 @@ use kvorum_simulation::shrink::tell;
 const SEEDS: u64 = 60;
 const TWICE: u64 = 20;
 
-const THREADS: u64 = 2;
+const JOBS: NonZeroUsize = NonZeroUsize::new(2).unwrap();
 
 /// The number of runs spent on shortening the first failure.
 const SHRINK_RUNS: usize = 20;
@@ -39,17 +41,12 @@ fn told(failed: &[Outcome]) -> String {
 fn nothing_is_wrong_in_any_seed() {
     let count = std::env::var("KVORUM_TEST_SEEDS");
     let count = count.ok().map_or(SEEDS, |count| count.parse().expect("a number of seeds"));
-    let shares: Vec<_> = (1..=THREADS)
-        .map(|first| {
-            let seeds = (first..=count).step_by(THREADS as usize);
-            let outcomes = seeds.map(|seed| run(&Plan::draw(seed)));
-            let failed = outcomes.filter(Outcome::has_failed);
-            thread::spawn(move || failed.collect::<Vec<Outcome>>())
-        })
-        .collect();
-    let mut failed: Vec<Outcome> =
-        shares.into_iter().flat_map(|share| share.join().expect("a share ends")).collect();
-    failed.sort_by_key(|outcome| outcome.seed);
+    let mut failed = Vec::new();
+    let run_seed = |seed| run(&Plan::draw(seed));
+    jobs::run(1..count + 1, JOBS, run_seed, |outcome| {
+        failed.extend(Some(outcome).filter(Outcome::has_failed));
+        ControlFlow::Continue(())
+    });
     assert!(failed.is_empty(), "{} of {count}:\n{}", failed.len(), told(&failed));
 }
 
