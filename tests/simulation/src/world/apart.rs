@@ -139,6 +139,7 @@ impl World {
         theirs.nodes = nodes;
         theirs.removals = state.removals.clone();
         theirs.logs.removed = state.logs.removed.clone();
+        theirs.logs.gone = state.logs.gone.clone();
         theirs.logs.applied = state.logs.applied;
         theirs.split_at = state.logs.applied;
         drop(theirs);

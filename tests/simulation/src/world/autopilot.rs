@@ -38,7 +38,7 @@ struct Peers<'a> {
 impl JoinPeers for Peers<'_> {
     async fn ask(&self, url: &str, newcomer: Newcomer) -> io::Result<JoinReply> {
         let profile = self.world.profile();
-        let name = self.world.state().nodes.get(&self.me).map_or(self.me, |node| node.name);
+        let name = self.world.name_of(self.me);
         let is_observer = profile.switches.is_observer(name, profile.member_count);
         self.world.ask_to_join(self.me, url, Newcomer { is_observer, ..newcomer }).await
     }
@@ -122,8 +122,10 @@ impl World {
             self.record_given_up(id);
             self.record_gone(former);
         }
+        let has_borrowed_id = self.is_gone_or_hidden(member);
         self.change_node(id, |node| {
             node.forget_data();
+            node.has_borrowed_id = has_borrowed_id;
             node.damaged_files.forget_deleted(&node.disk);
             node.member_id = Some(member);
         });

@@ -101,7 +101,9 @@ impl World {
         let ids: Vec<MemberId> = originals.iter().filter_map(|id| self.member_id(*id)).collect();
         let urls: Vec<String> = copies.iter().map(|copy| copy.url.clone()).collect();
         self.run_apart(copies, guard).await;
-        let is_displaced = |id: &MemberId| self.is_removed(*id) && !self.is_removal(*id);
+        let is_displaced = |id: &MemberId| {
+            self.is_removed(*id) && !self.is_removal(*id) && !self.is_gone_or_hidden(*id)
+        };
         let is_listed =
             self.roster().iter().flat_map(|it| &it.peer_urls).any(|it| urls.contains(it));
         if is_listed || ids.iter().any(is_displaced) {

@@ -34,6 +34,7 @@ impl Node {
         self.held = None;
         self.rot = None;
         self.forgot_up_to = None;
+        self.has_borrowed_id = false;
         self.is_put_back = false;
         self.has_lost_record = false;
     }

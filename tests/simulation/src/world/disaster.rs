@@ -46,15 +46,20 @@ impl World {
                 (false, false) => self.destroy_machine(id),
             }
         }
-        let promotes_learners = self.profile().auto_promote;
-        self.state().answered = AnsweredVoters::new([member].into_iter(), promotes_learners);
-        self.change_node(survivor, |node| node.is_forced = true);
-        self.start(survivor);
+        self.force(survivor, member);
         self.sleep(Duration::from_millis(self.random(RETURN_MILLIS))).await;
         self.wait_while_held().await;
         self.machines().into_iter().for_each(|id| self.start(id));
         for _ in (0..ADDED_COUNT).filter(|_| !self.has_autopilot()) {
             self.grow(false, rules).await;
         }
+    }
+
+    /// Starts a stopped member with `--force-new-cluster`.
+    pub fn force(&self, id: MachineId, member: MemberId) {
+        let promotes_learners = self.profile().auto_promote;
+        self.state().answered = AnsweredVoters::new([member].into_iter(), promotes_learners);
+        self.change_node(id, |node| node.is_forced = true);
+        self.start(id);
     }
 }

@@ -64,6 +64,12 @@ impl World {
     ) -> io::Result<JoinReply> {
         let asking = async {
             let at = self.reach(me, url).await?;
+            // A newcomer cannot know which of two clusters is meant, and would be lost to the one that is judged.
+            let is_apart = |id| self.node_is(id, |node| node.is_apart);
+            let leads = self.member(at).is_some_and(|it| it.status().is_leader);
+            if leads && is_apart(at) && !is_apart(me) && !newcomer.is_announcement {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
             let lobby = self.state().nodes.get(&at).and_then(|node| node.lobby.clone());
             let reply = match (lobby, self.member(at)) {
                 (Some(lobby), _) => {

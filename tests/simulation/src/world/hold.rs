@@ -134,7 +134,7 @@ impl State {
             self.own_nodes().filter(|node| node.takes_part()).map(|node| self.group_of(node));
         let mut found = groups.filter(|group| self.is_sound(group)).map(|group| {
             let situation =
-                situation(group.iter().filter_map(|node| Some(node.member_id?.0)).collect());
+                situation(group.iter().filter_map(|node| Some(node.own_id()?.0)).collect());
             (situation, group.iter().map(|node| node.group).collect())
         });
         found.find(|(situation, _)| !situation.obliged().is_empty()).unwrap_or_default()

@@ -46,7 +46,7 @@ impl World {
             node.is_unmounted = true;
             node.must_join = must_join;
             node.is_wiped = !has_autopilot;
-            node.member_id.take_if(|_| has_autopilot);
+            node.hidden_id = node.member_id.take_if(|_| has_autopilot);
         });
         self.start(id);
         self.sleep(self.elections_up_to(UNNOTICED_ELECTIONS)).await;
@@ -57,7 +57,7 @@ impl World {
             ));
         }
         // A member with autopilot may have joined anew. The volume hides that data, so the cluster must not need it.
-        let successor = self.member_id(id).filter(|_| has_autopilot);
+        let successor = self.member_id(id).filter(|it| Some(*it) != member);
         if successor.is_some() && !self.can_do_without(id) {
             member.into_iter().for_each(|member| self.record_gone(member));
         } else {
@@ -68,10 +68,13 @@ impl World {
             self.change_node(id, |node| {
                 node.disk = volume;
                 node.member_id = member;
-                node.is_wiped = false;
+                (node.is_wiped, node.has_borrowed_id) = (false, false);
             });
         }
-        self.change_node(id, |node| (node.is_unmounted, node.must_join) = (false, false));
+        self.change_node(id, |node| {
+            (node.is_unmounted, node.must_join) = (false, false);
+            node.hidden_id = None;
+        });
         self.start(id);
     }
 

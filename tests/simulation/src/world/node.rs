@@ -58,6 +58,10 @@ pub(super) struct Node {
     pub has_moved: bool,
     /// The disk is an older copy, and the member has not caught up with this index since.
     pub forgot_up_to: Option<u64>,
+    /// The member was given an id that another disk has had, and has not been admitted under it.
+    pub has_borrowed_id: bool,
+    /// The id of the member on the volume that is not mounted.
+    pub hidden_id: Option<MemberId>,
     /// Answers on the peer port while a member with autopilot looks for its cluster.
     pub lobby: Option<Arc<Lobby>>,
     /// An initial member is told to join, or an added one to bootstrap.
@@ -115,6 +119,8 @@ impl Node {
             bootstraps_beside: None,
             has_moved: false,
             forgot_up_to: None,
+            has_borrowed_id: false,
+            hidden_id: None,
             lobby: None,
             has_wrong_flags: false,
             is_wiped: false,
@@ -173,7 +179,12 @@ impl Node {
     /// The id of the member, if the disk has everything that it has voted for and acknowledged under that id.
     pub fn current_id(&self) -> Option<MemberId> {
         let has_lost = self.is_wiped || self.has_lost_record || self.forgot_up_to.is_some();
-        self.member_id.filter(|_| !has_lost && self.rot.is_none())
+        self.own_id().filter(|_| !has_lost && self.rot.is_none())
+    }
+
+    /// The id of the member, unless its peers may refuse it for the log that another disk has had.
+    pub fn own_id(&self) -> Option<MemberId> {
+        self.member_id.filter(|_| !self.has_borrowed_id)
     }
 }
 

@@ -85,6 +85,7 @@ impl World {
         self.change_node(id, |node| {
             node.held = node.held.max(member.reader().applied());
             node.forgot_up_to.take_if(|index| member.has_caught_up() && durable >= Some(*index));
+            node.has_borrowed_id &= !member.has_caught_up();
         });
         if member.has_vote() {
             self.state().answered.record_vote(member_id);
@@ -315,6 +316,12 @@ impl World {
         self.state().logs.voters.remove(&id);
         self.state().logs.gone.insert(id);
         self.record_sighting(id, Observation::Removed);
+    }
+
+    /// True if the data of a member is gone, or on a volume that is not mounted.
+    pub(super) fn is_gone_or_hidden(&self, id: MemberId) -> bool {
+        let state = self.state();
+        state.logs.gone.contains(&id) || state.own_nodes().any(|node| node.hidden_id == Some(id))
     }
 
     pub(super) fn record_sighting(&self, id: MemberId, what: Observation) {
