@@ -250,12 +250,11 @@ fn serves_again(sightings: &[Sighting], rules: &Rules) -> Vec<Fault<Rule>> {
     };
     let after = &sightings[over..];
     let deadline = sightings[over].at.at.saturating_add(rules.recovery_max);
-    let is_gone = |member: &u64| {
-        sightings.iter().any(|seen| seen.member == *member && seen.what == Observation::Removed)
-    };
+    let removals = sightings.iter().filter(|seen| seen.what == Observation::Removed);
+    let gone: BTreeSet<u64> = removals.map(|seen| seen.member).collect();
     let members = sightings.iter().filter(|seen| seen.what != Observation::FaultsOver);
     let members: BTreeSet<u64> =
-        members.map(|seen| seen.member).filter(|member| !is_gone(member)).collect();
+        members.map(|seen| seen.member).filter(|member| !gone.contains(member)).collect();
     let has_served = |member: &u64| {
         let mut served = after.iter().filter(|seen| seen.what == Observation::Served);
         served.any(|seen| seen.member == *member && seen.at.at <= deadline)

@@ -290,7 +290,13 @@ impl Recorder {
     /// Records a response to a watcher.
     pub fn heard(&self, watcher: usize, mut heard: ReceivedResponse) {
         heard.place = self.place();
+        // As text, events take a large part of a run's time.
+        let events = std::mem::take(&mut heard.events);
         self.show((watcher, &heard));
+        if let Some(shown) = self.shown {
+            events.iter().for_each(|event| shown(event.encoded()));
+        }
+        heard.events = events;
         self.history.lock().watched[watcher].heard.push(heard);
     }
 
