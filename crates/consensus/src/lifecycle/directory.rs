@@ -16,7 +16,7 @@ use super::{conversion, newcomer, wal_location};
 use crate::autopilot::known_urls::KnownUrls;
 use crate::environment::{Environment, random};
 use crate::errors::{FatalError, StartError};
-use crate::health::StartRecords;
+use crate::health::{StartRecords, start_records};
 use crate::members::RemovalMarker;
 use crate::settings::{Settings, Start};
 
@@ -60,11 +60,18 @@ pub(super) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
         newcomer::clear_unusable(&**disk, data_dir).map_err(io_error)?;
     }
     let peer_list = peer_list::load(start);
-    // A new log gets its directory id first, so that no start finds it beside the id of a log that was wiped.
-    let (needs, random) = ((owner.is_none(), is_blank), random::<E::Runtime>());
-    let starts = StartRecords::load(disk.clone(), data_dir, needs, random).map_err(io_error)?;
+    let random = random::<E::Runtime>();
+    let load_starts = |is_new| {
+        StartRecords::load(disk.clone(), data_dir, (is_new, is_blank), random).map_err(io_error)
+    };
+    // No start may find a new log beside the directory id of one that was wiped. Otherwise the file comes after the log:
+    // the autopilot takes it for a sign that there was one.
+    if owner.is_none() && disk.exists(&start_records::path(data_dir)).map_err(io_error)? {
+        load_starts(true)?;
+    }
     let (options, synced_index) = (start.wal.clone(), evidence.synced_index());
     let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, *cluster, *id, options, synced_index)?;
+    let starts = load_starts(false)?;
     wal_location::record(&**disk, data_dir, wal_dir, wal.recovered.identity).map_err(io_error)?;
     if evidence.has_state() {
         // A start without autopilot has come upon a restore that was complete. From now on its data is in use.

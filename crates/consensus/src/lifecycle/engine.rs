@@ -30,7 +30,10 @@ pub(super) async fn build_engine<E: Environment>(
     startup: &mut StartupWorkers,
 ) -> Result<(Engine<E::Runtime>, Arc<Peers<E::Transport>>), StartError> {
     let settings = &start.settings;
-    let engine_error = |error: &dyn std::fmt::Display| StartError::Engine(error.to_string());
+    // openraft passes on only the text of an error of the log.
+    let engine_error = |error: &dyn std::fmt::Display| {
+        parts.stop.fatal().map_or_else(|| StartError::Engine(error.to_string()), StartError::Fatal)
+    };
     let greeter = Greeter::new(
         parts.run_id,
         Some(parts.history.clone()),

@@ -3,5 +3,7 @@
 mod calm;
 mod faults;
 mod patches;
+mod script;
 mod seeds;
 mod shrinking;
+mod starts;

@@ -1,7 +1,7 @@
 //! The members with data that a newcomer has heard of. While there is one, it takes part in no bootstrap.
 //!
 //! Silence does not end that: a disaster recovery stops the very member that has the data. A holder is forgotten when its
-//! address answers as empty, or when the newcomer is wiped again.
+//! address answers as empty, when it offers its own id for a bootstrap, or when the newcomer is wiped again.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,6 +33,10 @@ impl Holders {
 
     pub(super) fn note_empty(&mut self, url: &str) {
         self.0.retain(|_, known| known != url);
+    }
+
+    pub(super) fn forget(&mut self, id: MemberId) {
+        self.0.remove(&id);
     }
 
     /// The peer URLs that are known.

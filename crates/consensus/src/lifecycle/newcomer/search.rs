@@ -114,6 +114,7 @@ impl<'a> Search<'a> {
                 Ok(Some(Outcome::Joined(joined))) => return Ok(Conclusion::Listed { joined, url }),
                 Ok(Some(Outcome::Offer(offer))) => {
                     self.holders.note_empty(&url);
+                    offer.member.iter().for_each(|node| self.holders.forget(MemberId(node.id)));
                     Answer::Offer(offer)
                 }
                 Ok(Some(Outcome::Deferral(deferral))) => {

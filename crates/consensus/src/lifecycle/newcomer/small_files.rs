@@ -5,6 +5,7 @@ use std::path::Path;
 
 use kvorum_disk::{Disk, write_atomically};
 use kvorum_types::MemberId;
+use kvorum_wal::{Identity, OpenError};
 
 use super::Arrival;
 use super::holders::Holders;
@@ -26,7 +27,7 @@ impl<'a> SmallFiles<'a> {
     /// The id of an empty member: the one that it has drawn before, or else `drawn`. Durable on return.
     pub(super) fn id(&self, drawn: MemberId) -> io::Result<MemberId> {
         let starts = start_records::path(self.member_dir);
-        let has_log = kvorum_wal::identity(self.disk, self.wal_dir).is_ok_and(|it| it.is_some());
+        let has_log = readable_identity(self.disk, self.wal_dir)?.is_some();
         // A log that was wiped may have had votes under the saved id.
         if !has_log && self.disk.exists(&starts)? {
             remove(self.disk, &self.member_dir.join(ID))?;
@@ -71,7 +72,7 @@ impl<'a> SmallFiles<'a> {
             return Ok(());
         }
         // A restore writes its log under the saved id. Another log is on a volume that was missing then.
-        let owner = kvorum_wal::identity(self.disk, self.wal_dir).ok().flatten();
+        let owner = readable_identity(self.disk, self.wal_dir)?;
         let is_restored = match owner {
             Some(identity) => Some(identity.member) == self.saved_id()?,
             None => true,
@@ -91,6 +92,16 @@ impl<'a> SmallFiles<'a> {
 
     fn read(&self, name: &str) -> io::Result<Option<String>> {
         member_files::read(self.disk, &self.member_dir.join(name))
+    }
+}
+
+/// The identity of a log. None if it is missing or damaged. An error of the disk says neither.
+pub(super) fn readable_identity(disk: &dyn Disk, wal_dir: &Path) -> io::Result<Option<Identity>> {
+    match kvorum_wal::identity(disk, wal_dir) {
+        Err(OpenError::Io { path, source }) => {
+            Err(io::Error::new(source.kind(), format!("{}: {source}", path.display())))
+        }
+        read => Ok(read.ok().flatten()),
     }
 }
 

@@ -9,6 +9,7 @@ use kvorum_proto::peer::FormerIdentity;
 use kvorum_types::{ClusterId, MemberId};
 use kvorum_wal::OpenError;
 
+use super::small_files::readable_identity;
 use super::{Arrival, disk_error};
 use crate::errors::{FatalError, StartError};
 use crate::health::old_copy;
@@ -97,7 +98,7 @@ pub(super) struct Unusable {
 /// Changes no file.
 pub(super) fn examine(arrival: &Arrival<'_>) -> Result<Found, StartError> {
     let Arrival { disk, member_dir, wal_dir, .. } = *arrival;
-    let stored = kvorum_wal::identity(disk, wal_dir).ok().flatten();
+    let stored = readable_identity(disk, wal_dir).map_err(disk_error)?;
     let (has_data, damage) = match has_data(arrival) {
         Ok(has_data) => (has_data, None),
         Err(error) if can_rejoin(arrival.autopilot, &error) => (true, reason_of(&error)),

@@ -1,0 +1,155 @@
+//! Tests starts and returns of members at bad moments.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use kvorum_consensus::Reconfiguration;
+use kvorum_simulation::machine_id::MachineId;
+use kvorum_simulation::profile::Profile;
+use kvorum_simulation::workload::connection::ClientWorld;
+use kvorum_simulation::world::{Blocked, World};
+
+use crate::script::{in_a_calm_world, in_a_world, member_ids, until, with_autopilot, write};
+
+const M1: MachineId = MachineId(1);
+const M2: MachineId = MachineId(2);
+const M3: MachineId = MachineId(3);
+
+/// Starts a member whose disk fails at an operation, and once more if that ends it. False if it got past its start.
+async fn start_with_error(world: &World, id: MachineId, operation: u64) -> bool {
+    world.plan_on_disk(id, |disk| disk.fail_nth(None, operation, io::ErrorKind::Other));
+    world.start(id);
+    let has_ended = || (!world.is_running(id) || world.member(id).is_some()).then_some(());
+    until(world, "the start ends", has_ended).await;
+    let has_failed = !world.is_running(id);
+    world.on_disk(id, |disk| disk.clear_faults());
+    world.start(id);
+    has_failed
+}
+
+/// Calls `attempt` with each number of an operation, until so many in a row have not failed a start.
+fn for_each_operation(mut attempt: impl FnMut(u64) -> bool) {
+    const HARMLESS_MAX: u64 = 20;
+    let (mut operation, mut last_fatal) = (0, 0);
+    while operation < last_fatal + HARMLESS_MAX {
+        operation += 1;
+        if attempt(operation) {
+            last_fatal = operation;
+        }
+    }
+    assert!(last_fatal > 30, "a start has only {last_fatal} operations");
+}
+
+/// A member that was replaced for it would leave the cluster one loss away from its end.
+#[test]
+fn an_initial_member_keeps_its_id_wherever_its_first_start_fails() {
+    for_each_operation(|operation| {
+        let mut has_failed = false;
+        in_a_world(3, with_autopilot, async |world| {
+            has_failed = start_with_error(world, M1, operation).await;
+            world.settle().await.expect("the cluster is bootstrapped");
+            let record = world.take_record();
+            assert_eq!(record.wrong, Vec::<String>::new());
+            assert!(
+                !record.faults.contains_key("autopilot: Replace"),
+                "operation {operation}:\n{}",
+                record.last_events.join("\n")
+            );
+        });
+        has_failed
+    });
+}
+
+#[test]
+fn a_member_with_autopilot_takes_no_disk_error_for_a_loss_of_its_data() {
+    for_each_operation(|operation| {
+        let mut has_failed = false;
+        in_a_world(3, with_autopilot, async |world| {
+            world.settle().await.expect("the cluster is bootstrapped");
+            let ids = member_ids(world);
+            world.kill(M1);
+            has_failed = start_with_error(world, M1, operation).await;
+            world.settle().await.expect("the member returns");
+            assert_eq!(member_ids(world), ids, "operation {operation}");
+        });
+        has_failed
+    });
+}
+
+/// The first member calls the wiped one under its old id, which is a sign of a cluster with data.
+#[test]
+fn empty_members_bootstrap_although_one_had_begun_with_a_member_that_was_wiped() {
+    in_a_world(3, with_autopilot, async |world| {
+        let to_first = [(M2, M1), (M3, M1)];
+        world.block(&to_first, Blocked::Refused);
+        until(world, "it bootstraps alone", || world.member(M1)).await;
+        // It announces its URL half an election timeout after its start.
+        world.sleep(2 * world.profile().election_timeout).await;
+        world.empty_disk(M3);
+        world.start(M3);
+        until(world, "it gives up", || world.member(M1).is_none().then_some(())).await;
+        world.unblock(&to_first, Blocked::Refused);
+        world.settle().await.expect("the cluster is bootstrapped");
+    });
+}
+
+#[test]
+fn a_member_may_be_added_as_soon_as_a_forced_one_serves() {
+    in_a_calm_world(3, async |world| {
+        world.settle().await.expect("the cluster is bootstrapped");
+        let member = world.member_id(M1).expect("it has run");
+        world.kill(M1);
+        [M2, M3].into_iter().for_each(|id| world.destroy_machine(id));
+        world.force(M1, member);
+        while world.roster().len() != 1 {
+            world.sleep(Duration::from_millis(1)).await;
+        }
+        let rules = Reconfiguration { strict: true, learners_max: 1 };
+        world.add(true, rules).await.expect("a learner is added");
+        world.sleep(world.profile().election_timeout).await;
+        world.settle().await.expect("both run");
+        assert_eq!(world.machines().len(), 2);
+    });
+}
+
+/// One answer commits its last write, and the next one deposes it. The rounds differ in the order of its tasks.
+#[test]
+fn a_former_leader_takes_a_snapshot_after_late_answers() {
+    let with_short_log = |profile: &mut Profile| {
+        profile.checkpoint_bytes = 8 << 10;
+        (profile.catchup_entries, profile.catchup_bytes) = (4, 16 << 10);
+        profile.patience = 8;
+    };
+    for round in 0..12 {
+        in_a_world(3, with_short_log, async |world| {
+            let status = |id| world.member(id).expect("it runs").status();
+            let revision = |id| world.member(id).map(|it| it.reader().store().revision());
+            world.settle().await.expect("the cluster is bootstrapped");
+            world.lead_patiently().await;
+            world.sleep(Duration::from_millis(round)).await;
+            write(world, M1, 0).await;
+            world.cut(&[(M2, M1), (M3, M1), (M1, M3)]);
+            let writer = world.clone();
+            world.spawn(async move { write(&writer, M1, 0).await }.boxed());
+            world.sleep(Duration::from_millis(10)).await;
+            world.cut(&[(M1, M2)]);
+            until(world, "another leader", || status(M2).is_leader.then_some(())).await;
+            for number in 0.. {
+                if status(M2).purged_index > status(M1).last_index.map(|last| last + 5) {
+                    break;
+                }
+                assert!(number < 3_000, "nothing is purged");
+                write(world, M2, number).await;
+            }
+            world.mend(&[(M1, M3)]);
+            world.sleep(Duration::from_millis(50)).await;
+            world.set_halted(M1, true);
+            world.heal();
+            world.sleep(Duration::from_millis(50)).await;
+            world.set_halted(M1, false);
+            let is_level = || (revision(M1) == revision(M2)).then_some(());
+            until(world, &format!("the former leader catches up in round {round}"), is_level).await;
+        });
+    }
+}
