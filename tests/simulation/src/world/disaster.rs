@@ -37,10 +37,11 @@ impl World {
         };
         self.note_fault("forced rightly: done", survivor);
         let is_minority = self.known_voters().iter().all(|voters| voters.len() != 1);
+        let returns = is_minority && (self.has_autopilot() || self.knows_voter(returning, member));
         for id in machines.into_iter().filter(|id| *id != survivor) {
             let former: Option<MemberId> = self.member_id(id);
             self.state().removals.extend(former);
-            match (id == returning && is_minority && self.has_log(id), self.has_autopilot()) {
+            match (id == returning && returns && self.has_log(id), self.has_autopilot()) {
                 (true, _) => {}
                 (false, true) => self.empty_disk(id),
                 (false, false) => self.destroy_machine(id),
@@ -53,6 +54,12 @@ impl World {
         for _ in (0..ADDED_COUNT).filter(|_| !self.has_autopilot()) {
             self.grow(false, rules).await;
         }
+    }
+
+    /// A forced member calls nobody, so only a member that knows it can learn of its removal.
+    fn knows_voter(&self, id: MachineId, voter: MemberId) -> bool {
+        let known = self.member_id(id).and_then(|it| self.state().logs.voters.get(&it).cloned());
+        known.is_some_and(|configs| configs.iter().all(|voters| voters.contains(&voter)))
     }
 
     /// Starts a stopped member with `--force-new-cluster`.

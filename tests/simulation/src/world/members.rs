@@ -349,8 +349,12 @@ impl World {
         let voting = roster.iter().filter(|member| !member.is_learner);
         let voting: BTreeSet<MemberId> = voting.map(|member| member.id).collect();
         let priority = |id: MachineId| self.profile().switches.priority_of(id);
-        let mut voting_machines = voting.iter().filter_map(|voter| self.machine_of(*voter));
-        voting_machines.all(|other| priority(other) <= priority(id))
+        let will_vote = |member: &&machine::Member| {
+            !member.is_learner || (self.profile().auto_promote && !member.is_observer)
+        };
+        let mut candidates =
+            roster.iter().filter(will_vote).filter_map(|member| self.machine_of(member.id));
+        candidates.all(|other| priority(other) <= priority(id))
             && machines.len() == roster.len()
             && leader.voters() == [voting]
             && self.has_autopilot_finished(&roster)
