@@ -65,6 +65,11 @@ async fn make_only_member(
     log: &Log,
     startup: &mut StartupWorkers,
 ) -> Result<Option<Position>, StartError> {
+    // A crash can leave the state ahead of the log. The new entries have to follow the state, or they are never applied.
+    let log_end = log.last().map(|last| last.index);
+    if let Some(applied) = machine.applied().filter(|applied| Some(applied.index) > log_end) {
+        log.purge(applied);
+    }
     let Some(last) = log.last().or(log.purged()) else {
         return Err(StartError::Settings("--force-new-cluster needs a member that has a log"));
     };

@@ -113,16 +113,60 @@ fn a_member_may_be_added_as_soon_as_a_forced_one_serves() {
     });
 }
 
+fn with_short_log(profile: &mut Profile) {
+    profile.checkpoint_bytes = 8 << 10;
+    (profile.catchup_entries, profile.catchup_bytes) = (4, 16 << 10);
+}
+
+/// Writes until a member with this last index needs a snapshot from the leader.
+async fn write_until_purged(world: &World, leader: MachineId, last_index: Option<u64>) {
+    let purged = || world.member(leader).and_then(|member| member.status().purged_index);
+    for number in 0..3_000 {
+        if purged() > last_index.map(|last| last + 5) {
+            return;
+        }
+        write(world, leader, number).await;
+        // The log is kept for a member until it counts as silent.
+        world.sleep(Duration::from_millis(10)).await;
+    }
+    panic!("nothing is purged");
+}
+
+#[test]
+fn a_member_that_was_killed_with_a_snapshot_ahead_of_its_log_can_be_forced() {
+    in_a_world(3, with_short_log, async |world| {
+        world.settle().await.expect("the cluster is bootstrapped");
+        let leader = world.leader().expect("it has settled");
+        let away = if leader == M3 { M2 } else { M3 };
+        let status = world.member(away).expect("it runs").status();
+        world.kill(away);
+        write_until_purged(world, leader, status.last_index).await;
+        world.set_slow(away, Duration::from_millis(500));
+        world.start(away);
+        let is_ahead = || {
+            let member = world.member(away)?;
+            let applied = member.reader().applied()?.index;
+            (Some(applied) > member.durable_index().max(status.last_index)).then_some(())
+        };
+        until(world, "the snapshot is installed before the log is purged", is_ahead).await;
+        world.kill(away);
+        world.set_slow(away, Duration::ZERO);
+        let others = world.machines().into_iter().filter(|id| *id != away);
+        others.for_each(|id| world.destroy_machine(id));
+        world.force(away, status.id);
+        world.settle().await.expect("it leads alone");
+    });
+}
+
 /// One answer commits its last write, and the next one deposes it. The rounds differ in the order of its tasks.
 #[test]
 fn a_former_leader_takes_a_snapshot_after_late_answers() {
-    let with_short_log = |profile: &mut Profile| {
-        profile.checkpoint_bytes = 8 << 10;
-        (profile.catchup_entries, profile.catchup_bytes) = (4, 16 << 10);
+    let with_patience = |profile: &mut Profile| {
+        with_short_log(profile);
         profile.patience = 8;
     };
-    for round in 0..12 {
-        in_a_world(3, with_short_log, async |world| {
+    for round in 0..20 {
+        in_a_world(3, with_patience, async |world| {
             let status = |id| world.member(id).expect("it runs").status();
             let revision = |id| world.member(id).map(|it| it.reader().store().revision());
             world.settle().await.expect("the cluster is bootstrapped");
@@ -135,13 +179,7 @@ fn a_former_leader_takes_a_snapshot_after_late_answers() {
             world.sleep(Duration::from_millis(10)).await;
             world.cut(&[(M1, M2)]);
             until(world, "another leader", || status(M2).is_leader.then_some(())).await;
-            for number in 0.. {
-                if status(M2).purged_index > status(M1).last_index.map(|last| last + 5) {
-                    break;
-                }
-                assert!(number < 3_000, "nothing is purged");
-                write(world, M2, number).await;
-            }
+            write_until_purged(world, M2, status(M1).last_index).await;
             world.mend(&[(M1, M3)]);
             world.sleep(Duration::from_millis(50)).await;
             world.set_halted(M1, true);
