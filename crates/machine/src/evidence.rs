@@ -27,7 +27,10 @@ impl LogEvidence {
         let has_state = old.is_some() || newest.is_some();
         // An older manifest proves nothing: a newer snapshot may have replaced the log.
         let newest = newest.filter(|(name, _)| Some(name.index) >= old);
-        let manifest = newest.and_then(|(_, path)| Manifest::read(disk, &path).ok());
+        let manifest = match newest.map(|(_, path)| Manifest::read(disk, &path)).transpose() {
+            Err(error) if error.is_damage() => None,
+            read => read?,
+        };
         let synced = manifest.filter(|manifest| manifest.is_in_log);
         Ok(LogEvidence { has_state, synced_index: synced.map(|synced| synced.info.position.index) })
     }

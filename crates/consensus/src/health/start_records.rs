@@ -149,7 +149,7 @@ impl StartRecords {
     }
 }
 
-/// The file of the records. It is written before a member's first log.
+/// The file of the records. It shows that the directory has had a log.
 pub(crate) fn path(dir: &Path) -> PathBuf {
     dir.join(FILE)
 }

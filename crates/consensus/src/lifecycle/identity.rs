@@ -95,7 +95,10 @@ pub async fn identify<D: Discovery>(
             info!(cluster = %stored.cluster, member = %stored.member, "starting a member that has a log");
             return Ok(stored);
         }
-        stored => stored.filter(|_| peer_list::is_saved(disk, member_dir)),
+        Some(stored) => {
+            peer_list::is_saved(disk, member_dir).map_err(IdentityError::Log)?.then_some(stored)
+        }
+        None => None,
     };
     if configured.initialise && joined.is_none() {
         discovery.check_list().map_err(IdentityError::List)?;
@@ -163,4 +166,59 @@ fn identity_of<E>(
         peer_urls: member.peer_urls.clone(),
     });
     Ok(Identity { cluster, member, initial_members: members.collect(), initialise: false })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::FutureExt;
+    use kvorum_disk::FaultyDisk;
+
+    use super::*;
+
+    struct NoPeers;
+
+    impl Discovery for NoPeers {
+        type Error = ();
+
+        fn check_list(&self) -> Result<(), ()> {
+            Ok(())
+        }
+
+        fn peer_urls(&self) -> Vec<String> {
+            Vec::new()
+        }
+
+        async fn ask(&self, _: &str) -> io::Result<DiscoverReply> {
+            Err(io::ErrorKind::ConnectionRefused.into())
+        }
+
+        fn find_self<'a>(&self, _: &'a [DiscoveredMember]) -> Result<&'a DiscoveredMember, ()> {
+            Err(())
+        }
+    }
+
+    #[test]
+    fn no_error_of_the_disk_makes_a_member_that_has_joined_bootstrap() {
+        let (member_dir, wal_dir) = (Path::new("/member"), Path::new("/member/wal"));
+        let disk = FaultyDisk::new();
+        let options = kvorum_wal::Options { segment_bytes: 64 << 10, ..Default::default() };
+        kvorum_wal::open(Arc::new(disk.clone()), wal_dir, ClusterId(1), MemberId(1), options)
+            .unwrap();
+        disk.set_contents(&member_dir.join("joined"), b"").unwrap();
+        let (cluster, member) = (ClusterId(2), MemberId(2));
+        let flags = Identity { cluster, member, initial_members: Vec::new(), initialise: true };
+        for operation in 1.. {
+            let disk = disk.fork();
+            disk.fail_nth(None, operation, io::ErrorKind::Other);
+            let identifying = identify(&disk, (member_dir, wal_dir), flags.clone(), &NoPeers);
+            let Ok(found) = identifying.now_or_never().unwrap() else { continue };
+            assert_eq!(found.member, MemberId(1), "operation {operation}");
+            // The fault is still to come if the start has fewer operations.
+            if disk.exists(member_dir).is_err() {
+                return;
+            }
+        }
+    }
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use kvorum_disk::{Disk, OpenMode, write_atomically};
 use kvorum_types::MemberId;
+use kvorum_wal::OpenError;
 
 use crate::settings::Start;
 
@@ -47,8 +48,9 @@ pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
 }
 
 /// True if a member has joined a cluster in this directory.
-pub(crate) fn is_saved(disk: &dyn Disk, dir: &Path) -> bool {
-    disk.exists(&dir.join(FILE)).unwrap_or(false)
+pub(crate) fn is_saved(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
+    let path = dir.join(FILE);
+    disk.exists(&path).map_err(|source| OpenError::Io { path, source })
 }
 
 /// Removes the saved list, if there is one.

@@ -8,6 +8,7 @@
 //!
 //! Until the workers are returned, no thread runs them, so code here that needs a worker steps it itself.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,6 +138,10 @@ fn check(settings: &Settings) -> Result<(), StartError> {
     let is_initial = settings.initial_members.iter().any(|member| member.id == settings.id);
     if settings.initialise && !is_initial {
         return Err(StartError::Settings("this member is not among the initial members"));
+    }
+    let ids: BTreeSet<_> = settings.initial_members.iter().map(|member| member.id).collect();
+    if ids.len() < settings.initial_members.len() {
+        return Err(StartError::Settings("two initial members have the same id"));
     }
     if settings.heartbeat_interval < Duration::from_millis(1)
         || settings.election_timeout < 5 * settings.heartbeat_interval

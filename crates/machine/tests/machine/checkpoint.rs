@@ -460,6 +460,14 @@ fn a_manifest_proves_a_synced_entry_only_if_its_writer_was_told_so() {
     assert_eq!(evidence(&fixture), (true, None));
 }
 
+#[test]
+fn a_manifest_that_cannot_be_read_is_not_taken_for_one_that_proves_nothing() {
+    let mut fixture = populated(3);
+    fixture.checkpoint().unwrap();
+    fixture.disk.fail_next_on("manifest-", kvorum_disk::OpKind::Read, std::io::ErrorKind::Other);
+    LogEvidence::read(&fixture.disk, &member_dir()).unwrap_err();
+}
+
 /// The log may begin right after the damaged checkpoint, and the previous one can still be used to rebuild the state.
 #[test]
 fn a_checkpoint_damaged_while_the_member_runs_stays_until_the_next_and_is_no_fallback() {

@@ -133,7 +133,7 @@ pub(crate) fn refuse(
     let io = |source| ImportError::Io { path: dir.clone(), source };
     let has_database =
         |dir: &Path| database_in(&**disk, dir).map(|found| found.is_some()).map_err(io);
-    if is_ours(&**disk, wal_dir) || is_interrupted(&**disk, dir).map_err(io)? {
+    if is_ours(&**disk, wal_dir)? || is_interrupted(&**disk, dir).map_err(io)? {
         return Ok(());
     }
     if has_database(dir)? {
@@ -163,8 +163,13 @@ pub(crate) fn refuse(
 }
 
 /// True if a kvorum has used the log. Version 0.1.0 started on an etcd's data, with a log of its own beside etcd's.
-fn is_ours(disk: &dyn Disk, wal_dir: &Path) -> bool {
-    kvorum_wal::is_unused(disk, wal_dir).is_ok_and(|is_unused| !is_unused)
+fn is_ours(disk: &dyn Disk, wal_dir: &Path) -> Result<bool, ImportError> {
+    match kvorum_wal::is_unused(disk, wal_dir) {
+        Ok(is_unused) => Ok(!is_unused),
+        Err(kvorum_wal::OpenError::Io { path, source }) => Err(ImportError::Io { path, source }),
+        // Only kvorum's files are read. The start reports their damage.
+        Err(_) => Ok(true),
+    }
 }
 
 /// True if `etcdutl snapshot restore` has just written the log. One that cannot be read needs the flag, and the conversion
@@ -237,7 +242,7 @@ pub(crate) fn take_over(
         return put_in_place(&**disk, dir, separate_log).map_err(io);
     }
     let has_database = database_in(&**disk, dir).map_err(io)?.is_some();
-    if !has_database || is_ours(&**disk, wal_dir) {
+    if !has_database || is_ours(&**disk, wal_dir)? {
         return if config.bootstrap.import_etcd_data {
             refuse(config, disk, wal_dir)
         } else {

@@ -290,3 +290,13 @@ fn data_that_was_kept_before_is_not_overwritten() {
     let refused = import(&disk, &config()).unwrap_err();
     assert!(matches!(refused, ImportError::KeptExists(_)), "{refused}");
 }
+
+/// Version 0.1.0 started beside etcd's files.
+#[test]
+fn a_log_of_kvorum_that_is_damaged_does_not_make_way_for_the_old_data_of_etcd() {
+    let disk = disk();
+    let identity = Path::new("/data/member/wal/identity");
+    disk.set_contents(identity, b"damaged").unwrap();
+    import(&disk, &config()).unwrap();
+    assert_eq!(disk.contents(identity).unwrap(), b"damaged");
+}

@@ -1,10 +1,13 @@
 //! Tests starts and returns of members at bad moments.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::Reconfiguration;
+use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_simulation::machine_id::MachineId;
 use kvorum_simulation::profile::Profile;
 use kvorum_simulation::workload::connection::ClientWorld;
@@ -91,6 +94,25 @@ fn empty_members_bootstrap_although_one_had_begun_with_a_member_that_was_wiped()
         until(world, "it gives up", || world.member(M1).is_none().then_some(())).await;
         world.unblock(&to_first, Blocked::Refused);
         world.settle().await.expect("the cluster is bootstrapped");
+    });
+}
+
+/// As from an image of a machine on which kvorum has been started.
+#[test]
+fn copies_of_a_disk_on_which_a_newcomer_has_waited_bootstrap_one_cluster() {
+    in_a_world(3, with_autopilot, async |world| {
+        let (dir, file) = (Path::new("/data/member"), Path::new("/data/member/id"));
+        [M2, M3].into_iter().for_each(|id| world.kill(id));
+        let drawn = until(world, "an id", || world.on_disk(M1, |disk| disk.contents(file))?.ok());
+        let drawn = drawn.await;
+        for id in [M2, M3] {
+            let copy =
+                |disk: &FaultyDisk| disk.create_dir_all(dir).and(disk.set_contents(file, &drawn));
+            world.on_disk(id, copy).expect("it exists").expect("it has space");
+            world.start(id);
+        }
+        world.settle().await.expect("the cluster is bootstrapped");
+        assert_eq!(member_ids(world).into_iter().collect::<BTreeSet<_>>().len(), 3);
     });
 }
 

@@ -35,8 +35,9 @@ impl Holders {
         self.0.retain(|_, known| known != url);
     }
 
-    pub(super) fn forget(&mut self, id: MemberId) {
-        self.0.remove(&id);
+    /// Forgets a holder without a URL, if an empty newcomer has its id.
+    pub(super) fn note_offer(&mut self, id: MemberId) {
+        self.0.retain(|holder, url| *holder != id || !url.is_empty());
     }
 
     /// The peer URLs that are known.

@@ -242,6 +242,8 @@ async fn restore<R: Runtime>(
 ) -> Result<Option<Identity>, StartError> {
     let own = SmallFiles::of(arrival);
     own.save_id(identity.member).and_then(|()| own.begin_restore()).map_err(disk_error)?;
+    // A start without autopilot may have left one, under other ids.
+    kvorum_wal::discard_unused(arrival.disk, arrival.wal_dir)?;
     if let Err(error) = peers.restore(&identity, needs_backup).await {
         own.discard_unfinished_restore().map_err(disk_error)?;
         tracing::error!(

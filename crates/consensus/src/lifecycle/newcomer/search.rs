@@ -113,8 +113,7 @@ impl<'a> Search<'a> {
             let answer = match reply.map(|reply| reply.outcome) {
                 Ok(Some(Outcome::Joined(joined))) => return Ok(Conclusion::Listed { joined, url }),
                 Ok(Some(Outcome::Offer(offer))) => {
-                    self.holders.note_empty(&url);
-                    offer.member.iter().for_each(|node| self.holders.forget(MemberId(node.id)));
+                    self.note_offer::<R>(&url, &offer)?;
                     Answer::Offer(offer)
                 }
                 Ok(Some(Outcome::Deferral(deferral))) => {
@@ -151,6 +150,20 @@ impl<'a> Search<'a> {
 
     fn is_listed(&self, url: &str) -> bool {
         self.arrival.autopilot.others().any(|listed| listed == url)
+    }
+
+    fn note_offer<R: Runtime>(&mut self, url: &str, offer: &BootstrapOffer) -> io::Result<()> {
+        self.holders.note_empty(url);
+        let Some(other) = &offer.member else { return Ok(()) };
+        self.holders.note_offer(MemberId(other.id));
+        // The disk was copied while a newcomer waited on it. The first name keeps the id.
+        let is_copy = other.id == self.newcomer.member_id && other.name < self.newcomer.name;
+        if is_copy && self.newcomer.former.is_none() {
+            let id = new_id::<R>();
+            SmallFiles::of(self.arrival).save_id(id)?;
+            self.newcomer.member_id = id.0;
+        }
+        Ok(())
     }
 
     fn note(&mut self, url: &str, deferral: &JoinDeferral) {
@@ -229,6 +242,9 @@ impl<'a> Search<'a> {
         let mut members: Vec<peer::Node> =
             own.initial_names.iter().map(node).collect::<Option<_>>()?;
         members.sort_by_key(|node| node.id);
+        if members.iter().zip(members.iter().skip(1)).any(|(one, next)| one.id == next.id) {
+            return None;
+        }
         let member_id = members.iter().find(|node| node.id == self.newcomer.member_id)?.id;
         let mix = |id: u64, node: &peer::Node| {
             id ^ node.id ^ u64::from(crc32c::crc32c(&node.encode_to_vec()))

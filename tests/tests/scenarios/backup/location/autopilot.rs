@@ -1,6 +1,6 @@
 //! Clusters that come back from their location by themselves.
 
-use kvorum_testkit::{Cluster, ClusterBuilder, Registers, seed};
+use kvorum_testkit::{Cluster, ClusterBuilder, Registers, eventually, seed};
 
 use super::Folder;
 use crate::backup::saved::all;
@@ -117,6 +117,27 @@ async fn a_cluster_that_has_existed_is_restored_and_never_starts_empty() {
     old.endpoint(0).put("key", "value").await.unwrap();
     folder.save(&old).await;
     cluster.launch_with(0, &["--initial-cluster-state=existing"]);
+    wait_for_readyz(&cluster, 2).await;
+    assert_eq!(cluster.endpoint(2).get("key").await.unwrap().as_deref(), Some("value"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_an_earlier_start_never_used_is_no_obstacle_to_a_restore() {
+    let folder = Folder::new();
+    let old = folder.cluster(1, |_| {}).start().await;
+    old.endpoint(0).put("key", "value").await.unwrap();
+    folder.save(&old).await;
+    let mut cluster = piloted(&folder).prepare();
+    let mut manual = Cluster::of(3).as_processes().prepare();
+    manual.launch(0).await;
+    eventually("its state", async || manual.data_dir(0).join("member/state").metadata()).await;
+    manual.kill(0);
+    std::fs::create_dir_all(cluster.data_dir(0)).unwrap();
+    std::fs::rename(manual.data_dir(0).join("member"), cluster.data_dir(0).join("member")).unwrap();
+    assert!(cluster.data_dir(0).join("member/wal/identity").exists());
+    for member in 0..3 {
+        cluster.launch(member).await;
+    }
     wait_for_readyz(&cluster, 2).await;
     assert_eq!(cluster.endpoint(2).get("key").await.unwrap().as_deref(), Some("value"));
 }
