@@ -391,7 +391,7 @@ impl<E: Environment> Member<E> {
     /// True if any member has seen `id` with a log, false if none has, none if that is not known now. To be called on
     /// the runtime the member was started on.
     pub async fn has_seen_log(&self, id: MemberId) -> Option<bool> {
-        member_probe::has_log(&self.shared, id).await
+        member_probe::has_log(&self.shared, id, self.shared.peer_timeout()).await
     }
 
     /// True if a start of `id` is recorded on this member's disk, so that `id` is refused here after a wipe.

@@ -146,14 +146,16 @@ fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::Pr
 pub(crate) async fn has_log<E: Environment>(
     shared: &HealthContext<E>,
     id: MemberId,
+    time_max: Duration,
 ) -> Option<bool> {
     let own = known_of(shared, id);
     let members = shared.reader.members();
     let others = members.iter().map(|member| member.id);
-    let others = others.filter(|other| *other != id);
-    let replies = ask_all(shared, others, id).await;
-    if own.has_log || replies.iter().any(|(_, reply)| reply.has_log) {
+    let others = others.filter(|other| *other != id && !shared.is_me(*other));
+    let asking = others.map(|other| E::timeout(time_max, Box::pin(ask(shared, other, id))));
+    let replies: Vec<_> = join_all(asking).await.into_iter().flatten().flatten().collect();
+    if own.has_log || replies.iter().any(|reply| reply.has_log) {
         return Some(true);
     }
-    (own.leads || replies.iter().any(|(_, reply)| reply.leads)).then_some(false)
+    (own.leads || replies.iter().any(|reply| reply.leads)).then_some(false)
 }

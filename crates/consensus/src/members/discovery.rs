@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kvorum_machine as machine;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
 use kvorum_types::MemberId;
@@ -13,6 +14,9 @@ use crate::messages::{codec, position};
 
 /// The time limit for confirming the list with the leader and the peers: shorter than the joining member's timeout.
 const CONFIRM_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// The part of it for which a silent peer is waited for, if the election timeout is longer.
+const PROBE_TIME_MAX: Duration = Duration::from_millis(3_500);
 
 /// The members, confirmed by a leader if there is one in time.
 pub(crate) async fn reply<E: Environment>(shared: &ChangeContext<E>) -> DiscoverReply {
@@ -33,9 +37,12 @@ async fn confirmed_members<E: Environment>(
     shared.reads.barrier().await.ok()?;
     let mut members: Vec<_> =
         shared.reader.members().iter().map(|it| to_wire(shared, it)).collect();
-    for member in members.iter_mut().filter(|member| !member.has_log) {
-        member.has_log = member_probe::has_log(shared, MemberId(member.id)).await?;
-    }
+    // All at once: each question waits for the members that have not started.
+    let asking = members.iter_mut().filter(|member| !member.has_log).map(|member| async {
+        member.has_log = member_probe::has_log(shared, MemberId(member.id), PROBE_TIME_MAX).await?;
+        Some(())
+    });
+    join_all(asking).await.into_iter().collect::<Option<()>>()?;
     Some(members)
 }
 

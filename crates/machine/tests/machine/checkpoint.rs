@@ -464,7 +464,7 @@ fn a_manifest_proves_a_synced_entry_only_if_its_writer_was_told_so() {
 fn a_manifest_that_cannot_be_read_is_not_taken_for_one_that_proves_nothing() {
     let mut fixture = populated(3);
     fixture.checkpoint().unwrap();
-    fixture.disk.fail_next_on("manifest-", kvorum_disk::OpKind::Read, std::io::ErrorKind::Other);
+    fixture.disk.fail_next_on("manifest-", OpKind::Read, io::ErrorKind::Other);
     LogEvidence::read(&fixture.disk, &member_dir()).unwrap_err();
 }
 

@@ -135,6 +135,29 @@ fn a_member_may_be_added_as_soon_as_a_forced_one_serves() {
     });
 }
 
+/// The leader asks every member about each new one, and waits in vain for those that have not started.
+#[test]
+fn new_members_join_although_others_have_not_started() {
+    for (election_secs, added_count) in [(1, 5), (5, 2)] {
+        let with_timeout =
+            |profile: &mut Profile| profile.election_timeout = Duration::from_secs(election_secs);
+        in_a_world(1, with_timeout, async |world| {
+            world.settle().await.expect("the cluster is bootstrapped");
+            let leader = world.member(M1).expect("it runs");
+            let ids = || (2..2 + added_count).map(MachineId);
+            let ways: Vec<_> = ids().flat_map(|id| [(M1, id), (id, M1)]).collect();
+            world.cut(&ways);
+            for _ in ids() {
+                let rules = Reconfiguration { strict: false, learners_max: 8 };
+                world.add(true, rules).await.expect("a learner is added");
+            }
+            assert!(leader.discovery_reply().await.certain, "{added_count} members");
+            world.heal();
+            world.settle().await.expect("all have joined");
+        });
+    }
+}
+
 fn with_short_log(profile: &mut Profile) {
     profile.checkpoint_bytes = 8 << 10;
     (profile.catchup_entries, profile.catchup_bytes) = (4, 16 << 10);
