@@ -22,7 +22,8 @@ pub fn run<T: Send>(
         // Without a buffer a thread runs at most one more seed after `report` has broken.
         let (sender, results) = mpsc::sync_channel(0);
         for _ in 0..jobs.get() {
-            let (sender, run) = (sender.clone(), &run);
+            let sender = sender.clone();
+            let run = &run;
             scope.spawn(move || {
                 while let Some(seed) = take_seed() {
                     if sender.send((seed, run(seed))).is_err() {

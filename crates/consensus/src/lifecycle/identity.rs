@@ -201,13 +201,15 @@ mod tests {
 
     #[test]
     fn no_error_of_the_disk_makes_a_member_that_has_joined_bootstrap() {
-        let (member_dir, wal_dir) = (Path::new("/member"), Path::new("/member/wal"));
+        let member_dir = Path::new("/member");
+        let wal_dir = Path::new("/member/wal");
         let disk = FaultyDisk::new();
         let options = kvorum_wal::Options { segment_bytes: 64 << 10, ..Default::default() };
         kvorum_wal::open(Arc::new(disk.clone()), wal_dir, ClusterId(1), MemberId(1), options)
             .unwrap();
         disk.set_contents(&member_dir.join("joined"), b"").unwrap();
-        let (cluster, member) = (ClusterId(2), MemberId(2));
+        let cluster = ClusterId(2);
+        let member = MemberId(2);
         let flags = Identity { cluster, member, initial_members: Vec::new(), initialise: true };
         for operation in 1.. {
             let disk = disk.fork();

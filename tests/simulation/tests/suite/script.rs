@@ -75,7 +75,8 @@ pub fn member_ids(world: &World) -> Vec<MemberId> {
 
 /// Writes through one member and ignores the result.
 pub async fn write(world: &World, id: MachineId, number: u64) {
-    let (key, value) = (format!("{}", number % 10).into(), vec![b'x'; 500].into());
+    let key = format!("{}", number % 10).into();
+    let value = vec![b'x'; 500].into();
     let request = PutRequest { key, value, ..PutRequest::default() };
     let connection = world.connection(id).expect("it runs");
     let putting = connection.served.propose(CommandKind::Put, request.encode_to_vec().into());

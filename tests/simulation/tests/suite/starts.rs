@@ -34,7 +34,8 @@ async fn start_with_error(world: &World, id: MachineId, operation: u64) -> bool 
 /// Calls `attempt` with each number of an operation, until so many in a row have not failed a start.
 fn for_each_operation(mut attempt: impl FnMut(u64) -> bool) {
     const HARMLESS_MAX: u64 = 20;
-    let (mut operation, mut last_fatal) = (0, 0);
+    let mut operation = 0;
+    let mut last_fatal = 0;
     while operation < last_fatal + HARMLESS_MAX {
         operation += 1;
         if attempt(operation) {
@@ -101,7 +102,8 @@ fn empty_members_bootstrap_although_one_had_begun_with_a_member_that_was_wiped()
 #[test]
 fn copies_of_a_disk_on_which_a_newcomer_has_waited_bootstrap_one_cluster() {
     in_a_world(3, with_autopilot, async |world| {
-        let (dir, file) = (Path::new("/data/member"), Path::new("/data/member/id"));
+        let dir = Path::new("/data/member");
+        let file = Path::new("/data/member/id");
         [M2, M3].into_iter().for_each(|id| world.kill(id));
         let drawn = until(world, "an id", || world.on_disk(M1, |disk| disk.contents(file))?.ok());
         let drawn = drawn.await;
