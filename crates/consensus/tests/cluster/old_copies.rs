@@ -72,9 +72,9 @@ async fn a_copy_that_lacks_only_a_run_goes_on() {
     cluster.stop().await;
 }
 
-/// The peers forget what they have seen of the member when they are restarted.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_copy_is_judged_anew_at_each_start() {
+/// Finds out an older copy of member 1 twice, and starts it a third time beside an older copy of member 2, so that it
+/// waits for member 3. Returns the cluster, the older copy of member 3, and the last term of the newer disk.
+async fn wait_for_the_third() -> (Cluster, FaultyDisk, u64) {
     let mut cluster = Cluster::announced(Plan::members(3)).await;
     cluster.agree().await;
     // The copies are of one moment: the last two members to stop elect no leader.
@@ -92,6 +92,7 @@ async fn an_older_copy_is_judged_anew_at_each_start() {
     let [id, second, third] = [1, 2, 3].map(MemberId);
     let applied = cluster.node(id).member.status().applied_index;
     eventually("it has reported", || cluster.node(second).member.held_by(id) >= applied).await;
+    let original = cluster.node(id).member.clone();
     cluster.take(id).stop(&cluster.network).await;
     let copy = is_found_out(&mut cluster, id, older[&id].clone()).await;
 
@@ -111,8 +112,41 @@ async fn an_older_copy_is_judged_anew_at_each_start() {
     tokio::time::timeout(PATIENCE, empty.member.fatal()).await.expect("it is refused");
     empty.stop(&cluster.network).await;
     assert!(cluster.node(id).member.doubt().is_some());
-    cluster.restart(third, older[&third].clone()).await;
+    (cluster, older[&third].clone(), original.status().term)
+}
+
+/// The peers forget what they have seen of the member when they are restarted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_copy_is_judged_anew_at_each_start() {
+    let (mut cluster, older, _) = wait_for_the_third().await;
+    // No election may come before the answer: see the next test.
+    cluster.network.set_filter(|_, _, _, it| !matches!(body_of(it), Body::VoteRequest(_)));
+    cluster.restart(MemberId(3), older).await;
+    eventually("it goes on", || cluster.node(MemberId(1)).member.doubt().is_none()).await;
+    cluster.network.set_filter(|_, _, _, _| true);
     cluster.all_serve().await;
+    cluster.stop().await;
+}
+
+/// It cannot tell a peer that has reached the term anew from one that kept its newer disk.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_copy_stops_if_the_other_copies_have_gone_on_first() {
+    let (mut cluster, older, newer_term) = wait_for_the_third().await;
+    let [id, second, third] = [1, 2, 3].map(MemberId);
+    let waiting = cluster.take(id);
+    cluster.network.isolate(id, &[second, third]);
+    cluster.restart(third, older).await;
+    while cluster.node(third).member.status().term <= newer_term {
+        let leader = cluster.leader().await;
+        let successor = cluster.other_than(leader).id;
+        // The loop repeats a transfer that has failed.
+        let _ = cluster.node(leader).member.transfer_leadership(Some(successor)).await;
+    }
+    cluster.all_serve().await;
+    cluster.network.heal();
+    let fatal = tokio::time::timeout(PATIENCE, waiting.member.fatal()).await.expect("it stops");
+    assert!(matches!(fatal, FatalError::Outdated { .. }), "{fatal}");
+    waiting.stop(&cluster.network).await;
     cluster.stop().await;
 }
 
