@@ -50,6 +50,8 @@ pub(super) struct Node {
     pub claimed_url: Option<String>,
     /// The id of its member. With autopilot it is that of the last start on this disk, and None before the first.
     pub member_id: Option<MemberId>,
+    /// The members that it was given at its bootstrap or when it joined.
+    pub first_members: Vec<MemberId>,
     /// The newest entry that the disk was seen with.
     pub held: Option<Position>,
     /// Set if the member was started to bootstrap a cluster although one existed: the last entry applied in that one.
@@ -115,6 +117,7 @@ impl Node {
             url: first_url(id),
             claimed_url: None,
             member_id: profile.switches.autopilot.is_none().then(|| id.assigned_member()),
+            first_members: Vec::new(),
             held: None,
             bootstraps_beside: None,
             has_moved: false,

@@ -153,6 +153,10 @@ impl World {
                 error => NotStarted::Identity(format!("{error:?}")),
             })?,
         };
+        if !identity.initial_members.is_empty() {
+            let given = identity.initial_members.iter().map(|member| member.id).collect();
+            self.change_node(id, |node| node.first_members = given);
+        }
         let bootstraps = identity.initialise && !self.has_log(id);
         let existing = self.state().logs.applied.filter(|_| bootstraps);
         self.change_node(id, |node| node.bootstraps_beside = existing);

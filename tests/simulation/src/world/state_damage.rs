@@ -3,7 +3,8 @@
 //! One member at a time has such damage, so another one has a copy of every record that is needed. No read may return
 //! wrong data meanwhile, and in the end no damaged file may be left.
 //!
-//! A member that lags may need a record that all its peers have compacted. It stops, and another one replaces it.
+//! A member that lags may need a record that all its peers have compacted. One that has lost all its manifests may
+//! know none of today's members. Either stops, and another one replaces it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use kvorum_mvcc::Scrub;
 use kvorum_types::Revision;
 
 use super::disk_layout::{DATA_DIR, MANIFEST, NEW_MANIFEST, SEGMENT, state_files};
+use super::node::Node;
 use super::{World, nanos};
 use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
@@ -69,6 +71,10 @@ impl World {
             self.check_disk(id);
             self.sleep(LOOK).await;
             time_left -= if self.is_over() { nanos(LOOK) } else { 0 };
+            if time_left == 0 && self.knows_no_peer(id) && !self.has_autopilot() {
+                self.note_fault("damaged manifests that alone named the peers", id);
+                return self.replace(id, rules).await;
+            }
             if time_left == 0 {
                 let left = self.describe_damage(id);
                 return self.note_wrong(format_args!("damage is not mended: {id} has {left}"));
@@ -85,6 +91,18 @@ impl World {
     /// True if a member still has a file that was damaged, or a damaged manifest. A manifest is renamed after it was written.
     fn has_damaged_files(&self, id: MachineId) -> bool {
         !self.damaged_files(id).is_empty() || self.on_disk(id, are_manifests_intact) == Some(false)
+    }
+
+    /// True if a member has no readable manifest, and all others that it was given at first have left the cluster.
+    fn knows_no_peer(&self, id: MachineId) -> bool {
+        let mut peers = self.roster();
+        peers.retain(|peer| peer.id != id.assigned_member());
+        let is_given = |node: &Node| peers.iter().any(|peer| node.first_members.contains(&peer.id));
+        let is_unreadable =
+            |disk: &FaultyDisk| checkpoints_of(disk).is_some_and(|it| it.memberships().is_empty());
+        !peers.is_empty()
+            && !self.node_is(id, is_given)
+            && self.on_disk(id, is_unreadable) == Some(true)
     }
 
     fn damaged_files(&self, id: MachineId) -> BTreeSet<PathBuf> {
@@ -184,8 +202,12 @@ impl World {
 
 /// True if no manifest on a disk is damaged.
 pub(super) fn are_manifests_intact(disk: &FaultyDisk) -> bool {
-    let copy = disk.fork();
-    let count = state_files(&copy, MANIFEST).len();
-    let found = Checkpoints::find(Arc::new(copy), Path::new(DATA_DIR), Default::default());
-    found.is_ok_and(|found| found.newest_first().len() == count && found.examine().is_empty())
+    let count = state_files(&disk.fork(), MANIFEST).len();
+    let found = checkpoints_of(disk);
+    found.is_some_and(|found| found.newest_first().len() == count && found.examine().is_empty())
+}
+
+/// The checkpoints on a copy of a disk.
+fn checkpoints_of(disk: &FaultyDisk) -> Option<Checkpoints> {
+    Checkpoints::find(Arc::new(disk.fork()), Path::new(DATA_DIR), Default::default()).ok()
 }
