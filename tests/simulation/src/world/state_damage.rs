@@ -19,7 +19,6 @@ use kvorum_mvcc::Scrub;
 use kvorum_types::Revision;
 
 use super::disk_layout::{DATA_DIR, MANIFEST, NEW_MANIFEST, SEGMENT, state_files};
-use super::node::Node;
 use super::{World, nanos};
 use crate::machine_id::MachineId;
 use crate::workload::connection::ClientWorld;
@@ -97,12 +96,11 @@ impl World {
     fn knows_no_peer(&self, id: MachineId) -> bool {
         let mut peers = self.roster();
         peers.retain(|peer| peer.id != id.assigned_member());
-        let is_given = |node: &Node| peers.iter().any(|peer| node.first_members.contains(&peer.id));
+        let was_given_one =
+            self.node_is(id, |node| peers.iter().any(|peer| node.first_members.contains(&peer.id)));
         let is_unreadable =
             |disk: &FaultyDisk| checkpoints_of(disk).is_some_and(|it| it.memberships().is_empty());
-        !peers.is_empty()
-            && !self.node_is(id, is_given)
-            && self.on_disk(id, is_unreadable) == Some(true)
+        !peers.is_empty() && !was_given_one && self.on_disk(id, is_unreadable) == Some(true)
     }
 
     fn damaged_files(&self, id: MachineId) -> BTreeSet<PathBuf> {
