@@ -1,16 +1,18 @@
 //! Elections, and the leader that members report.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{FatalError, ProposeError, Settings, TransferError};
+use kvorum_consensus::{FatalError, Lane, ProposeError, Settings, TransferError};
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::harness::{Cluster, PATIENCE, Plan, eventually};
+use crate::harness::{Cluster, PATIENCE, Plan, body_of, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_asks_leads_and_appends_in_its_own_term_only() {
@@ -39,9 +41,9 @@ async fn a_leader_without_a_majority_is_none_and_another_is_elected() {
         new.is_some()
     })
     .await;
-    let alone = cluster.node(old).member.status();
-    assert_eq!(alone.leader, None);
-    assert!(!alone.is_leader);
+    let alone = || cluster.node(old).member.status();
+    eventually("the old leader knows of none", || alone().leader.is_none()).await;
+    assert!(!alone().is_leader);
     cluster.node(others[0]).put("key", "value").await.expect("two are a majority");
     cluster.network.heal();
     eventually("the old leader follows", || {
@@ -105,7 +107,16 @@ async fn a_restarted_member_takes_over_before_a_heartbeat_has_matched_its_log() 
         cluster.node(leader).put("key", "value").await.expect("writes go on");
         cluster.agree().await;
         let disk = cluster.take(to).stop(&cluster.network).await;
+        // The request is sent once, so the leader must have replaced its connection to the last run.
+        let has_answered = Arc::new(AtomicBool::new(false));
+        let answered = has_answered.clone();
+        cluster.network.set_filter(move |from, _, lane, message| {
+            let is_reply = matches!(body_of(message), Body::AppendReply(_));
+            answered.fetch_or(from == to && lane == Lane::Control && is_reply, Ordering::SeqCst);
+            true
+        });
         cluster.restart(to, disk).await;
+        eventually("it answers a heartbeat", || has_answered.load(Ordering::SeqCst)).await;
         cluster.node(leader).member.transfer_leadership(Some(to)).await.expect("it takes over");
         assert_eq!(cluster.leader().await, to);
     }
