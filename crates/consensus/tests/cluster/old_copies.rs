@@ -136,7 +136,9 @@ async fn an_older_copy_stops_if_the_other_copies_have_gone_on_first() {
     let waiting = cluster.take(id);
     cluster.network.isolate(id, &[second, third]);
     cluster.restart(third, older).await;
+    let began = tokio::time::Instant::now();
     while cluster.node(third).member.status().term <= newer_term {
+        assert!(began.elapsed() < PATIENCE, "the others do not pass term {newer_term}");
         let leader = cluster.leader().await;
         let successor = cluster.other_than(leader).id;
         // The loop repeats a transfer that has failed.
