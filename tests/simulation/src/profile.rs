@@ -123,6 +123,34 @@ impl Profile {
 }
 
 impl Profile {
+    /// A world for scripts: members in one place, with small stores, and without switches or drawn faults.
+    pub fn calm(member_count: u64) -> Profile {
+        Profile {
+            member_count,
+            switches: Switches::default(),
+            time: Duration::ZERO,
+            fault_interval: Duration::MAX,
+            weights: Vec::new(),
+            delay_nanos: (100_000, 500_000),
+            election_timeout: 10 * HEARTBEAT_INTERVAL,
+            patience: 1,
+            heartbeat_interval: HEARTBEAT_INTERVAL,
+            repeated_one_in: 0,
+            step_nanos: (2_000, 200_000),
+            clock_rates: (1000, 1000),
+            pre_vote: true,
+            health_interval: Duration::ZERO,
+            auto_promote: false,
+            catchup_entries: 20,
+            catchup_bytes: 64 << 10,
+            checkpoint_bytes: 16 << 10,
+            lease_checkpoint_interval: Duration::from_secs(2),
+            mvcc: mvcc(true, |bound| bound / 2),
+            wal: kvorum_wal::Options { segment_bytes: 64 << 10, ..kvorum_wal::Options::default() },
+            hub: hub(true),
+        }
+    }
+
     /// The number of machines at the start.
     pub fn machine_count(&self) -> u64 {
         self.member_count + self.switches.autopilot.map_or(0, |it| it.joining_count)

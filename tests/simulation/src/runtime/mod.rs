@@ -68,6 +68,13 @@ impl fmt::Display for JoinError {
     }
 }
 
+impl<T> JoinHandle<T> {
+    /// True if the task has returned or panicked.
+    pub fn is_finished(&self) -> bool {
+        !self.outcome.is_empty()
+    }
+}
+
 impl<T> Future for JoinHandle<T> {
     type Output = Result<T, JoinError>;
 
@@ -257,6 +264,30 @@ mod tests {
         let stuck = scheduler.run(spinning);
         assert!(matches!(stuck, Err(Stuck::Endless { .. })));
         assert_eq!(scheduler.turn_count(), 1000);
+    }
+
+    #[test]
+    fn others_run_while_a_task_blocks_and_its_wake_up_is_kept() {
+        let running = async {
+            let (wake, mut woken) = oneshot::channel();
+            let (unblock, unblocked) = oneshot::channel();
+            let mut unblocked = Some(unblocked);
+            let blocking = SimRuntime::spawn(std::future::poll_fn(move |context| {
+                let polled = woken.poll_unpin(context);
+                if let Some(unblocked) = unblocked.take() {
+                    scheduler::block_on(unblocked).expect("others run").expect("it is sent");
+                }
+                polled
+            }));
+            SimRuntime::spawn(async move {
+                SimRuntime::sleep(Duration::from_secs(1)).await;
+                wake.send(7).expect("it waits");
+                SimRuntime::sleep(Duration::from_secs(1)).await;
+                unblock.send(()).expect("it blocks");
+            });
+            blocking.await.expect("no panic")
+        };
+        assert_eq!(Scheduler::new(1).run(running), Ok(Ok(7)));
     }
 
     #[test]

@@ -288,34 +288,8 @@ impl Scheduler {
 
     /// Runs all tasks until `main` is done.
     pub fn run<T>(&mut self, main: impl Future<Output = T>) -> Result<T, Stuck> {
-        let inner = Running::enter(self);
-        let ready = with(|world| world.ready.clone());
-        // The main task has a number that no other task gets.
-        let waker = Arc::new(TaskWaker { id: u64::MAX, is_ready: AtomicBool::new(true), ready });
-        let mut main = pin!(main);
-        let outcome = loop {
-            if waker.is_ready.swap(false, Ordering::Relaxed) {
-                waker.ready.lock().remove(u64::MAX);
-                with(|world| world.here = GroupId::default());
-                let as_waker = Waker::from(waker.clone());
-                if let Poll::Ready(done) = main.as_mut().poll(&mut Context::from_waker(&as_waker)) {
-                    break Ok(done);
-                }
-            }
-            let has_run = turn();
-            let rung =
-                with(|world| world.ring(!has_run && !waker.is_ready.load(Ordering::Relaxed)));
-            let is_over = !has_run && rung.is_empty() && !waker.is_ready.load(Ordering::Relaxed);
-            rung.into_iter().for_each(Waker::wake);
-            if let Some(endless) = with(|world| world.endless()) {
-                break Err(endless);
-            }
-            if is_over {
-                break Err(Stuck::Idle);
-            }
-        };
-        drop(inner);
-        outcome
+        let _inner = Running::enter(self);
+        drive(GroupId::default(), main)
     }
 
     fn act<T>(&mut self, act: impl FnOnce(&mut World) -> T) -> T {
@@ -419,6 +393,47 @@ impl Drop for Running<'_> {
         let outer = self.outer.take();
         self.scheduler.world = WORLD.with(|here| mem::replace(&mut *here.borrow_mut(), outer));
     }
+}
+
+/// Gives tasks their turns until `main` is done, which runs on the clock of `group`.
+fn drive<T>(group: GroupId, main: impl Future<Output = T>) -> Result<T, Stuck> {
+    let ready = with(|world| world.ready.clone());
+    // The main task has a number that no other task gets.
+    let waker = Arc::new(TaskWaker { id: u64::MAX, is_ready: AtomicBool::new(true), ready });
+    let mut main = pin!(main);
+    loop {
+        if waker.is_ready.swap(false, Ordering::Relaxed) {
+            waker.ready.lock().remove(u64::MAX);
+            with(|world| world.here = group);
+            let as_waker = Waker::from(waker.clone());
+            if let Poll::Ready(done) = main.as_mut().poll(&mut Context::from_waker(&as_waker)) {
+                return Ok(done);
+            }
+        }
+        let has_run = turn();
+        let rung = with(|world| world.ring(!has_run && !waker.is_ready.load(Ordering::Relaxed)));
+        let is_over = !has_run && rung.is_empty() && !waker.is_ready.load(Ordering::Relaxed);
+        rung.into_iter().for_each(Waker::wake);
+        if let Some(endless) = with(|world| world.endless()) {
+            return Err(endless);
+        }
+        if is_over {
+            return Err(Stuck::Idle);
+        }
+    }
+}
+
+/// Blocks the running task in the middle of its turn, as a hanging system call blocks a thread. The other tasks run
+/// meanwhile, further up the same stack, so the task that blocked last goes on first.
+pub fn block_on<T>(future: impl Future<Output = T>) -> Result<T, Stuck> {
+    let (group, id) = with(|world| (world.here, world.last_task));
+    let outcome = drive(group, future);
+    with(|world| {
+        (world.here, world.last_task) = (group, id);
+        // A wake-up that came meanwhile found no future to poll.
+        world.tasks.get(&id).inspect(|task| task.waker.wake_by_ref());
+    });
+    outcome
 }
 
 /// Gives a ready task its turn. False if no task is ready.

@@ -11,7 +11,7 @@ use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
 use tokio::sync::oneshot;
 
-use super::network::{Rx, Tx};
+use super::network::{Route, Rx, Tx};
 use super::{SimMember, World};
 use crate::machine_id::MachineId;
 use crate::runtime::SimRuntime;
@@ -47,8 +47,8 @@ impl Endpoint {
     async fn connect_at(&self, to: MemberId, url: &str, lane: Lane) -> io::Result<(Tx, Rx)> {
         let at = self.world.reach(self.machine, url).await?;
         let member = self.shake_hands(at, to)?;
-        let [here, (tx, rx)] = self.world.pipe((self.machine, at), (self.me, to));
         let me = self.me;
+        let [here, (tx, rx)] = self.world.pipe((self.machine, at), Route { from: me, to, lane });
         self.world.spawn_on(at, async move { member.serve(lane, me, tx, rx).await }.boxed());
         Ok(here)
     }

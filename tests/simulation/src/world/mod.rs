@@ -34,6 +34,7 @@ mod put_back;
 mod recovery;
 mod restore;
 mod rot;
+mod scripted;
 mod sightings;
 mod state_damage;
 mod wipe;
@@ -61,6 +62,7 @@ use self::answered::AnsweredVoters;
 use self::copies::Guard;
 use self::network::Links;
 use self::node::Node;
+use self::scripted::Interceptor;
 use self::sightings::Logs;
 use crate::machine_id::MachineId;
 use crate::profile::{Profile, SILENCE_MAX};
@@ -69,7 +71,8 @@ use crate::workload::connection::{ClientWorld, MemberConnection};
 
 pub use self::handshake::Endpoint;
 pub use self::members::MACHINES_MAX;
-pub use self::network::{Blocked, Way};
+pub use self::network::{Blocked, Route, Rx, Tx, Way};
+pub use self::scripted::WorkerTask;
 
 /// A simulated member.
 pub type SimMember = Member<(SimRuntime, Endpoint)>;
@@ -102,6 +105,7 @@ struct Shared {
     is_hands_off: watch::Sender<bool>,
     /// Held during a membership change.
     operator: Arc<tokio::sync::Mutex<()>>,
+    interceptor: Mutex<Option<Interceptor>>,
 }
 
 struct State {
@@ -207,6 +211,7 @@ impl World {
             is_held: watch::Sender::new(false),
             is_hands_off: watch::Sender::new(false),
             operator: Arc::default(),
+            interceptor: Mutex::default(),
         };
         World { shared: Arc::new(shared) }
     }

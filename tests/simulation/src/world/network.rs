@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{PipeRx, PipeTx};
+use kvorum_consensus::{Lane, PipeRx, PipeTx};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -38,9 +38,22 @@ const REPEATED_BEHIND: u64 = 5;
 /// A link in one direction: from the first member to the second.
 pub type Way = (MachineId, MachineId);
 
+/// The sender and the receiver of a message, and the channel that carries it.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    /// The sender.
+    pub from: MemberId,
+    /// The receiver.
+    pub to: MemberId,
+    /// The channel.
+    pub lane: Lane,
+}
+
 /// The way in which the connections that one member opens to another fail.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Blocked {
+    /// New connections are refused, and open ones work.
+    NewRefused,
     /// New connections are refused, and open ones break.
     Refused,
     /// Nothing passes, and nobody is told. Open connections break after [`SILENCE_MAX`].
@@ -71,6 +84,8 @@ pub(super) struct Links {
     /// The least and the greatest delay of a message, in nanoseconds.
     delay: (u64, u64),
     connections: Vec<Arc<Connection>>,
+    /// The number of connections that each machine has tried to open to each other.
+    pub calls: BTreeMap<Way, u64>,
 }
 
 #[derive(Debug)]
@@ -81,8 +96,8 @@ struct Connection {
 
 impl Links {
     pub fn new(delay: (u64, u64)) -> Links {
-        let (cut, mute, blocked, slow) = Default::default();
-        Links { cut, mute, blocked, slow, delay, connections: Vec::new() }
+        let (cut, mute, blocked, slow, calls) = Default::default();
+        Links { cut, mute, blocked, slow, delay, connections: Vec::new(), calls }
     }
 
     /// Cuts a link in one direction. A link that was cut twice has to be mended twice.
@@ -133,6 +148,10 @@ impl Links {
 
     fn blocked_since(&self, made: Way, how: Blocked) -> Option<u64> {
         self.blocked.iter().find(|it| (it.0, it.1) == (made, how)).map(|(.., since)| *since)
+    }
+
+    fn refuses(&self, made: Way) -> bool {
+        self.blocked.iter().any(|(way, how, _)| *way == made && *how != Blocked::Dropped)
     }
 
     /// True if the first member can open no connection to the second, whatever the link carries.
@@ -204,7 +223,7 @@ impl Links {
         self.break_where(|way| way == (one, other) || way == (other, one));
     }
 
-    fn break_where(&mut self, is_meant: impl Fn(Way) -> bool) {
+    pub fn break_where(&mut self, is_meant: impl Fn(Way) -> bool) {
         for connection in self.connections.iter().filter(|connection| is_meant(connection.between))
         {
             connection.is_broken.store(true, Ordering::Relaxed);
@@ -233,10 +252,12 @@ impl World {
         let found = self.machine_at(url);
         let to = found.unwrap_or_default();
         let there = (from, to);
+        *self.state().links.calls.entry(there).or_default() += 1;
         for way in [there, (to, from)] {
             self.travel(way, there).await;
         }
-        let is_refused = self.state().links.blocked_since(there, Blocked::Refused).is_some();
+        let is_refused =
+            self.node_is(from, |node| node.is_unplugged) || self.state().links.refuses(there);
         let is_open =
             !is_refused && self.machine_at(url) == found && self.state().may_connect(from, to);
         found.filter(|_| is_open).ok_or(io::ErrorKind::ConnectionRefused.into())
@@ -260,13 +281,13 @@ impl World {
     }
 
     /// The two ends of a new connection between two machines and their members, the caller's first.
-    pub(super) fn pipe(&self, there: Way, (caller, callee): (MemberId, MemberId)) -> [(Tx, Rx); 2] {
+    pub fn pipe(&self, there: Way, route: Route) -> [(Tx, Rx); 2] {
         let connection = self.state().links.connect(there);
-        let half = |way, receiver| {
+        let half = |way, route| {
             let (tx, rx) = mpsc::channel(PIPE_MESSAGES);
             let tx = Tx {
                 way,
-                receiver,
+                route,
                 tx,
                 world: self.clone(),
                 connection: connection.clone(),
@@ -275,8 +296,9 @@ impl World {
             };
             (tx, Rx { way, rx, world: self.clone(), connection: connection.clone() })
         };
-        let (tx, there_rx) = half(there, callee);
-        let (back_tx, rx) = half((there.1, there.0), caller);
+        let (tx, there_rx) = half(there, route);
+        let (back_tx, rx) =
+            half((there.1, there.0), Route { from: route.to, to: route.from, ..route });
         [(tx, rx), (back_tx, there_rx)]
     }
 }
@@ -284,8 +306,7 @@ impl World {
 /// The sending half of a pipe.
 pub struct Tx {
     way: Way,
-    /// The member at the other end.
-    receiver: MemberId,
+    route: Route,
     tx: mpsc::Sender<(u64, Bytes)>,
     world: World,
     connection: Arc<Connection>,
@@ -352,13 +373,19 @@ impl PipeTx for Tx {
         if self.connection.is_broken.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        let message = Bytes::from(parts.concat());
+        let Some(message) = self.world.intercept(self.route, parts.concat().into()) else {
+            return Ok(());
+        };
         match body(&message) {
             // A refusal names the vote that the member gave last.
             Some(Body::VoteReply(peer::VoteReply { vote: Some(vote), granted: true, .. }))
-                if vote.candidate == self.receiver.0 =>
+                if vote.candidate == self.route.to.0 =>
             {
                 self.world.check_vote(self.way.0, &vote);
+            }
+            // A reversed connection begins on the control channel. Each side then names the channel that it carries.
+            Some(Body::ReverseOpen(open)) => {
+                self.route.lane = Lane::from_wire(open.lane()).unwrap_or(self.route.lane);
             }
             Some(Body::SnapshotHeader(header)) if header.since_revision != 0 => {
                 self.world.count_fault("seen: increments");

@@ -72,6 +72,8 @@ pub(super) struct Node {
     pub is_wiped: bool,
     /// The operator works on the machine, and nothing starts the member.
     pub is_switched_off: bool,
+    /// The machine can open no connection.
+    pub is_unplugged: bool,
     pub is_halted: bool,
     /// The group of the current or last run.
     pub group: GroupId,
@@ -128,6 +130,7 @@ impl Node {
             has_wrong_flags: false,
             is_wiped: false,
             is_switched_off: false,
+            is_unplugged: false,
             is_halted: false,
             group: scheduler::new_group(),
             disk: FaultyDisk::new(),

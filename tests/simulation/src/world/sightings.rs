@@ -218,6 +218,7 @@ impl World {
     fn left_without_power(&self, id: MachineId) -> Option<(Recovered, Option<u64>)> {
         let disk = self.on_disk(id, FaultyDisk::fork)?;
         disk.power_loss_taking_all();
+        disk.set_capacity(None);
         let checkpoint = checkpoints(&disk).last().copied();
         let (dir, options) = (self.wal_dir(id), self.profile().wal.clone());
         let status = self.member(id)?.status();

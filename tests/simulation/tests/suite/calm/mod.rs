@@ -1,18 +1,17 @@
-//! Runs the simulation's clients on a cluster without faults, on tokio's runtime instead of the simulated one. Their
-//! history must be consistent, and the last phase must end. This tells an error of the clients from one of the
-//! simulated world.
+//! Runs the simulation's clients on a cluster without faults, and checks their history with a judge of its own. This
+//! tells an error of the clients from one of the faults or the judges.
 
-mod cluster;
 mod truth;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kvorum_simulation::profile::Profile;
+use kvorum_simulation::runtime::Scheduler;
 use kvorum_simulation::workload::connection::ClientWorld;
 use kvorum_simulation::workload::record::{ClientRequest, History, Recorder};
 use kvorum_simulation::workload::{Mix, start};
-
-use crate::calm::cluster::World;
+use kvorum_simulation::world::World;
 
 /// Clients of every kind.
 const MIX: Mix = Mix {
@@ -27,9 +26,9 @@ const MIX: Mix = Mix {
 };
 
 /// Runs all clients for `time` and returns their history.
-async fn run(seed: u64, time: Duration) -> History {
-    let world = World::new(seed);
-    world.start_all().await;
+async fn run(time: Duration) -> History {
+    let world = World::new(Profile::calm(3));
+    world.machines().into_iter().for_each(|id| world.start(id));
     let recorder = Recorder::default();
     let last = start(&world, MIX, &recorder);
     world.sleep(time).await;
@@ -38,6 +37,7 @@ async fn run(seed: u64, time: Duration) -> History {
     assert_eq!(held.len(), world.machines().len());
     let first = held.values().next();
     assert!(held.values().all(|other| Some(other) == first), "{held:?}");
+    world.take_apart();
     recorder.take()
 }
 
@@ -58,11 +58,8 @@ fn kind(asked: &ClientRequest) -> &'static str {
 
 #[test]
 fn the_history_of_a_calm_cluster_is_consistent() {
-    // The paused clock advances only when no task is ready.
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime");
     for seed in 1..=3 {
-        let history = runtime.block_on(run(seed, Duration::from_secs(15)));
+        let history = Scheduler::new(seed).run(run(Duration::from_secs(15))).expect("it ends");
         let wrong = truth::judge(&history);
         assert!(wrong.is_empty(), "seed {seed}: {} wrong:\n{}", wrong.len(), wrong.join("\n"));
         let asked: BTreeSet<&str> =
