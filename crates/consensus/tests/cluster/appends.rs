@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, PipeRx, PipeTx, Transport};
+use kvorum_consensus::Lane;
 use kvorum_proto::peer;
 use kvorum_proto::peer::append_reply::Outcome;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::harness::{Cluster, Node, Plan, body_of, eventually, put};
+use crate::harness::{Cluster, Node, Plan, body_of, eventually, pause, put, simulate, spawn};
 
 /// The capacity of a pipe: all of these appends wait there before the member sees the first.
 const BURST: u64 = 64;
@@ -56,68 +56,73 @@ impl Leader {
 
 /// If a later append overtook an earlier one, its predecessor would be missing. The leader would take that answer for a
 /// follower that has lost acknowledged entries.
-#[tokio::test]
-async fn appends_of_one_connection_never_overtake_each_other() {
-    let mut cluster = Cluster::start(Plan::members(3)).await;
-    let from = cluster.leader().await;
-    let id = cluster.other_than(from).id;
-    cluster.node(id).put("key", "value").await.expect("a put");
-    let third = cluster.third(from, id);
-    let node = cluster.take(id);
-    // Two followers would elect another leader at once.
-    for other in [third, from] {
-        cluster.take(other).stop(&cluster.network).await;
-    }
-    let mut leader = Leader::of(&node, from);
-    let endpoint = cluster.network.endpoint(from);
-    for burst in 0..BURSTS {
-        let connected = endpoint.connect(id, &[], Lane::Append).await;
-        let (mut tx, mut rx) = connected.expect("the member runs");
-        for _ in 0..BURST {
-            tx.send(&[leader.append()]).await.expect("the pipe has room");
+#[test]
+fn appends_of_one_connection_never_overtake_each_other() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::members(3)).await;
+        let from = cluster.leader().await;
+        let id = cluster.other_than(from).id;
+        cluster.node(id).put("key", "value").await.expect("a put");
+        let third = cluster.third(from, id);
+        let node = cluster.take(id);
+        // Two followers would elect another leader at once.
+        for other in [third, from] {
+            cluster.take(other).stop().await;
         }
-        for number in 0..BURST {
-            let reply = rx.receive().await.expect("a reply").expect("the pipe is open");
-            let Body::AppendReply(reply) = body_of(&reply) else { panic!("another answer") };
-            assert_eq!(reply.outcome, Some(Outcome::Success(true)), "{number} of burst {burst}");
+        let mut leader = Leader::of(&node, from);
+        for burst in 0..BURSTS {
+            let mut pipe = node.connect(from, Lane::Append);
+            for _ in 0..BURST {
+                pipe.send(leader.append()).await;
+            }
+            for number in 0..BURST {
+                let reply = pipe.receive().await;
+                let Body::AppendReply(reply) = body_of(&reply) else { panic!("another answer") };
+                assert_eq!(
+                    reply.outcome,
+                    Some(Outcome::Success(true)),
+                    "{number} of burst {burst}"
+                );
+            }
         }
-    }
-    node.stop(&cluster.network).await;
+        node.stop().await;
+    });
 }
 
 /// The leader holds a commit index back for the next entry, which its applier keeps from being proposed.
-#[tokio::test]
-async fn a_commit_index_is_sent_although_the_next_entry_is_late() {
-    let cluster = Cluster::start(Plan::members(3)).await;
-    let leader = cluster.node(cluster.leader().await);
-    leader.put("key", "value").await.expect("a put");
-    let last_index = || leader.member.status().last_index.expect("it has a log");
-    let (first, sent_commit) = (last_index(), Arc::new(AtomicU64::new(0)));
-    let noted = sent_commit.clone();
-    cluster.network.set_filter(move |_, _, lane, message| {
-        if let (Lane::Append, Body::AppendRequest(append)) = (lane, body_of(message)) {
-            noted.fetch_max(append.leader_commit.map_or(0, |at| at.index), Ordering::SeqCst);
+#[test]
+fn a_commit_index_is_sent_although_the_next_entry_is_late() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        let leader = cluster.node(cluster.leader().await);
+        leader.put("key", "value").await.expect("a put");
+        let last_index = || leader.member.status().last_index.expect("it has a log");
+        let (first, sent_commit) = (last_index(), Arc::new(AtomicU64::new(0)));
+        let noted = sent_commit.clone();
+        cluster.network.observe(move |_, _, lane, message| {
+            if let (Lane::Append, Body::AppendRequest(append)) = (lane, body_of(message)) {
+                noted.fetch_max(append.leader_commit.map_or(0, |at| at.index), Ordering::SeqCst);
+            }
+        });
+        let followers = cluster.ids().into_iter().filter(|id| *id != leader.id);
+        followers.clone().for_each(|id| cluster.network.hold(id, leader.id));
+        leader.applier.close();
+        // Two entries take both slots of the leader, and the third put waits.
+        let mut puts = Vec::new();
+        for entry_count in [1, 2, 2] {
+            let member = leader.member.clone();
+            puts.push(spawn(async move { put(&member, "key", "value").await }));
+            pause().await;
+            eventually("an entry", || last_index() == first + entry_count).await;
         }
-        true
+        for id in followers {
+            cluster.network.release(id, leader.id);
+        }
+        eventually("the commit index", || sent_commit.load(Ordering::SeqCst) == first + 2).await;
+        leader.applier.open();
+        for put in puts {
+            put.await.expect("no panic").expect("a put");
+        }
+        cluster.stop().await;
     });
-    let followers = cluster.ids().into_iter().filter(|id| *id != leader.id);
-    followers.clone().for_each(|id| cluster.network.hold(id, leader.id));
-    leader.applier.hold();
-    // Two entries take both slots of the leader, and the third put waits.
-    let mut puts = Vec::new();
-    for entry_count in [1, 2, 2] {
-        let member = leader.member.clone();
-        puts.push(tokio::spawn(async move { put(&member, "key", "value").await }));
-        tokio::task::yield_now().await;
-        eventually("an entry", || last_index() == first + entry_count).await;
-    }
-    for id in followers {
-        cluster.network.release(id, leader.id).await;
-    }
-    eventually("the commit index", || sent_commit.load(Ordering::SeqCst) == first + 2).await;
-    leader.applier.release();
-    for put in puts {
-        put.await.expect("no panic").expect("a put");
-    }
-    cluster.stop().await;
 }

@@ -1,7 +1,7 @@
 //! The leader's autopilot: votes that are inherited, and members that are removed as dead.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_consensus::{Autopilot, Settings};
 use kvorum_disk::FaultyDisk;
@@ -9,7 +9,7 @@ use kvorum_proto::peer::Newcomer;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_types::MemberId;
 
-use crate::harness::{Cluster, Node, PATIENCE, Plan, eventually, peer_url};
+use crate::harness::{Cluster, Node, PATIENCE, Plan, eventually, now, peer_url, simulate, sleep};
 
 const NEW: MemberId = MemberId(9);
 const REMOVE_AFTER: Duration = Duration::from_secs(4);
@@ -45,21 +45,21 @@ async fn ask_to_join_as(cluster: &Cluster, named: MemberId, is_observer: bool) {
         peer_urls: vec![peer_url(NEW.0)],
         ..Newcomer::default()
     };
-    let started = Instant::now();
+    let started = now();
     loop {
         let leader = cluster.node(cluster.leader().await);
         match leader.member.answer_newcomer(newcomer.clone()).await.outcome {
             Some(Outcome::Joined(_)) => return,
-            other => assert!(started.elapsed() < PATIENCE, "{other:?}"),
+            other => assert!(now() - started < PATIENCE, "{other:?}"),
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Kills a follower, and returns its id.
 async fn kill_follower(cluster: &mut Cluster) -> MemberId {
     let id = cluster.other_than(cluster.leader().await).id;
-    cluster.take(id).kill(&cluster.network).await;
+    cluster.take(id).kill().await;
     id
 }
 
@@ -70,102 +70,117 @@ async fn wait_for_votes(cluster: &Cluster, count: usize) {
 }
 
 /// Regression: the replacement stayed a learner if the leader's own list was short.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replacement_inherits_the_vote_though_all_members_restart_before_it_starts() {
-    let mut cluster = Cluster::announced(piloted(3)).await;
-    let lost = kill_follower(&mut cluster).await;
-    ask_to_join(&cluster, lost).await;
-    for id in cluster.ids().into_iter().filter(|id| *id != lost) {
-        let disk = cluster.take(id).kill(&cluster.network).await;
-        cluster.restart(id, disk).await;
-    }
-    cluster.join(NEW.0).await;
-    wait_for_votes(&cluster, 3).await;
-    cluster.stop().await;
+#[test]
+fn a_replacement_inherits_the_vote_though_all_members_restart_before_it_starts() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(piloted(3)).await;
+        let lost = kill_follower(&mut cluster).await;
+        ask_to_join(&cluster, lost).await;
+        for id in cluster.ids().into_iter().filter(|id| *id != lost) {
+            let disk = cluster.take(id).kill().await;
+            cluster.restart(id, disk).await;
+        }
+        cluster.join(NEW.0).await;
+        wait_for_votes(&cluster, 3).await;
+        cluster.stop().await;
+    });
 }
 
 /// Regression: it served as a learner first, and the one voter that was left could elect no leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_may_die_as_soon_as_a_replacement_has_caught_up() {
-    let mut cluster = Cluster::announced(piloted(3)).await;
-    let lost = kill_follower(&mut cluster).await;
-    ask_to_join(&cluster, lost).await;
-    let leader = cluster.leader().await;
-    cluster.restart(NEW, FaultyDisk::new()).await;
-    eventually("it catches up", || cluster.node(NEW).member.has_caught_up()).await;
-    cluster.take(leader).kill(&cluster.network).await;
-    cluster.all_serve().await;
-    cluster.stop().await;
+#[test]
+fn the_leader_may_die_as_soon_as_a_replacement_has_caught_up() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(piloted(3)).await;
+        let lost = kill_follower(&mut cluster).await;
+        ask_to_join(&cluster, lost).await;
+        let leader = cluster.leader().await;
+        cluster.restart(NEW, FaultyDisk::new()).await;
+        eventually("it catches up", || cluster.node(NEW).member.has_caught_up()).await;
+        cluster.take(leader).kill().await;
+        cluster.all_serve().await;
+        cluster.stop().await;
+    });
 }
 
 /// A fourth vote makes the quorum larger, so it comes only once the member has announced itself.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replacement_has_not_caught_up_before_its_vote_counts() {
-    let mut cluster = Cluster::announced(piloted(4)).await;
-    let lost = kill_follower(&mut cluster).await;
-    ask_to_join(&cluster, lost).await;
-    cluster.restart(NEW, FaultyDisk::new()).await;
-    for _ in 0..20 {
-        cluster.all_serve().await;
-    }
-    assert!(!cluster.node(NEW).member.has_caught_up());
-    cluster.announce(NEW).await;
-    eventually("it catches up", || cluster.node(NEW).member.has_caught_up()).await;
-    assert!(cluster.node(NEW).member.has_vote());
-    cluster.stop().await;
+#[test]
+fn a_replacement_has_not_caught_up_before_its_vote_counts() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(piloted(4)).await;
+        let lost = kill_follower(&mut cluster).await;
+        ask_to_join(&cluster, lost).await;
+        cluster.restart(NEW, FaultyDisk::new()).await;
+        for _ in 0..20 {
+            cluster.all_serve().await;
+        }
+        assert!(!cluster.node(NEW).member.has_caught_up());
+        cluster.announce(NEW).await;
+        eventually("it catches up", || cluster.node(NEW).member.has_caught_up()).await;
+        assert!(cluster.node(NEW).member.has_vote());
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spare_inherits_the_vote_of_a_dead_member() {
-    let adjust = |it: &mut Settings| pilot(it).remove_after = REMOVE_AFTER;
-    let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
-    ask_to_join(&cluster, NEW).await;
-    cluster.join(NEW.0).await;
-    assert!(cluster.node(NEW).member.is_spare());
-    kill_follower(&mut cluster).await;
-    wait_for_votes(&cluster, 3).await;
-    cluster.stop().await;
+#[test]
+fn a_spare_inherits_the_vote_of_a_dead_member() {
+    simulate(|| async {
+        let adjust = |it: &mut Settings| pilot(it).remove_after = REMOVE_AFTER;
+        let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
+        ask_to_join(&cluster, NEW).await;
+        cluster.join(NEW.0).await;
+        assert!(cluster.node(NEW).member.is_spare());
+        kill_follower(&mut cluster).await;
+        wait_for_votes(&cluster, 3).await;
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_is_promoted_though_only_its_own_list_is_long_enough() {
-    let adjust = |it: &mut Settings| pilot(it).voters = if it.id == NEW { 3 } else { 1 };
-    let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(2) }).await;
-    ask_to_join(&cluster, NEW).await;
-    cluster.join(NEW.0).await;
-    assert!(!cluster.node(NEW).member.is_spare());
-    wait_for_votes(&cluster, 3).await;
-    cluster.stop().await;
+#[test]
+fn a_learner_is_promoted_though_only_its_own_list_is_long_enough() {
+    simulate(|| async {
+        let adjust = |it: &mut Settings| pilot(it).voters = if it.id == NEW { 3 } else { 1 };
+        let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(2) }).await;
+        ask_to_join(&cluster, NEW).await;
+        cluster.join(NEW.0).await;
+        assert!(!cluster.node(NEW).member.is_spare());
+        wait_for_votes(&cluster, 3).await;
+        cluster.stop().await;
+    });
 }
 
 /// Regression: a member that returned a moment after the others from a long outage was removed at once.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn time_without_a_quorum_does_not_count_towards_a_removal() {
-    let adjust = |it: &mut Settings| {
-        let autopilot = pilot(it);
-        autopilot.voters_min = 1;
-        autopilot.remove_after = REMOVE_AFTER;
-    };
-    let cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
-    let (ids, late) = (cluster.ids(), MemberId(3));
-    ids.iter().for_each(|id| cluster.network.isolate(*id, &ids));
-    // The length of the outage is the fault.
-    tokio::time::sleep(REMOVE_AFTER).await;
-    let healed_at = Instant::now();
-    cluster.network.heal();
-    cluster.network.isolate(late, &ids);
-    let is_removed = || cluster.nodes[0].member.reader().removed().contains(&late);
-    eventually("the removal", is_removed).await;
-    assert!(healed_at.elapsed() > REMOVE_AFTER * 3 / 4, "after {:?}", healed_at.elapsed());
-    cluster.stop().await;
+#[test]
+fn time_without_a_quorum_does_not_count_towards_a_removal() {
+    simulate(|| async {
+        let adjust = |it: &mut Settings| {
+            let autopilot = pilot(it);
+            autopilot.voters_min = 1;
+            autopilot.remove_after = REMOVE_AFTER;
+        };
+        let cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
+        let (ids, late) = (cluster.ids(), MemberId(3));
+        ids.iter().for_each(|id| cluster.network.isolate(*id, &ids));
+        // The length of the outage is the fault.
+        sleep(REMOVE_AFTER).await;
+        let healed_at = now();
+        cluster.network.heal();
+        cluster.network.isolate(late, &ids);
+        let is_removed = || cluster.nodes[0].member.reader().removed().contains(&late);
+        eventually("the removal", is_removed).await;
+        let waited = now() - healed_at;
+        assert!(waited > REMOVE_AFTER * 3 / 4, "after {waited:?}");
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_inherits_no_vote() {
-    let mut cluster = Cluster::announced(piloted(3)).await;
-    let lost = kill_follower(&mut cluster).await;
-    ask_to_join_as(&cluster, lost, true).await;
-    let via = cluster.nodes[0].id;
-    eventually("it is a learner", || cluster.roles(via).contains(&-NEW.0.cast_signed())).await;
-    cluster.stop().await;
+#[test]
+fn an_observer_inherits_no_vote() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(piloted(3)).await;
+        let lost = kill_follower(&mut cluster).await;
+        ask_to_join_as(&cluster, lost, true).await;
+        let via = cluster.nodes[0].id;
+        eventually("it is a learner", || cluster.roles(via).contains(&-NEW.0.cast_signed())).await;
+        cluster.stop().await;
+    });
 }

@@ -9,7 +9,7 @@ use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Clocks, Cluster, Node, PATIENCE, Plan, body_of, eventually};
+use crate::harness::{Cluster, Node, PATIENCE, Plan, body_of, eventually, simulate, timeout};
 
 /// A cluster with a key that all members have applied, its leader, and its followers.
 async fn cluster_with_key() -> (Cluster, MemberId, [MemberId; 2]) {
@@ -43,10 +43,10 @@ async fn assert_followers_take_over(
     leader: MemberId,
     followers: [MemberId; 2],
 ) {
-    cluster.take(leader).stop(&cluster.network).await;
+    cluster.take(leader).stop().await;
     cluster.all_serve().await;
     for id in followers {
-        let disk = cluster.take(id).stop(&cluster.network).await;
+        let disk = cluster.take(id).stop().await;
         cluster.restart(id, disk).await;
         cluster.all_serve().await;
     }
@@ -54,93 +54,100 @@ async fn assert_followers_take_over(
 }
 
 /// Regression: the peers remembered the copy's higher run number, and the original then gave up as an older copy.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copies_with_the_flags_of_running_members_are_refused_and_leave_no_trace() {
-    let (cluster, leader, followers) = cluster_with_key().await;
-    for id in followers {
-        let copy = start_copy(&cluster, id, |_| {}).await;
-        wait_for_doubt(&copy, "another process").await;
-        assert!(!copy.member.has_caught_up());
-        copy.stop(&cluster.network.for_copies()).await;
-    }
-    assert_followers_take_over(cluster, leader, followers).await;
+#[test]
+fn copies_with_the_flags_of_running_members_are_refused_and_leave_no_trace() {
+    simulate(|| async {
+        let (cluster, leader, followers) = cluster_with_key().await;
+        for id in followers {
+            let copy = start_copy(&cluster, id, |_| {}).await;
+            wait_for_doubt(&copy, "another process").await;
+            assert!(!copy.member.has_caught_up());
+            copy.stop().await;
+        }
+        assert_followers_take_over(cluster, leader, followers).await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_at_another_address_calls_no_peer_while_the_original_runs() {
-    let (cluster, leader, followers) = cluster_with_key().await;
-    for id in [leader, followers[0]] {
+#[test]
+fn a_copy_at_another_address_calls_no_peer_while_the_original_runs() {
+    simulate(|| async {
+        let (cluster, leader, followers) = cluster_with_key().await;
+        for id in [leader, followers[0]] {
+            let copy = start_copy(&cluster, id, move_away).await;
+            wait_for_doubt(&copy, "is a copy of member").await;
+            copy.stop().await;
+        }
+        assert_eq!(cluster.network.calls_of_copies(), 0);
+        assert_followers_take_over(cluster, leader, followers).await;
+    });
+}
+
+#[test]
+fn a_copy_at_another_address_counts_as_moved_once_the_original_is_silent() {
+    simulate(|| async {
+        let (mut cluster, _, [id, _]) = cluster_with_key().await;
         let copy = start_copy(&cluster, id, move_away).await;
         wait_for_doubt(&copy, "is a copy of member").await;
-        copy.stop(&cluster.network.for_copies()).await;
-    }
-    assert_eq!(cluster.network.calls_of_copies(), 0);
-    assert_followers_take_over(cluster, leader, followers).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_at_another_address_counts_as_moved_once_the_original_is_silent() {
-    let (mut cluster, _, [id, _]) = cluster_with_key().await;
-    let copy = start_copy(&cluster, id, move_away).await;
-    wait_for_doubt(&copy, "is a copy of member").await;
-    cluster.take(id).stop(&cluster.network).await;
-    eventually("it calls its peers", || cluster.network.calls_of_copies() > 0).await;
-    eventually("its doubt ends", || copy.member.doubt().is_none()).await;
-    copy.stop(&cluster.network.for_copies()).await;
-    cluster.stop().await;
+        cluster.take(id).stop().await;
+        eventually("it calls its peers", || cluster.network.calls_of_copies() > 0).await;
+        eventually("its doubt ends", || copy.member.doubt().is_none()).await;
+        copy.stop().await;
+        cluster.stop().await;
+    });
 }
 
 /// Regression: it was judged at once, and with autopilot then replaced the original.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clone_outwaits_a_restart_of_its_original() {
-    let clocks = Clocks::new();
-    let mut cluster = Cluster::announced(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    let id = cluster.other_than(leader).id;
-    let plan = Plan { clocks: Some(clocks.clone()), ..cluster.plan.clone() };
-    let (network, disk) = (cluster.network.for_copies(), cluster.node(id).disk.fork());
-    cluster.node(leader).put("key", "newer").await.expect("a put");
-    cluster.agree().await;
-    let copy = Node::start(&plan, id, &network, disk).await.expect("a copy starts");
-    wait_for_doubt(&copy, "another process").await;
-    clocks.leap(id, Duration::from_secs(3_600));
-    let calls = cluster.network.calls_of_copies();
-    eventually("more refusals", || cluster.network.calls_of_copies() > calls + 100).await;
+#[test]
+fn a_clone_outwaits_a_restart_of_its_original() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let id = cluster.other_than(leader).id;
+        let (network, disk) = (cluster.network.for_copies(), cluster.node(id).disk.fork());
+        cluster.node(leader).put("key", "newer").await.expect("a put");
+        cluster.agree().await;
+        let copy = Node::start(&cluster.plan, id, &network, disk).await.expect("a copy starts");
+        wait_for_doubt(&copy, "another process").await;
+        copy.leap(Duration::from_secs(3_600));
+        let calls = cluster.network.calls_of_copies();
+        eventually("more refusals", || cluster.network.calls_of_copies() > calls + 100).await;
 
-    let disk = cluster.take(id).stop(&cluster.network).await;
-    eventually("the peers answer the copy", || copy.member.reachable().len() == 2).await;
-    let offers = Arc::new(AtomicUsize::new(0));
-    let requests = Arc::new(AtomicUsize::new(0));
-    let counts = (offers.clone(), requests.clone());
-    cluster.network.set_filter(move |_, to, _, message| {
-        match body_of(message) {
-            Body::ReverseOffer(_) => counts.0.fetch_add(1, Ordering::Relaxed),
-            Body::ProbeReply(reply) if to == id && reply.cannot_connect => {
-                counts.1.fetch_add(1, Ordering::Relaxed)
-            }
-            _ => 0,
-        };
-        true
+        let disk = cluster.take(id).stop().await;
+        eventually("the peers answer the copy", || copy.member.reachable().len() == 2).await;
+        let offers = Arc::new(AtomicUsize::new(0));
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counts = (offers.clone(), requests.clone());
+        cluster.network.observe(move |_, to, _, message| {
+            match body_of(message) {
+                Body::ReverseOffer(_) => counts.0.fetch_add(1, Ordering::Relaxed),
+                Body::ProbeReply(reply) if to == id && reply.cannot_connect => {
+                    counts.1.fetch_add(1, Ordering::Relaxed)
+                }
+                _ => 0,
+            };
+        });
+        eventually("the peers ask for connections", || requests.load(Ordering::Relaxed) > 10).await;
+        assert_eq!(offers.load(Ordering::Relaxed), 0, "the peers must keep dialing the original");
+        cluster.restart(id, disk).await;
+        cluster.all_serve().await;
+        assert!(!copy.member.is_stopped() && copy.member.doubt().is_some());
+        copy.stop().await;
+        cluster.stop().await;
     });
-    eventually("the peers ask for connections", || requests.load(Ordering::Relaxed) > 10).await;
-    assert_eq!(offers.load(Ordering::Relaxed), 0, "the peers must keep dialing the original");
-    cluster.restart(id, disk).await;
-    cluster.all_serve().await;
-    assert!(!copy.member.is_stopped() && copy.member.doubt().is_some());
-    copy.stop(&network).await;
-    cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forced_copy_calls_no_member_of_the_original_cluster() {
-    let (cluster, leader, followers) = cluster_with_key().await;
-    let copy = start_copy(&cluster, followers[0], |it| it.force_new_cluster = true).await;
-    copy.put("key", "copy").await.expect("one is enough");
-    assert_eq!(copy.member.reader().members().len(), 1);
-    copy.stop(&cluster.network.for_copies()).await;
-    assert_eq!(cluster.network.calls_of_copies(), 0);
-    assert_eq!(cluster.node(leader).get("key").await.as_deref(), Some("first"));
-    assert_followers_take_over(cluster, leader, followers).await;
+#[test]
+fn a_forced_copy_calls_no_member_of_the_original_cluster() {
+    simulate(|| async {
+        let (cluster, leader, followers) = cluster_with_key().await;
+        let copy = start_copy(&cluster, followers[0], |it| it.force_new_cluster = true).await;
+        copy.put("key", "copy").await.expect("one is enough");
+        assert_eq!(copy.member.reader().members().len(), 1);
+        copy.stop().await;
+        assert_eq!(cluster.network.calls_of_copies(), 0);
+        assert_eq!(cluster.node(leader).get("key").await.as_deref(), Some("first"));
+        assert_followers_take_over(cluster, leader, followers).await;
+    });
 }
 
 /// Lets the leader take writes that copies of the followers' disks lack, stops all, and starts the followers on those
@@ -150,7 +157,7 @@ async fn revert_followers(plan: Plan) -> (Cluster, MemberId, FaultyDisk) {
     cluster.agree().await;
     let mut copies = Vec::new();
     for id in cluster.ids() {
-        copies.push((id, cluster.take(id).stop(&cluster.network).await));
+        copies.push((id, cluster.take(id).stop().await));
     }
     // The next term is one that the copies have not seen, so they use it again.
     for (id, disk) in &copies {
@@ -161,10 +168,10 @@ async fn revert_followers(plan: Plan) -> (Cluster, MemberId, FaultyDisk) {
     for number in 0..10 {
         cluster.node(newer).put("key", &format!("newer {number}")).await.expect("a put");
     }
-    let disk = cluster.take(newer).stop(&cluster.network).await;
+    let disk = cluster.take(newer).stop().await;
     copies.retain(|(id, _)| *id != newer);
     for (id, _) in &copies {
-        cluster.take(*id).stop(&cluster.network).await;
+        cluster.take(*id).stop().await;
     }
     for (id, disk) in copies {
         cluster.restart(id, disk).await;
@@ -177,52 +184,54 @@ async fn revert_followers(plan: Plan) -> (Cluster, MemberId, FaultyDisk) {
 async fn stops_as_split(cluster: &mut Cluster, id: MemberId, disk: FaultyDisk) -> FaultyDisk {
     cluster.restart(id, disk).await;
     let node = cluster.take(id);
-    let fatal = tokio::time::timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
+    let fatal = timeout(PATIENCE, node.member.fatal()).await.expect("it stops");
     assert!(fatal.is_split(), "{fatal}");
     assert!(!node.member.has_caught_up(), "it has answered no read");
     assert_eq!(node.get_here("key").as_deref(), Some("newer 9"));
     assert_eq!(node.get_here("other"), None);
-    node.stop(&cluster.network).await
+    node.stop().await
 }
 
 /// Regression: it took the leader's entries after its own, and served other data than the rest.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_stops_and_keeps_its_data_when_a_quorum_has_gone_on_from_older_copies() {
-    // The others are behind it, ahead of it, and so far ahead that it would get a snapshot.
-    for (plan, count) in [(Plan::members(3), 0), (Plan::members(3), 30), (Plan::small_log(3), 200)]
-    {
-        let (mut cluster, newer, mut disk) = revert_followers(plan).await;
-        let value = "x".repeat(1024);
-        for _ in 0..count {
-            // A leader change on a busy machine only makes the count smaller.
-            drop(cluster.nodes[0].put("other", &value).await);
+#[test]
+fn a_member_stops_and_keeps_its_data_when_a_quorum_has_gone_on_from_older_copies() {
+    simulate(|| async {
+        // The others are behind it, ahead of it, and so far ahead that it would get a snapshot.
+        for (plan, count) in
+            [(Plan::members(3), 0), (Plan::members(3), 30), (Plan::small_log(3), 200)]
+        {
+            let (mut cluster, newer, mut disk) = revert_followers(plan).await;
+            let value = "x".repeat(1024);
+            for _ in 0..count {
+                cluster.nodes[0].put("other", &value).await.expect("a put");
+            }
+            for _ in 0..2 {
+                disk = stops_as_split(&mut cluster, newer, disk).await;
+            }
+            cluster.all_serve().await;
+            cluster.stop().await;
         }
-        for _ in 0..2 {
-            disk = stops_as_split(&mut cluster, newer, disk).await;
-        }
-        cluster.all_serve().await;
-        cluster.stop().await;
-    }
+    });
 }
 
 /// Versions before 0.4.0 send no greeting, so only the leader's entries can show the split.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_lacks_applied_entries_stops_the_member_without_a_greeting() {
-    let (mut cluster, newer, disk) = revert_followers(Plan::members(3)).await;
-    let term = {
-        let node = Node::start(&cluster.plan, newer, &Default::default(), disk.fork()).await;
-        let node = node.expect("it starts");
-        let term = node.member.reader().applied().expect("it has applied entries").term;
-        node.stop(&Default::default()).await;
-        term
-    };
-    while cluster.nodes[0].member.status().term <= term {
-        let leader = cluster.leader().await;
-        // The loop ends only once a transfer has begun a later term.
-        let _ = cluster.node(leader).member.transfer_leadership(None).await;
-    }
-    cluster.all_serve().await;
-    cluster.network.set_rewrite(|_| {});
-    stops_as_split(&mut cluster, newer, disk).await;
-    cluster.stop().await;
+#[test]
+fn a_leader_that_lacks_applied_entries_stops_the_member_without_a_greeting() {
+    simulate(|| async {
+        let (mut cluster, newer, disk) = revert_followers(Plan::members(3)).await;
+        let term = {
+            let node = Node::start(&cluster.plan, newer, &Default::default(), disk.fork()).await;
+            let node = node.expect("it starts");
+            let term = node.member.reader().applied().expect("it has applied entries").term;
+            node.stop().await;
+            term
+        };
+        while cluster.nodes[0].member.status().term <= term {
+            cluster.change_leader().await;
+        }
+        cluster.all_serve().await;
+        cluster.network.set_rewrite(|_| {});
+        stops_as_split(&mut cluster, newer, disk).await;
+        cluster.stop().await;
+    });
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use kvorum_consensus::{Settings, StartError};
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_proto::peer::message::Body;
-use kvorum_types::{ClusterId, MemberId};
+use kvorum_types::MemberId;
 
-use crate::harness::{Cluster, Gate, NOT_STRICT, Node, Plan, add, body_of, eventually, remove};
-
-/// The cluster id that the harness uses.
-const CLUSTER: ClusterId = ClusterId(0xc1);
+use crate::harness::{
+    CLUSTER, Cluster, Gate, NOT_STRICT, Node, Plan, add, body_of, eventually, remove, simulate,
+    sleep, spawn,
+};
 
 /// Starts a member with the setting that forces it to form a cluster of its own.
 async fn force(cluster: &mut Cluster, id: MemberId, disk: FaultyDisk) {
@@ -34,62 +34,64 @@ fn terms_from(disk: FaultyDisk, id: MemberId, first: u64) -> Vec<u64> {
     (first..).map_while(|index| log.term_at(index)).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forced_member_keeps_entries_not_known_to_be_committed() {
-    let mut cluster = Cluster::announced(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    let survivor = cluster.other_than(leader).id;
-    let third = cluster.third(leader, survivor);
-    cluster.node(leader).put("first", "value").await.expect("a put");
-    eventually("it applies", || cluster.node(survivor).get_here("first").is_some()).await;
-    // A member that was added and never started is removed too.
-    let adding = cluster.change(leader, add(4, false), NOT_STRICT).await;
-    adding.expect("it is added");
-    // From here on the third member gets entries, but not the news that they are committed; without it nothing is.
-    cluster.take(third).stop(&cluster.network).await;
-    cluster.network.set_filter(move |_, to, _, message| {
-        let is_bare =
-            |body| matches!(body, Body::AppendRequest(append) if append.entries.is_empty());
-        to != survivor || !is_bare(body_of(message))
+#[test]
+fn a_forced_member_keeps_entries_not_known_to_be_committed() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let survivor = cluster.other_than(leader).id;
+        let third = cluster.third(leader, survivor);
+        cluster.node(leader).put("first", "value").await.expect("a put");
+        eventually("it applies", || cluster.node(survivor).get_here("first").is_some()).await;
+        // A member that was added and never started is removed too.
+        let adding = cluster.change(leader, add(4, false), NOT_STRICT).await;
+        adding.expect("it is added");
+        // From here on the third member gets entries, but not the news that they are committed; without it nothing is.
+        cluster.take(third).stop().await;
+        cluster.network.set_filter(move |_, to, _, message| {
+            let is_bare =
+                |body| matches!(body, Body::AppendRequest(append) if append.entries.is_empty());
+            to != survivor || !is_bare(body_of(message))
+        });
+        cluster.node(leader).put("last", "value").await.expect("a put");
+        let last = cluster.node(leader).member.status().last_index;
+        eventually("it holds it", || cluster.node(survivor).member.status().last_index >= last)
+            .await;
+        assert_eq!(cluster.node(survivor).get_here("last"), None, "nor does it know of it");
+        let term = cluster.node(leader).member.status().term;
+        let end = cluster.node(survivor).member.status().last_index.expect("a log");
+
+        let disk = cluster.take(survivor).lose_power(3).await;
+        let old = cluster.take(leader).stop().await;
+        cluster.network.clear_filter();
+        force(&mut cluster, survivor, disk).await;
+        assert_eq!(cluster.node(survivor).get("last").await.as_deref(), Some("value"));
+        eventually("it is alone", || cluster.roles(survivor) == [survivor.0.cast_signed()]).await;
+        cluster.node(survivor).put("alone", "value").await.expect("one is enough");
+
+        // The old leader is refused.
+        cluster.restart(leader, old).await;
+        cluster.wait_for_end(leader).await;
+        assert_eq!(cluster.node(survivor).get("last").await.as_deref(), Some("value"));
+        cluster.node(survivor).put("alone", "again").await.expect("one is enough");
+        let disk = cluster.take(survivor).stop().await;
+        // No other leader has written entries in the term of those that made this member the only one.
+        let terms = terms_from(disk, survivor, end + 1);
+        assert!(terms[0] > term && terms[0] == terms[2] && terms[3] > terms[0], "{terms:?} {term}");
     });
-    cluster.node(leader).put("last", "value").await.expect("a put");
-    let last = cluster.node(leader).member.status().last_index;
-    eventually("it holds it", || cluster.node(survivor).member.status().last_index >= last).await;
-    assert_eq!(cluster.node(survivor).get_here("last"), None, "nor does it know of it");
-    let term = cluster.node(leader).member.status().term;
-    let end = cluster.node(survivor).member.status().last_index.expect("a log");
-
-    let disk = cluster.take(survivor).lose_power(&cluster.network, 3).await;
-    let old = cluster.take(leader).stop(&cluster.network).await;
-    cluster.network.set_filter(|_, _, _, _| true);
-    force(&mut cluster, survivor, disk).await;
-    assert_eq!(cluster.node(survivor).get("last").await.as_deref(), Some("value"));
-    eventually("it is alone", || cluster.roles(survivor) == [survivor.0.cast_signed()]).await;
-    cluster.node(survivor).put("alone", "value").await.expect("one is enough");
-
-    // The old leader is refused.
-    cluster.restart(leader, old).await;
-    cluster.wait_for_end(leader).await;
-    assert_eq!(cluster.node(survivor).get("last").await.as_deref(), Some("value"));
-    cluster.node(survivor).put("alone", "again").await.expect("one is enough");
-    let disk = cluster.take(survivor).stop(&cluster.network).await;
-    // No other leader has written entries in the term of those that made this member the only one.
-    let terms = terms_from(disk, survivor, end + 1);
-    assert!(terms[0] > term && terms[0] == terms[2] && terms[3] > terms[0], "{terms:?} {term}");
 }
 
 /// Becomes true once `member` sends the others an answer.
 fn watch_answers(cluster: &Cluster, member: MemberId) -> Arc<AtomicBool> {
     let has_answered = Arc::new(AtomicBool::new(false));
     let answered = has_answered.clone();
-    cluster.network.set_filter(move |from, _, _, message| {
+    cluster.network.observe(move |from, _, _, message| {
         let is_answer = |body| {
             matches!(body, Body::AppendReply(_) | Body::VoteReply(_) | Body::ForwardReply(_))
         };
         if from == member && is_answer(body_of(message)) {
             answered.store(true, Ordering::SeqCst);
         }
-        true
     });
     has_answered
 }
@@ -102,7 +104,7 @@ async fn go_on_alone_beside_the_others(is_cut_off: bool) {
     let survivor = cluster.other_than(leader).id;
     cluster.node(leader).put("before", "value").await.expect("a put");
     eventually("it applies", || cluster.node(survivor).get_here("before").is_some()).await;
-    let mut disk = cluster.take(survivor).stop(&cluster.network).await;
+    let mut disk = cluster.take(survivor).stop().await;
     for number in 0..10 {
         let put = cluster.node(leader).put(&format!("after{number}"), "value").await;
         put.expect("two of three");
@@ -116,22 +118,15 @@ async fn go_on_alone_beside_the_others(is_cut_off: bool) {
         };
         let plan = Plan { adjust, ..cluster.plan.clone() };
         let node = Node::start(&plan, survivor, &cluster.network, disk).await;
-        disk = node.expect("it goes on alone").lose_power(&cluster.network, 5).await;
+        disk = node.expect("it goes on alone").lose_power(5).await;
         cluster.restart(survivor, disk.clone()).await;
     } else {
         force(&mut cluster, survivor, disk.clone()).await;
     }
     // The member cannot elect itself before its disk is back, and the others find it meanwhile.
-    let gate = Arc::new(Gate::default());
-    let held = gate.clone();
-    disk.set_hook(move |op| {
-        if op.kind == OpKind::Sync {
-            held.pass();
-        }
-    });
-    tokio::time::sleep(Duration::from_millis(800)).await;
+    let gate = Gate::before(&disk, |op| op.kind == OpKind::Sync);
+    sleep(Duration::from_millis(800)).await;
     assert!(!has_answered.load(Ordering::SeqCst), "they were told something");
-    disk.clear_hook();
     gate.open();
     let has_split = || cluster.node(leader).member.doubt().is_some_and(|it| it.contains("history"));
     eventually("the others notice", has_split).await;
@@ -147,74 +142,82 @@ async fn go_on_alone_beside_the_others(is_cut_off: bool) {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn running_members_do_not_write_to_a_forced_member() {
-    go_on_alone_beside_the_others(false).await;
+#[test]
+fn running_members_do_not_write_to_a_forced_member() {
+    simulate(|| async {
+        go_on_alone_beside_the_others(false).await;
+    });
 }
 
 /// Regression: the others took the forced member's word for their removal. They have no write that it lacks here, so only
 /// their quorum keeps them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quorum_does_not_yield_to_a_forced_member() {
-    let mut cluster = Cluster::announced(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    let survivor = cluster.other_than(leader).id;
-    let third = cluster.third(leader, survivor);
-    cluster.agree().await;
-    let disk = cluster.take(survivor).stop(&cluster.network).await;
-    force(&mut cluster, survivor, disk).await;
-    for id in [leader, third] {
-        eventually("it notices, and stays", || cluster.node(id).member.doubt().is_some()).await;
-    }
-    let disk = cluster.take(third).stop(&cluster.network).await;
-    cluster.restart(third, disk).await;
-    cluster.all_serve().await;
-    assert_eq!(cluster.roles(leader).len(), 3);
-    assert_eq!(cluster.roles(survivor).len(), 1);
-    cluster.stop().await;
+#[test]
+fn a_quorum_does_not_yield_to_a_forced_member() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let survivor = cluster.other_than(leader).id;
+        let third = cluster.third(leader, survivor);
+        cluster.agree().await;
+        let disk = cluster.take(survivor).stop().await;
+        force(&mut cluster, survivor, disk).await;
+        for id in [leader, third] {
+            eventually("it notices, and stays", || cluster.node(id).member.doubt().is_some()).await;
+        }
+        let disk = cluster.take(third).stop().await;
+        cluster.restart(third, disk).await;
+        cluster.all_serve().await;
+        assert_eq!(cluster.roles(leader).len(), 3);
+        assert_eq!(cluster.roles(survivor).len(), 1);
+        cluster.stop().await;
+    });
 }
 
 /// The member is restarted without the flag, as an operator would do. It holds the entries that make it the only
 /// member, but has not applied them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forced_member_that_lost_power_answers_no_peer_before_it_is_alone() {
-    go_on_alone_beside_the_others(true).await;
+#[test]
+fn a_forced_member_that_lost_power_answers_no_peer_before_it_is_alone() {
+    simulate(|| async {
+        go_on_alone_beside_the_others(true).await;
+    });
 }
 
 /// The log of a removed member may lack what the others decided after the removal.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_member_cannot_force_a_new_cluster() {
-    for is_applied in [true, false] {
-        let mut cluster = Cluster::announced(Plan::members(3)).await;
-        let leader = cluster.leader().await;
-        let lost = cluster.other_than(leader).id;
-        let gone = cluster.third(leader, lost);
-        // The removed member is counted until the third one is back, so it has not stopped yet.
-        cluster.take(lost).stop(&cluster.network).await;
-        if !is_applied {
-            cluster.network.set_filter(move |_, to, _, message| {
-                let is_bare =
-                    |body| matches!(body, Body::AppendRequest(append) if append.entries.is_empty());
-                to != gone || !is_bare(body_of(message))
-            });
+#[test]
+fn a_removed_member_cannot_force_a_new_cluster() {
+    simulate(|| async {
+        for is_applied in [true, false] {
+            let mut cluster = Cluster::announced(Plan::members(3)).await;
+            let leader = cluster.leader().await;
+            let lost = cluster.other_than(leader).id;
+            let gone = cluster.third(leader, lost);
+            // The removed member is counted until the third one is back, so it has not stopped yet.
+            cluster.take(lost).stop().await;
+            if !is_applied {
+                cluster.network.set_filter(move |_, to, _, message| {
+                    let is_bare =
+                        |body| matches!(body, Body::AppendRequest(append) if append.entries.is_empty());
+                    to != gone || !is_bare(body_of(message))
+                });
+            }
+            // The answer does not come while the member is needed.
+            let member = cluster.node(leader).member.clone();
+            let asked = member.clone();
+            spawn(async move { asked.change_members(remove(gone), NOT_STRICT).await });
+            eventually("it is removed", || member.reader().removed().contains(&gone)).await;
+            let last = member.status().last_index;
+            let node = cluster.node(gone);
+            eventually("it holds that", || node.member.status().last_index >= last).await;
+            let knows = || node.member.reader().removed().contains(&gone);
+            if is_applied {
+                eventually("it knows", knows).await;
+            } else {
+                assert!(!knows());
+            }
+            let disk = cluster.take(gone).stop().await;
+            let started = Node::start(&forced(&cluster.plan), gone, &cluster.network, disk).await;
+            assert!(matches!(started, Err(StartError::Removed)), "{:?}", started.err());
+            cluster.stop().await;
         }
-        // The answer does not come while the member is needed.
-        let member = cluster.node(leader).member.clone();
-        let asked = member.clone();
-        tokio::spawn(async move { asked.change_members(remove(gone), NOT_STRICT).await });
-        eventually("it is removed", || member.reader().removed().contains(&gone)).await;
-        let last = member.status().last_index;
-        let node = cluster.node(gone);
-        eventually("it holds that", || node.member.status().last_index >= last).await;
-        let knows = || node.member.reader().removed().contains(&gone);
-        if is_applied {
-            eventually("it knows", knows).await;
-        } else {
-            assert!(!knows());
-        }
-        let disk = cluster.take(gone).stop(&cluster.network).await;
-        let started = Node::start(&forced(&cluster.plan), gone, &cluster.network, disk).await;
-        assert!(matches!(started, Err(StartError::Removed)), "{:?}", started.err());
-        cluster.stop().await;
-    }
+    });
 }

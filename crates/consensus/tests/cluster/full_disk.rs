@@ -4,7 +4,7 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kvorum_consensus::ProposeError;
 use kvorum_disk::{Disk, FaultyDisk, OpKind};
@@ -17,7 +17,9 @@ use kvorum_types::MemberId;
 use prost::Message;
 
 use crate::harness::files::{STATE, is_write_to};
-use crate::harness::{Cluster, Gate, Node, PATIENCE, Plan, eventually, files_in, grant};
+use crate::harness::{
+    Cluster, Gate, Node, PATIENCE, Plan, eventually, files_in, grant, now, simulate, sleep, timeout,
+};
 
 /// The beginning of the name of a manifest that is being written.
 const NEW_MANIFEST: &str = "new-manifest";
@@ -50,29 +52,31 @@ async fn put_much(node: &Node, prefix: &str) {
 }
 
 /// Three members. One follower has a full disk and cannot store what the leader sends.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_with_a_full_disk_votes_and_catches_up_when_there_is_room() {
-    let mut cluster = Cluster::start(plan(3)).await;
-    let leader = cluster.leader().await;
-    let full = cluster.other_than(leader).id;
-    fill(&cluster.node(full).disk);
-    put_much(cluster.node(leader), "before").await;
-    assert!(is_full(&cluster.node(full).disk));
+#[test]
+fn a_follower_with_a_full_disk_votes_and_catches_up_when_there_is_room() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(plan(3)).await;
+        let leader = cluster.leader().await;
+        let full = cluster.other_than(leader).id;
+        fill(&cluster.node(full).disk);
+        put_much(cluster.node(leader), "before").await;
+        assert!(is_full(&cluster.node(full).disk));
 
-    // The other follower needs the vote of the one with the full disk.
-    let term = cluster.node(leader).member.status().term;
-    let stopped = cluster.take(leader).stop(&cluster.network).await;
-    let next = cluster.leader().await;
-    assert!(next != full, "it lacks entries");
-    assert!(cluster.node(full).member.status().term > term);
-    cluster.restart(leader, stopped).await;
-    put_much(cluster.node(next), "after").await;
+        // The other follower needs the vote of the one with the full disk.
+        let term = cluster.node(leader).member.status().term;
+        let stopped = cluster.take(leader).stop().await;
+        let next = cluster.leader().await;
+        assert!(next != full, "it lacks entries");
+        assert!(cluster.node(full).member.status().term > term);
+        cluster.restart(leader, stopped).await;
+        put_much(cluster.node(next), "after").await;
 
-    cluster.node(full).disk.set_capacity(None);
-    let last = cluster.node(next).revision();
-    eventually("the follower's entries", || cluster.node(full).revision() == last).await;
-    assert!(cluster.node(full).get("after59").await.is_some());
-    cluster.stop().await;
+        cluster.node(full).disk.set_capacity(None);
+        let last = cluster.node(next).revision();
+        eventually("the follower's entries", || cluster.node(full).revision() == last).await;
+        assert!(cluster.node(full).get("after59").await.is_some());
+        cluster.stop().await;
+    });
 }
 
 /// Puts keys until the disk is reported as full. A put may fail with another error during a leadership transfer.
@@ -87,30 +91,32 @@ async fn put_until_full(node: &Node, value_bytes: usize) -> usize {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, filling).await.expect("it fills up")
+    timeout(PATIENCE, filling).await.expect("it fills up")
 }
 
 /// The log itself finds no space, whatever the server reports about the disk.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_log_has_no_room_hands_over_and_follows() {
-    let cluster = Cluster::start(plan(3)).await;
-    let leader = cluster.leader().await;
-    let node = cluster.node(leader);
-    fill(&node.disk);
-    assert!(put_until_full(node, 10_000).await > 0);
-    assert!(node.get_here("key0").is_some(), "reads go on");
-    eventually("another leader", || {
-        let mut leaders = cluster.nodes.iter().map(|node| node.member.status().leader);
-        leaders.all(|found| found.is_some_and(|found| found != leader))
-    })
-    .await;
-    let next = cluster.leader().await;
-    put_much(cluster.node(next), "after").await;
-    assert!(matches!(node.put("key", "value").await, Err(ProposeError::NoSpace)));
-    node.disk.set_capacity(None);
-    let last = cluster.node(next).revision();
-    eventually("the old leader's entries", || node.revision() == last).await;
-    cluster.stop().await;
+#[test]
+fn a_leader_whose_log_has_no_room_hands_over_and_follows() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(3)).await;
+        let leader = cluster.leader().await;
+        let node = cluster.node(leader);
+        fill(&node.disk);
+        assert!(put_until_full(node, 10_000).await > 0);
+        assert!(node.get_here("key0").is_some(), "reads go on");
+        eventually("another leader", || {
+            let mut leaders = cluster.nodes.iter().map(|node| node.member.status().leader);
+            leaders.all(|found| found.is_some_and(|found| found != leader))
+        })
+        .await;
+        let next = cluster.leader().await;
+        put_much(cluster.node(next), "after").await;
+        assert!(matches!(node.put("key", "value").await, Err(ProposeError::NoSpace)));
+        node.disk.set_capacity(None);
+        let last = cluster.node(next).revision();
+        eventually("the old leader's entries", || node.revision() == last).await;
+        cluster.stop().await;
+    });
 }
 
 /// Waits until every member knows which disks are full, and whether writes are refused for that.
@@ -131,118 +137,128 @@ async fn delete_in_a_transaction(node: &Node) -> Result<(), ProposeError> {
     node.member.propose(CommandKind::Txn, request.encode_to_vec().into()).await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_full_disk_of_three_stops_no_writes() {
-    let cluster = Cluster::start(plan(3)).await;
-    let leader = cluster.leader().await;
-    let full = cluster.other_than(leader).id;
-    cluster.node(full).member.set_disk_full(true);
-    know(&cluster, &[full], false).await;
-    for node in &cluster.nodes {
-        node.put("key", "value").await.expect("a majority has free space");
-        assert_eq!(node.get("key").await.as_deref(), Some("value"));
-    }
-    assert_eq!(cluster.leader().await, leader);
-    cluster.stop().await;
+#[test]
+fn one_full_disk_of_three_stops_no_writes() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(3)).await;
+        let leader = cluster.leader().await;
+        let full = cluster.other_than(leader).id;
+        cluster.node(full).member.set_disk_full(true);
+        know(&cluster, &[full], false).await;
+        for node in &cluster.nodes {
+            node.put("key", "value").await.expect("a majority has free space");
+            assert_eq!(node.get("key").await.as_deref(), Some("value"));
+        }
+        assert_eq!(cluster.leader().await, leader);
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_full_disk_hands_over_to_a_voter_with_room() {
-    let cluster = Cluster::start(plan(3)).await;
-    let leader = cluster.leader().await;
-    let other = cluster.other_than(leader).id;
-    let with_room = cluster.third(leader, other);
-    cluster.node(other).member.set_disk_full(true);
-    know(&cluster, &[other], false).await;
-    cluster.node(leader).member.set_disk_full(true);
-    eventually("the one with room to lead", || {
-        cluster.nodes.iter().all(|node| node.member.status().leader == Some(with_room))
-    })
-    .await;
-    // The leader keeps its leadership, whichever member has space later.
-    cluster.node(leader).member.set_disk_full(false);
-    know(&cluster, &[other], false).await;
-    cluster.node(leader).put("key", "value").await.expect("a majority has free space");
-    assert_eq!(cluster.leader().await, with_room);
-    cluster.stop().await;
+#[test]
+fn a_leader_with_a_full_disk_hands_over_to_a_voter_with_room() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(3)).await;
+        let leader = cluster.leader().await;
+        let other = cluster.other_than(leader).id;
+        let with_room = cluster.third(leader, other);
+        cluster.node(other).member.set_disk_full(true);
+        know(&cluster, &[other], false).await;
+        cluster.node(leader).member.set_disk_full(true);
+        eventually("the one with room to lead", || {
+            cluster.nodes.iter().all(|node| node.member.status().leader == Some(with_room))
+        })
+        .await;
+        // The leader keeps its leadership, whichever member has space later.
+        cluster.node(leader).member.set_disk_full(false);
+        know(&cluster, &[other], false).await;
+        cluster.node(leader).put("key", "value").await.expect("a majority has free space");
+        assert_eq!(cluster.leader().await, with_room);
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_that_add_data_are_refused_while_no_majority_has_space() {
-    let cluster = Cluster::start(plan(3)).await;
-    cluster.nodes[0].put("key", "value").await.expect("there is room");
-    let full = [cluster.nodes[0].id, cluster.nodes[1].id];
-    full.iter().for_each(|id| cluster.node(*id).member.set_disk_full(true));
-    know(&cluster, &full, true).await;
-    for node in &cluster.nodes {
-        let refused = node.put("key", "other").await;
-        assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
-        assert!(matches!(grant(&node.member, 7, 60).await, Err(ProposeError::NoSpace)));
-        assert_eq!(node.get("key").await.as_deref(), Some("value"), "reads go on");
-    }
-    delete_in_a_transaction(&cluster.nodes[0]).await.expect("it adds nothing");
-    assert_eq!(cluster.nodes[2].get("key").await, None);
-    delete_all(&cluster.nodes[2]).await;
+#[test]
+fn commands_that_add_data_are_refused_while_no_majority_has_space() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(3)).await;
+        cluster.nodes[0].put("key", "value").await.expect("there is room");
+        let full = [cluster.nodes[0].id, cluster.nodes[1].id];
+        full.iter().for_each(|id| cluster.node(*id).member.set_disk_full(true));
+        know(&cluster, &full, true).await;
+        for node in &cluster.nodes {
+            let refused = node.put("key", "other").await;
+            assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
+            assert!(matches!(grant(&node.member, 7, 60).await, Err(ProposeError::NoSpace)));
+            assert_eq!(node.get("key").await.as_deref(), Some("value"), "reads go on");
+        }
+        delete_in_a_transaction(&cluster.nodes[0]).await.expect("it adds nothing");
+        assert_eq!(cluster.nodes[2].get("key").await, None);
+        delete_all(&cluster.nodes[2]).await;
 
-    cluster.node(full[1]).member.set_disk_full(false);
-    know(&cluster, &full[..1], false).await;
-    for node in &cluster.nodes {
-        node.put("key", "value").await.expect("a majority has free space");
-    }
-    cluster.stop().await;
+        cluster.node(full[1]).member.set_disk_full(false);
+        know(&cluster, &full[..1], false).await;
+        for node in &cluster.nodes {
+            node.put("key", "value").await.expect("a majority has free space");
+        }
+        cluster.stop().await;
+    });
 }
 
 /// While one voter is gone for long, a majority needs the one with the full disk.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_that_stays_away_does_not_count_as_having_space() {
-    let mut cluster = Cluster::start(plan(3)).await;
-    // A leader with a full disk would hand over, and only a leader judges by silence.
-    let leader = cluster.leader().await;
-    let full = cluster.other_than(leader).id;
-    let away = cluster.third(leader, full);
-    cluster.node(full).member.set_disk_full(true);
-    know(&cluster, &[full], false).await;
-    let disk = cluster.take(away).stop(&cluster.network).await;
-    cluster.node(leader).put("key", "value").await.expect("it may be back soon");
-    eventually("writes to stop", || cluster.node(leader).member.is_refusing_for_room()).await;
-    for node in &cluster.nodes {
-        let refused = node.put("key", "other").await;
-        assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
-    }
-    cluster.restart(away, disk).await;
-    know(&cluster, &[full], false).await;
-    cluster.node(full).put("key", "other").await.expect("a majority has free space");
-    cluster.stop().await;
+#[test]
+fn a_voter_that_stays_away_does_not_count_as_having_space() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(plan(3)).await;
+        // A leader with a full disk would hand over, and only a leader judges by silence.
+        let leader = cluster.leader().await;
+        let full = cluster.other_than(leader).id;
+        let away = cluster.third(leader, full);
+        cluster.node(full).member.set_disk_full(true);
+        know(&cluster, &[full], false).await;
+        let disk = cluster.take(away).stop().await;
+        cluster.node(leader).put("key", "value").await.expect("it may be back soon");
+        eventually("writes to stop", || cluster.node(leader).member.is_refusing_for_room()).await;
+        for node in &cluster.nodes {
+            let refused = node.put("key", "other").await;
+            assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
+        }
+        cluster.restart(away, disk).await;
+        know(&cluster, &[full], false).await;
+        cluster.node(full).put("key", "other").await.expect("a majority has free space");
+        cluster.stop().await;
+    });
 }
 
 /// All members fill up at once, as on one shared disk. Nothing is written, but a leader is elected, reads go on, and
 /// writes resume once there is space.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_on_a_full_disk_elects_a_leader_and_serves_reads() {
-    let cluster = Cluster::start(Plan::members(3)).await;
-    let first = cluster.leader().await;
-    cluster.nodes.iter().for_each(|node| fill(&node.disk));
-    let acknowledged = put_until_full(cluster.node(first), 50_000).await;
-    know(&cluster, &cluster.ids(), true).await;
-    for _ in 0..3 {
-        let leader = cluster.leader().await;
-        let moved = cluster.node(leader).member.transfer_leadership(None).await;
-        moved.expect("the others have all entries");
-        cluster.leader().await;
-        for node in &cluster.nodes {
-            assert!(node.get(&format!("key{}", acknowledged - 1)).await.is_some());
-            let refused = node.put("key", "value").await.expect_err("there is no room");
-            assert!(matches!(refused, ProposeError::NoSpace), "{refused}");
+#[test]
+fn a_cluster_on_a_full_disk_elects_a_leader_and_serves_reads() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        let first = cluster.leader().await;
+        cluster.nodes.iter().for_each(|node| fill(&node.disk));
+        let acknowledged = put_until_full(cluster.node(first), 50_000).await;
+        know(&cluster, &cluster.ids(), true).await;
+        for _ in 0..3 {
+            let leader = cluster.leader().await;
+            let moved = cluster.node(leader).member.transfer_leadership(None).await;
+            moved.expect("the others have all entries");
+            cluster.leader().await;
+            for node in &cluster.nodes {
+                assert!(node.get(&format!("key{}", acknowledged - 1)).await.is_some());
+                let refused = node.put("key", "value").await.expect_err("there is no room");
+                assert!(matches!(refused, ProposeError::NoSpace), "{refused}");
+            }
         }
-    }
-    cluster.nodes.iter().for_each(|node| node.disk.set_capacity(None));
-    let written = async {
-        while cluster.nodes[0].put("last", "value").await.is_err() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, written).await.expect("room again");
-    cluster.stop().await;
+        cluster.nodes.iter().for_each(|node| node.disk.set_capacity(None));
+        let written = async {
+            while cluster.nodes[0].put("last", "value").await.is_err() {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(PATIENCE, written).await.expect("room again");
+        cluster.stop().await;
+    });
 }
 
 async fn delete_all(node: &Node) {
@@ -255,98 +271,99 @@ async fn delete_all(node: &Node) {
     deleted.expect("what makes room has some left");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_full_disk_deleting_goes_on_and_makes_room() {
-    let cluster = Cluster::start(plan(1)).await;
-    let node = cluster.node(cluster.leader().await);
-    let available = || node.disk.available_bytes("/data".as_ref()).expect("it works");
-    // Space for some segments, and a rest that is too short for another.
-    node.disk.set_capacity(Some((3 << 20) + (240 << 10)));
-    let mut acknowledged = 0;
-    while node.put(&format!("key{acknowledged}"), &"x".repeat(10_000)).await.is_ok() {
-        acknowledged += 1;
-        assert!(acknowledged < 1000, "it never fills up");
-    }
-    let refused = node.put("key", "x").await.expect_err("there is no room");
-    assert!(matches!(refused, ProposeError::NoSpace), "{refused}");
+#[test]
+fn on_a_full_disk_deleting_goes_on_and_makes_room() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(1)).await;
+        let node = cluster.node(cluster.leader().await);
+        let available = || node.disk.available_bytes("/data".as_ref()).expect("it works");
+        // Space for some segments, and a rest that is too short for another.
+        node.disk.set_capacity(Some((3 << 20) + (240 << 10)));
+        let mut acknowledged = 0;
+        while node.put(&format!("key{acknowledged}"), &"x".repeat(10_000)).await.is_ok() {
+            acknowledged += 1;
+            assert!(acknowledged < 1000, "it never fills up");
+        }
+        let refused = node.put("key", "x").await.expect_err("there is no room");
+        assert!(matches!(refused, ProposeError::NoSpace), "{refused}");
 
-    delete_all(node).await;
-    let history = CompactionRequest { revision: node.revision(), ..CompactionRequest::default() };
-    let forgotten = node.member.propose(CommandKind::Compaction, history.encode_to_vec().into());
-    forgotten.await.expect("what makes room has some left");
-    let (mut rounds, full) = (0, available());
-    while node.put("key", &"x".repeat(10_000)).await.is_err() {
-        node.member.make_room(Some(available())).await;
-        tokio::time::sleep(Duration::from_millis(50)).await;
-        // The log is purged up to the last checkpoint but one, and a checkpoint is written only when there is something
-        // new.
         delete_all(node).await;
-        rounds += 1;
-        assert!(rounds < 200, "no room: {} bytes, {full} when it was full", available());
-    }
-    assert_eq!(node.get("key").await.map(|value| value.len()), Some(10_000));
-    cluster.stop().await;
+        let history =
+            CompactionRequest { revision: node.revision(), ..CompactionRequest::default() };
+        let forgotten =
+            node.member.propose(CommandKind::Compaction, history.encode_to_vec().into());
+        forgotten.await.expect("what makes room has some left");
+        let (mut rounds, full) = (0, available());
+        while node.put("key", &"x".repeat(10_000)).await.is_err() {
+            node.member.make_room(Some(available())).await;
+            sleep(Duration::from_millis(50)).await;
+            // The log is purged up to the last checkpoint but one, and a checkpoint is written only when there is something
+            // new.
+            delete_all(node).await;
+            rounds += 1;
+            assert!(rounds < 200, "no room: {} bytes, {full} when it was full", available());
+        }
+        assert_eq!(node.get("key").await.map(|value| value.len()), Some(10_000));
+        cluster.stop().await;
+    });
 }
 
 /// The checkpoint in progress was pinned before the deletion and finds no space. The next one only holds what is left.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_that_was_wanted_while_another_found_no_room_is_written() {
-    let cluster = Cluster::start(Plan::members(1)).await;
-    let node = cluster.node(cluster.leader().await);
-    node.put("key", "value").await.expect("a put");
-    let gate = Arc::new(Gate::default());
-    let held = gate.clone();
-    node.disk.set_hook(move |op| {
-        if is_write_to(op, NEW_MANIFEST) {
-            held.pass();
-        }
-    });
-    let make_room = || node.member.make_room(Some(1 << 30));
-    let files = || all_manifests(&node.disk);
-    make_room().await;
-    eventually("a checkpoint under way", || !files().is_empty()).await;
-    node.put("key", "other").await.expect("a put");
-    make_room().await;
-    fill(&node.disk);
-    node.disk.clear_hook();
-    gate.open();
-    eventually("no checkpoint", || files().is_empty()).await;
-
-    node.disk.set_capacity(None);
-    let begun = Instant::now();
-    while files().is_empty() {
-        assert!(begun.elapsed() < PATIENCE, "none is written, whatever room there is");
+#[test]
+fn a_checkpoint_that_was_wanted_while_another_found_no_room_is_written() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(1)).await;
+        let node = cluster.node(cluster.leader().await);
+        node.put("key", "value").await.expect("a put");
+        let gate = Gate::before(&node.disk, |op| is_write_to(op, NEW_MANIFEST));
+        let make_room = || node.member.make_room(Some(1 << 30));
+        let files = || all_manifests(&node.disk);
         make_room().await;
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    cluster.stop().await;
+        eventually("a checkpoint under way", || !files().is_empty()).await;
+        node.put("key", "other").await.expect("a put");
+        make_room().await;
+        fill(&node.disk);
+        gate.open();
+        eventually("no checkpoint", || files().is_empty()).await;
+
+        node.disk.set_capacity(None);
+        let begun = now();
+        while files().is_empty() {
+            assert!(now() - begun < PATIENCE, "none is written, whatever room there is");
+            make_room().await;
+            sleep(Duration::from_millis(20)).await;
+        }
+        cluster.stop().await;
+    });
 }
 
 /// A disk that is not full may still refuse more space to this user.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_that_meets_a_quota_is_written_later() {
-    let cluster = Cluster::start(Plan::members(1)).await;
-    let node = cluster.node(cluster.leader().await);
-    node.put("key", "value").await.expect("a put");
-    let (disk, is_refused) = (node.disk.clone(), Arc::new(AtomicBool::new(false)));
-    let refused = is_refused.clone();
-    node.disk.set_hook(move |op| {
-        let is_checkpoint = is_write_to(op, NEW_MANIFEST);
-        if is_checkpoint && !refused.swap(true, Ordering::SeqCst) {
-            disk.fail_nth(Some(OpKind::Write), 1, ErrorKind::QuotaExceeded);
-        }
+#[test]
+fn a_checkpoint_that_meets_a_quota_is_written_later() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(1)).await;
+        let node = cluster.node(cluster.leader().await);
+        node.put("key", "value").await.expect("a put");
+        let (disk, is_refused) = (node.disk.clone(), Arc::new(AtomicBool::new(false)));
+        let refused = is_refused.clone();
+        node.disk.set_hook(move |op| {
+            let is_checkpoint = is_write_to(op, NEW_MANIFEST);
+            if is_checkpoint && !refused.swap(true, Ordering::SeqCst) {
+                disk.fail_nth(Some(OpKind::Write), 1, ErrorKind::QuotaExceeded);
+            }
+        });
+        let files = || all_manifests(&node.disk);
+        node.member.make_room(Some(1 << 30)).await;
+        eventually("a refusal", || is_refused.load(Ordering::SeqCst) && files().is_empty()).await;
+        node.disk.clear_hook();
+        node.put("key", "other").await.expect("the member goes on");
+        let written = async {
+            while files().is_empty() {
+                node.member.make_room(Some(1 << 30)).await;
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(PATIENCE, written).await.expect("it is written later");
+        cluster.stop().await;
     });
-    let files = || all_manifests(&node.disk);
-    node.member.make_room(Some(1 << 30)).await;
-    eventually("a refusal", || is_refused.load(Ordering::SeqCst) && files().is_empty()).await;
-    node.disk.clear_hook();
-    node.put("key", "other").await.expect("the member goes on");
-    let written = async {
-        while files().is_empty() {
-            node.member.make_room(Some(1 << 30)).await;
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, written).await.expect("it is written later");
-    cluster.stop().await;
 }

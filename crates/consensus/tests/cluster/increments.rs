@@ -12,7 +12,7 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
 use crate::harness::files::{segments, used_bytes};
-use crate::harness::{Cluster, Plan, body_of, eventually, noise};
+use crate::harness::{Cluster, Plan, body_of, eventually, noise, simulate};
 use crate::snapshots::write_past_a_checkpoint;
 
 /// A follower that has stopped.
@@ -29,20 +29,19 @@ async fn stop_follower(cluster: &mut Cluster, count: usize, value_bytes: usize) 
     cluster.agree().await;
     let id = cluster.other_than(leader).id;
     let revision = cluster.node(id).revision();
-    Away { id, disk: cluster.take(id).stop(&cluster.network).await, revision }
+    Away { id, disk: cluster.take(id).stop().await, revision }
 }
 
 /// Starts the follower, and waits until it agrees with the others. Returns the header of each transfer that began.
 async fn catch_up(cluster: &mut Cluster, away: &Away) -> Vec<SnapshotHeader> {
     let begun = Arc::new(Mutex::new(Vec::new()));
     let (seen, mut last) = (begun.clone(), None);
-    cluster.network.set_filter(move |_, _, lane, message| {
+    cluster.network.observe(move |_, _, lane, message| {
         match (lane == Lane::Snapshot).then(|| body_of(message)) {
             Some(Body::SnapshotHeader(header)) => last = Some(header),
             Some(Body::SnapshotChunk(_)) => seen.lock().extend(last.take()),
             _ => {}
         }
-        true
     });
     cluster.restart(away.id, away.disk.clone()).await;
     cluster.agree().await;
@@ -53,34 +52,36 @@ fn bases(headers: &[SnapshotHeader]) -> Vec<i64> {
     headers.iter().map(|header| header.since_revision).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lagging_member_gets_only_what_it_missed_and_never_holds_two_copies() {
-    const VALUE_BYTES: usize = 200 << 10;
-    // A segment with one of these values is not small, so it is not joined with others.
-    let mvcc = Options { batch_bytes: 8 << 10, ..Options::default() };
-    let mut cluster = Cluster::start(Plan { mvcc, ..Plan::small_log(3) }).await;
-    let away = stop_follower(&mut cluster, 15, VALUE_BYTES).await;
-    let missed_bytes = write_past_a_checkpoint(&cluster, "new").await * (5 << 10);
+#[test]
+fn a_lagging_member_gets_only_what_it_missed_and_never_holds_two_copies() {
+    simulate(|| async {
+        const VALUE_BYTES: usize = 200 << 10;
+        // A segment with one of these values is not small, so it is not joined with others.
+        let mvcc = Options { batch_bytes: 8 << 10, ..Options::default() };
+        let mut cluster = Cluster::start(Plan { mvcc, ..Plan::small_log(3) }).await;
+        let away = stop_follower(&mut cluster, 15, VALUE_BYTES).await;
+        let missed_bytes = write_past_a_checkpoint(&cluster, "new").await * (5 << 10);
 
-    let (files, before) = (segments(&away.disk), used_bytes(&away.disk));
-    let (disk, peak) = (away.disk.clone(), Arc::new(AtomicU64::new(before)));
-    let seen = peak.clone();
-    away.disk.set_hook(move |op| {
-        if op.kind != OpKind::Look {
-            seen.fetch_max(used_bytes(&disk), Ordering::Relaxed);
-        }
+        let (files, before) = (segments(&away.disk), used_bytes(&away.disk));
+        let (disk, peak) = (away.disk.clone(), Arc::new(AtomicU64::new(before)));
+        let seen = peak.clone();
+        away.disk.set_hook(move |op| {
+            if op.kind != OpKind::Look {
+                seen.fetch_max(used_bytes(&disk), Ordering::Relaxed);
+            }
+        });
+        let headers = catch_up(&mut cluster, &away).await;
+        away.disk.clear_hook();
+        assert_eq!(bases(&headers), [away.revision]);
+        assert!(headers[0].bytes <= missed_bytes, "{headers:?} for {missed_bytes} bytes");
+        // What it missed is in new segments, and partly in the log, which also prepares its next files.
+        let grown = peak.load(Ordering::Relaxed) - before;
+        assert!(grown <= 2 * missed_bytes + (256 << 10), "{grown} for {missed_bytes} bytes");
+        let now = segments(&away.disk);
+        assert!(files.keys().all(|name| now.contains_key(name)), "{files:?} became {now:?}");
+        assert!(cluster.node(away.id).get_here("old14") == Some(noise(14, VALUE_BYTES)));
+        cluster.stop().await;
     });
-    let headers = catch_up(&mut cluster, &away).await;
-    away.disk.clear_hook();
-    assert_eq!(bases(&headers), [away.revision]);
-    assert!(headers[0].bytes <= missed_bytes, "{headers:?} for {missed_bytes} bytes");
-    // What it missed is in new segments, and partly in the log, which also prepares its next files.
-    let grown = peak.load(Ordering::Relaxed) - before;
-    assert!(grown <= 2 * missed_bytes + (256 << 10), "{grown} for {missed_bytes} bytes");
-    let now = segments(&away.disk);
-    assert!(files.keys().all(|name| now.contains_key(name)), "{files:?} became {now:?}");
-    assert!(cluster.node(away.id).get_here("old14") == Some(noise(14, VALUE_BYTES)));
-    cluster.stop().await;
 }
 
 /// Deletes the follower's keys and compacts while it is away. Returns its revision and the bases of the transfers.
@@ -104,7 +105,7 @@ async fn miss_deletions(are_dropped: bool) -> (i64, Vec<i64>) {
     let headers = catch_up(&mut cluster, &away).await;
     assert_eq!(cluster.node(away.id).get_here("old0"), None);
 
-    let disk = cluster.take(away.id).lose_power(&cluster.network, 1).await;
+    let disk = cluster.take(away.id).lose_power(1).await;
     cluster.restart(away.id, disk).await;
     assert_eq!(cluster.node(away.id).get("old0").await, None, "a start brings it back");
     cluster.agree().await;
@@ -112,51 +113,59 @@ async fn miss_deletions(are_dropped: bool) -> (i64, Vec<i64>) {
     (away.revision, bases(&headers))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_increment_has_the_deletions_before_a_compaction() {
-    let (revision, bases) = miss_deletions(false).await;
-    assert_eq!(bases, [revision]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_whole_snapshot_is_sent_when_deletions_were_dropped() {
-    assert_eq!(miss_deletions(true).await.1, [0]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_whole_snapshot_follows_an_unusable_increment() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let away = stop_follower(&mut cluster, 20, 100).await;
-    write_past_a_checkpoint(&cluster, "new").await;
-    // Every increment would leave out one revision.
-    cluster.network.set_rewrite(|body| match body {
-        Body::SnapshotAck(ack) if ack.since_revision != 0 => ack.since_revision += 1,
-        _ => {}
+#[test]
+fn an_increment_has_the_deletions_before_a_compaction() {
+    simulate(|| async {
+        let (revision, bases) = miss_deletions(false).await;
+        assert_eq!(bases, [revision]);
     });
-    let headers = catch_up(&mut cluster, &away).await;
-    assert_eq!(bases(&headers), [away.revision + 1, 0]);
-    cluster.stop().await;
+}
+
+#[test]
+fn a_whole_snapshot_is_sent_when_deletions_were_dropped() {
+    simulate(|| async {
+        assert_eq!(miss_deletions(true).await.1, [0]);
+    });
+}
+
+#[test]
+fn a_whole_snapshot_follows_an_unusable_increment() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let away = stop_follower(&mut cluster, 20, 100).await;
+        write_past_a_checkpoint(&cluster, "new").await;
+        // Every increment would leave out one revision.
+        cluster.network.set_rewrite(|body| match body {
+            Body::SnapshotAck(ack) if ack.since_revision != 0 => ack.since_revision += 1,
+            _ => {}
+        });
+        let headers = catch_up(&mut cluster, &away).await;
+        assert_eq!(bases(&headers), [away.revision + 1, 0]);
+        cluster.stop().await;
+    });
 }
 
 /// A released sender does not set the header's new fields, and a released receiver skips them. Either way the member of
 /// this version sees the same messages.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_whole_snapshot_is_sent_when_one_side_knows_no_increments() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let away = stop_follower(&mut cluster, 20, 100).await;
-    write_past_a_checkpoint(&cluster, "new").await;
-    let (header_count, asked_since) = (Arc::new(AtomicU64::new(0)), Arc::new(Mutex::new(0)));
-    let (counted, asked) = (header_count.clone(), asked_since.clone());
-    cluster.network.set_rewrite(move |body| match body {
-        Body::SnapshotHeader(header) => {
-            counted.fetch_add(1, Ordering::Relaxed);
-            (header.offers_increment, header.disk_bytes) = (false, 0);
-        }
-        Body::SnapshotAck(ack) => *asked.lock() += ack.since_revision,
-        _ => {}
+#[test]
+fn a_whole_snapshot_is_sent_when_one_side_knows_no_increments() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let away = stop_follower(&mut cluster, 20, 100).await;
+        write_past_a_checkpoint(&cluster, "new").await;
+        let (header_count, asked_since) = (Arc::new(AtomicU64::new(0)), Arc::new(Mutex::new(0)));
+        let (counted, asked) = (header_count.clone(), asked_since.clone());
+        cluster.network.set_rewrite(move |body| match body {
+            Body::SnapshotHeader(header) => {
+                counted.fetch_add(1, Ordering::Relaxed);
+                (header.offers_increment, header.disk_bytes) = (false, 0);
+            }
+            Body::SnapshotAck(ack) => *asked.lock() += ack.since_revision,
+            _ => {}
+        });
+        let headers = catch_up(&mut cluster, &away).await;
+        assert_eq!(bases(&headers), [0]);
+        assert_eq!((header_count.load(Ordering::Relaxed), *asked_since.lock()), (1, 0));
+        cluster.stop().await;
     });
-    let headers = catch_up(&mut cluster, &away).await;
-    assert_eq!(bases(&headers), [0]);
-    assert_eq!((header_count.load(Ordering::Relaxed), *asked_since.lock()), (1, 0));
-    cluster.stop().await;
 }

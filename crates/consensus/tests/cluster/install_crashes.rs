@@ -13,10 +13,11 @@ use kvorum_disk::{FaultyDisk, Op, OpKind};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 
 use crate::harness::files::{MEMBER, assert_manifests_are_intact};
-use crate::harness::{Cluster, Network, Plan, TestMember, body_of, eventually, put};
+use crate::harness::{
+    Cluster, JoinHandle, Network, Plan, SimMember, body_of, eventually, put, simulate, sleep, spawn,
+};
 
 fn rounds() -> u64 {
     let rounds = std::env::var("KVORUM_TEST_SNAPSHOT_ROUNDS").ok();
@@ -37,10 +38,10 @@ struct Load {
 }
 
 impl Load {
-    fn start(via: Vec<TestMember>, prefix: String) -> Load {
+    fn start(via: Vec<SimMember>, prefix: String) -> Load {
         let is_over = Arc::new(AtomicBool::new(false));
         let over = is_over.clone();
-        let putting = tokio::spawn(async move {
+        let putting = spawn(async move {
             let mut acknowledged = Vec::new();
             for number in 0.. {
                 if over.load(Ordering::Relaxed) {
@@ -50,7 +51,7 @@ impl Load {
                 if put(&via[number % via.len()], &key, &"x".repeat(2 << 10)).await.is_ok() {
                     acknowledged.push(key);
                 }
-                tokio::time::sleep(Duration::from_millis(2)).await;
+                sleep(Duration::from_millis(2)).await;
             }
             acknowledged
         });
@@ -76,7 +77,7 @@ async fn leave_behind(cluster: &Cluster, leader: MemberId, last: Option<u64>, pr
         node.put(&format!("{prefix}{number}"), &value).await.expect("a put");
         number += 1;
         assert!(number < 20_000, "nothing is purged");
-        tokio::time::sleep(Duration::from_millis(u64::from(number % 50 == 0) * 10)).await;
+        sleep(Duration::from_millis(u64::from(number % 50 == 0) * 10)).await;
     }
 }
 
@@ -97,7 +98,7 @@ impl Installing {
     fn watch(network: &Network, member: MemberId) -> Installing {
         let installing = Installing::default();
         let seen = installing.clone();
-        network.set_filter(move |from, to, lane, message| {
+        network.observe(move |from, to, lane, message| {
             if lane == Lane::Snapshot {
                 match body_of(message) {
                     Body::SnapshotHeader(_) if to == member => {
@@ -109,7 +110,6 @@ impl Installing {
                     _ => {}
                 }
             }
-            true
         });
         installing
     }
@@ -134,7 +134,7 @@ async fn changes_of_an_install() -> usize {
     let leader = cluster.leader().await;
     let behind = cluster.other_than(leader).id;
     let last = cluster.node(behind).member.status().last_index;
-    let disk = cluster.take(behind).stop(&cluster.network).await;
+    let disk = cluster.take(behind).stop().await;
     leave_behind(&cluster, leader, last, "key").await;
     let installing = Installing::watch(&cluster.network, behind);
     installing.on_change(&disk, usize::MAX, || {});
@@ -145,147 +145,153 @@ async fn changes_of_an_install() -> usize {
     installing.changes.load(Ordering::SeqCst)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_dies_while_it_installs_a_snapshot_recovers() {
-    let count = changes_of_an_install().await;
-    assert!(count > 5, "{count} changes");
-    for round in 0..rounds() {
-        let nth = drawn(round, count);
-        println!("round {round}: dies before change {nth} of {count}");
-        let mut cluster = Cluster::start(Plan::small_log(3)).await;
-        let leader = cluster.leader().await;
-        let id = cluster.other_than(leader).id;
-        let last = cluster.node(id).member.status().last_index;
-        let disk = cluster.take(id).stop(&cluster.network).await;
-        let via = cluster.nodes.iter().map(|node| node.member.clone()).collect();
-        leave_behind(&cluster, leader, last, "key").await;
-        let load = Load::start(via, "load".to_owned());
+#[test]
+fn a_follower_that_dies_while_it_installs_a_snapshot_recovers() {
+    simulate(|| async {
+        let count = changes_of_an_install().await;
+        assert!(count > 5, "{count} changes");
+        for round in 0..rounds() {
+            let nth = drawn(round, count);
+            println!("round {round}: dies before change {nth} of {count}");
+            let mut cluster = Cluster::start(Plan::small_log(3)).await;
+            let leader = cluster.leader().await;
+            let id = cluster.other_than(leader).id;
+            let last = cluster.node(id).member.status().last_index;
+            let disk = cluster.take(id).stop().await;
+            let via = cluster.nodes.iter().map(|node| node.member.clone()).collect();
+            leave_behind(&cluster, leader, last, "key").await;
+            let load = Load::start(via, "load".to_owned());
 
-        let installing = Installing::watch(&cluster.network, id);
-        let left = Arc::new(Mutex::new(None));
-        let (keep, network, dying) = (left.clone(), cluster.network.clone(), disk.clone());
-        let die = move || {
-            let mut left = keep.lock();
-            if left.is_none() {
-                network.leave(id);
-                let image = dying.fork();
-                match round % 2 {
-                    0 => image.power_loss_taking_all(),
-                    _ => image.power_loss(round),
+            let installing = Installing::watch(&cluster.network, id);
+            let left = Arc::new(Mutex::new(None));
+            let (keep, network, dying) = (left.clone(), cluster.network.clone(), disk.clone());
+            let die = move || {
+                let mut left = keep.lock();
+                if left.is_none() {
+                    network.leave(id);
+                    let image = dying.fork();
+                    match round % 2 {
+                        0 => image.power_loss_taking_all(),
+                        _ => image.power_loss(round),
+                    }
+                    *left = Some(image);
                 }
-                *left = Some(image);
+            };
+            installing.on_change(&disk, nth, die.clone());
+            cluster.restart(id, disk.clone()).await;
+            let is_over = || installing.is_over.load(Ordering::SeqCst);
+            eventually("its end", || left.lock().is_some() || is_over()).await;
+            // The installation took fewer changes this time: the member crashes at the last of them.
+            die();
+            disk.clear_hook();
+            drop(cluster.take(id).stop().await);
+            let image = left.lock().take().expect("it was just there");
+            assert_manifests_are_intact(&image);
+            cluster.restart(id, image).await;
+            let node = cluster.node(id);
+            eventually("it catches up", || node.get_here("load1").is_some()).await;
+            let acknowledged = load.end().await;
+            for key in ["key0"].into_iter().chain(acknowledged.iter().map(String::as_str)) {
+                assert!(node.get(key).await.is_some(), "{key} is lost");
             }
-        };
-        installing.on_change(&disk, nth, die.clone());
-        cluster.restart(id, disk.clone()).await;
-        let is_over = || installing.is_over.load(Ordering::SeqCst);
-        eventually("its end", || left.lock().is_some() || is_over()).await;
-        // The installation took fewer changes this time: the member crashes at the last of them.
-        die();
-        disk.clear_hook();
-        drop(cluster.take(id).stop(&cluster.network).await);
-        let image = left.lock().take().expect("it was just there");
-        assert_manifests_are_intact(&image);
-        cluster.restart(id, image).await;
-        let node = cluster.node(id);
-        eventually("it catches up", || node.get_here("load1").is_some()).await;
-        let acknowledged = load.end().await;
-        for key in ["key0"].into_iter().chain(acknowledged.iter().map(String::as_str)) {
-            assert!(node.get(key).await.is_some(), "{key} is lost");
+            node.put("after", "value").await.expect("it takes part again");
+            cluster.agree().await;
+            cluster.stop().await;
         }
-        node.put("after", "value").await.expect("it takes part again");
-        cluster.agree().await;
-        cluster.stop().await;
-    }
+    });
 }
 
 /// A snapshot that was reported as installed is on the disk, so the member needs no other to restore it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_installed_snapshot_survives_a_power_loss() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    let id = cluster.other_than(leader).id;
-    let last = cluster.node(id).member.status().last_index;
-    let disk = cluster.take(id).stop(&cluster.network).await;
-    leave_behind(&cluster, leader, last, "key").await;
-    let left = Arc::new(Mutex::new(None));
-    let (keep, network, dying) = (left.clone(), cluster.network.clone(), disk.clone());
-    cluster.network.set_filter(move |from, _, lane, message| {
-        let mut left = keep.lock();
-        if from != id || lane != Lane::Snapshot || left.is_some() {
-            return left.is_none() || from != id;
-        }
-        let is_installed = matches!(body_of(message), Body::SnapshotAck(ack) if ack.installed);
-        if is_installed {
-            let image = dying.fork();
-            image.power_loss_taking_all();
-            *left = Some(image);
-        }
-        !is_installed
-    });
-    cluster.restart(id, disk).await;
-    eventually("the install", || left.lock().is_some()).await;
-    drop(cluster.take(id).stop(&cluster.network).await);
-    let image = left.lock().take().expect("it was just there");
-    // The other members are stopped and cannot be asked.
-    let mut others = Vec::new();
-    for other in cluster.ids().into_iter().filter(|other| *other != id) {
-        others.push((other, cluster.take(other).stop(&cluster.network).await));
-    }
-    network.set_filter(|_, _, _, _| true);
-    assert_manifests_are_intact(&image);
-    cluster.restart(id, image).await;
-    let node = cluster.node(id);
-    assert!(node.get_here("key0").is_some(), "{:?}", node.member.status());
-    for (other, disk) in others {
-        cluster.restart(other, disk).await;
-    }
-    cluster.agree().await;
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_dies_while_it_sends_a_snapshot_is_replaced_as_its_sender() {
-    for round in 0..rounds() {
+#[test]
+fn an_installed_snapshot_survives_a_power_loss() {
+    simulate(|| async {
         let mut cluster = Cluster::start(Plan::small_log(3)).await;
         let leader = cluster.leader().await;
         let id = cluster.other_than(leader).id;
         let last = cluster.node(id).member.status().last_index;
-        let disk = cluster.take(id).stop(&cluster.network).await;
-        let other = cluster.other_than(leader).member.clone();
+        let disk = cluster.take(id).stop().await;
         leave_behind(&cluster, leader, last, "key").await;
-        let load = Load::start(vec![other], "load".to_owned());
-
-        // From this chunk on, no message of the leader arrives.
-        let nth = drawn(round, 4);
-        println!("round {round}: dies at chunk {nth}");
-        let sent = Arc::new(AtomicUsize::new(0));
-        let count = sent.clone();
+        let left = Arc::new(Mutex::new(None));
+        let (keep, network, dying) = (left.clone(), cluster.network.clone(), disk.clone());
         cluster.network.set_filter(move |from, _, lane, message| {
-            if from != leader {
-                return true;
+            let mut left = keep.lock();
+            if from != id || lane != Lane::Snapshot || left.is_some() {
+                return left.is_none() || from != id;
             }
-            let is_chunk = || matches!(body_of(message), Body::SnapshotChunk(_));
-            if lane == Lane::Snapshot && is_chunk() {
-                count.fetch_add(1, Ordering::SeqCst);
+            let is_installed = matches!(body_of(message), Body::SnapshotAck(ack) if ack.installed);
+            if is_installed {
+                let image = dying.fork();
+                image.power_loss_taking_all();
+                *left = Some(image);
             }
-            count.load(Ordering::SeqCst) <= nth
+            !is_installed
         });
         cluster.restart(id, disk).await;
-        eventually("the chunk", || sent.load(Ordering::SeqCst) > nth).await;
-        let disk = cluster.take(leader).lose_power(&cluster.network, round).await;
-        cluster.network.set_filter(|_, _, _, _| true);
+        eventually("the install", || left.lock().is_some()).await;
+        drop(cluster.take(id).stop().await);
+        let image = left.lock().take().expect("it was just there");
+        // The other members are stopped and cannot be asked.
+        let mut others = Vec::new();
+        for other in cluster.ids().into_iter().filter(|other| *other != id) {
+            others.push((other, cluster.take(other).stop().await));
+        }
+        network.clear_filter();
+        assert_manifests_are_intact(&image);
+        cluster.restart(id, image).await;
         let node = cluster.node(id);
-        eventually("the snapshot of the next leader", || node.get_here("key0").is_some()).await;
-        cluster.leader().await;
-        node.put("after", "value").await.expect("two are enough");
-        cluster.restart(leader, disk).await;
-        let acknowledged = load.end().await;
-        let node = cluster.node(id);
-        for key in &acknowledged {
-            assert!(node.get(key).await.is_some(), "{key} is lost");
+        assert!(node.get_here("key0").is_some(), "{:?}", node.member.status());
+        for (other, disk) in others {
+            cluster.restart(other, disk).await;
         }
         cluster.agree().await;
         cluster.stop().await;
-    }
+    });
+}
+
+#[test]
+fn a_leader_that_dies_while_it_sends_a_snapshot_is_replaced_as_its_sender() {
+    simulate(|| async {
+        for round in 0..rounds() {
+            let mut cluster = Cluster::start(Plan::small_log(3)).await;
+            let leader = cluster.leader().await;
+            let id = cluster.other_than(leader).id;
+            let last = cluster.node(id).member.status().last_index;
+            let disk = cluster.take(id).stop().await;
+            let other = cluster.other_than(leader).member.clone();
+            leave_behind(&cluster, leader, last, "key").await;
+            let load = Load::start(vec![other], "load".to_owned());
+
+            // From this chunk on, no message of the leader arrives.
+            let nth = drawn(round, 4);
+            println!("round {round}: dies at chunk {nth}");
+            let sent = Arc::new(AtomicUsize::new(0));
+            let count = sent.clone();
+            cluster.network.set_filter(move |from, _, lane, message| {
+                if from != leader {
+                    return true;
+                }
+                let is_chunk = || matches!(body_of(message), Body::SnapshotChunk(_));
+                if lane == Lane::Snapshot && is_chunk() {
+                    count.fetch_add(1, Ordering::SeqCst);
+                }
+                count.load(Ordering::SeqCst) <= nth
+            });
+            cluster.restart(id, disk).await;
+            eventually("the chunk", || sent.load(Ordering::SeqCst) > nth).await;
+            let disk = cluster.take(leader).lose_power(round).await;
+            cluster.network.clear_filter();
+            let node = cluster.node(id);
+            eventually("the snapshot of the next leader", || node.get_here("key0").is_some()).await;
+            cluster.leader().await;
+            node.put("after", "value").await.expect("two are enough");
+            cluster.restart(leader, disk).await;
+            let acknowledged = load.end().await;
+            let node = cluster.node(id);
+            for key in &acknowledged {
+                assert!(node.get(key).await.is_some(), "{key} is lost");
+            }
+            cluster.agree().await;
+            cluster.stop().await;
+        }
+    });
 }

@@ -1,10 +1,9 @@
 //! A snapshot that arrives when the log has already moved on, or while clients write.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, PipeRx, PipeTx, Transport};
+use kvorum_consensus::Lane;
 use kvorum_disk::OpKind;
 use kvorum_proto::peer;
 use kvorum_proto::peer::append_reply::Outcome;
@@ -14,7 +13,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use crate::harness::files::manifests;
-use crate::harness::{Cluster, Gate, Plan, body_of, eventually};
+use crate::harness::{Cluster, Gate, Pipe, Plan, body_of, eventually, simulate};
 use crate::snapshots::write_past_a_checkpoint;
 
 /// The messages of an intercepted transfer: its headers, and all chunks.
@@ -75,115 +74,113 @@ fn append(
 
 /// Found while investigating openraft's issue 2116: the engine took the end of the snapshot for the end of its log.
 /// Debug builds failed an assertion, and others left committed entries beyond it unapplied.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    let id = cluster.other_than(leader).id;
-    cluster.node(id).put("first", "value").await.expect("its log ends in the leader's term");
-    let disk = cluster.take(id).stop(&cluster.network).await;
-    let node = cluster.node(leader);
-    let (last, value) = (node.member.status().last_index, "x".repeat(4 << 10));
-    for number in 0.. {
-        node.put(&format!("key{number}"), &value).await.expect("a put");
-        if node.member.status().purged_index > last {
-            break;
+#[test]
+fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let leader = cluster.leader().await;
+        let id = cluster.other_than(leader).id;
+        cluster.node(id).put("first", "value").await.expect("its log ends in the leader's term");
+        let disk = cluster.take(id).stop().await;
+        let node = cluster.node(leader);
+        let (last, value) = (node.member.status().last_index, "x".repeat(4 << 10));
+        for number in 0.. {
+            node.put(&format!("key{number}"), &value).await.expect("a put");
+            if node.member.status().purged_index > last {
+                break;
+            }
         }
-    }
-    let captured = capture(&cluster, id);
-    cluster.restart(id, disk).await;
-    eventually("the snapshot", || is_whole(&captured.lock())).await;
-    // A leader that stops hands over. The member must not learn of the new term.
-    cluster.network.isolate(id, &cluster.ids());
-    for other in cluster.ids().into_iter().filter(|other| *other != id) {
-        cluster.take(other).stop(&cluster.network).await;
-    }
-    cluster.network.heal();
-    cluster.network.set_filter(|_, _, _, _| true);
-    let captured = captured.lock().clone();
-    let Body::SnapshotHeader(header) = body_of(&captured[0]) else { panic!("not a header") };
-    let vote = header.vote.expect("a leader's snapshot");
-
-    // Entries of the same leader up to beyond the snapshot, not known to be committed.
-    let node = cluster.take(id);
-    let status = node.member.status();
-    let before = peer::LogId { term: vote.term, index: status.last_index.expect("a log") };
-    assert!(before.index < header.index);
-    assert_eq!((status.term, header.term), (vote.term, vote.term));
-    let end = header.index + 5;
-    let endpoint = cluster.network.endpoint(leader);
-    let connected = endpoint.connect(id, &[], Lane::Append).await;
-    let (mut append_tx, mut append_rx) = connected.expect("the member runs");
-    let message = append(vote, before, before.index + 1..end + 1, None);
-    append_tx.send(&[message]).await.expect("the pipe is open");
-    expect_success(&mut append_rx).await;
-
-    let connected = endpoint.connect(id, &[], Lane::Snapshot).await;
-    let (mut tx, mut rx) = connected.expect("the member runs");
-    for message in captured {
-        tx.send(&[message]).await.expect("the pipe is open");
-    }
-    loop {
-        let reply = rx.receive().await.expect("a reply").expect("the pipe is open");
-        let Body::SnapshotAck(ack) = body_of(&reply) else { panic!("another answer") };
-        assert_eq!(ack.refusal, "");
-        if ack.installed {
-            break;
+        let captured = capture(&cluster, id);
+        cluster.restart(id, disk).await;
+        eventually("the snapshot", || is_whole(&captured.lock())).await;
+        // A leader that stops hands over. The member must not learn of the new term.
+        cluster.network.isolate(id, &cluster.ids());
+        for other in cluster.ids().into_iter().filter(|other| *other != id) {
+            cluster.take(other).stop().await;
         }
-    }
+        cluster.network.heal();
+        cluster.network.clear_filter();
+        let captured = captured.lock().clone();
+        let Body::SnapshotHeader(header) = body_of(&captured[0]) else { panic!("not a header") };
+        let vote = header.vote.expect("a leader's snapshot");
 
-    let last = peer::LogId { term: vote.term, index: end };
-    let message = append(vote, last, 0..0, Some(end));
-    append_tx.send(&[message]).await.expect("the pipe is open");
-    expect_success(&mut append_rx).await;
-    eventually("all applied", || node.member.status().applied_index == Some(end)).await;
-    node.stop(&cluster.network).await;
+        // Entries of the same leader up to beyond the snapshot, not known to be committed.
+        let node = cluster.take(id);
+        let status = node.member.status();
+        let before = peer::LogId { term: vote.term, index: status.last_index.expect("a log") };
+        assert!(before.index < header.index);
+        assert_eq!((status.term, header.term), (vote.term, vote.term));
+        let end = header.index + 5;
+        let mut appends = node.connect(leader, Lane::Append);
+        let message = append(vote, before, before.index + 1..end + 1, None);
+        appends.send(message).await;
+        expect_success(&mut appends).await;
+
+        let mut transfer = node.connect(leader, Lane::Snapshot);
+        for message in captured {
+            transfer.send(message).await;
+        }
+        loop {
+            let reply = transfer.receive().await;
+            let Body::SnapshotAck(ack) = body_of(&reply) else { panic!("another answer") };
+            assert_eq!(ack.refusal, "");
+            if ack.installed {
+                break;
+            }
+        }
+
+        let last = peer::LogId { term: vote.term, index: end };
+        let message = append(vote, last, 0..0, Some(end));
+        appends.send(message).await;
+        expect_success(&mut appends).await;
+        eventually("all applied", || node.member.status().applied_index == Some(end)).await;
+        node.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_that_is_forwarded_during_an_install_succeeds() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    let id = cluster.other_than(leader).id;
-    cluster.node(id).put("first", "value").await.expect("a put");
-    let disk = cluster.take(id).stop(&cluster.network).await;
-    write_past_a_checkpoint(&cluster, "key").await;
-    // One snapshot must be enough. The follower could not tell whether a second one holds the write.
-    eventually("a checkpoint of the whole log", || {
-        let member = &cluster.node(leader).member;
-        member.shorten_log(u64::MAX);
-        let status = member.status();
-        status.purged_index.map(|index| index + cluster.plan.catchup_entries) >= status.last_index
-    })
-    .await;
-    // The install blocks at its last step, which deletes the old manifest.
-    let old = manifests(&disk).pop().expect("a clean stop writes a manifest");
-    let (gate, is_blocked) = (Arc::new(Gate::default()), Arc::new(AtomicBool::new(false)));
-    let (held, blocks) = (gate.clone(), is_blocked.clone());
-    disk.set_hook(move |op| {
-        if op.kind == OpKind::Remove && op.path == old {
-            blocks.store(true, Ordering::Relaxed);
-            held.pass();
-        }
-    });
-    // The follower does not learn at which index the leader appends the write.
-    cluster.network.set_filter(|_, _, lane, message| {
-        lane != Lane::Forward || !matches!(body_of(message), Body::ForwardReply(_))
-    });
-    cluster.restart(id, disk).await;
-    eventually("the install", || is_blocked.load(Ordering::Relaxed)).await;
+#[test]
+fn a_write_that_is_forwarded_during_an_install_succeeds() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let leader = cluster.leader().await;
+        let id = cluster.other_than(leader).id;
+        cluster.node(id).put("first", "value").await.expect("a put");
+        let disk = cluster.take(id).stop().await;
+        write_past_a_checkpoint(&cluster, "key").await;
+        // One snapshot must be enough. The follower could not tell whether a second one holds the write.
+        eventually("a checkpoint of the whole log", || {
+            let member = &cluster.node(leader).member;
+            member.shorten_log(u64::MAX);
+            let status = member.status();
+            status.purged_index.map(|index| index + cluster.plan.catchup_entries)
+                >= status.last_index
+        })
+        .await;
+        // The install blocks at its last step, which deletes the old manifest.
+        let old = manifests(&disk).pop().expect("a clean stop writes a manifest");
+        let gate = Gate::before(&disk, move |op| op.kind == OpKind::Remove && op.path == old);
+        // The follower does not learn at which index the leader appends the write.
+        cluster.network.set_filter(|_, _, lane, message| {
+            lane != Lane::Forward || !matches!(body_of(message), Body::ForwardReply(_))
+        });
+        cluster.restart(id, disk).await;
+        gate.reached().await;
 
-    let end_install = async {
-        eventually("the commit", || cluster.node(leader).get_here("after").is_some()).await;
-        gate.open();
-    };
-    let (written, ()) = tokio::join!(cluster.node(id).put("after", "value"), end_install);
-    assert_eq!(written.expect("it is newer than the snapshot"), cluster.node(leader).revision());
-    cluster.stop().await;
+        let end_install = async {
+            eventually("the commit", || cluster.node(leader).get_here("after").is_some()).await;
+            gate.open();
+        };
+        let (written, ()) = tokio::join!(cluster.node(id).put("after", "value"), end_install);
+        assert_eq!(
+            written.expect("it is newer than the snapshot"),
+            cluster.node(leader).revision()
+        );
+        cluster.stop().await;
+    });
 }
 
-async fn expect_success(rx: &mut impl PipeRx) {
-    let reply = rx.receive().await.expect("a reply").expect("the pipe is open");
+async fn expect_success(pipe: &mut Pipe) {
+    let reply = pipe.receive().await;
     let Body::AppendReply(reply) = body_of(&reply) else { panic!("another answer") };
     assert_eq!(reply.outcome, Some(Outcome::Success(true)));
 }

@@ -9,18 +9,18 @@ use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_types::MemberId;
 use prost::Message;
 
-use crate::harness::{Cluster, Plan, TestMember, eventually};
+use crate::harness::{Cluster, Plan, SimMember, eventually, pause, simulate};
 
-async fn raise(member: &TestMember, level: u32) -> Result<Reply, ProposeError> {
+async fn raise(member: &SimMember, level: u32) -> Result<Reply, ProposeError> {
     let request = RaiseLevel { level, ..RaiseLevel::default() };
     member.propose(CommandKind::RaiseLevel, request.encode_to_vec().into()).await
 }
 
 /// Tries again until the members have announced their levels to each other.
-async fn raise_soon(member: &TestMember) {
+async fn raise_soon(member: &SimMember) {
     loop {
         match raise(member, LEVEL).await {
-            Err(ProposeError::MemberSilent { .. }) => tokio::task::yield_now().await,
+            Err(ProposeError::MemberSilent { .. }) => pause().await,
             raised => return assert_eq!(raised.expect("all members are new"), Reply::LevelRaised),
         }
     }
@@ -33,46 +33,52 @@ async fn wait_for_level(cluster: &Cluster) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_raises_the_level_for_all_and_writes_go_on() {
-    let cluster = Cluster::start(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    let follower = cluster.other_than(leader);
-    follower.put("before", "1").await.expect("a put");
-    assert!(cluster.nodes.iter().all(|node| node.member.reader().level() == 0));
+#[test]
+fn a_follower_raises_the_level_for_all_and_writes_go_on() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let follower = cluster.other_than(leader);
+        follower.put("before", "1").await.expect("a put");
+        assert!(cluster.nodes.iter().all(|node| node.member.reader().level() == 0));
 
-    raise_soon(&follower.member).await;
-    wait_for_level(&cluster).await;
-    raise(&cluster.node(leader).member, LEVEL).await.expect("it is as high already");
-    follower.put("after", "1").await.expect("a put");
-    cluster.stop().await;
+        raise_soon(&follower.member).await;
+        wait_for_level(&cluster).await;
+        raise(&cluster.node(leader).member, LEVEL).await.expect("it is as high already");
+        follower.put("after", "1").await.expect("a put");
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_has_not_said_what_it_understands_keeps_the_level_down() {
-    let mut cluster = Cluster::start_some(Plan::members(3), 2).await;
-    let member = cluster.nodes[0].member.clone();
-    let heard = || member.reachable().contains(&MemberId(2));
-    eventually("the second member in touch", heard).await;
-    match raise(&member, LEVEL).await {
-        Err(ProposeError::MemberSilent { member, .. }) => assert_eq!(member, MemberId(3)),
-        other => panic!("the third was never started: {other:?}"),
-    }
-    cluster.nodes[0].put("old", "1").await.expect("what all versions know goes on");
-    assert_eq!(member.reader().level(), 0);
+#[test]
+fn a_member_that_has_not_said_what_it_understands_keeps_the_level_down() {
+    simulate(|| async {
+        let mut cluster = Cluster::start_some(Plan::members(3), 2).await;
+        let member = cluster.nodes[0].member.clone();
+        let heard = || member.reachable().contains(&MemberId(2));
+        eventually("the second member in touch", heard).await;
+        match raise(&member, LEVEL).await {
+            Err(ProposeError::MemberSilent { member, .. }) => assert_eq!(member, MemberId(3)),
+            other => panic!("the third was never started: {other:?}"),
+        }
+        cluster.nodes[0].put("old", "1").await.expect("what all versions know goes on");
+        assert_eq!(member.reader().level(), 0);
 
-    cluster.restart(MemberId(3), FaultyDisk::new()).await;
-    raise_soon(&member).await;
-    wait_for_level(&cluster).await;
-    cluster.stop().await;
+        cluster.restart(MemberId(3), FaultyDisk::new()).await;
+        raise_soon(&member).await;
+        wait_for_level(&cluster).await;
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_level_that_no_version_has_is_never_proposed() {
-    let cluster = Cluster::start(Plan::members(1)).await;
-    let member = &cluster.nodes[0].member;
-    assert!(raise(member, LEVEL + 1).await.is_err());
-    cluster.nodes[0].put("a", "1").await.expect("the member goes on");
-    assert_eq!(member.reader().level(), 0);
-    cluster.stop().await;
+#[test]
+fn a_level_that_no_version_has_is_never_proposed() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(1)).await;
+        let member = &cluster.nodes[0].member;
+        assert!(raise(member, LEVEL + 1).await.is_err());
+        cluster.nodes[0].put("a", "1").await.expect("the member goes on");
+        assert_eq!(member.reader().level(), 0);
+        cluster.stop().await;
+    });
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, remove};
+use crate::harness::{Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, remove, simulate};
 use crate::snapshots::count_snapshots;
 
 /// Blocks all connections to a member.
@@ -16,142 +16,158 @@ fn close_port(cluster: &Cluster, id: MemberId, how: Blocked) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_members_serve_when_the_port_of_one_is_closed() {
-    for how in [Blocked::NewRefused, Blocked::Refused, Blocked::Dropped] {
-        for is_leader in [true, false] {
-            let cluster = Cluster::start(Plan::members(3)).await;
-            let leader = cluster.leader().await;
-            let closed = if is_leader { leader } else { cluster.other_than(leader).id };
-            close_port(&cluster, closed, how);
-            cluster.all_serve().await;
-            cluster.agree().await;
-            cluster.stop().await;
+#[test]
+fn all_members_serve_when_the_port_of_one_is_closed() {
+    simulate(|| async {
+        for how in [Blocked::NewRefused, Blocked::Refused, Blocked::Dropped] {
+            for is_leader in [true, false] {
+                let cluster = Cluster::start(Plan::members(3)).await;
+                let leader = cluster.leader().await;
+                let closed = if is_leader { leader } else { cluster.other_than(leader).id };
+                let reversed = Arc::new(AtomicUsize::new(0));
+                let counted = reversed.clone();
+                cluster.network.observe(move |_, _, _, message| {
+                    let is_open = matches!(body_of(message), Body::ReverseOpen(_));
+                    counted.fetch_add(is_open.into(), Ordering::Relaxed);
+                });
+                close_port(&cluster, closed, how);
+                cluster.all_serve().await;
+                cluster.agree().await;
+                let keeps_connections = how == Blocked::NewRefused;
+                assert!(keeps_connections || reversed.load(Ordering::Relaxed) > 0, "{how:?}");
+                cluster.stop().await;
+            }
         }
-    }
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_members_elect_a_leader_over_one_direction() {
-    let mut cluster = Cluster::start(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    let closed = cluster.other_than(leader).id;
-    close_port(&cluster, closed, Blocked::Dropped);
-    cluster.take(leader).stop(&cluster.network).await;
-    cluster.all_serve().await;
-    cluster.stop().await;
+#[test]
+fn two_members_elect_a_leader_over_one_direction() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let closed = cluster.other_than(leader).id;
+        close_port(&cluster, closed, Blocked::Dropped);
+        cluster.take(leader).stop().await;
+        cluster.all_serve().await;
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_has_moved_gets_a_snapshot_over_its_own_connections() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    let moved = cluster.other_than(leader).id;
-    let disk = cluster.take(moved).stop(&cluster.network).await;
-    let behind = cluster.node(leader).member.status().last_index;
-    while cluster.nodes.iter().any(|node| node.member.status().purged_index <= behind) {
-        let _ = cluster.node(leader).put("key", &"x".repeat(4 << 10)).await;
-    }
-    close_port(&cluster, moved, Blocked::Refused);
-    let transfers = count_snapshots(&cluster.network);
-    cluster.restart(moved, disk).await;
-    cluster.all_serve().await;
-    assert_ne!(transfers.load(Ordering::Relaxed), 0, "no snapshot was sent");
-    cluster.agree().await;
-    cluster.stop().await;
+#[test]
+fn a_member_that_has_moved_gets_a_snapshot_over_its_own_connections() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let leader = cluster.leader().await;
+        let moved = cluster.other_than(leader).id;
+        let disk = cluster.take(moved).stop().await;
+        let behind = cluster.node(leader).member.status().last_index;
+        while cluster.nodes.iter().any(|node| node.member.status().purged_index <= behind) {
+            cluster.node(leader).put("key", &"x".repeat(4 << 10)).await.expect("a put");
+        }
+        close_port(&cluster, moved, Blocked::Refused);
+        let transfers = count_snapshots(&cluster.network);
+        cluster.restart(moved, disk).await;
+        cluster.all_serve().await;
+        assert_ne!(transfers.load(Ordering::Relaxed), 0, "no snapshot was sent");
+        cluster.agree().await;
+        cluster.stop().await;
+    });
 }
 
 /// Regression: the link to a removed member was forgotten, although its vote was needed to elect the next leader.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_leader_of_two_hands_over_while_its_port_is_closed() {
-    let mut cluster = Cluster::announced(Plan::members(2)).await;
-    let leader = cluster.leader().await;
-    let other = cluster.other_than(leader).id;
-    // The other member applies the removal, and cannot take over yet.
-    let probes = Arc::new(AtomicUsize::new(0));
-    let counted = probes.clone();
-    cluster.network.set_filter(move |from, _, _, message| {
-        let body = body_of(message);
-        let is_probe = from == other && matches!(body, Body::ProbeRequest(_));
-        counted.fetch_add(is_probe.into(), Ordering::Relaxed);
-        from != other || !matches!(body, Body::VoteRequest(_))
+#[test]
+fn a_removed_leader_of_two_hands_over_while_its_port_is_closed() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(2)).await;
+        let leader = cluster.leader().await;
+        let other = cluster.other_than(leader).id;
+        // The other member applies the removal, and cannot take over yet.
+        let probes = Arc::new(AtomicUsize::new(0));
+        let counted = probes.clone();
+        cluster.network.set_filter(move |from, _, _, message| {
+            let body = body_of(message);
+            let is_probe = from == other && matches!(body, Body::ProbeRequest(_));
+            counted.fetch_add(is_probe.into(), Ordering::Relaxed);
+            from != other || !matches!(body, Body::VoteRequest(_))
+        });
+        drop(cluster.change(leader, remove(leader), NOT_STRICT).await);
+        let is_applied = || cluster.node(other).member.reader().removed().contains(&leader);
+        eventually("the removal", is_applied).await;
+        probes.store(0, Ordering::Relaxed);
+        eventually("probes of the removed voter", || probes.load(Ordering::Relaxed) >= 5).await;
+        close_port(&cluster, leader, Blocked::Dropped);
+        cluster.network.clear_filter();
+        cluster.wait_for_end(leader).await;
+        cluster.all_serve().await;
+        cluster.stop().await;
     });
-    drop(cluster.change(leader, remove(leader), NOT_STRICT).await);
-    let is_applied = || cluster.node(other).member.reader().removed().contains(&leader);
-    eventually("the removal", is_applied).await;
-    probes.store(0, Ordering::Relaxed);
-    eventually("probes of the removed voter", || probes.load(Ordering::Relaxed) >= 5).await;
-    close_port(&cluster, leader, Blocked::Dropped);
-    cluster.network.set_filter(|_, _, _, _| true);
-    cluster.wait_for_end(leader).await;
-    cluster.all_serve().await;
-    cluster.stop().await;
 }
 
 /// Regression: a member that needed no new connection went on reporting a failed one. The leader counted those reports, and
 /// handed over after the fault had ended.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_stops_reporting_a_failed_connection_once_it_can_connect() {
-    let cluster = Cluster::announced(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
-    let (reporter, peer) = (others[0], others[1]);
-    let [probes, replies, reports] = [(); 3].map(|()| Arc::new(AtomicUsize::new(0)));
-    let counters = [probes.clone(), replies.clone(), reports.clone()];
-    cluster.network.set_filter(move |from, to, _, message| {
-        let [probes, replies, reports] = &counters;
-        match body_of(message) {
-            _ if (from, to) != (reporter, peer) => 0,
-            Body::ProbeRequest(_) => probes.fetch_add(1, Ordering::SeqCst),
-            Body::ProbeReply(reply) => {
-                reports.fetch_add(reply.cannot_connect.into(), Ordering::SeqCst);
-                replies.fetch_add(1, Ordering::SeqCst)
-            }
-            _ => 0,
+#[test]
+fn a_member_stops_reporting_a_failed_connection_once_it_can_connect() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
+        let (reporter, peer) = (others[0], others[1]);
+        let [probes, replies, reports] = [(); 3].map(|()| Arc::new(AtomicUsize::new(0)));
+        let counters = [probes.clone(), replies.clone(), reports.clone()];
+        cluster.network.observe(move |from, to, _, message| {
+            let [probes, replies, reports] = &counters;
+            match body_of(message) {
+                _ if (from, to) != (reporter, peer) => 0,
+                Body::ProbeRequest(_) => probes.fetch_add(1, Ordering::SeqCst),
+                Body::ProbeReply(reply) => {
+                    reports.fetch_add(reply.cannot_connect.into(), Ordering::SeqCst);
+                    replies.fetch_add(1, Ordering::SeqCst)
+                }
+                _ => 0,
+            };
+        });
+        let two_more = async |what, counter: &AtomicUsize| {
+            let before = counter.load(Ordering::SeqCst);
+            eventually(what, || counter.load(Ordering::SeqCst) >= before + 2).await;
         };
-        true
+        two_more("probes", &probes).await;
+        two_more("replies", &replies).await;
+        // As a leader it needs a connection for appends, and afterwards none.
+        cluster.network.block(reporter, peer, Blocked::NewRefused);
+        cluster.network.block(peer, reporter, Blocked::NewRefused);
+        cluster.wait_for_vote(reporter).await;
+        eventually("a report", || reports.load(Ordering::SeqCst) > 0).await;
+        cluster.wait_for_vote(leader).await;
+        two_more("probes", &probes).await;
+        cluster.network.heal();
+        two_more("probes", &probes).await;
+        two_more("probes", &probes).await;
+        reports.store(0, Ordering::SeqCst);
+        two_more("replies", &replies).await;
+        assert_eq!(reports.load(Ordering::SeqCst), 0);
+        cluster.stop().await;
     });
-    let two_more = async |what, counter: &AtomicUsize| {
-        let before = counter.load(Ordering::SeqCst);
-        eventually(what, || counter.load(Ordering::SeqCst) >= before + 2).await;
-    };
-    two_more("probes", &probes).await;
-    two_more("replies", &replies).await;
-    // As a leader it needs a connection for appends, and afterwards none.
-    cluster.network.block(reporter, peer, Blocked::NewRefused);
-    cluster.network.block(peer, reporter, Blocked::NewRefused);
-    let lead = async |to: MemberId| {
-        while !cluster.node(to).member.status().is_leader {
-            let _ = cluster.node(cluster.leader().await).member.transfer_leadership(Some(to)).await;
-        }
-    };
-    lead(reporter).await;
-    eventually("a report", || reports.load(Ordering::SeqCst) > 0).await;
-    lead(leader).await;
-    two_more("probes", &probes).await;
-    cluster.network.unblock();
-    two_more("probes", &probes).await;
-    two_more("probes", &probes).await;
-    reports.store(0, Ordering::SeqCst);
-    two_more("replies", &replies).await;
-    assert_eq!(reports.load(Ordering::SeqCst), 0);
-    cluster.stop().await;
 }
 
 /// The leader keeps its open connections, as when it has run out of file descriptors.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_can_neither_take_nor_open_connections_hands_over() {
-    let cluster = Cluster::start(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    cluster.node(leader).put("key", "value").await.expect("a put");
-    cluster.agree().await;
-    close_port(&cluster, leader, Blocked::Refused);
-    for other in cluster.ids() {
-        cluster.network.block(leader, other, Blocked::NewRefused);
-    }
-    let other = cluster.other_than(leader);
-    eventually("another leader", || other.member.status().leader.is_some_and(|id| id != leader))
+#[test]
+fn a_leader_that_can_neither_take_nor_open_connections_hands_over() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        cluster.node(leader).put("key", "value").await.expect("a put");
+        cluster.agree().await;
+        close_port(&cluster, leader, Blocked::Refused);
+        for other in cluster.ids() {
+            cluster.network.block(leader, other, Blocked::NewRefused);
+        }
+        let other = cluster.other_than(leader);
+        eventually("another leader", || {
+            other.member.status().leader.is_some_and(|id| id != leader)
+        })
         .await;
-    other.put("key", "later").await.expect("two members reach each other");
-    cluster.stop().await;
+        other.put("key", "later").await.expect("two members reach each other");
+        cluster.stop().await;
+    });
 }

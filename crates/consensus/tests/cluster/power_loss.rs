@@ -14,7 +14,9 @@ use crate::harness::files::{
     MEMBER, STATE, WAL, assert_manifests_are_intact, checkpoints, damage, files_in, manifests,
     purged,
 };
-use crate::harness::{Cluster, Network, Node, PATIENCE, Plan, eventually, grant, put_leased};
+use crate::harness::{
+    Cluster, Network, Node, PATIENCE, Plan, eventually, grant, now, put_leased, simulate,
+};
 
 const ID: MemberId = MemberId(1);
 
@@ -43,7 +45,7 @@ async fn assert_has_keys(disk: &FaultyDisk, count: usize, what: &str) -> FaultyD
     }
     assert_eq!(node.get_here("gone"), None, "{what}");
     assert_eq!(node.member.reader().leases().iter().count(), 1, "{what}");
-    node.stop(&network).await
+    node.stop().await
 }
 
 /// Starts a member with a lease and a deleted key.
@@ -60,14 +62,14 @@ async fn start_member() -> Cluster {
 /// Puts keys, and counts them, until the first file of the log is gone. A compaction replaces a segment meanwhile.
 async fn put_until_purged(node: &Node, count: &AtomicUsize) {
     let oldest = || files_in(&node.disk, WAL).into_iter().find(|name| name.ends_with(".wal"));
-    let (first, begun) = (oldest(), tokio::time::Instant::now());
+    let (first, begun) = (oldest(), now());
     for number in 0.. {
         node.put(&format!("key{number}"), &value(number)).await.expect("a put");
         count.store(number + 1, Ordering::SeqCst);
         if number == 0 {
             node.compact().await;
         }
-        // Without this wait, a busy machine would make the log longer, and with it the test.
+        // Without this wait the log would be longer, and with it the test.
         let applied = node.member.reader().applied().map_or(0, |applied| applied.index);
         eventually("a recent checkpoint", || {
             node.member.shorten_log(0);
@@ -77,41 +79,43 @@ async fn put_until_purged(node: &Node, count: &AtomicUsize) {
         if number >= 2 && oldest() != first {
             return;
         }
-        assert!(begun.elapsed() < PATIENCE, "nothing is purged");
+        assert!(now() - begun < PATIENCE, "nothing is purged");
     }
 }
 
 /// The newest manifest is also damaged in each case: the log must still reach the one before it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_and_its_purge_lose_nothing_at_any_operation() {
-    let cluster = start_member().await;
-    let node = &cluster.nodes[0];
-    let (count, images) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
-    let (disk, acknowledged, taken) = (node.disk.clone(), count.clone(), images.clone());
-    node.disk.set_hook(move |op| {
-        if op.kind.changes() {
-            let count = acknowledged.load(Ordering::SeqCst);
-            taken.lock().push((op.clone(), count, disk.fork()));
+#[test]
+fn a_checkpoint_and_its_purge_lose_nothing_at_any_operation() {
+    simulate(|| async {
+        let cluster = start_member().await;
+        let node = &cluster.nodes[0];
+        let (count, images) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
+        let (disk, acknowledged, taken) = (node.disk.clone(), count.clone(), images.clone());
+        node.disk.set_hook(move |op| {
+            if op.kind.changes() {
+                let count = acknowledged.load(Ordering::SeqCst);
+                taken.lock().push((op.clone(), count, disk.fork()));
+            }
+        });
+        put_until_purged(node, &count).await;
+        let disk = node.disk.clone();
+        cluster.stop().await;
+        disk.clear_hook();
+
+        let images = std::mem::take(&mut *images.lock());
+        let removes_manifest = |(op, ..): &(Op, _, _)| {
+            op.kind == OpKind::Remove && op.path.to_string_lossy().contains("/manifest-")
+        };
+        assert!(images.iter().any(removes_manifest));
+        for (seed, (op, count, image)) in (0..).zip(images) {
+            let [all, part] = after_power_loss(&image, seed);
+            assert_manifests_are_intact(&all);
+            assert_manifests_are_intact(&part);
+            assert_has_keys(&all, count, &format!("before {op}")).await;
+            manifests(&part).last().inspect(|newest| damage(&part, newest));
+            assert_has_keys(&part, count, &format!("before {op}, with damage")).await;
         }
     });
-    put_until_purged(node, &count).await;
-    let disk = node.disk.clone();
-    cluster.stop().await;
-    disk.clear_hook();
-
-    let images = std::mem::take(&mut *images.lock());
-    let removes_manifest = |(op, ..): &(Op, _, _)| {
-        op.kind == OpKind::Remove && op.path.to_string_lossy().contains("/manifest-")
-    };
-    assert!(images.iter().any(removes_manifest));
-    for (seed, (op, count, image)) in (0..).zip(images) {
-        let [all, part] = after_power_loss(&image, seed);
-        assert_manifests_are_intact(&all);
-        assert_manifests_are_intact(&part);
-        assert_has_keys(&all, count, &format!("before {op}")).await;
-        manifests(&part).last().inspect(|newest| damage(&part, newest));
-        assert_has_keys(&part, count, &format!("before {op}, with damage")).await;
-    }
 }
 
 /// The disk of a killed member whose log is purged, and has entries after the newest checkpoint. Also its key count.
@@ -121,7 +125,7 @@ async fn purged_directory() -> (FaultyDisk, usize) {
     put_until_purged(&node, &count).await;
     let count = count.into_inner();
     node.put(&format!("key{count}"), &value(count)).await.expect("a put");
-    let disk = node.lose_power(&cluster.network, 0).await;
+    let disk = node.lose_power(0).await;
     assert!(purged(&disk).is_some());
     (disk, count + 1)
 }
@@ -152,53 +156,58 @@ async fn assert_all_versions_have_keys(disk: &FaultyDisk, count: usize, what: &s
     assert!(!is_old.expect("it works"), "{what}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conversion_loses_nothing_at_any_operation() {
-    let (old, count) = purged_directory().await;
-    go_back(&old).expect("the way back");
-    let store = Path::new(MEMBER).join("store-1");
-    old.create_dir_all(&store).expect("it works");
-    old.set_contents(&store.join("blocks"), b"a copy").expect("it works");
-    old.set_contents(&Path::new(MEMBER).join("CURRENT"), b"store-1").expect("it works");
-    for changes in 0.. {
-        let (disk, network) = (old.fork(), Network::default());
-        disk.halt_after(changes);
-        let started = Node::start(&Plan::small_log(1), ID, &network, disk.clone()).await;
-        let is_complete = started.is_ok();
-        if let Ok(node) = started {
-            node.stop(&network).await;
+#[test]
+fn a_conversion_loses_nothing_at_any_operation() {
+    simulate(|| async {
+        let (old, count) = purged_directory().await;
+        go_back(&old).expect("the way back");
+        let store = Path::new(MEMBER).join("store-1");
+        old.create_dir_all(&store).expect("it works");
+        old.set_contents(&store.join("blocks"), b"a copy").expect("it works");
+        old.set_contents(&Path::new(MEMBER).join("CURRENT"), b"store-1").expect("it works");
+        for changes in 0.. {
+            let (disk, network) = (old.fork(), Network::default());
+            disk.halt_after(changes);
+            let started = Node::start(&Plan::small_log(1), ID, &network, disk.clone()).await;
+            let is_complete = started.is_ok();
+            if let Ok(node) = started {
+                node.stop().await;
+            }
+            for image in after_power_loss(&disk, changes) {
+                assert_all_versions_have_keys(&image, count, &format!("after {changes} changes"))
+                    .await;
+            }
+            if is_complete {
+                assert!(changes > 10 && !is_open_to_old_versions(&disk), "{changes} changes");
+                return;
+            }
         }
-        for image in after_power_loss(&disk, changes) {
-            assert_all_versions_have_keys(&image, count, &format!("after {changes} changes")).await;
-        }
-        if is_complete {
-            assert!(changes > 10 && !is_open_to_old_versions(&disk), "{changes} changes");
-            return;
-        }
-    }
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_way_back_loses_nothing_at_any_operation_and_can_be_repeated() {
-    let (new, count) = purged_directory().await;
-    for changes in 0.. {
-        let disk = new.fork();
-        disk.halt_after(changes);
-        let is_complete = go_back(&disk).is_ok();
-        let what = format!("after {changes} changes");
-        for image in after_power_loss(&disk, changes) {
-            assert!(!is_complete || is_open_to_old_versions(&image), "{what}");
-            assert_all_versions_have_keys(&image, count, &what).await;
-            go_back(&image).unwrap_or_else(|error| panic!("{what}: {error}"));
-            assert!(
-                is_open_to_old_versions(&image) && files_in(&image, STATE).is_empty(),
-                "{what}"
-            );
-            assert_has_keys(&image, count, &format!("{what}, repeated")).await;
+#[test]
+fn the_way_back_loses_nothing_at_any_operation_and_can_be_repeated() {
+    simulate(|| async {
+        let (new, count) = purged_directory().await;
+        for changes in 0.. {
+            let disk = new.fork();
+            disk.halt_after(changes);
+            let is_complete = go_back(&disk).is_ok();
+            let what = format!("after {changes} changes");
+            for image in after_power_loss(&disk, changes) {
+                assert!(!is_complete || is_open_to_old_versions(&image), "{what}");
+                assert_all_versions_have_keys(&image, count, &what).await;
+                go_back(&image).unwrap_or_else(|error| panic!("{what}: {error}"));
+                assert!(
+                    is_open_to_old_versions(&image) && files_in(&image, STATE).is_empty(),
+                    "{what}"
+                );
+                assert_has_keys(&image, count, &format!("{what}, repeated")).await;
+            }
+            if is_complete {
+                assert!(changes > 5, "{changes} changes");
+                return;
+            }
         }
-        if is_complete {
-            assert!(changes > 5, "{changes} changes");
-            return;
-        }
-    }
+    });
 }

@@ -11,50 +11,52 @@ use kvorum_proto::peer::message::Body;
 use kvorum_types::Revision;
 
 use crate::harness::files::{STATE, damage, segments};
-use crate::harness::{Cluster, Plan, body_of, eventually};
+use crate::harness::{Cluster, Plan, body_of, eventually, simulate};
 
 /// Found by the simulation: the member reported data loss, and cancelled a watcher for it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_that_the_peers_have_compacted_is_not_lost_on_a_lagging_member() {
-    let mut cluster = Cluster::start(Plan::members(3)).await;
-    let leader = cluster.leader().await;
-    cluster.node(leader).put_noise("old", 20, 10_000).await;
-    cluster.agree().await;
-    let id = cluster.other_than(leader).id;
-    let disk = cluster.take(id).stop(&cluster.network).await;
-    let (largest, _) = segments(&disk).into_iter().max_by_key(|(_, bytes)| *bytes).unwrap();
-    damage(&disk, &Path::new(STATE).join(largest));
-    cluster.node(leader).delete("old").await;
-    cluster.node(leader).compact().await;
-    for peer in [leader, cluster.third(leader, id)] {
-        let store = cluster.node(peer).member.reader().store().clone();
-        let is_dropped =
-            || store.view().record_at(Revision::new(2, 0)).is_ok_and(|it| it.is_none());
-        eventually("the end of the compaction", is_dropped).await;
-    }
+#[test]
+fn a_record_that_the_peers_have_compacted_is_not_lost_on_a_lagging_member() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        cluster.node(leader).put_noise("old", 20, 10_000).await;
+        cluster.agree().await;
+        let id = cluster.other_than(leader).id;
+        let disk = cluster.take(id).stop().await;
+        let (largest, _) = segments(&disk).into_iter().max_by_key(|(_, bytes)| *bytes).unwrap();
+        damage(&disk, &Path::new(STATE).join(largest));
+        cluster.node(leader).delete("old").await;
+        cluster.node(leader).compact().await;
+        for peer in [leader, cluster.third(leader, id)] {
+            let store = cluster.node(peer).member.reader().store().clone();
+            let is_dropped =
+                || store.view().record_at(Revision::new(2, 0)).is_ok_and(|it| it.is_none());
+            eventually("the end of the compaction", is_dropped).await;
+        }
 
-    let request_count = Arc::new(AtomicUsize::new(0));
-    let counted = request_count.clone();
-    cluster.network.set_filter(move |_, to, lane, message| {
-        let is_request =
-            lane == Lane::Forward && matches!(body_of(message), Body::RecordsRequest(_));
-        counted.fetch_add(usize::from(is_request && to == leader), Ordering::Relaxed);
-        !(to == id && lane == Lane::Append)
+        let request_count = Arc::new(AtomicUsize::new(0));
+        let counted = request_count.clone();
+        cluster.network.set_filter(move |_, to, lane, message| {
+            let is_request =
+                lane == Lane::Forward && matches!(body_of(message), Body::RecordsRequest(_));
+            counted.fetch_add(usize::from(is_request && to == leader), Ordering::Relaxed);
+            !(to == id && lane == Lane::Append)
+        });
+        cluster.restart(id, disk).await;
+        let member = &cluster.node(id).member;
+        let Err(ReadError::Damaged { revision }) = member.reader().store().view().hash(0) else {
+            panic!("no record is damaged");
+        };
+        eventually("a second round of requests", || {
+            assert_eq!(member.repairs().outcome(revision), Poll::Pending);
+            request_count.load(Ordering::Relaxed) >= 2
+        })
+        .await;
+
+        cluster.network.clear_filter();
+        eventually("the compaction", || member.repairs().outcome(revision).is_ready()).await;
+        assert_eq!(member.repairs().outcome(revision), Poll::Ready(Ok(())));
+        cluster.agree().await;
+        cluster.stop().await;
     });
-    cluster.restart(id, disk).await;
-    let member = &cluster.node(id).member;
-    let Err(ReadError::Damaged { revision }) = member.reader().store().view().hash(0) else {
-        panic!("no record is damaged");
-    };
-    eventually("a second round of requests", || {
-        assert_eq!(member.repairs().outcome(revision), Poll::Pending);
-        request_count.load(Ordering::Relaxed) >= 2
-    })
-    .await;
-
-    cluster.network.set_filter(|_, _, _, _| true);
-    eventually("the compaction", || member.repairs().outcome(revision).is_ready()).await;
-    assert_eq!(member.repairs().outcome(revision), Poll::Ready(Ok(())));
-    cluster.agree().await;
-    cluster.stop().await;
 }

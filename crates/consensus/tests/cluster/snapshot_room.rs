@@ -9,7 +9,10 @@ use kvorum_proto::peer::message::Body;
 use parking_lot::Mutex;
 
 use crate::harness::files::{is_write_to, manifests, segment_bytes, used_bytes};
-use crate::harness::{Clocks, Cluster, Gate, Node, PATIENCE, Plan, body_of, eventually, is_offer};
+use crate::harness::{
+    Cluster, Gate, Node, PATIENCE, Plan, block_until, body_of, eventually, is_offer, simulate,
+    sleep, timeout,
+};
 use crate::snapshots::write_past_a_checkpoint;
 
 /// The number of chunks sent before the first is acknowledged.
@@ -33,22 +36,17 @@ fn leave(disk: &FaultyDisk, bytes: u64) {
 }
 
 /// Records the headers and chunks that are sent, in order.
-fn watch(cluster: &Cluster, mut passes: impl FnMut(&[Body]) -> bool + Send + 'static) -> Sent {
+fn watch(cluster: &Cluster) -> Sent {
     let sent = Sent::default();
     let seen = sent.clone();
-    cluster.network.set_filter(move |_, _, lane, message| {
-        if lane != Lane::Snapshot {
-            return true;
-        }
-        let body = body_of(message);
-        if !matches!(body, Body::SnapshotHeader(_) | Body::SnapshotChunk(_)) {
-            return true;
-        }
-        let mut seen = seen.lock();
-        seen.push(body);
-        passes(&seen)
+    cluster.network.observe(move |_, _, _, message| {
+        seen.lock().extend(Some(body_of(message)).filter(is_from_sender));
     });
     sent
+}
+
+fn is_from_sender(body: &Body) -> bool {
+    matches!(body, Body::SnapshotHeader(_) | Body::SnapshotChunk(_))
 }
 
 type Sent = Arc<Mutex<Vec<Body>>>;
@@ -57,56 +55,64 @@ fn count_offers(sent: &[Body]) -> usize {
     sent.iter().filter(|body| is_offer(body)).count()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_without_room_for_a_snapshot_lives_and_catches_up_when_there_is_some() {
-    let mut cluster = Cluster::start(plan()).await;
-    let leader = cluster.leader().await;
-    let behind = cluster.other_than(leader).id;
-    let disk = cluster.take(behind).stop(&cluster.network).await;
-    put_large(cluster.node(leader), 6).await;
-    write_past_a_checkpoint(&cluster, "key").await;
-    let sent = watch(&cluster, |_| true);
-    // There is space for the log, but not for all new segments.
-    leave(&disk, 3 << 19);
-    cluster.restart(behind, disk).await;
-    eventually("refusals", || count_offers(&sent.lock()) >= 3).await;
-    let is_header = |body: &Body| matches!(body, Body::SnapshotHeader(_));
-    assert!(sent.lock().iter().all(is_header), "not a byte is sent");
-    let node = cluster.node(behind);
-    assert_eq!(node.member.status().leader, Some(leader));
+#[test]
+fn a_follower_without_room_for_a_snapshot_lives_and_catches_up_when_there_is_some() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(plan()).await;
+        let leader = cluster.leader().await;
+        let behind = cluster.other_than(leader).id;
+        let disk = cluster.take(behind).stop().await;
+        put_large(cluster.node(leader), 6).await;
+        write_past_a_checkpoint(&cluster, "key").await;
+        let sent = watch(&cluster);
+        // There is space for the log, but not for all new segments.
+        leave(&disk, 3 << 19);
+        cluster.restart(behind, disk).await;
+        eventually("refusals", || count_offers(&sent.lock()) >= 3).await;
+        let is_header = |body: &Body| matches!(body, Body::SnapshotHeader(_));
+        assert!(sent.lock().iter().all(is_header), "not a byte is sent");
+        let node = cluster.node(behind);
+        assert_eq!(node.member.status().leader, Some(leader));
 
-    node.disk.set_capacity(None);
-    eventually("the snapshot", || node.get_here("large5").is_some()).await;
-    node.put("after", "value").await.expect("it takes part again");
-    cluster.stop().await;
+        node.disk.set_capacity(None);
+        eventually("the snapshot", || node.get_here("large5").is_some()).await;
+        node.put("after", "value").await.expect("it takes part again");
+        cluster.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_rest_of_a_broken_transfer_is_deleted_when_the_disk_is_full() {
-    let mut cluster = Cluster::start(plan()).await;
-    let leader = cluster.leader().await;
-    let behind = cluster.other_than(leader).id;
-    let disk = cluster.take(behind).stop(&cluster.network).await;
-    put_large(cluster.node(leader), 4).await;
-    write_past_a_checkpoint(&cluster, "key").await;
-    // Two headers and two chunks arrive, and nothing more.
-    let sent = watch(&cluster, |sent| sent.len() <= 4);
-    let before = segment_bytes(&disk);
-    cluster.restart(behind, disk).await;
-    eventually("a transfer that breaks", || count_offers(&sent.lock()) >= 2).await;
-    let node = cluster.node(behind);
-    let is_begun = || segment_bytes(&node.disk) > before;
-    assert!(is_begun(), "it would go on from there");
-    let gone = async {
-        while is_begun() {
-            node.member.make_room(Some(1 << 30)).await;
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, gone).await.expect("it goes");
-    cluster.network.set_filter(|_, _, _, _| true);
-    eventually("the snapshot", || node.get_here("large3").is_some()).await;
-    cluster.stop().await;
+#[test]
+fn the_rest_of_a_broken_transfer_is_deleted_when_the_disk_is_full() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(plan()).await;
+        let leader = cluster.leader().await;
+        let behind = cluster.other_than(leader).id;
+        let disk = cluster.take(behind).stop().await;
+        put_large(cluster.node(leader), 4).await;
+        write_past_a_checkpoint(&cluster, "key").await;
+        // Two headers and two chunks arrive, and nothing more.
+        let sent = watch(&cluster);
+        let seen = sent.clone();
+        cluster.network.set_filter(move |_, _, _, message| {
+            seen.lock().len() <= 4 || !is_from_sender(&body_of(message))
+        });
+        let before = segment_bytes(&disk);
+        cluster.restart(behind, disk).await;
+        eventually("a transfer that breaks", || count_offers(&sent.lock()) >= 2).await;
+        let node = cluster.node(behind);
+        let is_begun = || segment_bytes(&node.disk) > before;
+        assert!(is_begun(), "it would go on from there");
+        let gone = async {
+            while is_begun() {
+                node.member.make_room(Some(1 << 30)).await;
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(PATIENCE, gone).await.expect("it goes");
+        cluster.network.clear_filter();
+        eventually("the snapshot", || node.get_here("large3").is_some()).await;
+        cluster.stop().await;
+    });
 }
 
 /// The progress of the transfers.
@@ -126,84 +132,76 @@ impl Progress {
 }
 
 /// The follower answers often enough, but accepts only one chunk each time.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
-    let clocks = Clocks::new();
-    let plan = Plan { clocks: Some(clocks.clone()), ..plan() };
-    let mut cluster = Cluster::start(plan).await;
-    let leader = cluster.leader().await;
-    let behind = cluster.other_than(leader).id;
-    let disk = cluster.take(behind).stop(&cluster.network).await;
-    put_large(cluster.node(leader), 24).await;
-    write_past_a_checkpoint(&cluster, "key").await;
-    let progress = Arc::new(Mutex::new(Progress::default()));
-    let seen = progress.clone();
-    cluster.network.set_filter(move |from, _, lane, message| {
-        if lane == Lane::Snapshot {
-            let mut seen = seen.lock();
-            match body_of(message) {
-                body if is_offer(&body) => seen.offers += 1,
-                Body::SnapshotChunk(chunk) => seen.last_chunk = chunk.number,
-                // The time passes on the sender's clock while it waits.
-                Body::SnapshotAck(ack) if from == behind && seen.offers == 1 => {
-                    seen.next_chunk = ack.next_number;
-                    clocks.leap(leader, Duration::from_secs(9));
+#[test]
+fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(plan()).await;
+        let leader = cluster.leader().await;
+        let behind = cluster.other_than(leader).id;
+        let disk = cluster.take(behind).stop().await;
+        put_large(cluster.node(leader), 24).await;
+        write_past_a_checkpoint(&cluster, "key").await;
+        let progress = Arc::new(Mutex::new(Progress::default()));
+        let (seen, network) = (progress.clone(), cluster.network.clone());
+        cluster.network.observe(move |from, _, lane, message| {
+            if lane == Lane::Snapshot {
+                let mut seen = seen.lock();
+                match body_of(message) {
+                    body if is_offer(&body) => seen.offers += 1,
+                    Body::SnapshotChunk(chunk) => seen.last_chunk = chunk.number,
+                    // The time passes on the sender's clock while it waits.
+                    Body::SnapshotAck(ack) if from == behind && seen.offers == 1 => {
+                        seen.next_chunk = ack.next_number;
+                        network.leap(leader, Duration::from_secs(9));
+                    }
+                    _ => {}
                 }
-                _ => {}
             }
-        }
-        true
-    });
-    // No chunk is written before the leader has sent all that it may, and waits.
-    let seen = progress.clone();
-    disk.set_hook(move |op| {
-        if is_write_to(op, "segment-") {
-            while seen.lock().is_leader_busy() {
-                std::thread::sleep(Duration::from_millis(1));
+        });
+        // No chunk is written before the leader has sent all that it may, and waits.
+        let seen = progress.clone();
+        disk.set_hook(move |op| {
+            if is_write_to(op, "segment-") {
+                block_until(eventually("the leader to wait", || !seen.lock().is_leader_busy()));
             }
-        }
+        });
+        cluster.restart(behind, disk).await;
+        let node = cluster.node(behind);
+        eventually("the snapshot", || node.get_here("large23").is_some()).await;
+        assert!(progress.lock().offers >= 2, "the first transfer was given up");
+        cluster.stop().await;
     });
-    cluster.restart(behind, disk).await;
-    let node = cluster.node(behind);
-    eventually("the snapshot", || node.get_here("large23").is_some()).await;
-    assert!(progress.lock().offers >= 2, "the first transfer was given up");
-    cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replaced_snapshot_is_sent_no_longer_when_the_disk_gets_full() {
-    let mut cluster = Cluster::start(plan()).await;
-    let leader = cluster.leader().await;
-    let behind = cluster.other_than(leader).id;
-    let disk = cluster.take(behind).stop(&cluster.network).await;
-    put_large(cluster.node(leader), 24).await;
-    write_past_a_checkpoint(&cluster, "key").await;
-    let sent = watch(&cluster, |_| true);
-    // The receiver's disk blocks at the first chunk.
-    let gate = Arc::new(Gate::default());
-    let held = gate.clone();
-    disk.set_hook(move |op| {
-        if is_write_to(op, "segment-") {
-            held.pass();
+#[test]
+fn a_replaced_snapshot_is_sent_no_longer_when_the_disk_gets_full() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(plan()).await;
+        let leader = cluster.leader().await;
+        let behind = cluster.other_than(leader).id;
+        let disk = cluster.take(behind).stop().await;
+        put_large(cluster.node(leader), 24).await;
+        write_past_a_checkpoint(&cluster, "key").await;
+        let sent = watch(&cluster);
+        // The receiver's disk blocks at the first chunk.
+        let gate = Gate::before(&disk, |op| is_write_to(op, "segment-"));
+        cluster.restart(behind, disk).await;
+        gate.reached().await;
+        let node = cluster.node(leader);
+        let first = manifests(&node.disk);
+        while manifests(&node.disk).iter().any(|path| first.contains(path)) {
+            write_past_a_checkpoint(&cluster, "later").await;
         }
+        node.member.make_room(Some(1 << 40)).await;
+        gate.open();
+        let follower = cluster.node(behind);
+        eventually("another snapshot", || count_offers(&sent.lock()) >= 2).await;
+        let sent = sent.lock().clone();
+        let second = sent.iter().skip(1).position(is_offer);
+        let before = &sent[..=second.expect("there are two")];
+        let is_last = |body: &Body| matches!(body, Body::SnapshotChunk(chunk) if chunk.last);
+        assert!(!before.iter().any(is_last), "it was sent to its end");
+        eventually("the snapshot", || follower.get_here("later0").is_some()).await;
+        cluster.stop().await;
     });
-    cluster.restart(behind, disk.clone()).await;
-    eventually("a transfer", || sent.lock().len() > 2).await;
-    let node = cluster.node(leader);
-    let first = manifests(&node.disk);
-    while manifests(&node.disk).iter().any(|path| first.contains(path)) {
-        write_past_a_checkpoint(&cluster, "later").await;
-    }
-    node.member.make_room(Some(1 << 40)).await;
-    disk.clear_hook();
-    gate.open();
-    let follower = cluster.node(behind);
-    eventually("another snapshot", || count_offers(&sent.lock()) >= 2).await;
-    let sent = sent.lock().clone();
-    let second = sent.iter().skip(1).position(is_offer);
-    let before = &sent[..=second.expect("there are two")];
-    let is_last = |body: &Body| matches!(body, Body::SnapshotChunk(chunk) if chunk.last);
-    assert!(!before.iter().any(is_last), "it was sent to its end");
-    eventually("the snapshot", || follower.get_here("later0").is_some()).await;
-    cluster.stop().await;
 }

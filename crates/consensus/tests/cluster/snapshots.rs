@@ -11,18 +11,19 @@ use kvorum_proto::peer::message::Body;
 use parking_lot::Mutex;
 
 use crate::harness::files::{STATE, WAL, damage, manifests};
-use crate::harness::{Cluster, Network, Plan, body_of, eventually, files_in, is_offer};
+use crate::harness::{
+    Cluster, Network, Plan, body_of, eventually, files_in, is_offer, simulate, sleep,
+};
 
 /// Counts the snapshots that are offered, and those that are requested.
 pub fn count_snapshots(network: &Network) -> Arc<AtomicUsize> {
     let counted = Arc::new(AtomicUsize::new(0));
     let count = counted.clone();
-    network.set_filter(move |_, _, lane, message| {
+    network.observe(move |_, _, lane, message| {
         let is_transfer = |body| is_offer(&body) || matches!(body, Body::SnapshotRequest(_));
         if lane == Lane::Snapshot && is_transfer(body_of(message)) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-        true
     });
     counted
 }
@@ -41,7 +42,7 @@ pub async fn write_past_a_checkpoint(cluster: &Cluster, prefix: &str) -> u64 {
         assert!(number < 20_000, "nothing is purged");
         if number % 50 == 0 {
             // While a follower is unreachable, the engine purges only now and then.
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep(Duration::from_millis(10)).await;
         }
     }
     number
@@ -53,148 +54,162 @@ fn forget(disk: &FaultyDisk, dir: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_restarts_from_a_checkpoint_and_what_is_left_of_the_log() {
-    let mut cluster = Cluster::start(Plan::small_log(1)).await;
-    let id = cluster.nodes[0].id;
-    for round in 0..3 {
-        let count = write_past_a_checkpoint(&cluster, &format!("{round}.")).await;
-        let revision = cluster.nodes[0].revision();
-        let disk = cluster.take(id).lose_power(&cluster.network, round).await;
-        cluster.restart(id, disk).await;
-        assert!(cluster.nodes[0].get(&format!("{round}.{}", count - 1)).await.is_some());
-        assert_eq!(cluster.nodes[0].revision(), revision);
-    }
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_fell_behind_is_sent_a_snapshot() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    let behind = cluster.other_than(leader).id;
-    let transfers = count_snapshots(&cluster.network);
-    for round in 0..2 {
-        let disk = cluster.take(behind).stop(&cluster.network).await;
-        let mut count = 0;
-        for part in 0..3 {
-            count = write_past_a_checkpoint(&cluster, &format!("{round}.{part}.")).await;
+#[test]
+fn a_member_restarts_from_a_checkpoint_and_what_is_left_of_the_log() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(1)).await;
+        let id = cluster.nodes[0].id;
+        for round in 0..3 {
+            let count = write_past_a_checkpoint(&cluster, &format!("{round}.")).await;
+            let revision = cluster.nodes[0].revision();
+            let disk = cluster.take(id).lose_power(round).await;
+            cluster.restart(id, disk).await;
+            assert!(cluster.nodes[0].get(&format!("{round}.{}", count - 1)).await.is_some());
+            assert_eq!(cluster.nodes[0].revision(), revision);
         }
-        cluster.restart(behind, disk).await;
-        let node = cluster.node(behind);
-        let last = format!("{round}.2.{}", count - 1);
-        assert!(node.get(&last).await.is_some());
-        assert!(node.get_here(&format!("{round}.0.0")).is_some());
-        assert_eq!(transfers.load(Ordering::Relaxed), round + 1);
-        node.put("after", "value").await.expect("it takes part again");
-    }
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broken_transfer_resumes_where_it_stopped() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    let behind = cluster.other_than(leader).id;
-    let disk = cluster.take(behind).stop(&cluster.network).await;
-    // Enough for several chunks.
-    let value = "x".repeat(300 << 10);
-    for number in 0..4 {
-        cluster.node(leader).put(&format!("large{number}"), &value).await.expect("a put");
-    }
-    write_past_a_checkpoint(&cluster, "key").await;
-    // The index of the newest snapshot, and the chunks sent of it. A checkpoint may still replace it.
-    let sent = Arc::new(Mutex::new((0, Vec::new())));
-    let seen = sent.clone();
-    cluster.network.set_filter(move |_, _, lane, message| {
-        let (index, chunks) = &mut *seen.lock();
-        match (lane == Lane::Snapshot).then(|| body_of(message)) {
-            Some(Body::SnapshotHeader(header)) if header.index != *index => {
-                (*index, *chunks) = (header.index, Vec::new());
-                true
-            }
-            Some(Body::SnapshotChunk(chunk)) => {
-                chunks.push(chunk.number);
-                // The third chunk is lost on its way, and the connection with it.
-                chunks.len() != 3
-            }
-            _ => true,
-        }
+        cluster.stop().await;
     });
-    cluster.restart(behind, disk).await;
-    assert!(cluster.node(behind).get("large3").await.is_some());
-    let (_, chunks) = sent.lock().clone();
-    let times_sent = |number| chunks.iter().filter(|it| **it == number).count();
-    assert_eq!((times_sent(0), times_sent(2)), (1, 2), "{chunks:?}");
-    cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn snapshots_and_writes_at_the_same_time() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    for _ in 0..2 {
+#[test]
+fn a_follower_that_fell_behind_is_sent_a_snapshot() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
         let leader = cluster.leader().await;
         let behind = cluster.other_than(leader).id;
-        let disk = cluster.take(behind).lose_power(&cluster.network, 5).await;
-        for part in 0..2 {
-            write_past_a_checkpoint(&cluster, &format!("{part}.")).await;
+        let transfers = count_snapshots(&cluster.network);
+        for round in 0..2 {
+            let disk = cluster.take(behind).stop().await;
+            let mut count = 0;
+            for part in 0..3 {
+                count = write_past_a_checkpoint(&cluster, &format!("{round}.{part}.")).await;
+            }
+            cluster.restart(behind, disk).await;
+            let node = cluster.node(behind);
+            let last = format!("{round}.2.{}", count - 1);
+            assert!(node.get(&last).await.is_some());
+            assert!(node.get_here(&format!("{round}.0.0")).is_some());
+            assert_eq!(transfers.load(Ordering::Relaxed), round + 1);
+            node.put("after", "value").await.expect("it takes part again");
         }
-        cluster.restart(behind, disk).await;
-        // The transfer runs at the same time as these writes.
-        write_past_a_checkpoint(&cluster, "beside.").await;
-        let revision = cluster.node(cluster.leader().await).revision();
-        let node = cluster.node(behind);
-        eventually("the same revision", || node.revision() >= revision).await;
-    }
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lost_its_state_fetches_it_before_it_takes_part() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    let robbed = cluster.other_than(leader).id;
-    let mut count = 0;
-    // Writes until the member's log alone cannot rebuild its state.
-    let log_begins = |disk: &FaultyDisk| files_in(disk, WAL).into_iter().next();
-    let before = log_begins(&cluster.node(robbed).disk);
-    while log_begins(&cluster.node(robbed).disk) == before {
-        count = write_past_a_checkpoint(&cluster, "key").await;
-    }
-    let requests = Arc::new(AtomicUsize::new(0));
-    let counted = requests.clone();
-    cluster.network.set_filter(move |_, _, lane, message| {
-        if lane == Lane::Snapshot && matches!(body_of(message), Body::SnapshotRequest(_)) {
-            counted.fetch_add(1, Ordering::Relaxed);
-        }
-        true
+        cluster.stop().await;
     });
-    let disk = cluster.take(robbed).stop(&cluster.network).await;
-    forget(&disk, STATE);
-    cluster.restart(robbed, disk).await;
-    assert_ne!(requests.load(Ordering::Relaxed), 0);
-    let node = cluster.node(robbed);
-    assert!(node.get("key0").await.is_some());
-    assert!(node.get(&format!("key{}", count - 1)).await.is_some());
-    node.put("after", "value").await.expect("it takes part again");
-    cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_with_a_flipped_byte_is_not_used() {
-    let mut cluster = Cluster::start(Plan::small_log(3)).await;
-    let leader = cluster.leader().await;
-    write_past_a_checkpoint(&cluster, "a").await;
-    let count = write_past_a_checkpoint(&cluster, "b").await;
-    let damaged = cluster.other_than(leader).id;
-    eventually("a checkpoint there", || !manifests(&cluster.node(damaged).disk).is_empty()).await;
-    let disk = cluster.take(damaged).stop(&cluster.network).await;
-    manifests(&disk).iter().for_each(|manifest| damage(&disk, manifest));
-    cluster.restart(damaged, disk).await;
-    let node = cluster.node(damaged);
-    assert!(node.get("a0").await.is_some());
-    assert!(node.get(&format!("b{}", count - 1)).await.is_some());
-    let value = node.get_here("a0").expect("it is there");
-    assert!(value.bytes().all(|byte| byte == b'x'));
-    cluster.stop().await;
+#[test]
+fn a_broken_transfer_resumes_where_it_stopped() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let leader = cluster.leader().await;
+        let behind = cluster.other_than(leader).id;
+        let disk = cluster.take(behind).stop().await;
+        // Enough for several chunks.
+        let value = "x".repeat(300 << 10);
+        for number in 0..4 {
+            cluster.node(leader).put(&format!("large{number}"), &value).await.expect("a put");
+        }
+        write_past_a_checkpoint(&cluster, "key").await;
+        // The index of the newest snapshot, and the chunks sent of it. A checkpoint may still replace it.
+        let sent = Arc::new(Mutex::new((0, Vec::new())));
+        let seen = sent.clone();
+        cluster.network.set_filter(move |_, _, lane, message| {
+            let (index, chunks) = &mut *seen.lock();
+            match (lane == Lane::Snapshot).then(|| body_of(message)) {
+                Some(Body::SnapshotHeader(header)) if header.index != *index => {
+                    (*index, *chunks) = (header.index, Vec::new());
+                    true
+                }
+                Some(Body::SnapshotChunk(chunk)) => {
+                    chunks.push(chunk.number);
+                    // The third chunk is lost on its way, and the connection with it.
+                    chunks.len() != 3
+                }
+                _ => true,
+            }
+        });
+        cluster.restart(behind, disk).await;
+        assert!(cluster.node(behind).get("large3").await.is_some());
+        let (_, chunks) = sent.lock().clone();
+        let times_sent = |number| chunks.iter().filter(|it| **it == number).count();
+        assert_eq!((times_sent(0), times_sent(2)), (1, 2), "{chunks:?}");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn snapshots_and_writes_at_the_same_time() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        for _ in 0..2 {
+            let transfers = count_snapshots(&cluster.network);
+            let leader = cluster.leader().await;
+            let behind = cluster.other_than(leader).id;
+            let disk = cluster.take(behind).lose_power(5).await;
+            for part in 0..2 {
+                write_past_a_checkpoint(&cluster, &format!("{part}.")).await;
+            }
+            cluster.restart(behind, disk).await;
+            // The transfer runs at the same time as these writes.
+            write_past_a_checkpoint(&cluster, "beside.").await;
+            let revision = cluster.node(cluster.leader().await).revision();
+            let node = cluster.node(behind);
+            eventually("the same revision", || node.revision() >= revision).await;
+            assert_ne!(transfers.load(Ordering::Relaxed), 0);
+        }
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_member_that_lost_its_state_fetches_it_before_it_takes_part() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let leader = cluster.leader().await;
+        let robbed = cluster.other_than(leader).id;
+        let mut count = 0;
+        // Writes until the member's log alone cannot rebuild its state.
+        let log_begins = |disk: &FaultyDisk| files_in(disk, WAL).into_iter().next();
+        let before = log_begins(&cluster.node(robbed).disk);
+        while log_begins(&cluster.node(robbed).disk) == before {
+            count = write_past_a_checkpoint(&cluster, "key").await;
+        }
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counted = requests.clone();
+        cluster.network.observe(move |_, _, lane, message| {
+            if lane == Lane::Snapshot && matches!(body_of(message), Body::SnapshotRequest(_)) {
+                counted.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+        let disk = cluster.take(robbed).stop().await;
+        forget(&disk, STATE);
+        cluster.restart(robbed, disk).await;
+        assert_ne!(requests.load(Ordering::Relaxed), 0);
+        let node = cluster.node(robbed);
+        assert!(node.get("key0").await.is_some());
+        assert!(node.get(&format!("key{}", count - 1)).await.is_some());
+        node.put("after", "value").await.expect("it takes part again");
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_checkpoint_with_a_flipped_byte_is_not_used() {
+    simulate(|| async {
+        let mut cluster = Cluster::start(Plan::small_log(3)).await;
+        let leader = cluster.leader().await;
+        write_past_a_checkpoint(&cluster, "a").await;
+        let count = write_past_a_checkpoint(&cluster, "b").await;
+        let damaged = cluster.other_than(leader).id;
+        eventually("a checkpoint there", || !manifests(&cluster.node(damaged).disk).is_empty())
+            .await;
+        let disk = cluster.take(damaged).stop().await;
+        manifests(&disk).iter().for_each(|manifest| damage(&disk, manifest));
+        cluster.restart(damaged, disk).await;
+        let node = cluster.node(damaged);
+        assert!(node.get("a0").await.is_some());
+        assert!(node.get(&format!("b{}", count - 1)).await.is_some());
+        let value = node.get_here("a0").expect("it is there");
+        assert!(value.bytes().all(|byte| byte == b'x'));
+        cluster.stop().await;
+    });
 }

@@ -2,13 +2,15 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use kvorum_consensus::ProposeError;
 use kvorum_disk::{Disk, DiskFile, DiskLock, FaultyDisk, LockError, OpenMode};
 use kvorum_mvcc::Options;
+use kvorum_types::MemberId;
 
 use crate::harness::files::STATE;
-use crate::harness::{Alone, eventually, get_here, put};
+use crate::harness::{Network, Node, Plan, eventually, simulate};
 
 /// A disk with a quota on the state's directory. The free space that it reports does not show the quota.
 #[derive(Clone, Default)]
@@ -77,51 +79,55 @@ fn value(number: usize) -> String {
     format!("{number:010}").repeat(2_000)
 }
 
+async fn start(disk: &WithQuota) -> Node {
+    let mvcc = Options { tail_bytes_max: 4 << 20, block_cache_bytes: 0, ..Options::default() };
+    let plan = Plan { mvcc, ..Plan::members(1) };
+    let (id, network, mounted) = (MemberId(1), Network::default(), Arc::new(disk.clone()));
+    Node::start_on(&plan, id, &network, disk.rest.clone(), mounted).await.expect("it starts")
+}
+
 /// Checks that everything acknowledged can be read.
-fn check(alone: &Alone, acknowledged: usize) {
+fn check(node: &Node, acknowledged: usize) {
     for number in 0..acknowledged {
-        let found = get_here(&alone.member, &format!("key{number}"));
+        let found = node.get_here(&format!("key{number}"));
         assert!(found == Some(value(number)), "key{number}");
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_store_has_no_room_serves_reads_and_goes_on_when_there_is_some() {
-    let disk = WithQuota::default();
-    let options = Options { tail_bytes_max: 4 << 20, block_cache_bytes: 0, ..Options::default() };
-    let mut alone = Alone::start(disk.clone(), None, options.clone()).await;
-    let mut acknowledged = 0;
-    for is_stopped_while_full in [false, false, true] {
-        disk.set_full(true);
-        let refused = loop {
-            match put(&alone.member, &format!("key{acknowledged}"), &value(acknowledged)).await {
-                Ok(_) => acknowledged += 1,
-                Err(error) => break error,
-            }
-            assert!(acknowledged < 2_000, "it never fills up");
-        };
-        assert!(matches!(refused, ProposeError::NoSpace), "{refused}");
-        assert!(alone.member.reader().store().lacks_room());
-        check(&alone, acknowledged);
+#[test]
+fn a_member_whose_store_has_no_room_serves_reads_and_goes_on_when_there_is_some() {
+    simulate(|| async {
+        let disk = WithQuota::default();
+        let mut node = start(&disk).await;
+        let mut acknowledged = 0;
+        for is_stopped_while_full in [false, false, true] {
+            disk.set_full(true);
+            let refused = loop {
+                match node.put(&format!("key{acknowledged}"), &value(acknowledged)).await {
+                    Ok(_) => acknowledged += 1,
+                    Err(error) => break error,
+                }
+                assert!(acknowledged < 2_000, "it never fills up");
+            };
+            assert!(matches!(refused, ProposeError::NoSpace), "{refused}");
+            assert!(node.member.reader().store().lacks_room());
+            check(&node, acknowledged);
 
-        if is_stopped_while_full {
-            alone.member.shutdown().await;
-            alone.join();
+            if is_stopped_while_full {
+                node.stop().await;
+                disk.set_full(false);
+                node = start(&disk).await;
+            }
             disk.set_full(false);
-            alone = Alone::start(disk.clone(), None, options.clone()).await;
+            eventually("room", || !node.member.reader().store().lacks_room()).await;
+            eventually("what waited is written behind", || {
+                node.member.reader().store().sizes().tail_bytes < 1 << 20
+            })
+            .await;
+            node.put(&format!("key{acknowledged}"), &value(acknowledged)).await.expect("a put");
+            acknowledged += 1;
+            check(&node, acknowledged);
         }
-        disk.set_full(false);
-        eventually("room", || !alone.member.reader().store().lacks_room()).await;
-        eventually("what waited is written behind", || {
-            alone.member.reader().store().sizes().tail_bytes < 1 << 20
-        })
-        .await;
-        put(&alone.member, &format!("key{acknowledged}"), &value(acknowledged))
-            .await
-            .expect("a put");
-        acknowledged += 1;
-        check(&alone, acknowledged);
-    }
-    alone.member.shutdown().await;
-    alone.join();
+        node.stop().await;
+    });
 }

@@ -7,13 +7,12 @@ use kvorum_consensus::{
 };
 use kvorum_disk::FaultyDisk;
 use kvorum_machine as machine;
-use kvorum_machine::CommandError;
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
 use kvorum_types::MemberId;
 use prost::Message;
 
-use super::{Cluster, Node, PATIENCE, Plan, TestMember, eventually};
+use super::{Cluster, Node, PATIENCE, Plan, SimMember, eventually, sleep, timeout};
 
 pub const STRICT: Reconfiguration = Reconfiguration { strict: true, learners_max: 1 };
 pub const NOT_STRICT: Reconfiguration = Reconfiguration { strict: false, learners_max: 5 };
@@ -34,7 +33,7 @@ pub fn remove(id: MemberId) -> MemberChange {
 }
 
 /// Announces to the cluster that a member has started, as every member does.
-pub async fn announce(member: &TestMember) -> Result<(), ProposeError> {
+pub async fn announce(member: &SimMember) -> Result<(), ProposeError> {
     let id = member.status().id;
     let client_urls = vec![format!("http://m{id}:2379")];
     let (name, history_mark) = (format!("m{id}"), 0);
@@ -85,44 +84,33 @@ impl Cluster {
         let member = self.node(id).member.clone();
         let announcing = async {
             while announce(&member).await.is_err() {
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, announcing).await.expect("it tells so in time");
+        timeout(PATIENCE, announcing).await.expect("it tells so in time");
     }
 
-    /// Changes the members under the strict rules, as soon as these allow it. If the leader is lost, on a busy machine,
-    /// the result may be unknown: then the change is requested again.
+    /// Changes the members under the strict rules, as soon as these allow it.
     pub async fn change_when_healthy(&self, via: MemberId, change: MemberChange) {
-        use CommandError::{MemberExists, MemberNotFound, MemberNotLearner};
-        let mut was_lost = false;
         let changing = async {
             loop {
                 match self.change(via, change.clone(), STRICT).await {
                     Ok(_) => return,
                     Err(MemberChangeError::Unhealthy | MemberChangeError::LearnerNotReady) => {}
-                    Err(MemberChangeError::Propose(ProposeError::Command(
-                        MemberExists | MemberNotFound | MemberNotLearner,
-                    ))) if was_lost => return,
-                    Err(MemberChangeError::Propose(
-                        ProposeError::Timeout
-                        | ProposeError::TimeoutLeaderFailed
-                        | ProposeError::TimeoutConnectionLost,
-                    )) => was_lost = true,
                     Err(error) => panic!("{change:?}: {error}"),
                 }
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, changing).await.expect("a change in time");
+        timeout(PATIENCE, changing).await.expect("a change in time");
     }
 
     /// Waits until a member has stopped because it was removed. Returns its disk.
     pub async fn wait_for_end(&mut self, id: MemberId) -> FaultyDisk {
         let node = self.take(id);
-        let fatal = tokio::time::timeout(PATIENCE, node.member.fatal()).await;
+        let fatal = timeout(PATIENCE, node.member.fatal()).await;
         assert!(matches!(fatal, Ok(FatalError::Removed)), "{fatal:?}");
-        node.stop(&self.network).await
+        node.stop().await
     }
 
     /// Checks that a member is refused to start on this disk because it was removed.
@@ -140,10 +128,10 @@ impl Cluster {
                     return;
                 }
                 let _ = self.node(leader).member.transfer_leadership(Some(id)).await;
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, handing).await.expect("its vote counts in time");
+        timeout(PATIENCE, handing).await.expect("its vote counts in time");
     }
 
     /// Waits until all running members have applied the same entries, and compares their state.

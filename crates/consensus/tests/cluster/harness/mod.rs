@@ -1,41 +1,41 @@
-//! A test cluster: members on disks in memory, with their workers on threads, all on one runtime.
+//! Members in the simulation's world, as the tests' scripts see them.
 
-mod alone;
-mod clocks;
 pub mod files;
+mod gate;
 mod keys;
 mod members;
 mod network;
+mod node;
+mod pipe;
+mod script;
 
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{
-    Clock, InitialMember, ProposeError, Settings, Start, StartError, Step, Worker, Workers,
-};
+use kvorum_consensus::{InitialMember, ProposeError, Settings, TransferError};
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::Reply;
 use kvorum_mvcc::Read;
-use kvorum_pool::BufferPool;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use kvorum_types::{ClusterId, MemberId};
-use parking_lot::{Condvar, Mutex};
 use prost::Message;
 
-pub use self::alone::Alone;
-pub use self::clocks::Clocks;
+pub use kvorum_simulation::runtime::JoinHandle;
+pub use kvorum_simulation::world::{Blocked, SimMember};
+
 pub use self::files::files_in;
+pub use self::gate::Gate;
 pub use self::keys::noise;
 pub use self::members::{NOT_STRICT, STRICT, add, announce, peer_url, remove};
-pub use self::network::{Blocked, Network, TestMember, body_of, is_offer};
+pub use self::network::{Network, body_of, is_offer};
+pub use self::node::Node;
+pub use self::pipe::Pipe;
+pub use self::script::{
+    PATIENCE, block_until, eventually, now, pause, simulate, sleep, spawn, timeout,
+};
 
-const CLUSTER: ClusterId = ClusterId(0xc1);
-/// The time limit for every wait in a test: far more than any step takes on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
 /// The settings for a test's members.
 #[derive(Clone)]
@@ -47,10 +47,6 @@ pub struct Plan {
     pub tail_bytes: usize,
     pub mvcc: kvorum_mvcc::Options,
     pub adjust: fn(&mut Settings),
-    /// One clock for all members.
-    pub clock: Option<Clock>,
-    /// One clock for each, unless `clock` is given.
-    pub clocks: Option<Clocks>,
 }
 
 impl Plan {
@@ -63,8 +59,6 @@ impl Plan {
             tail_bytes: 32 << 20,
             mvcc: kvorum_mvcc::Options::default(),
             adjust: |_| {},
-            clock: None,
-            clocks: None,
         }
     }
 
@@ -77,11 +71,6 @@ impl Plan {
             tail_bytes: 64 << 10,
             ..Plan::members(member_count)
         }
-    }
-
-    fn clock_of(&self, id: MemberId) -> Option<Clock> {
-        let own = || self.clocks.as_ref().map(|clocks| clocks.of(id));
-        self.clock.clone().or_else(own)
     }
 
     fn settings(&self, id: MemberId) -> Settings {
@@ -104,101 +93,8 @@ impl Plan {
     }
 }
 
-/// One running member.
-pub struct Node {
-    pub id: MemberId,
-    pub member: TestMember,
-    pub disk: FaultyDisk,
-    /// Pauses the worker that applies entries.
-    pub applier: Brake,
-    threads: Vec<JoinHandle<()>>,
-}
-
-impl Node {
-    pub async fn start(
-        plan: &Plan,
-        id: MemberId,
-        network: &Network,
-        disk: FaultyDisk,
-    ) -> Result<Node, StartError> {
-        let wal = kvorum_wal::Options {
-            segment_bytes: plan.segment_bytes,
-            tail_bytes: plan.tail_bytes,
-            ..kvorum_wal::Options::default()
-        };
-        let start = Start {
-            settings: plan.settings(id),
-            disk: Arc::new(disk.clone()),
-            data_dir: PathBuf::from("/data/member"),
-            wal_dir: PathBuf::from("/data/member/wal"),
-            mvcc: plan.mvcc.clone(),
-            wal,
-            transport: network.endpoint(id),
-            pool: BufferPool::new(8 << 20),
-            clock: plan.clock_of(id),
-        };
-        let (member, Workers { all }) = TestMember::start(start).await?;
-        let applier = Brake::default();
-        let run = |worker: Worker| match worker.name {
-            "kv-apply" => {
-                let brake = applier.clone();
-                std::thread::spawn(move || brake.run(worker))
-            }
-            _ => std::thread::spawn(move || worker.run()),
-        };
-        let threads = all.into_iter().map(run).collect();
-        network.join(id, member.clone());
-        Ok(Node { id, member, disk, applier, threads })
-    }
-
-    /// Stops the member cleanly and returns its disk.
-    pub async fn stop(self, network: &Network) -> FaultyDisk {
-        network.leave(self.id);
-        self.member.shutdown().await;
-        for thread in self.threads {
-            thread.join().expect("a worker's thread does not panic");
-        }
-        self.disk
-    }
-
-    /// Stops the member as SIGKILL does: it writes no last checkpoint.
-    pub async fn kill(self, network: &Network) -> FaultyDisk {
-        // The member leaves the network first, because what it acknowledges from here on is not on the remaining disk.
-        network.leave(self.id);
-        let disk = self.disk.fork();
-        self.stop(network).await;
-        disk
-    }
-
-    /// Stops the member as a power loss does: writes not synced at this moment are lost, in part or whole.
-    pub async fn lose_power(self, network: &Network, seed: u64) -> FaultyDisk {
-        let disk = self.kill(network).await;
-        disk.power_loss(seed);
-        disk
-    }
-
-    pub async fn put(&self, key: &str, value: &str) -> Result<i64, ProposeError> {
-        put(&self.member, key, value).await
-    }
-
-    /// Waits for the read barrier, then reads a key.
-    pub async fn get(&self, key: &str) -> Option<String> {
-        self.member.read_barrier().await.expect("a barrier in time");
-        self.get_here(key)
-    }
-
-    /// Reads a key from what this member has applied.
-    pub fn get_here(&self, key: &str) -> Option<String> {
-        get_here(&self.member, key)
-    }
-
-    pub fn revision(&self) -> i64 {
-        self.member.reader().store().revision()
-    }
-}
-
 /// Reads a key from what a member has applied.
-pub fn get_here(member: &TestMember, key: &str) -> Option<String> {
+pub fn get_here(member: &SimMember, key: &str) -> Option<String> {
     let view = member.reader().store().view();
     let record = view.get(key.as_bytes(), 0).expect("a read of the present")?;
     Some(String::from_utf8(record.value().to_vec()).expect("values are text"))
@@ -214,14 +110,14 @@ fn put_request(key: &str, value: &str) -> Bytes {
 }
 
 /// Puts a key that is bound to a lease.
-pub async fn put_leased(member: &TestMember, key: &str, lease: i64) -> Result<(), ProposeError> {
+pub async fn put_leased(member: &SimMember, key: &str, lease: i64) -> Result<(), ProposeError> {
     let request =
         PutRequest { key: Bytes::copy_from_slice(key.as_bytes()), lease, ..PutRequest::default() };
     member.propose(CommandKind::Put, request.encode_to_vec().into()).await.map(drop)
 }
 
 /// Grants a lease.
-pub async fn grant(member: &TestMember, id: i64, ttl: i64) -> Result<(), ProposeError> {
+pub async fn grant(member: &SimMember, id: i64, ttl: i64) -> Result<(), ProposeError> {
     let request = LeaseGrantRequest { id, ttl }.encode_to_vec();
     match member.propose(CommandKind::LeaseGrant, request.into()).await? {
         Reply::LeaseGrant(response) => {
@@ -233,13 +129,13 @@ pub async fn grant(member: &TestMember, id: i64, ttl: i64) -> Result<(), Propose
 }
 
 /// Revokes a lease.
-pub async fn revoke(member: &TestMember, id: i64) -> Result<(), ProposeError> {
+pub async fn revoke(member: &SimMember, id: i64) -> Result<(), ProposeError> {
     let request = LeaseRevokeRequest { id }.encode_to_vec();
     member.propose(CommandKind::LeaseRevoke, request.into()).await.map(drop)
 }
 
 /// Puts a key, and returns the revision.
-pub async fn put(member: &TestMember, key: &str, value: &str) -> Result<i64, ProposeError> {
+pub async fn put(member: &SimMember, key: &str, value: &str) -> Result<i64, ProposeError> {
     let reply = member.propose(CommandKind::Put, put_request(key, value)).await?;
     match reply {
         Reply::Put(response) => Ok(response.header.map_or(0, |header| header.revision)),
@@ -281,10 +177,10 @@ impl Cluster {
                 while node.put("served", "1").await.is_err()
                     || node.member.read_barrier().await.is_err()
                 {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
+                    sleep(Duration::from_millis(20)).await;
                 }
             };
-            let served = tokio::time::timeout(PATIENCE, serving).await;
+            let served = timeout(PATIENCE, serving).await;
             assert!(served.is_ok(), "member {} does not serve", node.id);
         }
     }
@@ -308,6 +204,23 @@ impl Cluster {
         })
         .await;
         leader.expect("it was just found")
+    }
+
+    /// Moves the leadership to another member, as soon as one can take it. Returns that member.
+    pub async fn change_leader(&self) -> MemberId {
+        let old = self.leader().await;
+        let moving = async {
+            loop {
+                match self.node(old).member.transfer_leadership(None).await {
+                    Err(TransferError::BadTransferee) => pause().await,
+                    moved => return moved.expect("a transfer"),
+                }
+            }
+        };
+        timeout(PATIENCE, moving).await.expect("a member can take over");
+        let new = self.leader().await;
+        assert_ne!(new, old);
+        new
     }
 
     pub fn node(&self, id: MemberId) -> &Node {
@@ -336,75 +249,14 @@ impl Cluster {
         self.nodes.sort_by_key(|node| node.id);
     }
 
+    /// Advances the clocks of all running members.
+    pub fn leap_all(&self, time: Duration) {
+        self.nodes.iter().for_each(|node| node.leap(time));
+    }
+
     pub async fn stop(self) {
         for node in self.nodes {
-            node.stop(&self.network).await;
-        }
-    }
-}
-
-/// Waits until `check` holds.
-pub async fn eventually(what: &str, mut check: impl FnMut() -> bool) {
-    let started = tokio::time::Instant::now();
-    while !check() {
-        assert!(started.elapsed() < PATIENCE, "{what} did not come");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-/// Blocks threads until it is opened.
-#[derive(Default)]
-pub struct Gate {
-    is_open: Mutex<bool>,
-    opened: Condvar,
-}
-
-impl Gate {
-    /// Waits until the gate is open.
-    pub fn pass(&self) {
-        let mut is_open = self.is_open.lock();
-        while !*is_open {
-            self.opened.wait(&mut is_open);
-        }
-    }
-
-    /// Lets all threads pass from now on.
-    pub fn open(&self) {
-        *self.is_open.lock() = true;
-        self.opened.notify_all();
-    }
-}
-
-/// Pauses a worker between two steps.
-#[derive(Clone, Default)]
-pub struct Brake {
-    gate: Arc<Mutex<Option<Arc<Gate>>>>,
-}
-
-impl Brake {
-    /// Pauses the worker until `release` is called.
-    pub fn hold(&self) {
-        *self.gate.lock() = Some(Arc::default());
-    }
-
-    pub fn release(&self) {
-        if let Some(gate) = self.gate.lock().take() {
-            gate.open();
-        }
-    }
-
-    fn run(&self, mut worker: Worker) {
-        let bell = worker.bell();
-        loop {
-            let gate = self.gate.lock().clone();
-            if let Some(gate) = gate {
-                gate.pass();
-            }
-            match worker.step() {
-                Step::Again => {}
-                Step::Wait(time) => bell.wait(time),
-                Step::Stopped => break,
-            }
+            node.stop().await;
         }
     }
 }
