@@ -57,7 +57,7 @@ pub use host::Host;
 pub use join::JoinCredentials;
 pub use lobby::LobbyPort;
 #[cfg(not(test))]
-pub use member::{CoreMember, serve, start, use_member};
+pub use member::{CoreMember, serve, start};
 pub use pipe::{PeerRx, PeerTx};
 pub use tls::PeerTls;
 pub use traffic::{PEERS_MAX, Traffic};

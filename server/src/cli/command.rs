@@ -42,7 +42,11 @@ pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> ExitCode {
-    let environment: Vec<_> = environment.into_iter().collect();
+    run_collected(arguments.into_iter().collect(), environment.into_iter().collect())
+}
+
+/// It is not generic, so the commands are compiled with this crate, and not with each caller.
+fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)>) -> ExitCode {
     let action = match parse_action(arguments, environment.clone()) {
         Ok(action) => action,
         Err(error) => {

@@ -25,6 +25,10 @@ const HASH_HEADINGS: [&str; 3] = ["hash", "hash revision", "compact revision"];
 
 /// Runs a command of etcdutl with these arguments (without the name of the program).
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    run_collected(arguments.into_iter().collect())
+}
+
+fn run_collected(arguments: Vec<OsString>) -> ExitCode {
     let done = arguments::read(arguments).and_then(|task| match task {
         Task::Print(text) => {
             print(&text);
