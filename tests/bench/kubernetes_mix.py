@@ -1,13 +1,12 @@
 """The row with Kubernetes' requests under etcd's Go client: three members, mutual TLS and 2 GB of data."""
 
 import contextlib
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from go_load import program, run
+from go_load import delayed_links, program, run
 from load import cpu_seconds, wait_until_idle
-from servers import Cluster, free_ports, with_tls
+from servers import Cluster, with_tls
 
 OBJECTS = {"keys": 1_000_000, "value_bytes": 2048}
 # Kubernetes compacts every five minutes. A large cluster makes about this many updates in that time.
@@ -26,20 +25,12 @@ REFINEMENTS = 2
 def in_a_cloud(cluster: Cluster, etcdctl: Path) -> Iterator[None]:
     """Restarts the members behind a relay that delays their messages, and delays their syncs."""
     cluster.stop()
-    pairs = []
-    for member, port in zip(cluster.members, free_ports(len(cluster.members))):
-        pairs.append(f"{member.peer_url.removeprefix('https://')}=127.0.0.1:{port}")
-        member.argv[member.argv.index("--listen-peer-urls") + 1] = f"https://127.0.0.1:{port}"
+    for member in cluster.members:
         member.argv[:0] = [str(program("slowsync")), f"-delay={SYNC_DELAY}"]
-    command = [program("relay"), f"-delay={NETWORK_DELAY}", *pairs]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as relay:
-        try:
-            relay.stdout.readline()
-            cluster.start(etcdctl)
-            wait_until_idle(cluster.pids)
-            yield
-        finally:
-            relay.kill()
+    with delayed_links(cluster, NETWORK_DELAY):
+        cluster.start(etcdctl)
+        wait_until_idle(cluster.pids)
+        yield
 
 
 def highest_rate(cluster: Cluster, seconds: int) -> int:

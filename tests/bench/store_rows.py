@@ -2,23 +2,19 @@
 
 import contextlib
 import os
-import random
 import re
 import signal
 import subprocess
 import time
 import urllib.request
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-import kubernetes_objects
-from fill import KEY_BYTES, PREFIX, PUTS_IN_FLIGHT, fill, put_each, random_pairs
 from footprint import drop_page_cache, footprint, sample_peak
-from kv_client import CallError, Connection, encode_bytes, list_in_pages
+from go_load import KEY_BYTES, PREFIX, fill, put_each, run
 from load import Load, cpu_seconds, written_bytes
-from members import applied_index, find_leader, has_applied, member_status
+from members import applied_index, find_leader, has_applied, member_status, restart_seconds
 from servers import Cluster, Member, clean_environment
 
 Figures = dict[str, float]
@@ -29,7 +25,7 @@ STEP_SECONDS_MAX = 1800
 PURGE_SECONDS = 35
 # Members of a cluster use some CPU even without requests, above all while one of them is stopped.
 SETTLED_SECONDS, SETTLED_CPU_SHARE_MAX, SETTLED_BYTES_MAX = 2, 0.1, 500_000
-PAGE_KEYS, LIST_COUNT = 500, 3
+LIST_COUNT = 3
 LARGE_VALUE_BYTES = 32 * 1024
 
 
@@ -42,7 +38,6 @@ class Setup:
     kvorumctl: Path
     folder: Path
     scale: float
-    kubernetes_sample: kubernetes_objects.Sample
 
     def scaled(self, count: int) -> int:
         return max(1, round(count * self.scale))
@@ -54,7 +49,7 @@ class Setup:
             cluster.start(self.kvorumctl)
             try:
                 yield cluster
-            except (CallError, OSError) as error:
+            except subprocess.CalledProcessError as error:
                 raise SystemExit("\n".join([repr(error), *(member.log_tail() for member in cluster.members)])) from error
 
     def run_client(self, member: Member, *words: object) -> None:
@@ -73,30 +68,20 @@ class Setup:
 
 def disk_4000(setup: Setup) -> Figures:
     with setup.cluster() as cluster:
-        put_each(cluster.endpoints, random_pairs(range(setup.scaled(250_000)), 4000))
+        put_each(cluster, setup.scaled(250_000), 4000)
         return setup.disk_at_rest(cluster, "disk-4000")
 
 
 def disk_256(setup: Setup) -> Figures:
     with setup.cluster() as cluster:
-        fill(cluster.endpoints, setup.scaled(5_100_000), 256)
+        fill(cluster, setup.scaled(5_100_000), 256)
         return setup.disk_at_rest(cluster, "disk-256")
-
-
-def disk_kubernetes(setup: Setup) -> Figures:
-    sample = setup.kubernetes_sample
-    sample_bytes = sum(len(key) + len(value) for key, value in sample)
-    copy_count = max(1, round(setup.scaled(10**9) / sample_bytes))
-    with setup.cluster() as cluster:
-        put_each(cluster.endpoints, kubernetes_objects.copies(sample, copy_count))
-        return setup.disk_at_rest(cluster, "disk-kubernetes") | {
-            "disk-kubernetes objects": copy_count * len(sample), "disk-kubernetes data": copy_count * sample_bytes / 1e6}
 
 
 def reboot(setup: Setup) -> Figures:
     with setup.cluster() as cluster:
-        put_each(cluster.endpoints, random_pairs(range(setup.scaled(250_000)), 4000))
-        return {"reboot": cold_start_seconds(cluster)}
+        put_each(cluster, setup.scaled(250_000), 4000)
+        return {"reboot": cold_start_seconds(setup, cluster)}
 
 
 def start_growth(setup: Setup) -> Figures:
@@ -104,27 +89,18 @@ def start_growth(setup: Setup) -> Figures:
     figures = {}
     for gigabytes in (1, 10):
         with setup.cluster() as cluster:
-            fill(cluster.endpoints, setup.scaled(250_000), 4000 * gigabytes)
-            figures[f"start {gigabytes}"] = cold_start_seconds(cluster)
+            fill(cluster, setup.scaled(250_000), 4000 * gigabytes)
+            figures[f"start {gigabytes}"] = cold_start_seconds(setup, cluster)
     return figures | {"start growth": figures["start 10"] / figures["start 1"]}
 
 
-def cold_start_seconds(cluster: Cluster) -> float:
+def cold_start_seconds(setup: Setup, cluster: Cluster) -> float:
     """Kills a single member once it is idle. Returns the time from a start without page cache to a linearizable read."""
     member = cluster.members[0]
     wait_until_settled(cluster.pids)
     member.stop(signal.SIGKILL)
     drop_page_cache(member)
-    key, _ = next(random_pairs([0], 0))
-    begun = time.monotonic()
-    member.start()
-    while is_running(member) and time.monotonic() - begun < STEP_SECONDS_MAX:
-        with contextlib.suppress(CallError, OSError), contextlib.closing(Connection(member.endpoint)) as connection:
-            if key not in connection.call("Range", encode_bytes(1, key)):
-                raise SystemExit(f"{key!r} is missing after the start:\n{member.log_tail()}")
-            return time.monotonic() - begun
-        time.sleep(0.01)
-    raise SystemExit(f"the member has not started:\n{member.log_tail()}")
+    return restart_seconds(cluster, member, setup.kvorumctl)
 
 
 def is_running(member: Member) -> bool:
@@ -134,43 +110,32 @@ def is_running(member: Member) -> bool:
 def paged_list(setup: Setup) -> Figures:
     key_count = setup.scaled(95_000)
     with setup.cluster() as cluster:
-        put_each(cluster.endpoints, random_pairs(random.Random(1).sample(range(key_count), key_count), 2000))
+        put_each(cluster, key_count, 2000, shuffle=True)
         wait_until_settled(cluster.pids)
-        before = cpu_seconds(cluster.pids)
-        with contextlib.closing(Connection(cluster.endpoints)) as connection:
-            for _ in range(LIST_COUNT):
-                listed_count = sum(map(len, list_in_pages(connection, PREFIX, PAGE_KEYS)))
-                if listed_count != key_count:
-                    raise SystemExit(f"a list has {listed_count} keys of {key_count}")
-        return {"list": (cpu_seconds(cluster.pids) - before) / LIST_COUNT}
+        return {"list": run(cluster, "list", 0, clients=1, keys=key_count, total=LIST_COUNT)["cpu"] / 1e6}
 
 
 def random_get(setup: Setup) -> Figures:
     key_count = setup.scaled(500_000)
     with setup.cluster() as cluster:
-        fill(cluster.endpoints, key_count, 1000)
+        fill(cluster, key_count, 1000)
         wait_until_settled(cluster.pids)
-        flags = ["--prefix", PREFIX.decode(), "--key-size", KEY_BYTES, "--key-space-size", key_count]
-        run = Load(setup.kvorumctl, 0).run(cluster, "range", 100, 10, *flags, "--total", setup.scaled(200_000))
-        return {"get": run["servers"]["cpu_us_per_operation"]}
+        flags = ["--prefix", PREFIX, "--key-size", KEY_BYTES, "--key-space-size", key_count]
+        figures = Load(setup.kvorumctl, 0).run(cluster, "range", 100, 10, *flags, "--total", setup.scaled(200_000))
+        return {"get": figures["servers"]["cpu_us_per_operation"]}
 
 
 def large_put(setup: Setup) -> Figures:
     """Puts to new keys, spread over three members. Bytes written include those that follow the last put."""
     put_count = setup.scaled(20_000)
-    with setup.cluster(3) as cluster, ThreadPoolExecutor(3) as pool:
+    with setup.cluster(3) as cluster:
         wait_until_settled(cluster.pids)
         device_before, members_before = written_bytes(setup.folder), [dirtied_bytes(pid) for pid in cluster.pids]
-        begun = time.monotonic()
-        loads = [pool.submit(put_each, member.endpoint, random_pairs(range(first, put_count, 3), LARGE_VALUE_BYTES),
-                             PUTS_IN_FLIGHT // 3) for first, member in enumerate(cluster.members)]
-        for load in loads:
-            load.result()
-        seconds = time.monotonic() - begun
+        rate = put_each(cluster, put_count, LARGE_VALUE_BYTES)["rate"]
         wait_until_settled(cluster.pids)
         value_bytes = put_count * LARGE_VALUE_BYTES
         most_dirtied = max(dirtied_bytes(pid) - before for pid, before in zip(cluster.pids, members_before))
-        return {"large-put": put_count / seconds, "large-put process": most_dirtied / value_bytes,
+        return {"large-put": rate, "large-put process": most_dirtied / value_bytes,
                 "large-put device": (written_bytes(setup.folder) - device_before) / 3 / value_bytes}
 
 
@@ -199,8 +164,7 @@ def fullest(setup: Setup) -> Figures:
     """
     key_count, value_bytes = setup.scaled(125_000), 4000
     live_bytes = key_count * (KEY_BYTES + value_bytes)
-    overwritten = random.Random(1).sample(range(key_count), key_count // 2)
-    with_history_bytes = live_bytes + len(overwritten) * (KEY_BYTES + value_bytes)
+    with_history_bytes = live_bytes + key_count // 2 * (KEY_BYTES + value_bytes)
     figures: Figures = {}
     with setup.cluster(3) as cluster:
         members, leader = cluster.members, find_leader(setup.kvorumctl, cluster)
@@ -215,7 +179,8 @@ def fullest(setup: Setup) -> Figures:
             figures[log] = max(figures.get(log, 0), peak.log_bytes / 2**20)
 
         with step("writes", with_history_bytes):
-            put_each(leader.endpoint, random_pairs([*range(key_count), *overwritten], value_bytes))
+            put_each(cluster, key_count, value_bytes)
+            put_each(cluster, key_count, value_bytes, shuffle=True, total=key_count // 2)
         with step("backup", with_history_bytes):
             setup.run_client(leader, "snapshot", "save", setup.folder / "backup")
             os.remove(setup.folder / "backup")
@@ -225,16 +190,16 @@ def fullest(setup: Setup) -> Figures:
             for member in members:
                 setup.run_client(member, "defrag")
         with step("catch-up", 2 * live_bytes):
-            figures["fullest snapshots"] = catch_up(setup, cluster, range(key_count), value_bytes)
+            figures["fullest snapshots"] = catch_up(setup, cluster, key_count, value_bytes)
     return figures
 
 
-def catch_up(setup: Setup, cluster: Cluster, numbers: Sequence[int], value_bytes: int) -> float:
+def catch_up(setup: Setup, cluster: Cluster, key_count: int, value_bytes: int) -> float:
     """Overwrites keys while a follower is stopped, and lets it catch up. Returns the number of snapshots that it received."""
     leader = find_leader(setup.kvorumctl, cluster)
     follower = next(member for member in cluster.members if member is not leader)
     follower.stop()
-    put_each(leader.endpoint, random_pairs(numbers, value_bytes))
+    put_each(cluster, key_count, value_bytes, endpoints=leader.endpoint)
     wait_until_settled(cluster.pids)
     index, begun = applied_index(setup.kvorumctl, leader), time.monotonic()
     follower.start()

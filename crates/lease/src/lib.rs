@@ -44,7 +44,7 @@
 //! # Costs
 //!
 //! All operations take O(log n) in the number of leases, and a step of a scan takes O(its length). Nothing scans all
-//! leases at once. `cargo run --release -p kvorum-lease --example lease_figures` measures a million leases.
+//! leases at once.
 
 mod event;
 mod view;

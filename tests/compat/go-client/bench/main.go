@@ -25,7 +25,7 @@ const requestTimeout = 10 * time.Minute
 
 var (
 	endpoints   = flag.String("endpoints", "", "client endpoints, separated by commas")
-	operation   = flag.String("operation", "put", "put, get, or fill to put each key once; mix or fill-mix for Kubernetes")
+	operation   = flag.String("operation", "put", "put, get, list, or fill to put each key once; mix or fill-mix for Kubernetes")
 	clients     = flag.Int("clients", 100, "requests in flight")
 	connections = flag.Int("conns", 12, "connections")
 	keyCount    = flag.Int("keys", 100_000, "number of keys")
@@ -44,7 +44,7 @@ type load struct {
 }
 
 var loads = map[string]func(connected []*clientv3.Client) load{
-	"put": puts, "get": gets, "fill": fill, "mix": mix, "fill-mix": fillMix,
+	"put": puts, "get": gets, "list": lists, "fill": fill, "mix": mix, "fill-mix": fillMix,
 }
 
 func must(err error) {
@@ -108,7 +108,7 @@ func report(latencies []time.Duration, elapsed time.Duration) {
 func main() {
 	flag.Parse()
 	prepare := loads[*operation]
-	if *endpoints == "" || prepare == nil || min(*clients, *connections, *keyCount) < 1 || *keyCount < *clients {
+	if *endpoints == "" || prepare == nil || min(*clients, *connections, *keyCount, *batch) < 1 || *keyCount < *clients {
 		flag.Usage()
 		os.Exit(2)
 	}
