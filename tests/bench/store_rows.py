@@ -100,7 +100,10 @@ def cold_start_seconds(setup: Setup, cluster: Cluster) -> float:
     wait_until_settled(cluster.pids)
     member.stop(signal.SIGKILL)
     drop_page_cache(member)
-    return restart_seconds(cluster, member, setup.kvorumctl)
+    seconds = restart_seconds(cluster, member, setup.kvorumctl)
+    # A get fails if its key is missing.
+    run(cluster, "get", 0, clients=1, keys=1, total=1)
+    return seconds
 
 
 def is_running(member: Member) -> bool:
