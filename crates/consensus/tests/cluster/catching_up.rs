@@ -9,8 +9,8 @@ use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_types::MemberId;
 
 use crate::harness::{
-    Cluster, JoinHandle, NOT_STRICT, PATIENCE, Plan, SimMember, add, block_until, eventually, put,
-    simulate, sleep, spawn, timeout,
+    Cluster, JoinHandle, NOT_STRICT, PATIENCE, Plan, SimMember, add, block_until, eventually,
+    pause, put, simulate, sleep, spawn, timeout,
 };
 
 /// Puts keys through a member, several at a time, until it is stopped.
@@ -31,6 +31,7 @@ impl Load {
                     }
                     // A put may fail during an election.
                     drop(put(&via, &format!("{writer}-{number}"), "value").await);
+                    pause().await;
                 }
             })
         });
@@ -90,7 +91,7 @@ fn after_a_leadership_transfer_the_new_leader_reports_itself() {
     });
 }
 
-/// The voter's disk is slow for everything, so under load the voter is always some hundreds of entries behind.
+/// The voter's disk is slow for everything, so under load the voter is always some dozens of entries behind.
 #[test]
 fn a_voter_that_is_always_a_little_behind_is_promoted_and_may_lead() {
     simulate(|| async {
@@ -111,6 +112,8 @@ fn a_voter_that_is_always_a_little_behind_is_promoted_and_may_lead() {
         });
         cluster.restart(new, disk.clone()).await;
         cluster.announce(new).await;
+        let durable = |id| cluster.node(id).member.durable_index().unwrap_or(0);
+        eventually("it lags", || durable(leader) > durable(new) + 20).await;
         cluster.wait_for_vote(new).await;
         disk.clear_hook();
         load.end().await;

@@ -18,7 +18,8 @@ use prost::Message;
 
 use crate::harness::files::{STATE, is_write_to};
 use crate::harness::{
-    Cluster, Gate, Node, PATIENCE, Plan, eventually, files_in, grant, now, simulate, sleep, timeout,
+    Cluster, Gate, Node, PATIENCE, Plan, eventually, files_in, grant, now, pause, simulate, sleep,
+    timeout,
 };
 
 /// The beginning of the name of a manifest that is being written.
@@ -87,7 +88,7 @@ async fn put_until_full(node: &Node, value_bytes: usize) -> usize {
             match node.put(&format!("key{acknowledged}"), &"x".repeat(value_bytes)).await {
                 Ok(_) => acknowledged += 1,
                 Err(ProposeError::NoSpace) => return acknowledged,
-                Err(_) => {}
+                Err(_) => pause().await,
             }
         }
     };

@@ -16,7 +16,8 @@ use parking_lot::Mutex;
 
 use crate::harness::files::{MEMBER, assert_manifests_are_intact};
 use crate::harness::{
-    Cluster, JoinHandle, Network, Plan, SimMember, body_of, eventually, put, simulate, sleep, spawn,
+    Cluster, JoinHandle, Network, Plan, PlannedFault, SimMember, body_of, eventually, put,
+    simulate, sleep, spawn,
 };
 
 fn rounds() -> u64 {
@@ -150,6 +151,7 @@ fn a_follower_that_dies_while_it_installs_a_snapshot_recovers() {
     simulate(|| async {
         let count = changes_of_an_install().await;
         assert!(count > 5, "{count} changes");
+        let crash_within = PlannedFault::here();
         for round in 0..rounds() {
             let nth = drawn(round, count);
             println!("round {round}: dies before change {nth} of {count}");
@@ -181,6 +183,9 @@ fn a_follower_that_dies_while_it_installs_a_snapshot_recovers() {
             cluster.restart(id, disk.clone()).await;
             let is_over = || installing.is_over.load(Ordering::SeqCst);
             eventually("its end", || left.lock().is_some() || is_over()).await;
+            if left.lock().is_some() {
+                crash_within.record();
+            }
             // The installation took fewer changes this time: the member crashes at the last of them.
             die();
             disk.clear_hook();

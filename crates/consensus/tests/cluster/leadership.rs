@@ -13,7 +13,7 @@ use kvorum_types::MemberId;
 use prost::Message;
 
 use crate::harness::{
-    Cluster, PATIENCE, Plan, body_of, eventually, pause, simulate, sleep, timeout,
+    Cluster, PATIENCE, Plan, PlannedFault, body_of, eventually, pause, simulate, sleep, timeout,
 };
 
 #[test]
@@ -111,8 +111,11 @@ fn a_restarted_member_takes_over_before_a_heartbeat_has_matched_its_log() {
     simulate(|| async {
         let adjust = |settings: &mut Settings| settings.election_timeout = Duration::from_secs(8);
         let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
-        cluster.network.set_rewrite(|body| match body {
-            Body::AppendRequest(append) if append.entries.is_empty() => append.prev = None,
+        let unmatched = PlannedFault::here();
+        cluster.network.set_rewrite(move |body| match body {
+            Body::AppendRequest(append) if append.entries.is_empty() => {
+                append.prev.take().inspect(|_| unmatched.record());
+            }
             _ => {}
         });
         for _ in 0..8 {

@@ -267,6 +267,7 @@ fn a_member_that_is_known_to_have_started_counts_wherever_a_change_is_asked_for(
         let adding = spawn(async move { asked.change_members(add(4, false), STRICT).await });
         // Long enough to be refused.
         sleep(Duration::from_millis(100)).await;
+        assert!(!adding.is_finished(), "it waits for the leader's state");
         leader.applier.open();
         adding.await.expect("no panic").expect("all three have started");
         cluster.stop().await;

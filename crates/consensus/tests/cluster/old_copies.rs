@@ -80,7 +80,7 @@ async fn wait_for_the_third() -> (Cluster, FaultyDisk, u64) {
     let mut cluster = Cluster::announced(Plan::members(3)).await;
     cluster.agree().await;
     // The copies are of one moment: the last two members to stop elect no leader.
-    cluster.network.set_filter(|_, _, _, _| false);
+    cluster.network.set_filter(|_, _, _, _| false).happened().await;
     let mut older = BTreeMap::new();
     for id in cluster.ids() {
         older.insert(id, cluster.take(id).stop().await);

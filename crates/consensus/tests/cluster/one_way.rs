@@ -33,8 +33,11 @@ fn all_members_serve_when_the_port_of_one_is_closed() {
                 close_port(&cluster, closed, how);
                 cluster.all_serve().await;
                 cluster.agree().await;
-                let keeps_connections = how == Blocked::NewRefused;
-                assert!(keeps_connections || reversed.load(Ordering::Relaxed) > 0, "{how:?}");
+                // Open connections stay after `NewRefused`, but the next leader needs new ones.
+                cluster.change_leader().await;
+                cluster.wait_for_vote(closed).await;
+                cluster.all_serve().await;
+                assert_ne!(reversed.load(Ordering::Relaxed), 0, "{how:?}");
                 cluster.stop().await;
             }
         }

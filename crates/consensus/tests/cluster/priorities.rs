@@ -5,12 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kvorum_consensus::TransferError;
 use kvorum_disk::OpKind;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use crate::harness::{Cluster, PATIENCE, Plan, body_of, eventually, now, simulate, sleep};
+use crate::harness::{
+    Cluster, PATIENCE, Plan, PlannedFault, body_of, eventually, now, simulate, sleep,
+};
 
 const FIRST: MemberId = MemberId(3);
 /// The most writes until a condition holds.
@@ -31,9 +34,10 @@ async fn wait_until_it_leads(cluster: &Cluster, id: MemberId) {
 /// Lets each sync of a member seem to take the returned number of milliseconds longer.
 fn slow_down(cluster: &Cluster, id: MemberId, millis: u64) -> Arc<AtomicU64> {
     let (network, delay) = (cluster.network.clone(), Arc::new(AtomicU64::new(millis)));
-    let read = delay.clone();
+    let (read, slow_sync) = (delay.clone(), PlannedFault::here());
     cluster.node(id).disk.set_hook(move |op| {
         if op.kind == OpKind::Sync {
+            slow_sync.record();
             network.leap(id, Duration::from_millis(read.load(Ordering::Relaxed)));
         }
     });
@@ -138,7 +142,9 @@ fn a_member_that_reaches_no_quorum_is_not_given_the_lead() {
         let transfers = record_transfers(&cluster, second, first);
         // Longer than the first back-off.
         sleep(Duration::from_secs(6)).await;
-        assert!(cluster.node(second).member.transfer_leadership(Some(first)).await.is_err());
+        let leader = &cluster.node(second).member;
+        assert!(leader.reachable().contains(&first));
+        assert_eq!(leader.transfer_leadership(Some(first)).await, Err(TransferError::Timeout));
         assert_eq!(transfers.lock().len(), 0);
         cluster.network.heal();
         wait_until_it_leads(&cluster, first).await;

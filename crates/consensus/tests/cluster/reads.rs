@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use kvorum_consensus::{ProposeError, ReadBarrierError};
+use kvorum_consensus::{Lane, ProposeError, ReadBarrierError};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
@@ -16,68 +16,65 @@ use crate::harness::{
 
 /// Reads and writes through all members. The revision shows how old a read is.
 struct Register {
-    read_count: Arc<AtomicU64>,
-    acknowledged: Arc<AtomicI64>,
-    over: Arc<AtomicBool>,
+    counts: Arc<Counts>,
     tasks: Vec<JoinHandle<()>>,
 }
 
+#[derive(Default)]
+struct Counts {
+    reads: AtomicU64,
+    /// The reads that ended in a later term than they began in.
+    reads_across_terms: AtomicU64,
+    acknowledged: AtomicI64,
+    is_over: AtomicBool,
+}
+
 impl Register {
-    fn start(members: Vec<SimMember>) -> Register {
-        let read_count = Arc::new(AtomicU64::new(0));
-        let acknowledged = Arc::new(AtomicI64::new(0));
-        let over = Arc::new(AtomicBool::new(false));
+    fn start(cluster: &Cluster) -> Register {
+        let counts = Arc::new(Counts::default());
         let mut tasks = Vec::new();
-        for member in &members {
-            let (member, acknowledged, over) = (member.clone(), acknowledged.clone(), over.clone());
-            tasks.push(spawn(read_on(member, read_count.clone(), acknowledged, over)));
+        for node in &cluster.nodes {
+            tasks.push(spawn(read_on(node.member.clone(), counts.clone())));
+            tasks.push(spawn(write_on(node.member.clone(), counts.clone())));
         }
-        for member in members {
-            let (acknowledged, over) = (acknowledged.clone(), over.clone());
-            tasks.push(spawn(write_on(member, acknowledged, over)));
-        }
-        Register { read_count, acknowledged, over, tasks }
+        Register { counts, tasks }
     }
 
     /// Ends all tasks once they have read and written enough.
     async fn finish(self) {
+        let Counts { reads, reads_across_terms, acknowledged, is_over } = &*self.counts;
         eventually("clients read and write", || {
-            let (reads, writes) = (&self.read_count, &self.acknowledged);
-            reads.load(Ordering::Relaxed) > 100 && writes.load(Ordering::Relaxed) > 50
+            reads.load(Ordering::Relaxed) > 100 && acknowledged.load(Ordering::Relaxed) > 50
         })
         .await;
-        self.over.store(true, Ordering::Relaxed);
+        is_over.store(true, Ordering::Relaxed);
         for task in self.tasks {
             task.await.expect("no read was stale");
         }
+        assert_ne!(reads_across_terms.load(Ordering::Relaxed), 0, "no read met a new leader");
     }
 }
 
 /// Reads until the test is over, and compares each result with what was acknowledged before the read began.
-async fn read_on(
-    member: SimMember,
-    read_count: Arc<AtomicU64>,
-    acknowledged: Arc<AtomicI64>,
-    over: Arc<AtomicBool>,
-) {
-    while !over.load(Ordering::Relaxed) {
-        let wanted = acknowledged.load(Ordering::SeqCst);
-        let barrier = timeout(Duration::from_millis(700), member.read_barrier());
-        if !matches!(barrier.await, Ok(Ok(()))) {
-            continue;
+async fn read_on(member: SimMember, counts: Arc<Counts>) {
+    while !counts.is_over.load(Ordering::Relaxed) {
+        let (wanted, term) = (counts.acknowledged.load(Ordering::Relaxed), member.status().term);
+        if member.read_barrier().await.is_ok() {
+            let found = member.reader().store().revision();
+            assert!(found >= wanted, "read {found}, acknowledged was {wanted}");
+            counts.reads.fetch_add(1, Ordering::Relaxed);
+            let is_across = member.status().term > term;
+            counts.reads_across_terms.fetch_add(is_across.into(), Ordering::Relaxed);
         }
-        let found = member.reader().store().revision();
-        assert!(found >= wanted, "read {found}, acknowledged was {wanted}");
-        read_count.fetch_add(1, Ordering::Relaxed);
-        pause().await;
+        sleep(Duration::from_micros(100)).await;
     }
 }
 
-async fn write_on(member: SimMember, acknowledged: Arc<AtomicI64>, over: Arc<AtomicBool>) {
-    while !over.load(Ordering::Relaxed) {
-        let written = put(&member, "register", "value");
-        if let Ok(Ok(revision)) = timeout(Duration::from_millis(500), written).await {
-            acknowledged.fetch_max(revision, Ordering::SeqCst);
+async fn write_on(member: SimMember, counts: Arc<Counts>) {
+    while !counts.is_over.load(Ordering::Relaxed) {
+        match timeout(Duration::from_millis(500), put(&member, "register", "value")).await {
+            Ok(Ok(revision)) => _ = counts.acknowledged.fetch_max(revision, Ordering::Relaxed),
+            _ => pause().await,
         }
     }
 }
@@ -112,8 +109,7 @@ fn etcd_14140_after_a_crash_a_read_waits_for_what_was_acknowledged() {
 fn etcd_20418_a_member_that_stood_still_confirms_nothing_old() {
     simulate(|| async {
         let cluster = Cluster::start(Plan::members(3)).await;
-        let members = cluster.nodes.iter().map(|node| node.member.clone()).collect::<Vec<_>>();
-        let register = Register::start(members);
+        let register = Register::start(&cluster);
         for _ in 0..2 {
             let leader = cluster.leader().await;
             sleep(Duration::from_millis(100)).await;
@@ -137,8 +133,7 @@ fn etcd_20418_a_member_that_stood_still_confirms_nothing_old() {
 fn etcd_21375_a_moving_leadership_confirms_nothing_old() {
     simulate(|| async {
         let cluster = Cluster::start(Plan::members(3)).await;
-        let members = cluster.nodes.iter().map(|node| node.member.clone()).collect::<Vec<_>>();
-        let register = Register::start(members);
+        let register = Register::start(&cluster);
         for _ in 0..5 {
             cluster.change_leader().await;
             sleep(Duration::from_millis(50)).await;
@@ -176,7 +171,9 @@ fn a_replaced_leader_answers_no_read_with_old_data_when_old_answers_arrive_late(
         others.iter().for_each(|other| cluster.network.hold(OLD, *other));
         // It gets only those answers, and so never hears of the next term.
         cluster.network.set_filter(|_, to, _, _| to != OLD);
-        while cluster.node(others[0]).put("key", "new").await.is_err() {}
+        while cluster.node(others[0]).put("key", "new").await.is_err() {
+            pause().await;
+        }
 
         assert!(old.member.status().is_leader && old.get_here("other").is_none());
         let member = old.member.clone();
@@ -232,6 +229,34 @@ fn a_follower_of_three_confirms_its_leader_with_its_question() {
 /// An answer that arrives late confirms only the reads that it was requested for.
 #[test]
 fn a_late_answer_confirms_no_later_read() {
+    simulate(|| async {
+        let cluster = Cluster::start(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        let follower = cluster.other_than(leader);
+        let id = follower.id;
+        assert_eq!(follower.get("key").await, None);
+        cluster.network.hold(leader, id);
+        let read = |member: SimMember| spawn(async move { member.read_barrier().await });
+        let first = read(follower.member.clone());
+        pause().await;
+        cluster.network.set_filter(move |_, to, lane, _| (to, lane) != (id, Lane::Append));
+        cluster.node(leader).put("key", "new").await.expect("a put");
+        let second = read(follower.member.clone());
+        pause().await;
+        assert!(!first.is_finished());
+        cluster.network.release(leader, id);
+        first.await.expect("no panic").expect("the late answer confirms it");
+        sleep(Duration::from_millis(50)).await;
+        assert!(!second.is_finished(), "the member lacks the write");
+        cluster.network.clear_filter();
+        second.await.expect("no panic").expect("a barrier");
+        assert_eq!(follower.get_here("key").as_deref(), Some("new"));
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_read_whose_answer_is_lost_is_confirmed_by_the_next_round() {
     simulate(|| async {
         let cluster = Cluster::start(Plan::members(3)).await;
         let leader = cluster.leader().await;

@@ -202,8 +202,10 @@ fn a_removal_is_finished_by_the_next_leader() {
             let removed =
                 |cluster: &Cluster| cluster.node(leader).member.reader().removed().contains(&gone);
             while !removed(&cluster) {
-                sleep(Duration::from_micros(200)).await;
+                sleep(Duration::from_micros(20)).await;
             }
+            let voters = cluster.node(leader).member.voters();
+            assert!(voters.iter().any(|voters| voters.contains(&gone)), "{voters:?}");
             let disk = cluster.take(leader).lose_power(seed).await;
             drop(asking.await.expect("it is answered"));
             let left = cluster.nodes.iter().map(|node| node.id).find(|id| *id != gone);

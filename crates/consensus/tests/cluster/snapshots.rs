@@ -71,6 +71,7 @@ fn a_member_restarts_from_a_checkpoint_and_what_is_left_of_the_log() {
     });
 }
 
+/// Each leader offers a snapshot once, so the count holds only while the leader stays.
 #[test]
 fn a_follower_that_fell_behind_is_sent_a_snapshot() {
     simulate(|| async {

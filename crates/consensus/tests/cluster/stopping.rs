@@ -3,13 +3,12 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kvorum_consensus::{FatalError, ProposeError};
 use kvorum_disk::{Op, OpKind};
 
 use crate::harness::files::FIRST_LOG_FILE;
-use crate::harness::{
-    Cluster, Gate, JoinHandle, PATIENCE, Plan, eventually, put, simulate, spawn, timeout,
-};
+use crate::harness::{Cluster, Gate, PATIENCE, Plan, eventually, put, simulate, spawn, timeout};
 
 /// The last batch is on its way to the disk when the member is asked to stop, and its sync fails after that.
 #[test]
@@ -52,12 +51,11 @@ fn a_stop_on_a_full_disk_is_no_fatal_error() {
             let key = format!("key{number}");
             puts.push(spawn(async move { put(&member, &key, &"x".repeat(10_000)).await }));
         }
-        eventually("a full log", || puts.iter().any(JoinHandle::is_finished)).await;
+        eventually("a full log", || node.member.is_refusing_for_room()).await;
         let (member, fatal) = (node.member.clone(), node.member.fatal());
         node.stop().await;
-        for put in puts {
-            drop(put.await.expect("no panic"));
-        }
+        let mut ended = join_all(puts).await.into_iter().map(|put| put.expect("no panic"));
+        assert!(ended.any(|put| matches!(put, Err(ProposeError::Stopped))), "no put waited");
         let error = put(&member, "key", "value").await.expect_err("it has stopped");
         assert!(matches!(error, ProposeError::Stopped | ProposeError::NoSpace), "{error}");
         let told = timeout(Duration::from_millis(50), fatal).await;

@@ -162,6 +162,8 @@ fn a_step_that_ends_soon_after_a_pause_is_no_hang() {
         }
         gate.reached().await;
         node.leap(Duration::from_secs(3600));
+        // Long enough for the watchdog to see the step, but not several times.
+        sleep(Duration::from_millis(200)).await;
         gate.open();
         sleep(Duration::from_secs(2)).await;
         node.put("later", "value").await.expect("it goes on");

@@ -49,7 +49,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kvorum_consensus::Member;
+use kvorum_consensus::{Member, Start, StartError, Workers};
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::ClockJump;
 use kvorum_judges::{custody as custody_judge, quorum, recovery as recovery_judge};
@@ -76,6 +76,14 @@ pub use self::scripted::WorkerTask;
 
 /// A simulated member.
 pub type SimMember = Member<(SimRuntime, Endpoint)>;
+
+/// Starts a member. The future is boxed, so the engine is compiled with this crate, and not again with each of its users.
+#[inline(never)]
+fn start_member(
+    start: Start<Endpoint>,
+) -> BoxFuture<'static, Result<(SimMember, Workers), StartError>> {
+    SimMember::start(start).boxed()
+}
 
 /// The id of the cluster without autopilot.
 const CLUSTER: ClusterId = ClusterId(0x51);

@@ -24,7 +24,7 @@ use super::disk_layout::DATA_DIR;
 use super::handshake::Endpoint;
 use super::node::Node;
 use super::workers::{run_hub, run_worker};
-use super::{CLUSTER, SimMember, World, excuse};
+use super::{CLUSTER, SimMember, World, excuse, start_member};
 use crate::machine_id::MachineId;
 use crate::profile::Profile;
 use crate::runtime::{SimRuntime, scheduler};
@@ -162,7 +162,7 @@ impl World {
         self.change_node(id, |node| node.bootstraps_beside = existing);
         let start = |node: &Node| node.start_with(identity, autopilot.cloned(), self);
         let start = self.state().nodes.get(&id).map(start).expect("a run ends with its machine");
-        SimMember::start(start).await.map_err(NotStarted::Start)
+        start_member(start).await.map_err(NotStarted::Start)
     }
 
     /// Opens the ports of a member for its peers and its clients.

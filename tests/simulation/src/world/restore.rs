@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use super::disk_layout::{DATA_DIR, WAL_DIR};
 use super::node::Node;
 use super::workers::run_worker;
-use super::{SimMember, World};
+use super::{SimMember, World, start_member};
 use crate::machine_id::MachineId;
 use crate::runtime::{SimRuntime, scheduler};
 
@@ -127,7 +127,7 @@ impl World {
             initial_members: Vec::new(),
             initialise: false,
         };
-        let started = SimMember::start(node.start_with(identity, None, self)).await;
+        let started = start_member(node.start_with(identity, None, self)).await;
         let (member, workers) = started.map_err(|error| error.to_string())?;
         let here = member.reader().store().view();
         let there = source.reader().store().view();

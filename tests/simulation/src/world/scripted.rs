@@ -1,4 +1,4 @@
-//! What a script needs beyond the faults of a seed: members with its own settings and disks, and their messages.
+//! Members that a script starts with its own settings and disks, and its access to their messages.
 //!
 //! No operator looks after these members, and nothing restarts them. The world still checks their votes and manifests.
 
@@ -13,7 +13,7 @@ use super::handshake::Endpoint;
 use super::network::{Route, Way};
 use super::node::Node;
 use super::workers::run_worker;
-use super::{SimMember, World};
+use super::{SimMember, World, start_member};
 use crate::machine_id::MachineId;
 
 /// Returns the message that is sent in place of the given one. None loses it.
@@ -44,7 +44,7 @@ impl World {
         self.state().nodes.insert(id, node);
 
         let (done, started) = oneshot::channel();
-        self.spawn_on(id, async move { drop(done.send(SimMember::start(start).await)) }.boxed());
+        self.spawn_on(id, start_member(start).map(|started| drop(done.send(started))).boxed());
         let started = started.await.expect("nothing ends the run during its start");
         let (member, workers) = started.inspect_err(|_| self.kill(id))?;
         self.change_node(id, |node| node.member = Some(member.clone()));

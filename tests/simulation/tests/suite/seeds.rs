@@ -21,6 +21,19 @@ const JOBS: NonZeroUsize = NonZeroUsize::new(2).unwrap();
 /// The number of runs spent on shortening the first failure.
 const SHRINK_RUNS: usize = 20;
 
+/// Signs that the members do all of their work. Each must show in some of the default seeds.
+const SIGNS: [&str; 9] = [
+    "seen: replaced segments",
+    "seen: dropped tombstones",
+    "seen: compressed segments",
+    "seen: increments",
+    "seen: observers",
+    "seen: quotas",
+    "seen: users",
+    "autopilot: Replace",
+    "autopilot: Promote",
+];
+
 fn run(plan: &Plan) -> Outcome {
     let run = || if plan.seed <= TWICE { plan.run_twice() } else { plan.run() };
     let ended = panic::catch_unwind(AssertUnwindSafe(run));
@@ -42,35 +55,15 @@ fn nothing_is_wrong_in_any_seed() {
     let count = std::env::var("KVORUM_TEST_SEEDS");
     let count = count.ok().map_or(SEEDS, |count| count.parse().expect("a number of seeds"));
     let mut failed = Vec::new();
+    let mut unseen = SIGNS.to_vec();
     let run_seed = |seed| run(&Plan::draw(seed));
     jobs::run(1..count + 1, JOBS, run_seed, |outcome| {
+        unseen.retain(|sign| !outcome.faults.contains_key(sign));
         failed.extend(Some(outcome).filter(Outcome::has_failed));
         ControlFlow::Continue(())
     });
     assert!(failed.is_empty(), "{} of {count}:\n{}", failed.len(), told(&failed));
-}
-
-#[test]
-fn the_seeds_make_the_members_do_all_of_their_work() {
-    let mut unseen = vec![
-        "seen: replaced segments",
-        "seen: dropped tombstones",
-        "seen: compressed segments",
-        "seen: increments",
-        "seen: observers",
-        "seen: quotas",
-        "seen: users",
-        "autopilot: Replace",
-        "autopilot: Promote",
-    ];
-    for seed in 1..=SEEDS {
-        let counts = Plan::draw(seed).run().faults;
-        unseen.retain(|sign| !counts.contains_key(sign));
-        if unseen.is_empty() {
-            return;
-        }
-    }
-    panic!("no seed shows these: {unseen:?}");
+    assert!(count < SEEDS || unseen.is_empty(), "no seed shows these: {unseen:?}");
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub use self::network::{Network, body_of, is_offer};
 pub use self::node::Node;
 pub use self::pipe::Pipe;
 pub use self::script::{
-    PATIENCE, block_until, eventually, now, pause, simulate, sleep, spawn, timeout,
+    PATIENCE, PlannedFault, block_until, eventually, now, pause, simulate, sleep, spawn, timeout,
 };
 
 pub const CLUSTER: ClusterId = ClusterId(0xc1);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_consensus::{Identity, ProposeError, Start, StartError};
+use kvorum_consensus::{FatalError, Identity, ProposeError, Start, StartError};
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_simulation::world::{Endpoint, SimMember, WorkerTask};
 use kvorum_types::MemberId;
@@ -68,6 +68,8 @@ impl Node {
         self.network.leave(self.id);
         self.member.shutdown().await;
         eventually("the end of the workers", || self.running_workers().is_empty()).await;
+        let fatal = self.member.fatal().now_or_never();
+        assert!(!matches!(fatal, Some(FatalError::Panicked { .. })), "{fatal:?}");
         let world = &self.network.world;
         world.kill(self.network.machine_of(self.id));
         assert_eq!(world.take_record().wrong, Vec::<String>::new());

@@ -1,11 +1,11 @@
 //! Runs a test as a script in simulated time, and gives it tasks and timers.
 //!
-//! The seed decides the order of tasks and the delays of messages and disks. Each test runs with seed 1, or with the
-//! seeds that `KVORUM_TEST_SEEDS` names, as `7` or `1-100`.
+//! The seed decides the order of tasks and the delays of messages and disks. Each test runs with seed 1.
+//! `KVORUM_TEST_SEED` names another first seed, and `KVORUM_TEST_SEEDS` their number.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::ops::RangeInclusive;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, Location};
 use std::pin::pin;
 use std::sync::Arc;
@@ -61,11 +61,10 @@ impl PlannedFault {
     }
 }
 
-fn seeds() -> RangeInclusive<u64> {
-    let seeds = std::env::var("KVORUM_TEST_SEEDS").unwrap_or_else(|_| "1".to_owned());
-    let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
-    let parse = |seed: &str| seed.parse().expect("KVORUM_TEST_SEEDS is a number or a range");
-    parse(first)..=parse(last)
+fn seeds() -> Range<u64> {
+    let number = |name| std::env::var(name).map_or(1, |text| text.parse().expect("a number"));
+    let first = number("KVORUM_TEST_SEED");
+    first..first + number("KVORUM_TEST_SEEDS")
 }
 
 /// Runs a script once for each seed. It fails if any task panics, or if a [`PlannedFault`] does not happen.
@@ -90,10 +89,14 @@ fn run(seed: u64, script: LocalBoxFuture<'static, ()>) {
     let mut scheduler = Scheduler::new(seed);
     let ended = scheduler.run(async { spawn(task).await.is_ok_and(|has_passed| has_passed) });
     let time = Duration::from_nanos(scheduler.now());
-    assert_eq!((ended, scheduler.panics()), (Ok(true), vec![]), "seed {seed}, after {time:?}");
+    assert_eq!(
+        (ended, scheduler.panics()),
+        (Ok(true), vec![]),
+        "KVORUM_TEST_SEED={seed}, after {time:?}"
+    );
     for PlannedFault { line, has_happened } in FAULTS.take() {
         let has_happened = has_happened.load(Ordering::Relaxed);
-        assert!(has_happened, "seed {seed}: the fault of {line} did not happen");
+        assert!(has_happened, "KVORUM_TEST_SEED={seed}: the fault of {line} did not happen");
     }
 }
 

@@ -38,6 +38,7 @@ async fn run(time: Duration) -> History {
     let first = held.values().next();
     assert!(held.values().all(|other| Some(other) == first), "{held:?}");
     world.take_apart();
+    assert_eq!(world.take_record().wrong, Vec::<String>::new());
     recorder.take()
 }
 
@@ -59,7 +60,9 @@ fn kind(asked: &ClientRequest) -> &'static str {
 #[test]
 fn the_history_of_a_calm_cluster_is_consistent() {
     for seed in 1..=3 {
-        let history = Scheduler::new(seed).run(run(Duration::from_secs(15))).expect("it ends");
+        let mut scheduler = Scheduler::new(seed);
+        let history = scheduler.run(run(Duration::from_secs(15))).expect("it ends");
+        assert_eq!(scheduler.panics(), Vec::<String>::new());
         let wrong = truth::judge(&history);
         assert!(wrong.is_empty(), "seed {seed}: {} wrong:\n{}", wrong.len(), wrong.join("\n"));
         let asked: BTreeSet<&str> =
