@@ -1,5 +1,8 @@
 //! Members that were killed: the log is ahead of the database, whole, cut and damaged.
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use kvorum_etcd_data::{DataError, EtcdData};
 
 use crate::{LOG, VERSIONS, expected, figures, file, open_member};
@@ -20,14 +23,25 @@ fn record_starts(log: &[u8]) -> Vec<usize> {
     }
 }
 
+/// The database of each version, without most of the 16 MiB of zeros that etcd appends: the tests open it often.
+static DATABASES: LazyLock<BTreeMap<&str, Vec<u8>>> = LazyLock::new(|| {
+    let shortened = |version| {
+        let mut database = file(version, "killed.db");
+        let used = database.iter().rposition(|byte| *byte != 0).unwrap();
+        database.truncate((used + 1).next_multiple_of(128 << 10));
+        (version, database)
+    };
+    VERSIONS.into_iter().map(shortened).collect()
+});
+
 fn open(version: &str, log: &[u8]) -> Result<EtcdData, DataError> {
-    open_member(&file(version, "killed.db"), log)
+    open_member(&DATABASES[version], log)
 }
 
 #[test]
 fn the_log_of_a_killed_member_is_applied() {
     for version in VERSIONS {
-        let data = open(version, &file(version, LOG)).unwrap();
+        let data = open_member(&file(version, "killed.db"), &file(version, LOG)).unwrap();
         assert_eq!(figures(&data).unwrap(), expected(version, "killed"), "{version}");
         let ttls: Vec<i64> = data.leases().values().map(|lease| lease.ttl).collect();
         assert_eq!(ttls, [800], "{version}");
