@@ -6,6 +6,7 @@
 pub mod answers;
 mod full_disk;
 mod location;
+mod rolling;
 mod way_back;
 
 use std::fs;

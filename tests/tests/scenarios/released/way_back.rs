@@ -15,7 +15,7 @@ use crate::damage::files::{contents, damage_manifests, short_segments};
 const FORMAT_VERSION_OFFSET: usize = 8;
 
 /// Runs the command. Returns its report, or its error.
-fn downgrade(data_dir: &Path, wal_dir: Option<&Path>) -> Result<String, String> {
+pub(super) fn downgrade(data_dir: &Path, wal_dir: Option<&Path>) -> Result<String, String> {
     let mut command = Command::new(executable());
     command.arg("downgrade-layout").arg(data_dir);
     if let Some(wal_dir) = wal_dir {
