@@ -18,7 +18,7 @@ pub fn executable() -> PathBuf {
         return PathBuf::from(named);
     }
     const ADVICE: &str =
-        "build it with `cargo build --workspace`, as `cargo test --workspace` does";
+        "build it with `cargo build --workspace --profile test`, as `cargo test --workspace` does";
     let test = env::current_exe().expect("the running test has a path");
     let profile = test
         .ancestors()

@@ -83,7 +83,7 @@ pub fn tell(
 /// The command that repeats a run.
 pub fn command(plan: &Plan) -> String {
     // A debug assertion that has failed would not fail again in a release build.
-    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+    let profile = if cfg!(debug_assertions) { " --profile test" } else { " --release" };
     let program = format!("cargo run{profile} -p kvorum-simulation --bin kvorum-sim");
     let is_whole = plan.cut == Plan::draw(plan.seed).cut;
     let cut = if is_whole { String::new() } else { format!(" {}", plan.cut) };

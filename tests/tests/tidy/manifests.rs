@@ -211,7 +211,7 @@ const PACKAGES: [Package; 28] = [
         workspace: &["client", "disk", "machine", "proto", "random", "server", "types"],
         layers: &[CORE, RUNTIME, PROTOBUF, TESTING, &["rustix"]],
     },
-    Package { folder: "tests", workspace: &[], layers: &[] },
+    Package { folder: "tests", workspace: &["client"], layers: &[TESTING, PROTOBUF_GENERATOR] },
     Package {
         folder: "tests/fuzz",
         workspace: &[
@@ -389,13 +389,13 @@ fn may_use(manifest: &Manifest, package: &Package, name: &str, also: &[&str]) ->
     (!is_listed).then(|| manifest.finding(name, what))
 }
 
-/// Tests may use the testing crates, the testkit, and all dependencies of the package itself.
+/// Tests may use the testing crates, the testkit, the simulation, and all dependencies of the package itself.
 fn may_test_with(manifest: &Manifest, package: &Package, name: &str) -> Option<Finding> {
     if package.folder == "tests" {
         return None;
     }
-    let is_for_tests =
-        ["kvorum-random", "kvorum-testkit"].contains(&name) || TESTING.contains(&name);
+    let is_for_tests = ["kvorum-random", "kvorum-simulation", "kvorum-testkit"].contains(&name)
+        || TESTING.contains(&name);
     // Whoever uses the store needs a disk to test with.
     let is_store_disk = name == "kvorum-disk" && package.workspace.contains(&"mvcc");
     if is_for_tests || is_store_disk {

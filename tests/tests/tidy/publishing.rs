@@ -1,7 +1,7 @@
 //! Rules for publishing. `cargo package --workspace` needs them, and takes too long to run as a test.
 //!
 //! - A dependency on a package of the workspace has its version, which counts once both are in a registry.
-//! - That package is published too.
+//! - That package is published too. Only tests may use one that is not: it has no version, so cargo leaves it out.
 //! - Compiled code takes no file from outside the package's folder. A symbolic link in the folder is packaged as the
 //!   file that it points to.
 
@@ -22,21 +22,25 @@ pub fn check_dependencies(manifests: &[Manifest]) -> Vec<Finding> {
     let workspace = root.table.get("workspace");
     let version = workspace.and_then(|table| table.get("package")?.get("version"));
     let ours = workspace.and_then(|table| table.get("dependencies")?.as_table());
+    let unpublished: Vec<&str> =
+        manifests.iter().filter_map(|manifest| unpublished_name(&manifest.table)).collect();
+    let mut left_out = Vec::new();
     let mut findings = Vec::new();
     for (name, requirement) in ours.into_iter().flatten() {
-        if name.starts_with("kvorum-") && requirement.get("version") != version {
+        if unpublished.contains(&name.as_str()) && requirement.get("version").is_none() {
+            left_out.push(name);
+        } else if name.starts_with("kvorum-") && requirement.get("version") != version {
             let what = format!("{name} needs the version of the workspace beside its path");
             findings.push(root.finding(name, what));
         }
     }
-    let unpublished: Vec<&str> =
-        manifests.iter().filter_map(|manifest| unpublished_name(&manifest.table)).collect();
     // A package with a workspace of its own is not packaged with the others.
     let is_member = |manifest: &&Manifest| !manifest.table.contains_key("workspace");
     for manifest in manifests.iter().filter(is_member) {
         for key in ["dependencies", "build-dependencies", "dev-dependencies"] {
             for (name, _) in manifest.dependencies(key) {
-                if unpublished.contains(&name.as_str()) {
+                let is_left_out = key == "dev-dependencies" && left_out.contains(&name);
+                if unpublished.contains(&name.as_str()) && !is_left_out {
                     let what = format!(
                         "{name} has publish = false, so that cargo cannot package its dependents: publish it"
                     );
