@@ -5,6 +5,8 @@ CARGO ?= cargo
 N ?= 1000
 # Gives a test a network of its own. `make console ISOLATE=` is for systems without user namespaces.
 ISOLATE ?= .ci/isolate
+# Builds the programs as `cargo test --workspace` does, so not once more.
+TEST_PROGRAMS = $(CARGO) build --profile test --workspace --bins --examples
 
 .PHONY: help
 
@@ -21,7 +23,7 @@ quick: ## Formats one crate, and runs clippy and its tests (C=mvcc).
 	$(if $(C),,$(error name a crate, as in: make quick C=mvcc))
 	$(CARGO) fmt -p $(PACKAGE)
 	$(CARGO) clippy -p $(PACKAGE) --all-targets --locked -- -D warnings
-	$(if $(filter kvorum-tests kvorum-testkit,$(PACKAGE)),$(CARGO) build --workspace --bins)
+	$(if $(filter kvorum-tests kvorum-testkit,$(PACKAGE)),$(TEST_PROGRAMS))
 	$(CARGO) test -p $(PACKAGE)
 
 check: fmt-check clippy test doc ## Formatting, lints, tests, documentation.
@@ -48,7 +50,7 @@ deny: ## Advisories, licences and sources of all dependencies (needs cargo-deny)
 	$(CARGO) deny check
 
 semver: ## Checks that programs written for the last release still compile (needs cargo-semver-checks).
-	$(CARGO) semver-checks --baseline-rev 6f36af9 --release-type minor $(addprefix -p kvorum-,client server testkit disk heap tls wal)
+	tests/semver
 
 ##@ Comparisons with etcd
 
@@ -58,43 +60,43 @@ compat: ## Runs etcdctl, kvorumctl and foreign clients against kvorum and a real
 	tests/compat/run
 
 hash-lists: ## Plays N seeded lists of commands to kvorum and a real etcd and compares their HashKV (N=1000).
-	$(CARGO) build -p kvorum-server -p kvorum-tests --bins --examples
+	$(TEST_PROGRAMS)
 	tests/compat/fetch-etcd
 	tests/compat/hash-lists $(N)
 
 auth-matrix: N = 6000
 auth-matrix: ## Sends N random requests as random users to kvorum and a real etcd, and compares the answers (N=6000).
-	$(CARGO) build -p kvorum-server -p kvorum-tests --bins --examples
+	$(TEST_PROGRAMS)
 	tests/compat/fetch-etcd
 	tests/compat/auth-matrix $(N)
 
 etcd-versions: ## Imports clusters with a history from etcd 3.4, 3.5 and 3.7, and restores kvorum's backups with each.
-	$(CARGO) build --workspace --bins
+	$(TEST_PROGRAMS)
 	for version in 3.4 3.5.1 3.7.4; do \
 		ETCD=$$version tests/compat/import-histories && ETCD=$$version tests/compat/restores || exit; \
 	done
 
 migrations: N = 200
 migrations: ## Moves N seeded histories from etcd to kvorum and back, and compares all there is (N=200).
-	$(CARGO) build -p kvorum-server -p kvorum-client -p kvorum-tests --bins --examples
+	$(TEST_PROGRAMS)
 	tests/compat/fetch-etcd
 	tests/compat/migrations $(N)
 
 take-overs: N = 10
 take-overs: ## Moves a running etcd to kvorum and back N times, while clients write to both (N=10).
-	$(CARGO) build -p kvorum-server -p kvorum-client --bins
+	$(TEST_PROGRAMS)
 	tests/compat/fetch-etcd
 	tests/compat/take-overs $(N)
 
 kubernetes: ## Runs the API server's storage tests on kvorum, and moves a real control plane to it and back (needs Go and micromamba).
-	$(CARGO) build --workspace --bins
+	$(TEST_PROGRAMS)
 	tests/kubernetes/run
 	tests/kubernetes/moves
 	tests/kubernetes/quota
 	tests/kubernetes/recovery
 
 helm: helm-lint ## Puts the Helm chart through its life on a real control plane, and runs compose.yaml, as root.
-	$(CARGO) build --workspace --bins
+	$(TEST_PROGRAMS)
 	tests/kubernetes/helm
 	tests/kubernetes/compose
 
@@ -102,7 +104,7 @@ helm-lint: ## Checks the Helm chart (needs micromamba).
 	tools=$$(tests/kubernetes/fetch-helm) && $$tools/helm lint --strict packaging/helm --set image=kvorum
 
 kubeadm: ## Types the steps for kubeadm in docs/kubernetes.md, with the real kubeadm, as root (needs micromamba).
-	$(CARGO) build --workspace --bins
+	$(TEST_PROGRAMS)
 	tests/kubernetes/kubeadm
 
 clean-peers: ## Removes the programs that tests and benchmarks have fetched.
@@ -113,26 +115,29 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 .PHONY: operations upgrade console s3
 
 operations: ## Types the commands of docs/operations.md, with a real etcd for the migrations.
-	$(CARGO) build --workspace --bins --examples
+	$(TEST_PROGRAMS)
 	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operations/run
 
 s3: ## Backs up to SeaweedFS through a proxy with faults, and restores (fetches it with micromamba if there is none).
-	$(CARGO) build --workspace --bins --examples
+	$(TEST_PROGRAMS)
 	weed=$$(tests/backups/fetch-seaweedfs) && PATH="$$PATH:$$weed" $(ISOLATE) tests/backups/run
 
 upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
 	tests/upgrade/run
 
 console: ## Clicks through the console in a real browser (fetches Debian's Chromium if there is none).
-	$(CARGO) build --workspace --bins --examples
+	$(TEST_PROGRAMS)
 	browser=$$(tests/console/fetch-browser) && PATH="$$PATH:$$browser" $(ISOLATE) tests/console/run
 
 ##@ Long tests with faults
 
-.PHONY: kill-test power-test members wipes snapshot-kills outside planted watch-faults watch-zero readers fuzz
+.PHONY: proof kill-test power-test members wipes snapshot-kills outside planted watch-faults watch-zero readers fuzz
+
+proof: ## Runs seeds, scripts, kills, losses of power, wipes, upgrades and semver on one build, with a line for each.
+	tests/proof
 
 kill-test: ## Kills and restarts members N times under load (N=1000).
-	$(CARGO) build --release --workspace --bins
+	$(CARGO) build --release
 	KVORUM_TEST_KILLS=$(N) $(CARGO) test --release -p kvorum-tests --test scenarios -- first_light::kills --nocapture
 
 power-test: ## Takes the power from members on simulated disks in N rounds (N=1000).
@@ -140,22 +145,22 @@ power-test: ## Takes the power from members on simulated disks in N rounds (N=10
 
 members: N = 20
 members: ## Grows to five and shrinks to one under load N times, and replaces members 50 times (N=20).
-	$(CARGO) build --release --workspace --bins
+	$(CARGO) build --release
 	KVORUM_TEST_MEMBER_ROUNDS=$(N) KVORUM_TEST_MEMBER_REPLACEMENTS=50 $(CARGO) test --release -p kvorum-tests --test scenarios -- cluster::grow --nocapture
 
 wipes: N = 200
 wipes: ## Wipes members with autopilot and 100 MB under load N times, and runs about 1,000 seeds with autopilot (N=200).
-	$(CARGO) build --release --workspace --bins
+	$(CARGO) build --release
 	KVORUM_TEST_WIPES=$(N) KVORUM_TEST_WIPE_MB=100 $(CARGO) test --release -p kvorum-tests --test scenarios -- cluster::wipes --nocapture
 	$(CARGO) run --release -p kvorum-simulation --bin kvorum-sim -- --only-autopilot --seeds 4000
 
 snapshot-kills: N = 50
 snapshot-kills: ## Kills followers while they install snapshots, and their senders, N times each (N=50).
-	KVORUM_TEST_SNAPSHOT_ROUNDS=$(N) $(CARGO) test --release -p kvorum-consensus --test cluster -- install_crashes --nocapture
+	KVORUM_TEST_SNAPSHOT_ROUNDS=$(N) $(CARGO) test --workspace --test cluster -- install_crashes --nocapture
 
 outside: N = 50
 outside: ## Judges all that clients of processes are told, through N rounds of each kind of fault, as root (N=50).
-	$(CARGO) build --release --workspace --bins
+	$(CARGO) build --release
 	KVORUM_TEST_OUTSIDE_ROUNDS=$(N) $(CARGO) test --release -p kvorum-tests --test scenarios -- outside:: --nocapture --test-threads 1
 
 planted: ## Brings the fault of tests/simulation/patches/P.patch back, and looks for a seed that finds it (P=stale-read).
@@ -163,7 +168,7 @@ planted: ## Brings the fault of tests/simulation/patches/P.patch back, and looks
 
 watch-faults: N = 20
 watch-faults: ## Watches through kills, leader changes, compactions and snapshots, N rounds of each (N=20).
-	$(CARGO) build --release --workspace --bins
+	$(CARGO) build --release
 	KVORUM_TEST_WATCH_ROUNDS=$(N) $(CARGO) test --release -p kvorum-tests --test scenarios -- watch::faults --nocapture
 
 watch-zero: N = 10000
@@ -179,11 +184,12 @@ fuzz: ## Runs every fuzz target under libFuzzer for N seconds each (N=60; needs 
 
 ##@ Measurements
 
-.PHONY: bench metrics-cost ready-times encode-cost
+.PHONY: bench ready-times encode-cost
 
 # $(call bench,NAME,ARGUMENTS) builds what a benchmark needs, and runs it. `peer` builds for itself.
 define bench
-$(if $(filter peer,$(1)),,$(CARGO) build --release --workspace --bins$(if $(filter clients,$(1)), --example client_load))
+$(if $(filter peer,$(1)),,$(CARGO) build --release)
+$(if $(filter migration,$(1)),$(CARGO) build --release -p kvorum-etcd-data --example write_sample)
 $(strip tests/bench/$(1) $(2))
 endef
 
@@ -197,9 +203,6 @@ else
 	$(if $(filter $(B),$(BENCHMARKS)),,$(error there is no benchmark $(B): `make bench` lists them))
 	$(call bench,$(B),$(ARGS))
 endif
-
-metrics-cost: ## What a counter, a histogram and a lookup cost; 64 threads and 10 million exact increments.
-	$(CARGO) run --release -p kvorum-metrics --example metrics_figures
 
 ready-times: ## How long a cluster in one process takes until it serves clients, against its goals.
 	$(CARGO) run --release -p kvorum-server --example ready_times
@@ -225,18 +228,15 @@ packaging-test: ## Tests the scripts that build packages, with programs that sta
 
 # Other names for `make bench B=...`, which `make help` does not list.
 
-.PHONY: allocations churn defragment full-disk memory scrapes small
-.PHONY: bench-peer client-cost lease-scale watch-scale watch-long curve soak distance
+.PHONY: full-disk memory small
+.PHONY: bench-peer lease-scale watch-scale watch-long curve soak distance
 
-allocations churn defragment full-disk memory scrapes small:
+full-disk memory small:
 	$(call bench,$@)
 
 bench-peer:
 	$(call bench,peer)
 	$(call bench,store)
-
-client-cost:
-	$(call bench,clients)
 
 lease-scale:
 	$(call bench,leases)
