@@ -62,7 +62,8 @@ async fn start_member() -> Cluster {
 /// Puts keys, and counts them, until the first file of the log is gone. A compaction replaces a segment meanwhile.
 async fn put_until_purged(node: &Node, count: &AtomicUsize) {
     let oldest = || files_in(&node.disk, WAL).into_iter().find(|name| name.ends_with(".wal"));
-    let (first, begun) = (oldest(), now());
+    let first = oldest();
+    let begun = now();
     for number in 0.. {
         node.put(&format!("key{number}"), &value(number)).await.expect("a put");
         count.store(number + 1, Ordering::SeqCst);

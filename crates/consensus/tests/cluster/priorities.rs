@@ -33,8 +33,10 @@ async fn wait_until_it_leads(cluster: &Cluster, id: MemberId) {
 
 /// Lets each sync of a member seem to take the returned number of milliseconds longer.
 fn slow_down(cluster: &Cluster, id: MemberId, millis: u64) -> Arc<AtomicU64> {
-    let (network, delay) = (cluster.network.clone(), Arc::new(AtomicU64::new(millis)));
-    let (read, slow_sync) = (delay.clone(), PlannedFault::here());
+    let network = cluster.network.clone();
+    let delay = Arc::new(AtomicU64::new(millis));
+    let read = delay.clone();
+    let slow_sync = PlannedFault::here();
     cluster.node(id).disk.set_hook(move |op| {
         if op.kind == OpKind::Sync {
             slow_sync.record();

@@ -58,7 +58,8 @@ impl Register {
 /// Reads until the test is over, and compares each result with what was acknowledged before the read began.
 async fn read_on(member: SimMember, counts: Arc<Counts>) {
     while !counts.is_over.load(Ordering::Relaxed) {
-        let (wanted, term) = (counts.acknowledged.load(Ordering::Relaxed), member.status().term);
+        let wanted = counts.acknowledged.load(Ordering::Relaxed);
+        let term = member.status().term;
         if member.read_barrier().await.is_ok() {
             let found = member.reader().store().revision();
             assert!(found >= wanted, "read {found}, acknowledged was {wanted}");

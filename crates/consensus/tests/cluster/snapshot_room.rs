@@ -142,7 +142,8 @@ fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
         put_large(cluster.node(leader), 24).await;
         write_past_a_checkpoint(&cluster, "key").await;
         let progress = Arc::new(Mutex::new(Progress::default()));
-        let (seen, network) = (progress.clone(), cluster.network.clone());
+        let seen = progress.clone();
+        let network = cluster.network.clone();
         cluster.network.observe(move |from, _, lane, message| {
             if lane == Lane::Snapshot {
                 let mut seen = seen.lock();

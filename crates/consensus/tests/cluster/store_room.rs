@@ -82,8 +82,10 @@ fn value(number: usize) -> String {
 async fn start(disk: &WithQuota) -> Node {
     let mvcc = Options { tail_bytes_max: 4 << 20, block_cache_bytes: 0, ..Options::default() };
     let plan = Plan { mvcc, ..Plan::members(1) };
-    let (id, network, mounted) = (MemberId(1), Network::default(), Arc::new(disk.clone()));
-    Node::start_on(&plan, id, &network, disk.rest.clone(), mounted).await.expect("it starts")
+    let mounted = Arc::new(disk.clone());
+    Node::start_on(&plan, MemberId(1), &Network::default(), disk.rest.clone(), mounted)
+        .await
+        .expect("it starts")
 }
 
 /// Checks that everything acknowledged can be read.

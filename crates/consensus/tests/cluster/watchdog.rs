@@ -63,7 +63,8 @@ fn a_member_whose_writes_wait_for_the_hanging_store_stops_too() {
         let (node, gate) = start(mvcc).await;
         let mut puts = Vec::new();
         for number in 0..60 {
-            let (member, key) = (node.member.clone(), format!("key{number}"));
+            let member = node.member.clone();
+            let key = format!("key{number}");
             puts.push(spawn(async move { put(&member, &key, &"x".repeat(50_000)).await }));
         }
         eventually("a full tail", || node.member.reader().store().sizes().tail_is_full).await;

@@ -50,7 +50,8 @@ impl Node {
             start.wal.segment_bytes = plan.segment_bytes;
             start.wal.tail_bytes = plan.tail_bytes;
         };
-        let (world, machine) = (&network.world, network.machine_of(id));
+        let world = &network.world;
+        let machine = network.machine_of(id);
         let (member, tasks) = world.start_scripted(machine, identity, disk.clone(), adjust).await?;
         let applier = Gate::default();
         let run = |WorkerTask { name, task }| {
