@@ -97,7 +97,8 @@ fn a_commit_index_is_sent_although_the_next_entry_is_late() {
         let leader = cluster.node(cluster.leader().await);
         leader.put("key", "value").await.expect("a put");
         let last_index = || leader.member.status().last_index.expect("it has a log");
-        let (first, sent_commit) = (last_index(), Arc::new(AtomicU64::new(0)));
+        let first = last_index();
+        let sent_commit = Arc::new(AtomicU64::new(0));
         let noted = sent_commit.clone();
         cluster.network.observe(move |_, _, lane, message| {
             if let (Lane::Append, Body::AppendRequest(append)) = (lane, body_of(message)) {

@@ -158,7 +158,8 @@ fn time_without_a_quorum_does_not_count_towards_a_removal() {
             autopilot.remove_after = REMOVE_AFTER;
         };
         let cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
-        let (ids, late) = (cluster.ids(), MemberId(3));
+        let ids = cluster.ids();
+        let late = MemberId(3);
         ids.iter().for_each(|id| cluster.network.isolate(*id, &ids));
         // The length of the outage is the fault.
         sleep(REMOVE_AFTER).await;

@@ -30,8 +30,9 @@ impl Load {
                         return;
                     }
                     // A put may fail during an election.
-                    drop(put(&via, &format!("{writer}-{number}"), "value").await);
-                    pause().await;
+                    if put(&via, &format!("{writer}-{number}"), "value").await.is_err() {
+                        pause().await;
+                    }
                 }
             })
         });
@@ -91,7 +92,7 @@ fn after_a_leadership_transfer_the_new_leader_reports_itself() {
     });
 }
 
-/// The voter's disk is slow for everything, so under load the voter is always some dozens of entries behind.
+/// The voter's disk is slow for everything, so under load the voter is always some hundreds of entries behind.
 #[test]
 fn a_voter_that_is_always_a_little_behind_is_promoted_and_may_lead() {
     simulate(|| async {
@@ -103,7 +104,8 @@ fn a_voter_that_is_always_a_little_behind_is_promoted_and_may_lead() {
         cluster.announce_all().await;
         let leader = cluster.leader().await;
         let load = Load::start(&cluster.node(leader).member);
-        let (new, disk) = (MemberId(2), FaultyDisk::new());
+        let new = MemberId(2);
+        let disk = FaultyDisk::new();
         cluster.change(leader, add(new.0, false), NOT_STRICT).await.expect("it is added");
         disk.set_hook(|op| {
             if op.kind == OpKind::Sync {
@@ -113,7 +115,7 @@ fn a_voter_that_is_always_a_little_behind_is_promoted_and_may_lead() {
         cluster.restart(new, disk.clone()).await;
         cluster.announce(new).await;
         let durable = |id| cluster.node(id).member.durable_index().unwrap_or(0);
-        eventually("it lags", || durable(leader) > durable(new) + 20).await;
+        eventually("it lags", || durable(leader) > durable(new) + 200).await;
         cluster.wait_for_vote(new).await;
         disk.clear_hook();
         load.end().await;
@@ -141,7 +143,8 @@ fn a_follower_that_is_slower_than_the_writes_does_not_keep_the_log_from_being_pu
                 block_until(sleep(Duration::from_millis(100)));
             }
         });
-        let (leader, value) = (cluster.node(leader), "x".repeat(20_000));
+        let leader = cluster.node(leader);
+        let value = "x".repeat(20_000);
         let mut number = 0;
         let is_left_behind = || {
             let (purged, has) =
@@ -164,7 +167,8 @@ fn a_follower_that_is_slower_than_the_writes_does_not_keep_the_log_from_being_pu
 fn a_new_voter_is_not_counted_before_it_has_announced_itself() {
     simulate(|| async {
         let mut cluster = Cluster::announced(Plan::members(1)).await;
-        let (first, new) = (MemberId(1), MemberId(2));
+        let first = MemberId(1);
+        let new = MemberId(2);
         cluster.change(first, add(new.0, false), NOT_STRICT).await.expect("it is added");
         assert_eq!(cluster.node(first).member.has_seen_log(new).await, Some(false), "it is new");
         cluster.restart(new, FaultyDisk::new()).await;

@@ -103,7 +103,8 @@ fn a_clone_outwaits_a_restart_of_its_original() {
         let mut cluster = Cluster::announced(Plan::members(3)).await;
         let leader = cluster.leader().await;
         let id = cluster.other_than(leader).id;
-        let (network, disk) = (cluster.network.for_copies(), cluster.node(id).disk.fork());
+        let network = cluster.network.for_copies();
+        let disk = cluster.node(id).disk.fork();
         cluster.node(leader).put("key", "newer").await.expect("a put");
         cluster.agree().await;
         let copy = Node::start(&cluster.plan, id, &network, disk).await.expect("a copy starts");
