@@ -17,6 +17,7 @@ mod increments;
 mod install_crashes;
 mod installs;
 mod leadership;
+mod lease_deadlines;
 mod leases;
 mod levels;
 mod members;

@@ -2,6 +2,9 @@
 //!
 //! No operator looks after these members, and nothing restarts them. The world still checks their votes and manifests.
 
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -62,6 +65,13 @@ impl World {
             node.member = None;
         });
         self.state().links.break_where(|(caller, callee)| caller == id || callee == id);
+    }
+
+    /// Lets the clock of a machine go back, as no real one does. It must have leapt ahead by as much before.
+    pub fn step_back(&self, id: MachineId, by: Duration) {
+        let by = super::nanos(by);
+        let leapt = self.state().nodes[&id].leapt.fetch_sub(by, Ordering::Relaxed);
+        assert!(leapt >= by, "the clock of {id} would go back before its start");
     }
 
     /// The number of connections that the first machine has tried to open to the second.

@@ -3,7 +3,7 @@
 //! | issue | tested here | tested in the crates |
 //! |---|---|---|
 //! | 15247 | a stalled leader that was replaced | `consensus` (`etcd_15247_*`), `machine` (the guard in the log) |
-//! | 13508 | checkpoints through restarts and changes of leader | `consensus`, `lease` (`bug_13508_*`) |
+//! | 13508 | | `consensus` (`etcd_13508_*`), `lease` (`bug_13508_*`) |
 //! | 20615 | keep-alives during a revoke | `consensus`, `lease`; `streams` in this folder |
 //! | 9496 | a new leader with many leases | `consensus`, `lease` |
 //! | 11408 | a lock whose lease ended in the queue | the service in `locks`; the client's mutex here |
@@ -56,45 +56,6 @@ async fn etcd_15247_a_leader_that_stood_still_past_all_leases_revokes_none_of_th
     }
     kept.abort();
     cluster.assert_members_agree().await;
-}
-
-/// etcd: a lease checkpoint was lost at the next restart or change of leader, so leases never ended.
-#[tokio::test]
-async fn etcd_13508_a_lease_ends_though_its_leaders_come_and_go() {
-    let mut cluster = Cluster::of(3)
-        .with_clocks()
-        .configure(|builder| builder.lease_checkpoint_interval(Duration::from_secs(60)))
-        .start()
-        .await;
-    cluster.endpoint(0).grant(1, 1000).await.unwrap();
-    let left = async |cluster: &Cluster, member: usize| {
-        let left = cluster.endpoint(member).time_to_live(1).await;
-        left.map(|left| left.ttl).map_err(|status| status.to_string())
-    };
-    for round in 1..=4 {
-        let leader = cluster.leader().await;
-        let applied = async || cluster.endpoint(leader).status().await.unwrap().raft_applied_index;
-        let before = applied().await;
-        cluster.leap(Duration::from_secs(100));
-        // Only lease checkpoints make entries here.
-        eventually("a note of what is left", async || match applied().await {
-            index if index > before => Ok(()),
-            index => Err(index),
-        })
-        .await;
-        cluster.stop(leader).await;
-        cluster.restart(leader).await;
-        let leader = cluster.leader().await;
-        let found = eventually("the new leader's count", async || left(&cluster, leader).await);
-        // Each leader adds an election timeout to the lease, in whole seconds.
-        assert!((1..=1000 - 95 * round).contains(&found.await), "round {round}");
-    }
-    cluster.leap(Duration::from_secs(600));
-    eventually("the end of the lease", async || match left(&cluster, 0).await {
-        Ok(-1) => Ok(()),
-        other => Err(other),
-    })
-    .await;
 }
 
 /// etcd: a keep-alive was answered with a full TTL after the revocation of the lease had been answered.

@@ -3,6 +3,7 @@
 pub mod files;
 mod gate;
 mod keys;
+mod leases;
 mod members;
 mod network;
 mod node;
@@ -27,6 +28,7 @@ pub use kvorum_simulation::world::{Blocked, SimMember};
 pub use self::files::files_in;
 pub use self::gate::Gate;
 pub use self::keys::noise;
+pub use self::leases::Leases;
 pub use self::members::{NOT_STRICT, STRICT, add, announce, peer_url, remove};
 pub use self::network::{Network, body_of, is_offer};
 pub use self::node::Node;

@@ -116,6 +116,11 @@ impl Network {
         self.world.leap(self.machine_of(id), time);
     }
 
+    /// Takes back a part of earlier leaps.
+    pub fn step_back(&self, id: MemberId, time: Duration) {
+        self.world.step_back(self.machine_of(id), time);
+    }
+
     /// Cuts `id` off from the others, as if its machine were paused.
     pub fn isolate(&self, id: MemberId, others: &[MemberId]) {
         for other in others.iter().filter(|other| **other != id) {

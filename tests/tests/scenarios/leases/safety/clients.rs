@@ -31,12 +31,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 #[derive(Clone)]
 pub struct Book {
     history: Arc<Mutex<History>>,
-    clock: Arc<dyn Fn() -> Time + Send + Sync>,
+    began: Instant,
 }
 
 impl Book {
     pub fn now(&self) -> Time {
-        (self.clock)()
+        self.began.elapsed()
     }
 
     pub fn history(&self) -> MutexGuard<'_, History> {
@@ -120,17 +120,9 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Clients that watch through every member and use the machine's clock.
+    /// Clients that watch through every member.
     pub fn of(cluster: &Cluster) -> Clients {
-        let begun = Instant::now();
-        Clients::with_clock(cluster, move || begun.elapsed())
-    }
-
-    pub fn with_clock(
-        cluster: &Cluster,
-        clock: impl Fn() -> Time + Send + Sync + 'static,
-    ) -> Clients {
-        let book = Book { history: Arc::default(), clock: Arc::new(clock) };
+        let book = Book { history: Arc::default(), began: Instant::now() };
         let endpoints =
             cluster.client_urls().iter().map(|url| Endpoint::new(url)).collect::<Vec<_>>();
         let mut tasks = JoinSet::new();
@@ -216,18 +208,8 @@ impl Clients {
 
     /// Waits until all leases have ended.
     pub async fn all_ended(&self) {
-        self.none_left("all leases to end", |history| history.standing()).await;
-    }
-
-    /// Waits until all leases have ended that must have ended by now.
-    pub async fn none_overdue(&self, rules: &Rules) {
-        let now = self.now();
-        self.none_left("what is overdue", |history| history.overdue(rules, now)).await;
-    }
-
-    async fn none_left(&self, what: &str, left: impl Fn(&History) -> Vec<i64>) {
-        eventually(what, async || {
-            let left = left(&self.book.history());
+        eventually("all leases to end", async || {
+            let left = self.book.history().standing();
             if left.is_empty() { Ok(()) } else { Err(left) }
         })
         .await;

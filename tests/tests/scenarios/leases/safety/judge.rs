@@ -1,10 +1,10 @@
 //! Judges when leases ended, from the requests, responses and events of clients.
 //!
-//! The judge does not depend on the source of the history. All times come from one clock.
+//! All times come from one clock.
 //!
 //! - A lease ends no earlier than its TTL after the call of the last request that was answered with a TTL.
 //! - It ends no later than a bound after the last response that can have renewed it. After a change of leader it gets a
-//!   full TTL from the moment at which the new leader was seen to count, or what a standing checkpoint left of it.
+//!   full TTL from the moment at which the new leader was seen to count.
 //! - A lease that was seen to have ended is not renewed.
 //! - All keys of a lease are deleted, in one revision.
 
@@ -36,8 +36,6 @@ pub struct Rules {
     pub late_max: Duration,
     /// The time that every lease gets in addition when the leader changes.
     pub extension: Duration,
-    /// The greatest age of a lease's checkpoint when the leader is lost; None without checkpoints.
-    pub checkpoint_age_max: Option<Duration>,
     /// The time after a client's timeout during which its keep-alive may still be carried out.
     pub unanswered_max: Duration,
 }
@@ -146,12 +144,7 @@ fn after_change(latest: Time, ttl: Duration, change: &LeaderChange, rules: &Rule
     if change.lost > latest + rules.late_max {
         return latest;
     }
-    let left = rules.checkpoint_age_max.map_or(ttl, |age| {
-        // Checkpoints hold whole seconds.
-        let noted = latest.saturating_sub(change.lost) + age + Duration::from_secs(1);
-        noted.min(ttl)
-    });
-    latest.max(change.settled + left + rules.extension)
+    latest.max(change.settled + ttl + rules.extension)
 }
 
 impl History {
@@ -193,26 +186,6 @@ impl History {
             story.ended().is_none() || !story.keys.iter().all(gone)
         });
         standing.map(|(lease, _)| *lease).collect()
-    }
-
-    /// The standing leases that must have ended by `now`.
-    pub fn overdue(&self, rules: &Rules, now: Time) -> Vec<i64> {
-        let mut standing = self.standing();
-        standing.retain(|lease| {
-            let story = &self.leases[lease];
-            story.latest(&self.changes, rules) + rules.late_max <= now
-        });
-        standing
-    }
-
-    /// The next time after `now` at which a standing lease may end at the earliest, or must have ended.
-    pub fn next_bound(&self, rules: &Rules, now: Time) -> Option<Time> {
-        let bounds = self.standing().into_iter().flat_map(|lease| {
-            let story = &self.leases[&lease];
-            let latest = story.latest(&self.changes, rules) + rules.late_max;
-            [story.earliest(Duration::MAX), latest]
-        });
-        bounds.filter(|bound| *bound > now).min()
     }
 
     /// The delay of each lease's end beyond its latest time.

@@ -10,12 +10,7 @@ fn at(millis: u64) -> Duration {
 }
 
 fn rules() -> Rules {
-    Rules {
-        late_max: at(2_000),
-        extension: at(500),
-        checkpoint_age_max: None,
-        unanswered_max: at(100),
-    }
+    Rules { late_max: at(2_000), extension: at(500), unanswered_max: at(100) }
 }
 
 fn request(sent: u64, ended: u64, ttl: Option<u64>) -> Request {
@@ -87,8 +82,7 @@ fn a_lease_that_ends_late_is_found() {
     // A keep-alive without a response may have renewed the lease.
     let mut story = told(17_031);
     story.keep_alives.push(request(6_000, 6_500, None));
-    assert_eq!(faults(story.clone()), []);
-    assert_eq!(history(story).overdue(&rules(), at(99_000)), [0; 0]);
+    assert_eq!(faults(story), []);
     let mut story = told(18_601);
     story.keep_alives.push(request(6_000, 6_500, None));
     assert_eq!(faults(story), [Fault::Late { lease: 1, by: at(1) }]);
@@ -110,19 +104,6 @@ fn a_leader_change_gives_a_full_ttl_and_an_election_on_top() {
     // A change of leader after the latest time does not excuse a late end.
     assert_eq!(judge(17_031, 17_031, 17_500), late(1));
     assert_eq!(judge(17_031, 17_030, 17_500), []);
-}
-
-#[test]
-fn a_standing_checkpoint_leaves_no_more_than_it_says() {
-    let judge = |gone: u64| {
-        let mut history = history(told(gone));
-        // 3.03 s are left, and up to 1 s more by the age of the checkpoint.
-        history.changes = vec![LeaderChange { lost: at(12_000), settled: at(20_000) }];
-        let rules = Rules { checkpoint_age_max: Some(at(1_000)), ..rules() };
-        history.faults(&rules)
-    };
-    assert_eq!(judge(20_000 + 3_030 + 1_000 + 1_000 + 500 + 2_000), []);
-    assert_eq!(judge(27_531), [Fault::Late { lease: 1, by: at(1) }]);
 }
 
 #[test]
@@ -149,15 +130,8 @@ fn all_keys_go_together() {
 }
 
 #[test]
-fn the_bounds_of_what_still_stands_are_known() {
-    let mut story = told(0);
-    story.deletions.clear();
-    let history = history(story);
-    assert_eq!(history.next_bound(&rules(), at(6_000)), Some(at(15_000)));
-    assert_eq!(history.next_bound(&rules(), at(15_000)), Some(at(17_030)));
-    assert_eq!(history.next_bound(&rules(), at(17_030)), None);
-    assert_eq!(history.overdue(&rules(), at(17_029)), [0; 0]);
-    assert_eq!(history.overdue(&rules(), at(17_030)), [1]);
+fn keep_alives_are_counted_from_their_call() {
+    let history = history(told(15_100));
     assert_eq!(history.kept_after(at(4_999)), 1);
     assert_eq!(history.kept_after(at(5_000)), 0);
 }

@@ -8,9 +8,11 @@ use tokio::time::sleep;
 
 use super::clients::{Clients, Conduct, led_by};
 use super::judge::Rules;
-use super::standing::EXTENSION;
 
-/// The delay allowed for slow machines. Tests with controlled clocks check the exact bound.
+/// The election timeout of the testkit's members.
+const EXTENSION: Duration = Duration::from_millis(500);
+
+/// The delay allowed for slow machines.
 const SLOWNESS: Duration = Duration::from_secs(20);
 
 /// The TTL in seconds of leases that should outlive the scenario.
@@ -21,12 +23,7 @@ fn millis(count: u64) -> Duration {
 }
 
 fn rules() -> Rules {
-    Rules {
-        late_max: millis(2_000) + SLOWNESS,
-        extension: EXTENSION,
-        checkpoint_age_max: None,
-        unanswered_max: SLOWNESS,
-    }
+    Rules { late_max: millis(2_000) + SLOWNESS, extension: EXTENSION, unanswered_max: SLOWNESS }
 }
 
 /// Short leases that are never kept alive, always, often, just in time, or only for a while.
