@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use kvorum_proto::peer::message::Body;
+use kvorum_simulation::profile::SILENCE_MAX;
 use kvorum_types::MemberId;
 
-use crate::harness::{Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, remove, simulate};
+use crate::harness::{
+    Blocked, Cluster, NOT_STRICT, Plan, body_of, eventually, now, remove, simulate, sleep,
+};
 use crate::snapshots::count_snapshots;
 
 /// Blocks all connections to a member.
@@ -172,5 +176,39 @@ fn a_leader_that_can_neither_take_nor_open_connections_hands_over() {
         .await;
         other.put("key", "later").await.expect("two members reach each other");
         cluster.stop().await;
+    });
+}
+
+/// Members that use a reversed connection from `callee` for the probes of `caller`, though no fault is left.
+async fn with_reversed_probes(caller: MemberId, callee: MemberId) -> Cluster {
+    let mut cluster = Cluster::start(Plan::members(3)).await;
+    cluster.wait_for_vote(cluster.third(caller, callee)).await;
+    let disk = cluster.take(caller).stop().await;
+    cluster.network.block(caller, callee, Blocked::NewRefused);
+    cluster.restart(caller, disk).await;
+    eventually("a probe", || cluster.node(caller).member.reachable().contains(&callee)).await;
+    cluster.network.heal();
+    sleep(Duration::from_secs(2)).await;
+    cluster
+}
+
+/// Members notice dropped packets by probes that fail in one direction only. Here they fail in neither or in both, so
+/// the connections are replaced only when the kernel has broken them.
+#[test]
+fn all_members_serve_again_when_probes_do_not_show_a_closed_port() {
+    simulate(|| async {
+        let [caller, callee] = [1, 2].map(MemberId);
+        for closed in [callee, caller] {
+            let cluster = with_reversed_probes(caller, callee).await;
+            cluster.wait_for_vote(callee).await;
+            cluster.all_serve().await;
+            close_port(&cluster, closed, Blocked::Dropped);
+            let closed_at = now();
+            cluster.all_serve().await;
+            let waited = now() - closed_at;
+            assert!(waited >= SILENCE_MAX, "{closed}: {waited:?}");
+            cluster.agree().await;
+            cluster.stop().await;
+        }
     });
 }
