@@ -223,6 +223,7 @@ mod tests {
         let (watch, mut context) = (elected(), Context::from_waker(Waker::noop()));
         let mut revoked = pin!(watch.revoked());
         assert!(report(&watch, Position::new(0, 0), &membership(&[1], &[])));
+        assert!(report(&watch, Position::new(0, 0), &membership(&[1], &[])));
         assert!(revoked.as_mut().poll(&mut context).is_pending());
         watch.appended(Position::new(1, 5), &membership(&[1, 2], &[]));
         assert!(revoked.poll(&mut context).is_ready());
@@ -256,5 +257,22 @@ mod tests {
         assert!(report(&again, position, &alone));
         again.log_replaced();
         assert!(!report(&again, position, &alone));
+    }
+
+    #[test]
+    fn a_member_that_no_longer_leads_does_not_decide_alone() {
+        let watch = elected();
+        assert!(report(&watch, Position::new(0, 0), &membership(&[1], &[])));
+        watch.not_leading();
+        assert!(!watch.decides_alone());
+    }
+
+    /// Peers take a member for an older copy if it lacks a vote that it has reported.
+    #[test]
+    fn a_vote_counts_as_durable_only_once_it_is_saved() {
+        let watch = elected();
+        assert_eq!(watch.durable_vote(), None);
+        watch.saved(&Vote::new(1, 1));
+        assert_eq!(watch.durable_vote(), Some(Vote::new(1, 1)));
     }
 }

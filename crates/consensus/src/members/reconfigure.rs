@@ -442,3 +442,15 @@ fn from_wire(reply: &peer::AdminReply) -> Attempt {
 fn applied(error: CommandError) -> MemberChangeError {
     ProposeError::Command(error).into()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_entry_of_a_replacement_names_its_incarnation() {
+        let changes = [MemberChange::Remove { id: MemberId(2) }].into_iter();
+        let entry = Entry::decode(encode_entry(Incarnation(7), changes)).expect("an entry");
+        assert_eq!(entry.batches[0].incarnation, 7);
+    }
+}

@@ -98,3 +98,73 @@ impl ChangeRules<'_> {
 fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
+
+#[cfg(test)]
+mod tests {
+    use super::MemberChangeError::{LearnerNotReady, NotEnoughStarted, Unhealthy};
+    use super::*;
+
+    type Checked = Result<(), MemberChangeError>;
+
+    #[derive(Clone, Copy)]
+    enum Change {
+        AddVoter,
+        AddLearner,
+        Remove(u64),
+        Promote(u64),
+    }
+
+    /// One letter for each member, whose id is its position. `V` is a healthy voter, `d` one that is down, and `n` one that
+    /// has never started. `L` is a learner that is in sync, and `l` one that lags.
+    fn check(letters: &str, change: Change, is_strict: bool) -> Checked {
+        let member = |(id, letter)| machine::Member {
+            id: MemberId(id),
+            client_urls: if letter == 'n' { Vec::new() } else { vec!["http://m:2379".to_owned()] },
+            is_learner: "Ll".contains(letter),
+            ..machine::Member::default()
+        };
+        let members: Vec<_> = (0..).zip(letters.chars()).map(member).collect();
+        let is_well = |id: MemberId| letters.as_bytes()[id.0 as usize].is_ascii_uppercase();
+        let rules = ChangeRules { members: &members, is_strict };
+        match change {
+            Change::AddVoter => rules.add(false, is_well),
+            Change::AddLearner => rules.add(true, is_well),
+            Change::Remove(id) => rules.remove(MemberId(id), is_well(MemberId(id)), is_well),
+            Change::Promote(id) => rules.promote(MemberId(id), is_well(MemberId(id))),
+        }
+    }
+
+    #[test]
+    fn a_change_that_could_leave_no_quorum_is_refused_unless_the_rules_are_off() {
+        use Change::{AddLearner, AddVoter, Promote, Remove};
+        let cases = [
+            ("V", AddVoter, Ok(())),
+            ("VV", AddVoter, Ok(())),
+            ("Vn", AddVoter, Err(NotEnoughStarted)),
+            ("VVn", AddVoter, Err(NotEnoughStarted)),
+            ("VVd", AddVoter, Err(Unhealthy)),
+            ("VVd", AddLearner, Err(Unhealthy)),
+            ("VVVd", AddVoter, Ok(())),
+            ("VVV", Remove(0), Ok(())),
+            ("VVn", Remove(0), Err(NotEnoughStarted)),
+            ("VVn", Remove(2), Ok(())),
+            ("VVd", Remove(2), Ok(())),
+            ("VVdL", Remove(0), Err(Unhealthy)),
+            ("VVdL", Remove(3), Ok(())),
+            ("VVnL", Promote(3), Ok(())),
+            ("VnnL", Promote(3), Err(NotEnoughStarted)),
+        ];
+        let text = |checked: Checked| checked.map_err(|error| error.to_string());
+        for (letters, change, expected) in cases {
+            assert_eq!(text(check(letters, change, true)), text(expected), "{letters}");
+            assert_eq!(text(check(letters, change, false)), Ok(()), "{letters}");
+        }
+    }
+
+    #[test]
+    fn a_learner_that_lags_is_never_promoted() {
+        for is_strict in [true, false] {
+            assert!(matches!(check("Vl", Change::Promote(1), is_strict), Err(LearnerNotReady)));
+        }
+    }
+}

@@ -136,3 +136,75 @@ impl LeadershipTracker {
         ProposeError::Timeout
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kvorum_types::MemberId;
+
+    use super::*;
+
+    const LED: Leadership = Leadership { leader: Some(MemberId(2)), term: 3 };
+    const LEADERLESS: Leadership = Leadership { leader: None, term: 3 };
+    const VOTED: Option<VotedLeader> = Some(VotedLeader { id: MemberId(2), term: 3 });
+
+    fn seconds(count: u64) -> Duration {
+        Duration::from_secs(count)
+    }
+
+    /// A tracker, and the time on its clock, which begins at 10 s.
+    fn tracker() -> (LeadershipTracker, Arc<Mutex<Duration>>) {
+        let now = Arc::new(Mutex::new(seconds(10)));
+        let shown = now.clone();
+        (LeadershipTracker::new(Arc::new(Clock::new(move || *shown.lock()))), now)
+    }
+
+    #[test]
+    fn silence_counts_from_the_last_message() {
+        let (tracker, now) = tracker();
+        assert_eq!(tracker.silence(), None);
+        tracker.heard_leader();
+        *now.lock() += seconds(2);
+        assert_eq!(tracker.silence(), Some(seconds(2)));
+    }
+
+    #[test]
+    fn only_a_change_is_reported() {
+        let (tracker, _) = tracker();
+        assert!(tracker.set_voted_leader(VOTED));
+        assert!(!tracker.set_voted_leader(VOTED));
+        let mut watch = tracker.watch();
+        for is_news in [true, false] {
+            tracker.publish(LED);
+            assert_eq!(watch.borrow_and_update().has_changed(), is_news);
+        }
+    }
+
+    #[test]
+    fn the_time_without_a_leader_counts_from_the_loss_of_one() {
+        let (tracker, now) = tracker();
+        tracker.publish(LEADERLESS);
+        assert_eq!(tracker.leaderless_time(), None);
+        tracker.publish(LED);
+        for _ in 0..2 {
+            tracker.publish(LEADERLESS);
+            *now.lock() += seconds(2);
+        }
+        assert_eq!(tracker.leaderless_time(), Some(seconds(4)));
+        tracker.publish(LED);
+        assert_eq!(tracker.leaderless_time(), None);
+    }
+
+    #[test]
+    fn a_timeout_names_an_election_that_the_request_has_met() {
+        let (tracker, _) = tracker();
+        let error = |since| tracker.timeout_error(seconds(since), seconds(1));
+        assert!(matches!(error(9), ProposeError::Timeout));
+        tracker.set_voted_leader(VOTED);
+        tracker.publish(LED);
+        assert!(matches!(error(8), ProposeError::Timeout));
+        assert!(matches!(error(9), ProposeError::TimeoutLeaderFailed));
+        assert!(matches!(error(10), ProposeError::Timeout));
+        tracker.publish(LEADERLESS);
+        assert!(matches!(error(10), ProposeError::TimeoutConnectionLost));
+    }
+}

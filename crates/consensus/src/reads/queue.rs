@@ -264,3 +264,69 @@ fn serve(reads: Vec<WaitingRead>, result: Result<(), ReadBarrierError>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(7);
+
+    /// A queue with entry 5 applied, and the time on its clock.
+    fn queue() -> (Reads, Arc<Mutex<Duration>>) {
+        let now = Arc::new(Mutex::new(TIMEOUT));
+        let shown = now.clone();
+        (Reads::new(Arc::new(Clock::new(move || *shown.lock())), Some(5)), now)
+    }
+
+    fn confirm(reads: &Reads, index: u64) {
+        reads.confirmed(reads.take(true), Position::new(1, index));
+    }
+
+    /// A read that stays counted takes a place for good, and in the end all reads are refused.
+    #[test]
+    fn a_read_is_counted_until_it_has_ended_in_any_way() {
+        use ReadBarrierError::{Stopped, Timeout, TimeoutApplying};
+        // The results for a client and for a follower.
+        type Case = (&'static str, fn(&Reads), Result<(), ReadBarrierError>, Option<u64>);
+        #[rustfmt::skip]
+        let cases: [Case; 7] = [
+            ("it is applied already", |it| confirm(it, 5), Ok(()), Some(5)),
+            ("it is applied later", |it| { confirm(it, 6); it.applied(6) }, Ok(()), Some(6)),
+            ("a round fails", |it| { it.requeue(it.take(true)); confirm(it, 5) }, Ok(()), None),
+            ("another member leads", |it| it.confirmed(it.take(false), Position::new(1, 5)), Ok(()), None),
+            ("no round confirms it", |it| it.sweep(TIMEOUT), Err(Timeout), None),
+            ("it is never applied", |it| { confirm(it, 6); it.sweep(TIMEOUT) }, Err(TimeoutApplying), Some(6)),
+            ("the member stops", Reads::stop, Err(Stopped), None),
+        ];
+        for (name, act, served, confirmed) in cases {
+            let (reads, now) = queue();
+            let mut client = pin!(reads.barrier());
+            let mut follower = pin!(reads.index_for_follower());
+            assert_eq!(client.as_mut().now_or_never(), None);
+            assert_eq!(follower.as_mut().now_or_never(), None);
+            assert!(!reads.is_idle());
+            *now.lock() += TIMEOUT;
+            act(&reads);
+            assert_eq!(client.now_or_never(), Some(served), "{name}");
+            let told = follower.now_or_never().expect("an answer");
+            assert_eq!(told.map(|position| position.index), confirmed, "{name}");
+            assert!(reads.is_idle(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_sweep_keeps_reads_that_have_time_left() {
+        let (reads, now) = queue();
+        let mut client = pin!(reads.applied_up_to(6));
+        assert_eq!(client.as_mut().now_or_never(), None);
+        *now.lock() += TIMEOUT / 2;
+        reads.sweep(TIMEOUT);
+        assert_eq!(client.as_mut().now_or_never(), None);
+        reads.applied(6);
+        assert_eq!(client.now_or_never(), Some(Ok(())));
+    }
+}

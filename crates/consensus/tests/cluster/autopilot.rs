@@ -7,9 +7,12 @@ use kvorum_consensus::{Autopilot, Settings};
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::Newcomer;
 use kvorum_proto::peer::join_reply::Outcome;
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use crate::harness::{Cluster, Node, PATIENCE, Plan, eventually, now, peer_url, simulate, sleep};
+use crate::harness::{
+    Cluster, NOT_STRICT, Node, PATIENCE, Plan, eventually, now, peer_url, remove, simulate, sleep,
+};
 
 const NEW: MemberId = MemberId(9);
 const REMOVE_AFTER: Duration = Duration::from_secs(4);
@@ -69,6 +72,25 @@ async fn wait_for_votes(cluster: &Cluster, count: usize) {
     eventually("the votes", || new.member.has_vote() && cluster.nodes.iter().all(has_votes)).await;
 }
 
+/// Three voters, and a spare that lists itself as a fourth.
+async fn with_a_spare() -> Cluster {
+    let adjust = |it: &mut Settings| {
+        let voters = if it.id == NEW { 4 } else { 3 };
+        let autopilot = pilot(it);
+        autopilot.voters = voters;
+        autopilot.remove_after = REMOVE_AFTER;
+    };
+    let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
+    ask_to_join(&cluster, NEW).await;
+    cluster.join(NEW.0).await;
+    cluster.node(NEW).member.caught_up().await.expect("a spare waits for no vote");
+    sleep(Duration::from_secs(1)).await;
+    for node in &cluster.nodes {
+        assert_eq!(node.member.is_spare(), node.id == NEW, "member {}", node.id);
+    }
+    cluster
+}
+
 /// Regression: the replacement stayed a learner if the leader's own list was short.
 #[test]
 fn a_replacement_inherits_the_vote_though_all_members_restart_before_it_starts() {
@@ -124,13 +146,39 @@ fn a_replacement_has_not_caught_up_before_its_vote_counts() {
 #[test]
 fn a_spare_inherits_the_vote_of_a_dead_member() {
     simulate(|| async {
-        let adjust = |it: &mut Settings| pilot(it).remove_after = REMOVE_AFTER;
+        let mut cluster = with_a_spare().await;
+        kill_follower(&mut cluster).await;
+        wait_for_votes(&cluster, 3).await;
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_dead_voter_stays_if_the_spare_is_removed_during_the_decision() {
+    simulate(|| async {
+        let mut cluster = with_a_spare().await;
+        let leader = cluster.leader().await;
+        let dead = kill_follower(&mut cluster).await;
+        // Before a removal the leader asks its peers about the member.
+        let is_question =
+            move |body: &Body| matches!(body, Body::ProbeRequest(it) if it.member_id == dead.0);
+        cluster.network.wait_for_message(leader, is_question).await;
+        cluster.change(leader, remove(NEW), NOT_STRICT).await.expect("it is removed");
+        cluster.wait_for_end(NEW).await;
+        sleep(REMOVE_AFTER).await;
+        assert_eq!(cluster.roles(leader), [1, 2, 3]);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_learner_gets_a_fourth_vote_if_all_voters_want_one() {
+    simulate(|| async {
+        let adjust = |it: &mut Settings| pilot(it).voters = if it.id == NEW { 1 } else { 4 };
         let mut cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
         ask_to_join(&cluster, NEW).await;
         cluster.join(NEW.0).await;
-        assert!(cluster.node(NEW).member.is_spare());
-        kill_follower(&mut cluster).await;
-        wait_for_votes(&cluster, 3).await;
+        wait_for_votes(&cluster, 4).await;
         cluster.stop().await;
     });
 }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::{Lane, Settings};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use tokio::sync::mpsc;
 
 use crate::harness::{Blocked, Cluster, PATIENCE, Plan, body_of, simulate, sleep, timeout};
+
+const PATIENT: MemberId = MemberId(1);
 
 /// Members whose election timeout is longer than any test waits. They bootstrap with the usual one, which ends a split vote.
 async fn patient_cluster() -> Cluster {
@@ -20,6 +22,31 @@ async fn patient_cluster() -> Cluster {
         cluster.restart(id, disk).await;
     }
     cluster.all_serve().await;
+    cluster
+}
+
+/// Members that have all followed their leader for a while.
+async fn settled(member_count: u64) -> Cluster {
+    let cluster = Cluster::announced(Plan::members(member_count)).await;
+    sleep(Duration::from_secs(1)).await;
+    cluster
+}
+
+fn newest_term(cluster: &Cluster) -> u64 {
+    cluster.nodes.iter().map(|node| node.member.status().term).max().expect("a member")
+}
+
+/// Three members under a leader with a long election timeout. With the followers' timeout it would stop its heartbeats
+/// before they miss it.
+async fn with_a_patient_leader() -> Cluster {
+    let adjust = |it: &mut Settings| {
+        if it.id == PATIENT {
+            it.election_timeout = PATIENCE;
+        }
+    };
+    let cluster = Cluster::announced(Plan { adjust, ..Plan::members(3) }).await;
+    cluster.wait_for_vote(PATIENT).await;
+    sleep(Duration::from_secs(1)).await;
     cluster
 }
 
@@ -89,6 +116,79 @@ fn a_leader_that_a_quorum_hears_stays() {
             sleep(Duration::from_millis(10)).await;
         }
         assert!(cluster.nodes.iter().all(|node| node.member.status().term == term));
+        cluster.stop().await;
+    });
+}
+
+/// The engine's own timeout would take half an election timeout more.
+#[test]
+fn a_silent_leader_is_replaced_after_one_election_timeout() {
+    simulate(|| async {
+        let cluster = settled(3).await;
+        let old = cluster.leader().await;
+        let term = newest_term(&cluster);
+        cluster.network.isolate(old, &cluster.ids());
+        sleep(Duration::from_millis(350)).await;
+        assert_eq!(newest_term(&cluster), term);
+        sleep(Duration::from_millis(85)).await;
+        assert_eq!(newest_term(&cluster), term + 1);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn two_of_five_do_not_replace_the_leader() {
+    simulate(|| async {
+        let cluster = settled(5).await;
+        let leader = cluster.leader().await;
+        let term = newest_term(&cluster);
+        let cut: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).take(2).collect();
+        cluster.network.isolate(leader, &cut);
+        sleep(Duration::from_secs(2)).await;
+        assert!(cut.iter().all(|id| cluster.node(*id).member.status().leader.is_none()));
+        assert_eq!(newest_term(&cluster), term);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_leader_that_is_heard_again_while_the_voters_are_asked_stays() {
+    simulate(|| async {
+        let cluster = with_a_patient_leader().await;
+        let term = newest_term(&cluster);
+        let [asker, witness] = [2, 3].map(MemberId);
+        cluster.network.isolate(PATIENT, &cluster.ids());
+        // Late enough that the answer does not time out.
+        sleep(Duration::from_millis(300)).await;
+        cluster.network.hold(witness, asker);
+        let is_lost = |body: &Body| matches!(body, Body::ProbeReply(it) if it.has_lost_leader);
+        cluster.network.wait_for_message(witness, is_lost).await;
+        for id in [witness, asker] {
+            cluster.network.release(PATIENT, id);
+            cluster.network.wait_for_message(id, |body| matches!(body, Body::AppendReply(_))).await;
+        }
+        cluster.network.heal();
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(newest_term(&cluster), term);
+        cluster.stop().await;
+    });
+}
+
+/// A process that resumes may look at the time before it reads its sockets.
+#[test]
+fn silence_during_a_pause_of_the_followers_starts_no_election() {
+    simulate(|| async {
+        let cluster = with_a_patient_leader().await;
+        let term = newest_term(&cluster);
+        let followers = [2, 3].map(MemberId);
+        cluster.network.isolate(PATIENT, &followers);
+        followers.iter().for_each(|id| cluster.network.set_paused(*id, true));
+        sleep(Duration::from_millis(500)).await;
+        followers.iter().for_each(|id| cluster.network.set_paused(*id, false));
+        sleep(Duration::from_millis(30)).await;
+        cluster.network.heal();
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(newest_term(&cluster), term);
         cluster.stop().await;
     });
 }

@@ -173,6 +173,29 @@ fn a_quorum_does_not_yield_to_a_forced_member() {
     });
 }
 
+#[test]
+fn a_member_looks_for_its_quorum_before_it_yields_to_a_forced_one() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        cluster.leap_all(Duration::from_secs(100));
+        cluster.all_serve().await;
+        cluster.agree().await;
+        let early = cluster.leader().await;
+        let survivor = cluster.other_than(early).id;
+        let late = cluster.third(early, survivor);
+        let survivors_disk = cluster.take(survivor).stop().await;
+        let late_disk = cluster.take(late).stop().await;
+        force(&mut cluster, survivor, survivors_disk).await;
+        // Four of the five election timeouts for which it looks.
+        sleep(Duration::from_millis(1_600)).await;
+        cluster.restart(late, late_disk).await;
+        let stays = || cluster.node(early).member.doubt().is_some_and(|it| it.contains("forced"));
+        eventually("it notices, and stays", stays).await;
+        cluster.all_serve().await;
+        cluster.stop().await;
+    });
+}
+
 /// The member is restarted without the flag, as an operator would do. It holds the entries that make it the only
 /// member, but has not applied them.
 #[test]

@@ -179,6 +179,23 @@ fn a_leader_with_a_full_disk_hands_over_to_a_voter_with_room() {
 }
 
 #[test]
+fn a_leader_with_a_full_disk_stays_if_no_voter_has_space() {
+    simulate(|| async {
+        let cluster = Cluster::start(plan(3)).await;
+        let leader = cluster.node(cluster.leader().await);
+        let term = leader.member.status().term;
+        let followers: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader.id).collect();
+        followers.iter().for_each(|id| cluster.node(*id).member.set_disk_full(true));
+        know(&cluster, &followers, true).await;
+        leader.member.set_disk_full(true);
+        know(&cluster, &cluster.ids(), true).await;
+        sleep(Duration::from_secs(2)).await;
+        assert_eq!(leader.member.status().term, term);
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn commands_that_add_data_are_refused_while_no_majority_has_space() {
     simulate(|| async {
         let cluster = Cluster::start(plan(3)).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_consensus::MemberChangeError;
+use kvorum_consensus::{MemberChangeError, ProposeError};
 use kvorum_types::MemberId;
 
 use crate::harness::{Cluster, NOT_STRICT, Plan, STRICT, add, eventually, remove, simulate, sleep};
@@ -124,6 +124,15 @@ fn without_rules_a_removed_voter_is_dropped_once_the_others_are_a_majority() {
             put.expect("two of three, until the third is back");
             sleep(Duration::from_millis(40)).await;
         }
+        // "Member not found" would tell the operator that it can be switched off.
+        let again = cluster.change(leader, remove(gone), NOT_STRICT).await;
+        assert!(
+            matches!(again, Err(MemberChangeError::Propose(ProposeError::Timeout))),
+            "{again:?}"
+        );
+        let needed = cluster.take(gone).stop().await;
+        cluster.restart(gone, needed).await;
+        cluster.all_serve().await;
         cluster.restart(lost, disk).await;
         cluster.wait_for_end(gone).await;
         cluster.node(lost).put("key", "value").await.expect("two of two");

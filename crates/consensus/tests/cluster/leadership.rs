@@ -1,7 +1,7 @@
 //! Elections, and the leader that members report.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -57,6 +57,48 @@ fn a_leader_without_a_majority_is_none_and_another_is_elected() {
         })
         .await;
         assert_eq!(cluster.node(old).get("key").await.as_deref(), Some("value"));
+        cluster.stop().await;
+    });
+}
+
+/// Its requests for confirmation are answered, and nothing else tells it of the next term.
+#[test]
+fn voters_that_have_elected_another_do_not_confirm_the_old_leader() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan::members(3)).await;
+        let old = cluster.node(cluster.leader().await);
+        let id = old.id;
+        let term = old.member.status().term;
+        cluster.network.set_filter(move |from, to, _, message| match body_of(message) {
+            Body::AppendRequest(_) => from != id && to != id,
+            Body::VoteRequest(_) => to != id,
+            _ => true,
+        });
+        eventually("it reports no leader", || old.member.status().leader.is_none()).await;
+        assert_eq!(old.member.status().term, term);
+        assert!(cluster.other_than(id).member.status().term > term);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn an_idle_leader_asks_for_confirmation_four_times_in_an_election_timeout() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan::members(2)).await;
+        let term = cluster.node(cluster.leader().await).member.status().term;
+        let questions = Arc::new(AtomicUsize::new(0));
+        let counted = questions.clone();
+        cluster.network.observe(move |_, _, _, message| {
+            if let Body::VoteRequest(request) = body_of(message) {
+                // A member of version 0.1.0 must take it for a pre-vote, which changes nothing.
+                assert!(request.confirm_leader && request.pre_vote);
+                assert_eq!(request.vote.map(|vote| vote.term), Some(term));
+                counted.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+        sleep(Duration::from_secs(4)).await;
+        let questions = questions.load(Ordering::Relaxed);
+        assert!((30..=42).contains(&questions), "{questions}");
         cluster.stop().await;
     });
 }

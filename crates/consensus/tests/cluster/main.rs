@@ -33,5 +33,6 @@ mod snapshot_room;
 mod snapshots;
 mod stopping;
 mod store_room;
+mod transfers;
 mod watchdog;
 mod writes;

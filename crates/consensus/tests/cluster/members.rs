@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_consensus::{Lane, MemberChange, MemberChangeError, ProposeError};
+use kvorum_consensus::{Lane, MemberChange, MemberChangeError, ProposeError, Reconfiguration};
 use kvorum_machine::CommandError;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
@@ -334,6 +334,32 @@ fn the_next_leader_completes_a_change_of_members() {
         cluster.restart(leader, disk).await;
         cluster.agree().await;
         assert_eq!(cluster.roles(leader), [1, 2, 3, 4]);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn the_reason_for_a_refusal_reaches_the_member_that_was_asked() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(1)).await;
+        let [voter, learner] = [1, 2].map(MemberId);
+        cluster.grow(voter, learner.0, true).await;
+        let moved = MemberChange::Update { id: learner, peer_urls: vec![peer_url(voter.0)] };
+        let same_id =
+            MemberChange::Add { id: voter, peer_urls: vec![peer_url(7)], is_learner: false };
+        let cases = [
+            (MemberChange::Promote { id: MemberId(7) }, CommandError::MemberNotFound),
+            (MemberChange::Promote { id: voter }, CommandError::MemberNotLearner),
+            (same_id, CommandError::MemberExists),
+            (moved, CommandError::PeerUrlExists),
+            (add(3, true), CommandError::TooManyLearners),
+            (remove(voter), CommandError::LastVoter),
+        ];
+        let rules = Reconfiguration { strict: false, learners_max: 1 };
+        for (change, reason) in cases {
+            let refused = cluster.change(learner, change, rules).await.expect_err("a refusal");
+            assert_eq!(refused.to_string(), reason.to_string());
+        }
         cluster.stop().await;
     });
 }

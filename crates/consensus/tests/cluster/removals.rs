@@ -1,11 +1,13 @@
 //! Removed members stop, and do not start again.
 
+use std::path::Path;
 use std::time::Duration;
 
 use kvorum_consensus::Lane;
-use kvorum_disk::FaultyDisk;
+use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_types::MemberId;
 
+use crate::harness::files::MEMBER;
 use crate::harness::{
     Cluster, NOT_STRICT, Plan, STRICT, add, eventually, remove, simulate, sleep, spawn,
 };
@@ -127,6 +129,39 @@ fn a_member_that_was_removed_before_it_heard_anything_stops() {
             cluster.refuses_to_start(gone, disk).await;
             cluster.stop().await;
         }
+    });
+}
+
+#[test]
+fn the_directory_of_a_member_that_was_removed_before_its_first_entry_serves_another() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(1)).await;
+        let [leader, gone, new] = [1, 2, 3].map(MemberId);
+        cluster.change(leader, add(gone.0, true), NOT_STRICT).await.expect("it is added");
+        cluster.change(leader, remove(gone), NOT_STRICT).await.expect("it is removed");
+        cluster.restart(gone, FaultyDisk::new()).await;
+        let disk = cluster.wait_for_end(gone).await;
+        cluster.refuses_to_start(gone, disk.fork()).await;
+        cluster.change(leader, add(new.0, true), NOT_STRICT).await.expect("it is added");
+        cluster.restart(new, disk).await;
+        cluster.announce(new).await;
+        cluster.stop().await;
+    });
+}
+
+/// It has lost its power before it could write the marker file.
+#[test]
+fn a_removed_member_without_its_marker_file_is_told_again() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(3)).await;
+        let leader = cluster.leader().await;
+        cluster.change(leader, remove(leader), STRICT).await.expect("it is removed");
+        let disk = cluster.wait_for_end(leader).await;
+        disk.remove(&Path::new(MEMBER).join("removed")).expect("the marker file");
+        cluster.restart(leader, disk).await;
+        let disk = cluster.wait_for_end(leader).await;
+        cluster.refuses_to_start(leader, disk).await;
+        cluster.stop().await;
     });
 }
 

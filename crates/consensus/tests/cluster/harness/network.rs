@@ -14,8 +14,9 @@ use kvorum_simulation::world::{Blocked, Route, Way, World};
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::sync::Notify;
 
-use super::script::PlannedFault;
+use super::script::{PATIENCE, PlannedFault, timeout};
 
 /// The machine of a copy has the number of its original's, plus this.
 const COPIES: u64 = 100;
@@ -121,6 +122,11 @@ impl Network {
         self.world.step_back(self.machine_of(id), time);
     }
 
+    /// Pauses or resumes all tasks of a member. Its clock goes on.
+    pub fn set_paused(&self, id: MemberId, is_paused: bool) {
+        self.world.set_halted(self.machine_of(id), is_paused);
+    }
+
     /// Cuts `id` off from the others, as if its machine were paused.
     pub fn isolate(&self, id: MemberId, others: &[MemberId]) {
         for other in others.iter().filter(|other| **other != id) {
@@ -169,6 +175,22 @@ impl Network {
     /// Shows every message to `observer` from now on, before the filter sees it.
     pub fn observe(&self, observer: impl FnMut(MemberId, MemberId, Lane, &Bytes) + Send + 'static) {
         self.rules.lock().observer = Some(Box::new(observer));
+    }
+
+    /// Waits until a member sends such a message. Replaces the observer.
+    pub async fn wait_for_message(
+        &self,
+        sender: MemberId,
+        is_awaited: impl Fn(&Body) -> bool + Send + 'static,
+    ) {
+        let sent = Arc::new(Notify::new());
+        let notified = sent.clone();
+        self.observe(move |from, _, _, message| {
+            if from == sender && is_awaited(&body_of(message)) {
+                notified.notify_one();
+            }
+        });
+        timeout(PATIENCE, sent.notified()).await.expect("the message is sent");
     }
 
     pub fn clear_filter(&self) {
