@@ -8,6 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kvorum_consensus::Settings;
 use kvorum_types::{LeaseId, MemberId};
 
 use crate::harness::{Cluster, Leases, Plan, eventually, now, simulate, sleep};
@@ -117,9 +118,7 @@ fn after_a_restart_of_all_leases_have_a_full_ttl() {
 #[test]
 fn after_a_restart_of_all_leases_have_what_their_checkpoints_left() {
     simulate(|| async {
-        let adjust = |settings: &mut kvorum_consensus::Settings| {
-            settings.lease_checkpoint_interval = seconds(5);
-        };
+        let adjust = |it: &mut Settings| it.lease_checkpoint_interval = seconds(5);
         let (mut cluster, mut leases) = start(Plan { adjust, ..Plan::members(3) }).await;
         let ids = leases.grant(&cluster, 9, 20).await;
         leases.pass(&cluster, seconds(12)).await;
@@ -140,9 +139,7 @@ fn after_a_restart_of_all_leases_have_what_their_checkpoints_left() {
 #[test]
 fn etcd_13508_a_lease_ends_though_its_leaders_restart() {
     simulate(|| async {
-        let adjust = |settings: &mut kvorum_consensus::Settings| {
-            settings.lease_checkpoint_interval = seconds(60);
-        };
+        let adjust = |it: &mut Settings| it.lease_checkpoint_interval = seconds(60);
         let (mut cluster, mut leases) = start(Plan { adjust, ..Plan::members(3) }).await;
         let id = leases.grant(&cluster, 1, 405).await[0];
         for left in [305, 205, 105, 5] {
@@ -167,7 +164,8 @@ fn etcd_13508_a_lease_ends_though_its_leaders_restart() {
 #[test]
 fn leases_from_a_snapshot_end_in_time_under_the_member_that_installed_it() {
     simulate(|| async {
-        let (mut cluster, mut leases) = start(Plan::small_log(3)).await;
+        let adjust = |it: &mut Settings| it.lease_checkpoint_interval = seconds(11);
+        let (mut cluster, mut leases) = start(Plan { adjust, ..Plan::small_log(3) }).await;
         let known = leases.grant(&cluster, 9, 10).await;
         let revoked = leases.grant(&cluster, 3, 100).await;
         let behind = cluster.other_than(cluster.leader().await).id;
@@ -191,7 +189,9 @@ fn leases_from_a_snapshot_end_in_time_under_the_member_that_installed_it() {
         assert!(installed.iter().map(|id| &id.0).eq(known[..3].iter().chain(&missed)));
         let lost = now();
         cluster.wait_for_vote(behind).await;
-        leases.expect_after_election(&cluster, lost, full_ttl).await;
+        // The snapshot has the checkpoints of the longer leases.
+        let left = |id, ttl| if missed.contains(&id) { seconds(9) } else { ttl };
+        leases.expect_after_election(&cluster, lost, left).await;
         leases.pass(&cluster, seconds(2)).await;
         leases.keep_alive(&cluster, &missed[..3]).await;
         assert_eq!(cluster.leader().await, behind);
@@ -256,6 +256,8 @@ async fn step_back(cluster: &Cluster, leases: &mut Leases, members: &[MemberId])
     members.iter().for_each(|id| cluster.network.step_back(*id, seconds(5)));
     leases.keep_alive(cluster, &ids[..4]).await;
     leases.pass(cluster, seconds(2)).await;
+    // Deadlines stand still until the clock has caught up.
+    assert_left(cluster, ids[8], [3, 4]).await;
     leases.keep_alive(cluster, &ids[2..6]).await;
     leases.allow_delay(seconds(5));
 }

@@ -3,7 +3,7 @@
 //! | issue | tested here | tested in the crates |
 //! |---|---|---|
 //! | 15247 | a stalled leader that was replaced | `consensus` (`etcd_15247_*`), `machine` (the guard in the log) |
-//! | 13508 | | `consensus` (`etcd_13508_*`), `lease` (`bug_13508_*`) |
+//! | 13508 | a checkpoint through a restart | `consensus` (`etcd_13508_*`), `lease` (`bug_13508_*`) |
 //! | 20615 | keep-alives during a revoke | `consensus`, `lease`; `streams` in this folder |
 //! | 9496 | a new leader with many leases | `consensus`, `lease` |
 //! | 11408 | a lock whose lease ended in the queue | the service in `locks`; the client's mutex here |
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use kvorum_client::Error;
 use kvorum_client::concurrency::{Mutex, Session, SessionOptions};
+use kvorum_server::Builder;
 use kvorum_testkit::{Cluster, eventually};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -56,6 +57,29 @@ async fn etcd_15247_a_leader_that_stood_still_past_all_leases_revokes_none_of_th
     }
     kept.abort();
     cluster.assert_members_agree().await;
+}
+
+/// etcd: a lease checkpoint was lost at the next restart, so leases never ended.
+#[tokio::test]
+async fn etcd_13508_a_restart_leaves_a_lease_the_ttl_of_its_checkpoint() {
+    let often = |builder: Builder| builder.lease_checkpoint_interval(Duration::from_secs(60));
+    let mut cluster = Cluster::of(1).with_clocks().configure(often).start().await;
+    let endpoint = cluster.endpoint(0);
+    endpoint.grant(1, 1000).await.unwrap();
+    endpoint.time_to_live(1).await.unwrap();
+    let applied = async || endpoint.status().await.unwrap().raft_applied_index;
+    let before = applied().await;
+    cluster.leap(Duration::from_secs(100));
+    // Only lease checkpoints make entries here.
+    eventually("a checkpoint", async || match applied().await {
+        index if index > before => Ok(()),
+        index => Err(index),
+    })
+    .await;
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    let left = cluster.endpoint(0).time_to_live(1).await.unwrap().ttl;
+    assert!((1..=901).contains(&left), "{left}");
 }
 
 /// etcd: a keep-alive was answered with a full TTL after the revocation of the lease had been answered.
