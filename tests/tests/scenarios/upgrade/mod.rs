@@ -9,7 +9,7 @@ mod levels;
 mod pauses;
 mod versions;
 
-use kvorum_testkit::{Cluster, Registers, seed};
+use kvorum_testkit::{Cluster, Registers, eventually, seed};
 
 use crate::outside::load::Load;
 use crate::upgrade::pauses::Pauses;
@@ -37,14 +37,13 @@ async fn a_member_tells_its_version_of_kvorum() {
 
 /// Transfers the leadership to a member, so that each version leads the other one.
 async fn make_leader(cluster: &Cluster, member: usize) {
-    let leader = cluster.leader().await;
-    if leader != member {
-        let id = cluster.id(member).await;
-        // Under load the transfer may time out; then a later member leads.
-        if let Err(status) = cluster.endpoint(leader).move_leader(id).await {
-            eprintln!("the leadership did not move to member {member}: {status}");
-        }
-    }
+    let id = cluster.id(member).await;
+    // Under load a transfer may time out.
+    eventually("the member to lead", async || match cluster.leader().await {
+        leader if leader == member => Ok(()),
+        leader => Err(cluster.endpoint(leader).move_leader(id).await),
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
