@@ -69,7 +69,7 @@ async fn all_members_killed_at_once_lose_nothing() {
 async fn a_single_member_killed_under_load_loses_nothing() {
     let mut cluster = Cluster::of(1).as_processes().start().await;
     let load = Registers::start(cluster.endpoints(), CLIENT_COUNT, "single", seed());
-    for _ in 0..5 {
+    for _ in 0..kill_count(5) {
         load.wait_for_progress(WRITES_BETWEEN).await;
         cluster.kill(0);
         cluster.restart(0).await;
@@ -82,7 +82,7 @@ async fn a_single_member_killed_under_load_loses_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_killed_while_it_compacts_comes_back_at_its_revision() {
     let mut cluster = Cluster::of(1).as_processes().start().await;
-    for round in 1..=4 {
+    for round in 1..=kill_count(4) {
         let newest = overwrite_and_delete(&cluster.endpoint(0)).await;
         let endpoint = cluster.endpoint(0);
         let compaction = tokio::spawn(async move {
