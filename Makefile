@@ -8,6 +8,9 @@ ISOLATE ?= .ci/isolate
 # Builds the programs as `cargo test --workspace` does, so not once more.
 TEST_PROGRAMS = $(CARGO) build --profile test --workspace --bins --examples
 
+# It would override the one in .cargo/config.toml.
+unexport MAKEFLAGS
+
 .PHONY: help
 
 help:
