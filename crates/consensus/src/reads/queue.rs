@@ -293,7 +293,7 @@ mod tests {
         // The results for a client and for a follower.
         type Case = (&'static str, fn(&Reads), Result<(), ReadBarrierError>, Option<u64>);
         #[rustfmt::skip]
-        let cases: [Case; 7] = [
+        let cases: [Case; 8] = [
             ("it is applied already", |it| confirm(it, 5), Ok(()), Some(5)),
             ("it is applied later", |it| { confirm(it, 6); it.applied(6) }, Ok(()), Some(6)),
             ("a round fails", |it| { it.requeue(it.take(true)); confirm(it, 5) }, Ok(()), None),
@@ -301,6 +301,7 @@ mod tests {
             ("no round confirms it", |it| it.sweep(TIMEOUT), Err(Timeout), None),
             ("it is never applied", |it| { confirm(it, 6); it.sweep(TIMEOUT) }, Err(TimeoutApplying), Some(6)),
             ("the member stops", Reads::stop, Err(Stopped), None),
+            ("it stops during a round", |it| { let taken = it.take(true); it.stop(); it.confirmed(taken, Position::new(1, 5)) }, Err(Stopped), None),
         ];
         for (name, act, served, confirmed) in cases {
             let (reads, now) = queue();

@@ -137,6 +137,27 @@ fn a_silent_leader_is_replaced_after_one_election_timeout() {
 }
 
 #[test]
+fn another_voter_stands_when_the_best_one_is_not_reached() {
+    simulate(|| async {
+        let mut cluster = settled(5).await;
+        let term = newest_term(&cluster);
+        let old = cluster.leader().await;
+        // The logs are equal, so the lowest id is the best. It learns of no quorum by itself.
+        let best = cluster.other_than(old).id;
+        cluster.network.set_filter(move |from, _, _, message| match body_of(message) {
+            Body::TransferRequest(request) => request.to != best.0,
+            Body::ProbeRequest(request) => from != best || request.lost_leader.is_none(),
+            _ => true,
+        });
+        cluster.take(old).kill().await;
+        sleep(Duration::from_millis(300)).await;
+        assert_eq!(newest_term(&cluster), term + 1);
+        assert_ne!(cluster.leader().await, best);
+        cluster.stop().await;
+    });
+}
+
+#[test]
 fn two_of_five_do_not_replace_the_leader() {
     simulate(|| async {
         let cluster = settled(5).await;

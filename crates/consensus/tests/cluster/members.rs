@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kvorum_consensus::{Lane, MemberChange, MemberChangeError, ProposeError, Reconfiguration};
 use kvorum_machine::CommandError;
+use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
@@ -360,6 +361,24 @@ fn the_reason_for_a_refusal_reaches_the_member_that_was_asked() {
             let refused = cluster.change(learner, change, rules).await.expect_err("a refusal");
             assert_eq!(refused.to_string(), reason.to_string());
         }
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_change_that_reaches_a_replaced_leader_is_made_by_the_next() {
+    simulate(|| async {
+        let cluster = Cluster::announced(Plan::members(3)).await;
+        let old = cluster.leader().await;
+        let asked = cluster.other_than(old);
+        let next = cluster.third(old, asked.id);
+        cluster.network.hold(asked.id, old);
+        let member = asked.member.clone();
+        let adding = spawn(async move { member.change_members(add(4, true), STRICT).await });
+        cluster.network.wait_for_message(asked.id, |it| matches!(it, Body::AdminRequest(_))).await;
+        cluster.wait_for_vote(next).await;
+        cluster.network.heal();
+        assert_eq!(adding.await.expect("no panic").expect("it is added").len(), 4);
         cluster.stop().await;
     });
 }

@@ -5,14 +5,15 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvorum_consensus::{Lane, Limits, ProposeError, RefusedCommands};
-use kvorum_disk::OpKind;
+use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_proto::entry::{CommandKind, Entry};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
+use kvorum_types::MemberId;
 use prost::Message;
 
 use crate::harness::{
-    Cluster, Gate, Plan, body_of, eventually, grant, put, simulate, sleep, spawn, timeout,
+    Cluster, Gate, Network, Plan, body_of, eventually, grant, put, simulate, sleep, spawn, timeout,
 };
 
 #[test]
@@ -247,6 +248,23 @@ fn a_forward_that_is_lost_times_out_and_others_go_on() {
 }
 
 /// A leader that was replaced refuses the write, and only then is it sent again.
+#[test]
+fn a_write_before_the_first_election_times_out_and_is_never_applied() {
+    simulate(|| async {
+        let mut cluster =
+            Cluster { plan: Plan::members(3), network: Network::default(), nodes: Vec::new() };
+        cluster.restart(MemberId(1), FaultyDisk::new()).await;
+        let failed = cluster.nodes[0].put("key", "value").await;
+        assert!(matches!(failed, Err(ProposeError::Timeout)), "{failed:?}");
+        for id in [2, 3].map(MemberId) {
+            cluster.restart(id, FaultyDisk::new()).await;
+        }
+        cluster.all_serve().await;
+        assert_eq!(cluster.nodes[0].get("key").await, None);
+        cluster.stop().await;
+    });
+}
+
 #[test]
 fn a_forward_for_another_term_is_refused_and_sent_again() {
     simulate(|| async {
