@@ -34,7 +34,7 @@ fn keys_of(id: i64) -> [String; 2] {
     ["a", "b"].map(|name| format!("lease/{id}/{name}"))
 }
 
-/// Whether a member has the lease, and each of its keys.
+/// The presence of a lease on a member, and of each of its keys.
 fn presence(node: &Node, id: i64) -> [bool; 3] {
     let [first, second] = keys_of(id).map(|key| get_here(&node.member, &key).is_some());
     [node.member.reader().leases().get(LeaseId(id)).is_some(), first, second]
