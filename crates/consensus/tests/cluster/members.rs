@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_consensus::{Lane, MemberChange, MemberChangeError, ProposeError, Reconfiguration};
+use kvorum_disk::FaultyDisk;
 use kvorum_machine::CommandError;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
 use crate::harness::{
-    Cluster, JoinHandle, NOT_STRICT, Plan, STRICT, SimMember, add, announce, eventually, peer_url,
-    put, remove, simulate, sleep, spawn, timeout,
+    Cluster, JoinHandle, NOT_STRICT, Plan, STRICT, SimMember, add, announce, body_of, eventually,
+    peer_url, put, remove, simulate, sleep, spawn, timeout,
 };
 
 /// Writes through the running members, and remembers the keys that were acknowledged.
@@ -379,6 +380,29 @@ fn a_change_that_reaches_a_replaced_leader_is_made_by_the_next() {
         cluster.wait_for_vote(next).await;
         cluster.network.heal();
         assert_eq!(adding.await.expect("no panic").expect("it is added").len(), 4);
+        cluster.stop().await;
+    });
+}
+
+#[test]
+fn a_new_member_restarts_before_it_has_applied_its_own_addition() {
+    simulate(|| async {
+        let mut cluster = Cluster::announced(Plan::members(1)).await;
+        let [leader, new] = [1, 2].map(MemberId);
+        // Too much for one append.
+        cluster.node(leader).put_noise("key", 10, 512 << 10).await;
+        cluster.change(leader, add(new.0, true), STRICT).await.expect("it is added");
+        let loss = cluster.network.set_filter(|_, _, _, message| {
+            let Body::AppendRequest(append) = body_of(message) else { return true };
+            append.entries.is_empty() || append.prev.is_none_or(|prev| prev.index < 3)
+        });
+        cluster.restart(new, FaultyDisk::new()).await;
+        eventually("the first entries", || cluster.roles(new) == [1]).await;
+        loss.happened().await;
+        let disk = cluster.take(new).stop().await;
+        cluster.network.clear_filter();
+        cluster.restart(new, disk).await;
+        cluster.agree().await;
         cluster.stop().await;
     });
 }
