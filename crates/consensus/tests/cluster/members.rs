@@ -324,7 +324,7 @@ fn the_next_leader_completes_a_change_of_members() {
         cluster.network.set_filter(move |_, to, lane, _| to != new || lane != Lane::Append);
         let leader = cluster.leader().await;
         cluster.change(leader, add(4, false), STRICT).await.expect("it is added");
-        cluster.restart(new, kvorum_disk::FaultyDisk::new()).await;
+        cluster.restart(new, FaultyDisk::new()).await;
         let disk = {
             let node = cluster.take(leader);
             node.lose_power(7).await
