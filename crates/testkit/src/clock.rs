@@ -61,3 +61,22 @@ impl LeapingClock {
         self.hand.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopped_clock_moves_only_by_leaps_and_steps() {
+        let seconds = Duration::from_secs;
+        let stopped = LeapingClock::start();
+        stopped.stand_at(seconds(10));
+        for clock in [stopped, LeapingClock::standing(seconds(10))] {
+            clock.leap(seconds(5));
+            clock.step_back(seconds(2));
+            assert_eq!(clock.now(), seconds(13));
+            clock.step_back(seconds(99));
+            assert_eq!(clock.now(), Duration::ZERO);
+        }
+    }
+}
