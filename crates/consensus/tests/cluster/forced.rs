@@ -48,7 +48,7 @@ fn a_forced_member_keeps_entries_not_known_to_be_committed() {
         adding.expect("it is added");
         // From here on the third member gets entries, but not the news that they are committed; without it nothing is.
         cluster.take(third).stop().await;
-        cluster.network.set_filter(move |_, to, _, message| {
+        let lost_news = cluster.network.set_filter(move |_, to, _, message| {
             let is_bare =
                 |body| matches!(body, Body::AppendRequest(append) if append.entries.is_empty());
             to != survivor || !is_bare(body_of(message))
@@ -57,6 +57,7 @@ fn a_forced_member_keeps_entries_not_known_to_be_committed() {
         let last = cluster.node(leader).member.status().last_index;
         eventually("it holds it", || cluster.node(survivor).member.status().last_index >= last)
             .await;
+        lost_news.happened().await;
         assert_eq!(cluster.node(survivor).get_here("last"), None, "nor does it know of it");
         let term = cluster.node(leader).member.status().term;
         let end = cluster.node(survivor).member.status().last_index.expect("a log");
