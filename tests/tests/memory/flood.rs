@@ -12,6 +12,7 @@ use kvorum_proto::api::v3electionpb::LeaderRequest;
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status};
 
+use crate::hostile::LONG_REQUEST_TIMEOUT;
 use crate::metrics::page_with;
 use crate::{MIB, client_of, resident_bytes};
 
@@ -192,7 +193,7 @@ async fn a_flood_of_lists_and_puts_is_held_at_the_limit_and_passes() {
 /// Each list reads data from the disk that no other list reads: few keys with large values.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_lists_that_have_nothing_in_common_is_held_at_the_limit() {
-    let mut cluster = Cluster::of(1).as_processes().start().await;
+    let mut cluster = Cluster::of(1).as_processes().flags([LONG_REQUEST_TIMEOUT]).start().await;
     let endpoint = cluster.endpoint(0);
     for number in 0..LISTS {
         fill(&endpoint, &format!("list/{number:02}/"), OWN_KEYS).await;

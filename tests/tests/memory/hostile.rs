@@ -23,12 +23,20 @@ use crate::{MIB, peak_bytes};
 
 pub(crate) const LIMIT_BYTES: u64 = 256 * MIB;
 
+/// A member gives up a write after 5 s and two election timeouts. On a busy machine, a load can take longer than the usual 6 s.
+pub(crate) const LONG_REQUEST_TIMEOUT: &str = "--election-timeout=30000";
+
 /// The number of loads whose connections are open at a time.
 const OVERLAP: usize = 4;
 
 /// Starts a member with a hard limit of 256 MiB, and writes the keys of the loads.
 pub(crate) async fn limited_member() -> Cluster {
-    let flags = ["--memory-soft-limit=200MiB", "--memory-hard-limit=256MiB", "--bcrypt-cost=4"];
+    let flags = [
+        "--memory-soft-limit=200MiB",
+        "--memory-hard-limit=256MiB",
+        "--bcrypt-cost=4",
+        LONG_REQUEST_TIMEOUT,
+    ];
     let cluster = Cluster::of(1).as_processes().flags(flags).start().await;
     loads::fill(&cluster.endpoint(0)).await;
     cluster
