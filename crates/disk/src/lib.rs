@@ -22,6 +22,7 @@
 //! successful sync may write all of them again.
 
 mod atomic;
+mod ballast;
 mod disk;
 mod faulty;
 mod known_files;
@@ -29,6 +30,7 @@ mod real;
 mod removed_files;
 
 pub use atomic::write_atomically;
+pub use ballast::BallastDisk;
 pub use disk::{Disk, DiskFile, DiskLock, LockError, OpenMode, UNKNOWN_BYTES, is_out_of_space};
 pub use faulty::{FaultyDisk, Op, OpCounts, OpKind, SECTOR_BYTES};
 pub use known_files::{KnownFiles, remove_if_empty};
