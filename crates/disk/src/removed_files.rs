@@ -64,7 +64,8 @@ impl RemovedFiles {
         let mut files = self.files.lock();
         let Some(file) = files.last() else { return false };
         let left = file.len().unwrap_or(0).saturating_sub(PIECE_BYTES);
-        if left == 0 || file.truncate(left).is_err() {
+        // The last piece too is cut off, since the file may be open elsewhere.
+        if file.truncate(left).is_err() || left == 0 {
             files.pop();
         }
         !files.is_empty()

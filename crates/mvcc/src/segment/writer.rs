@@ -133,10 +133,9 @@ impl SegmentWriter {
             table_checksum: crc32c::crc32c(&encoded),
         };
         file.file.write_all_at(table_offset, &[&stored]).map_err(&failed)?;
-        // A write that failed for lack of space may have left bytes further on.
-        if file.file.len().map_err(&failed)? > seal.file_bytes {
-            file.file.truncate(seal.file_bytes).map_err(failed)?;
-        }
+        // XFS allocates ahead of a growing file, up to as much again, until the file is closed or truncated. And a write
+        // that failed for lack of space may have left bytes further on.
+        file.file.truncate(seal.file_bytes).map_err(failed)?;
         // A failed sync may have dropped any of the frames, so it is final even on a full disk.
         let final_failure = |error| FileError::Failed { doing: "sync a segment", source: error };
         file.file.sync_data().map_err(Arc::new).map_err(final_failure)?;
