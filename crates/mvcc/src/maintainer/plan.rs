@@ -197,12 +197,14 @@ impl Core {
         let kept_bytes = |index: usize| self.garbage.kept_size(&sealed[index]).disk_bytes;
         let dictionary = sealed[index].dictionary();
         let (mut run, mut bytes) = (index..index + 1, kept_bytes(index));
+        let mut table_bytes = self.kept_table_bytes(&sealed[index]);
         loop {
             let takes = |index: &usize| {
                 let (segment, more) = (&sealed[*index], kept_bytes(*index));
                 let is_cheap = self.is_small(segment) && more <= bytes + options.block_bytes as u64;
+                let joined_bytes = bytes + more + table_bytes + self.kept_table_bytes(segment);
                 is_usable[*index]
-                    && bytes + more <= options.segment_bytes()
+                    && joined_bytes <= options.segment_bytes()
                     && (is_cheap || self.is_segment_due(segment))
                     && (self.may_grow(segment) || segment.is_readable_with(dictionary))
             };
@@ -211,6 +213,7 @@ impl Core {
                 return run;
             };
             bytes += kept_bytes(next);
+            table_bytes += self.kept_table_bytes(&sealed[next]);
             run = run.start.min(next)..run.end.max(next + 1);
         }
     }
@@ -240,6 +243,12 @@ impl Core {
             _ if retired_bytes > 0 => Err(Refusal::HeldBack),
             available_bytes => Err(Refusal::NoSpace { needed_bytes, available_bytes }),
         }
+    }
+
+    /// At most this much of a segment's key table is kept. A writer holds its table in memory, without compression.
+    fn kept_table_bytes(&self, segment: &Segment) -> u64 {
+        let table_bytes = segment.seal.map_or(0, |seal| seal.table_bytes.into());
+        self.garbage.kept_size(segment).logical_bytes.min(table_bytes)
     }
 
     fn is_small(&self, segment: &Segment) -> bool {

@@ -128,9 +128,11 @@ impl Core {
             return Ok(false);
         }
         let mut found = Vec::new();
-        while next < end && found.len() < KEYS_PRUNED_MAX {
+        let mut bytes_left = self.engine.options.batch_bytes.max(1) as u64;
+        while next < end && found.len() < KEYS_PRUNED_MAX && bytes_left > 0 {
             if state.history.link(next).is_some_and(|link| link.is_tombstone) {
                 found.push(next);
+                bytes_left = bytes_left.saturating_sub(state.content.record_bytes(next));
             }
             next += 1;
         }

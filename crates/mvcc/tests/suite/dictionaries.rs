@@ -172,3 +172,18 @@ fn a_damaged_compressed_record_is_not_copied() {
     rewrite(&mut rig);
     assert_eq!(contents(&rig.view()).unwrap(), contents(&peer.view()).unwrap());
 }
+
+/// Such records compress to a few bytes each, and their key table does not while it is written.
+#[test]
+fn segments_of_a_long_key_are_not_joined_beyond_the_size_of_one() {
+    const SEGMENT_BYTES: usize = 1 << 20;
+    let mut rig = Rig::new(uncached_options(SEGMENT_BYTES));
+    let key = "k".repeat(8_000);
+    for _ in 0..20 * SEGMENT_BYTES / key.len() {
+        rig.put(&key, b"value");
+        rig.settle();
+    }
+    rig.seal();
+    rig.settle();
+    assert!(rig.reader().sizes().segment_count >= 19, "{:?}", rig.reader().sizes());
+}
