@@ -16,6 +16,7 @@
 //!
 //! No data is lost when the disk is full: changes that are not in a segment yet stay in the tail.
 
+mod erasure;
 mod inspect;
 mod passes;
 mod plan;
@@ -264,7 +265,8 @@ impl Core {
         done: &mut Maintained,
     ) -> Result<bool, FileError> {
         if self.rewrite.is_some() {
-            self.continue_rewrite(state, requests, done)?;
+            let copied = self.continue_rewrite(state, requests, done);
+            copied.inspect_err(|_| self.passes.expect_growth())?;
             return Ok(true);
         }
         if self.sweep(state)? {

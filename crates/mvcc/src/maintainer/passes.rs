@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | reclamation | the segments that are due | a compaction counts as reclaimed |
 //! | cleaning | those with superfluous versions | tombstones can be dropped |
-//! | defragmentation | those with anything to drop | the request is done |
+//! | defragmentation | those with anything to drop, or a [stale dictionary](super::erasure) | the request is done |
 //!
 //! # Tombstones are kept longer than the versions they delete
 //!
@@ -15,7 +15,8 @@
 //! store would treat that version as live. So rewrites keep tombstones until there are many. A cleaning pass then
 //! rewrites every older segment that still has superfluous versions, and after that the tombstones can be dropped too.
 //!
-//! A kept tombstone that is missing starts such a pass at once. Peers may have dropped it, so no copy may ever come.
+//! A defragmentation starts such a pass at once. So does a kept tombstone that is missing: peers may have dropped it, so no
+//! copy may ever come.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -23,8 +24,9 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use crate::maintainer::Core;
+use crate::maintainer::erasure::StaleDictionaries;
 use crate::maintainer::requests::{Defragmentation, DefragmentationStatus};
-use crate::segment::Segment;
+use crate::segment::{Compressor, Segment};
 use crate::state::State;
 
 /// A cleaning pass starts when the kept tombstones take more bytes than the live data divided by this number.
@@ -38,6 +40,8 @@ pub(super) struct Passes {
     /// The `end` of the last cleaning pass, even of one that a missing record has stopped.
     cleaned_end: u64,
     defragmentation: Option<Requested>,
+    /// No dictionary holds pieces of changes that a compaction up to this revision has removed. 0 after a start.
+    erased_revision: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +69,21 @@ struct Requested {
     revision: i64,
     /// None until that compaction is swept.
     pass: Option<Pass>,
+    /// None before that, and if no compaction has come since the last defragmentation.
+    stale: Option<StaleDictionaries>,
+}
+
+impl Passes {
+    pub fn stale_dictionaries(&self) -> Option<StaleDictionaries> {
+        self.defragmentation.as_ref()?.stale
+    }
+
+    /// Notes that a rewrite has run out of space. The next ones ask for as much as their records take without compression.
+    pub fn expect_growth(&mut self) {
+        if let Some(Requested { stale: Some(stale), .. }) = &mut self.defragmentation {
+            stale.may_grow = true;
+        }
+    }
 }
 
 impl Pass {
@@ -96,18 +115,60 @@ impl Core {
         if let (None, Some(request)) = (&known, request) {
             // The state of this step may be older than the request.
             let revision = self.engine.state().compact_revision;
-            *known = Some(Requested { request: request.downgrade(), revision, pass: None });
+            let request = request.downgrade();
+            *known = Some(Requested { request, revision, pass: None, stale: None });
             self.planner.set_changed();
         }
     }
 
     /// Starts the cleaning pass and the defragmentation when they are due, and ends them when nothing is left to do. A
-    /// segment that `is_blocked` cannot be rewritten.
+    /// segment that `is_blocked` cannot be rewritten. Changes after `held_after` must stay, although they are compacted.
     pub(super) fn advance_passes(
         &mut self,
         state: &State,
         is_blocked: impl Fn(&Segment) -> bool,
+        held_after: Option<i64>,
         request: Option<&Defragmentation>,
+    ) {
+        self.begin_defragmentation(state);
+        self.advance_cleaning(state, &is_blocked, held_after);
+        let Some(request) = request.filter(|_| self.is_defragmenting()) else { return };
+        let fragmented = || state.content.segments.iter().filter(|one| self.is_fragmented(one));
+        let left = || fragmented().filter(|one| !is_blocked(one));
+        request.set_left(left().map(|one| self.garbage.kept_size(one).disk_bytes).sum());
+        if left().next().is_some() || self.passes.cleaning.is_some() {
+            return;
+        }
+        let is_whole = fragmented().next().is_none();
+        if let Some(stale) = self.passes.stale_dictionaries().filter(|_| is_whole) {
+            self.passes.erased_revision = stale.revision;
+        }
+        self.passes.defragmentation = None;
+        request.end(DefragmentationStatus::Done);
+    }
+
+    /// Starts the pass of a defragmentation once its compaction is swept.
+    fn begin_defragmentation(&mut self, state: &State) {
+        let (pass, end) = (self.new_pass(state), self.sweep.tombstone_end());
+        let has_tombstones = self.kept_tombstone_bytes(state) > 0;
+        let is_due = |it: &&mut Requested| it.pass.is_none() && it.revision <= pass.revision;
+        let Some(requested) = self.passes.defragmentation.as_mut().filter(is_due) else { return };
+        requested.pass = Some(pass);
+        if pass.revision > self.passes.erased_revision {
+            let Pass { last_serial, revision } = pass;
+            requested.stale = Some(StaleDictionaries { last_serial, revision, may_grow: false });
+            self.compressor = Compressor::new(&self.engine.options, None);
+        }
+        if has_tombstones {
+            self.passes.cleaning = Some(Cleaning { pass, end, dirty_end: end });
+        }
+    }
+
+    fn advance_cleaning(
+        &mut self,
+        state: &State,
+        is_blocked: impl Fn(&Segment) -> bool,
+        held_after: Option<i64>,
     ) {
         let segments = || state.content.segments.iter().map(Arc::as_ref);
         self.begin_cleaning(state);
@@ -117,25 +178,15 @@ impl Core {
             };
             self.passes.cleaning = self.cleaning_for_missing(state).filter(is_possible);
         }
-        if let Some(cleaning @ Cleaning { pass, end, .. }) = self.passes.cleaning {
-            let dirty = || segments().filter(|segment| self.is_dirty(&cleaning, segment));
-            let is_clean = dirty().next().is_none();
-            if is_clean || dirty().any(&is_blocked) {
-                (self.passes.cleaning, self.passes.cleaned_end) = (None, end);
-            }
-            if is_clean {
-                self.release_tombstones(state, end, pass.revision - 1);
-            }
+        let Some(cleaning @ Cleaning { pass, end, .. }) = self.passes.cleaning else { return };
+        let dirty = || segments().filter(|segment| self.is_dirty(&cleaning, segment));
+        let last_main = pass.revision - 1;
+        let is_clean = dirty().next().is_none() && held_after.is_none_or(|held| held >= last_main);
+        if is_clean || dirty().any(&is_blocked) {
+            (self.passes.cleaning, self.passes.cleaned_end) = (None, end);
         }
-        let new = self.new_pass(state);
-        let swept = self.passes.defragmentation.as_mut().filter(|it| it.revision <= new.revision);
-        let (Some(requested), Some(request)) = (swept, request) else { return };
-        requested.pass.get_or_insert(new);
-        let left = || segments().filter(|one| self.is_fragmented(one) && !is_blocked(one));
-        request.set_left(left().map(|one| self.garbage.kept_size(one).disk_bytes).sum());
-        if left().next().is_none() && self.passes.cleaning.is_none() {
-            self.passes.defragmentation = None;
-            request.end(DefragmentationStatus::Done);
+        if is_clean {
+            self.release_tombstones(state, end, last_main);
         }
     }
 
@@ -167,8 +218,9 @@ impl Core {
 
     /// True if the defragmentation needs the segment rewritten.
     fn is_fragmented(&self, segment: &Segment) -> bool {
-        self.defragmentation_pass().is_some_and(|pass| pass.covers(segment))
-            && self.garbage.sizes(segment).droppable().disk_bytes > 0
+        let is_covered = self.defragmentation_pass().is_some_and(|pass| pass.covers(segment));
+        (is_covered && self.garbage.sizes(segment).droppable().disk_bytes > 0)
+            || self.has_stale_dictionary(segment)
     }
 
     fn defragmentation_pass(&self) -> Option<Pass> {
@@ -183,13 +235,17 @@ impl Core {
         if is_busy || end <= self.passes.cleaned_end {
             return;
         }
-        let sizes = state.content.segments.iter().map(|segment| self.garbage.sizes(segment));
-        let kept_bytes: u64 = sizes.map(|sizes| sizes.kept_tombstones.logical_bytes).sum();
+        let kept_bytes = self.kept_tombstone_bytes(state);
         let least = self.engine.options.tombstone_bytes_min;
         if kept_bytes > least.max(state.in_use_bytes() / TOMBSTONE_PART) {
             self.passes.cleaning =
                 Some(Cleaning { pass: self.new_pass(state), end, dirty_end: end });
         }
+    }
+
+    fn kept_tombstone_bytes(&self, state: &State) -> u64 {
+        let sizes = state.content.segments.iter().map(|segment| self.garbage.sizes(segment));
+        sizes.map(|sizes| sizes.kept_tombstones.logical_bytes).sum()
     }
 
     /// The pass that ends the need for the missing, kept tombstones of the oldest segment that has any.
@@ -217,8 +273,9 @@ impl Core {
         // A missing tombstone may be superfluous now.
         state.content.source.damage.set_changed();
         // The segments that a defragmentation has written so far have such tombstones too.
-        if let Some(requested) = &mut self.passes.defragmentation {
-            requested.pass = None;
+        let pass = self.new_pass(state);
+        if let Some(Requested { pass: Some(begun), .. }) = &mut self.passes.defragmentation {
+            *begun = pass;
         }
     }
 }

@@ -95,13 +95,13 @@ impl Core {
                 && (failed.contains(&segment.file.serial)
                     || unmended.iter().any(|(slot, _)| has(slot.change)))
         };
-        self.advance_passes(state, is_blocked, defragmentation.as_ref());
+        let held_after = requests.held_after.lock().filter(|held| *held < self.sweep.revision());
+        self.advance_passes(state, is_blocked, held_after, defragmentation.as_ref());
         if segments.open().is_some_and(|open| self.is_open_due(open) && !is_blocked(open)) {
             self.planner.set_changed();
             self.seal_open()?;
             return Ok(true);
         }
-        let held_after = requests.held_after.lock().filter(|held| *held < self.sweep.revision());
         let is_read = |segment: &Segment| is_read_or_held(segment, held_after);
         let sealed = segments.sealed();
         let put_off = sealed.iter().filter(|one| is_read(one) && self.is_segment_due(one));
@@ -112,8 +112,8 @@ impl Core {
             (0..sealed.len()).filter(|at| is_usable[*at] && self.is_segment_due(&sealed[*at]));
         let due: Vec<usize> = due.collect();
         let choice = self.choose(state, &due, &is_usable);
-        self.planner.is_waiting =
-            choice.is_some() || !failed.is_empty() || sealed.iter().any(|one| is_read(one));
+        let is_put_off = held_after.is_some() || sealed.iter().any(|one| is_read(one));
+        self.planner.is_waiting = choice.is_some() || !failed.is_empty() || is_put_off;
         self.planner.is_next = false;
         let oldest_due = due.iter().map(|at| &*sealed[*at]).min_by_key(|one| one.file.serial);
         self.advance_reclamation(state, oldest_due.filter(|_| matches!(choice, Some(Ok(_)))));
@@ -234,7 +234,12 @@ impl Core {
             let share = share.div_ceil(all.disk_bytes.max(1).into());
             let bytes = u64::try_from(share).unwrap_or(u64::MAX);
             let is_copied = segment.is_readable_with(dictionary.as_ref());
-            if is_copied { bytes } else { bytes.max(kept.logical_bytes) }
+            let stale = self.passes.stale_dictionaries();
+            match stale.filter(|_| self.has_stale_dictionary(segment)) {
+                Some(stale) if stale.may_grow => bytes.max(kept.logical_bytes),
+                _ if is_copied => bytes,
+                _ => bytes.max(kept.logical_bytes),
+            }
         };
         let copy_bytes: u64 = replaced.iter().map(copy_bytes).sum();
         let needed_bytes = copy_bytes.saturating_add(self.reserve_bytes);

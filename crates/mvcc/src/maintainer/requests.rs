@@ -108,7 +108,8 @@ pub enum DefragmentationStatus {
     },
 }
 
-/// A request to rewrite every segment that has superfluous changes, one at a time. Dropping it cancels the rest.
+/// A request to rewrite every segment that has superfluous changes, or may have traces of them, one at a time. Dropping it
+/// cancels the rest.
 #[derive(Debug)]
 pub struct Defragmentation(Arc<Mutex<DefragmentationStatus>>);
 

@@ -2,6 +2,7 @@
 //!
 //! Compression is most of that work. So the new segment inherits a dictionary, and records that were compressed with it are
 //! verified and copied as they are. Records of another dictionary are compressed anew, and may grow to their full length.
+//! A defragmentation [trains a new dictionary](super::erasure) instead.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,7 +40,11 @@ impl Core {
     }
 
     pub(super) fn begin_rewrite(&mut self, state: &State, run: Range<usize>) {
-        let inherited = self.inherited_dictionary(&state.content.segments.sealed()[run.clone()]);
+        let replaced = &state.content.segments.sealed()[run.clone()];
+        let inherited = match replaced.iter().any(|segment| self.has_stale_dictionary(segment)) {
+            true => self.retrain(state, replaced),
+            false => self.inherited_dictionary(replaced),
+        };
         self.rewrite = Some(Rewrite {
             next_change: 0,
             next_index: run.start,

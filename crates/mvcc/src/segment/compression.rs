@@ -67,10 +67,7 @@ pub(crate) struct Compressor {
     output: Vec<u8>,
     record_bytes_min: usize,
     miss_count: u32,
-    /// The sampled records, one after the other, and their lengths.
-    sample: Vec<u8>,
-    sample_lengths: Vec<usize>,
-    sample_bytes: usize,
+    sample: Sample,
     /// The bytes of records that pass before the next sample begins.
     skipped_bytes: u64,
     sample_distance: u64,
@@ -79,16 +76,13 @@ pub(crate) struct Compressor {
 impl Compressor {
     /// Starts with a dictionary of earlier records, if there is one.
     pub fn new(options: &Options, dictionary: Option<Arc<Dictionary>>) -> Compressor {
-        let sample_bytes = options.batch_bytes.saturating_mul(2).max(SAMPLE_BYTES_MIN);
         Compressor {
             dictionary,
             context: None,
             output: Vec::new(),
             record_bytes_min: RECORD_BYTES_MIN.max(options.batch_bytes / BATCH_RECORDS_MAX),
             miss_count: 0,
-            sample: Vec::new(),
-            sample_lengths: Vec::new(),
-            sample_bytes,
+            sample: Sample::new(options),
             skipped_bytes: 0,
             sample_distance: SAMPLE_DISTANCE_MIN,
         }
@@ -105,13 +99,11 @@ impl Compressor {
             self.skipped_bytes = self.skipped_bytes.saturating_sub(record.len() as u64);
             return;
         }
-        let sampled = record.get(..SAMPLED_BYTES_MAX).unwrap_or(record);
-        self.sample.extend_from_slice(sampled);
-        self.sample_lengths.push(sampled.len());
-        if self.sample.len() >= self.sample_bytes {
-            let sample = std::mem::take(&mut self.sample);
-            self.dictionary = train(&sample, &std::mem::take(&mut self.sample_lengths));
-            self.skipped_bytes = self.sample_distance * sample.len() as u64;
+        self.sample.add(record);
+        if self.sample.is_full() {
+            self.skipped_bytes = self.sample_distance * self.sample.records.len() as u64;
+            let sample = self.sample.take();
+            self.dictionary = sample.is_compressible().then(|| sample.train()).flatten();
             self.sample_distance = (2 * self.sample_distance).min(SAMPLE_DISTANCE_MAX);
         }
     }
@@ -128,7 +120,7 @@ impl Compressor {
         let encoder =
             dictionary.encoder.get_or_init(|| CDict::try_create(&dictionary.bytes, LEVEL));
         self.output.clear();
-        self.output.shrink_to(self.sample_bytes);
+        self.output.shrink_to(self.sample.full_bytes);
         self.output.reserve(compress_bound(record.len()));
         let context = self.context.get_or_insert_with(CCtx::create);
         let bytes =
@@ -140,16 +132,59 @@ impl Compressor {
     }
 }
 
-/// Trains a dictionary. None if the sample as a whole, which costs far less to compress, does not shrink by a quarter.
-fn train(sample: &[u8], lengths: &[usize]) -> Option<Arc<Dictionary>> {
-    let compressed_bytes = zstd::bulk::compress(sample, LEVEL).ok()?.len();
-    if compressed_bytes > sample.len() / 4 * 3 {
-        return None;
+/// The records on which a dictionary is trained.
+pub(crate) struct Sample {
+    /// The beginnings of the records, one after the other, and their lengths.
+    records: Vec<u8>,
+    lengths: Vec<usize>,
+    full_bytes: usize,
+}
+
+impl Sample {
+    pub fn new(options: &Options) -> Sample {
+        let full_bytes = options.batch_bytes.saturating_mul(2).max(SAMPLE_BYTES_MIN);
+        Sample { records: Vec::new(), lengths: Vec::new(), full_bytes }
     }
-    let bytes_max = sample.len() / SAMPLE_PER_DICTIONARY;
-    // Training fails on very few records. Any bytes are a valid dictionary, though a poorer one.
-    let trained = zstd::dict::from_continuous(sample, lengths, bytes_max);
-    Dictionary::new(trained.unwrap_or_else(|_| sample.iter().take(bytes_max).copied().collect()))
+
+    /// The distance between two sampled records at which those of these lengths fill a sample.
+    pub fn stride(&self, lengths: impl Iterator<Item = usize>) -> usize {
+        let bytes: usize = lengths.map(|bytes| bytes.min(SAMPLED_BYTES_MAX)).sum();
+        bytes.div_ceil(self.full_bytes).max(1)
+    }
+
+    /// Adds a record, unless the sample is full.
+    pub fn add(&mut self, record: &[u8]) {
+        if !self.is_full() {
+            let sampled = record.get(..SAMPLED_BYTES_MAX).unwrap_or(record);
+            self.records.extend_from_slice(sampled);
+            self.lengths.push(sampled.len());
+        }
+    }
+
+    /// Trains a dictionary. None if the sample is empty.
+    pub fn train(&self) -> Option<Arc<Dictionary>> {
+        let bytes_max = self.records.len() / SAMPLE_PER_DICTIONARY;
+        let beginning = self.records.get(..bytes_max).filter(|bytes| !bytes.is_empty())?;
+        // Training fails on very few records. Any bytes are a valid dictionary, though a poorer one.
+        let trained = zstd::dict::from_continuous(&self.records, &self.lengths, bytes_max);
+        Dictionary::new(trained.unwrap_or_else(|_| beginning.to_vec()))
+    }
+
+    fn is_full(&self) -> bool {
+        self.records.len() >= self.full_bytes
+    }
+
+    /// True if the sample as a whole, which costs far less to compress than to train on, shrinks by a quarter.
+    fn is_compressible(&self) -> bool {
+        let compressed = zstd::bulk::compress(&self.records, LEVEL);
+        compressed.is_ok_and(|compressed| compressed.len() <= self.records.len() / 4 * 3)
+    }
+
+    /// Returns the records so far, and begins anew.
+    fn take(&mut self) -> Sample {
+        let empty = Sample { records: Vec::new(), lengths: Vec::new(), ..*self };
+        std::mem::replace(self, empty)
+    }
 }
 
 /// The decompression contexts that readers share.
@@ -201,7 +236,7 @@ mod tests {
     fn small_puts_are_neither_sampled_nor_compressed() {
         let mut compressor = Compressor::new(&Options::default(), None);
         compressor.sample(&[7; 511]);
-        assert!(compressor.sample.is_empty());
+        assert!(compressor.sample.records.is_empty());
         let dictionary = Dictionary::new(vec![7; 256]).unwrap();
         assert!(compressor.compress(&[7; 511], &dictionary).is_none());
         assert!(compressor.compress(&[7; 512], &dictionary).is_some());

@@ -28,7 +28,7 @@ mod writer;
 use std::sync::Arc;
 
 pub(crate) use checksums::Checksums;
-pub(crate) use compression::{Compressor, Decompressors, Dictionary};
+pub(crate) use compression::{Compressor, Decompressors, Dictionary, Sample};
 pub use directory::{KeptFiles, SegmentDirectory};
 pub(crate) use file::SegmentFile;
 pub(crate) use key_table::{KeyEntry, KeyTable};

@@ -156,6 +156,8 @@ impl Batch {
             Some(_) => {
                 assert!(self.inherited.is_some(), "change {} has no dictionary", stored.change)
             }
+            // The key of a tombstone must not outlive it, and the compressor's dictionary is for new records.
+            None if stored.is_tombstone || self.inherited.is_some() => {}
             None => compressor.sample(record),
         }
         let used = self.dictionary.as_ref().map(|(_, dictionary)| dictionary);

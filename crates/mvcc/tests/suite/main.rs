@@ -6,6 +6,7 @@ mod crashes;
 mod damage;
 mod dictionaries;
 mod disk_reads;
+mod erasure;
 mod follow;
 mod format;
 mod full_disk;
