@@ -171,7 +171,7 @@ impl Machine {
         payload: Payload,
         mine: Option<(MemberId, Incarnation)>,
     ) -> Result<Applying, FatalError> {
-        if self.stopped {
+        if self.stopped || self.store.is_discarded() {
             return Err(FatalError::Stopped);
         }
         assert!(!self.is_suspended(), "entry {position} is applied within the one before it");

@@ -19,6 +19,11 @@ pub(crate) const RECORD_BYTES_MAX: usize = 1 << 30;
 /// The bytes that a change counts for beside its record, in the size of a store.
 pub(crate) const CHANGE_OVERHEAD_BYTES: u64 = 16;
 
+/// The most disk space that changes of this logical size take. A key stands in its record, and again in the key table.
+pub fn disk_bytes_max(logical_bytes: u64) -> u64 {
+    logical_bytes.saturating_mul(2)
+}
+
 /// One change of a key.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Change {

@@ -27,6 +27,9 @@ pub(crate) struct Engine {
     pub swept_revision: AtomicI64,
     /// True when the last write of a segment failed on a full disk.
     pub lacks_room: AtomicBool,
+    /// True once the store is given up for a snapshot, and once the maintainer has ended its work on it.
+    pub is_discarded: AtomicBool,
+    pub is_halted: AtomicBool,
 }
 
 impl fmt::Debug for Engine {
@@ -47,6 +50,8 @@ impl Engine {
             reclaimed_revision: AtomicI64::new(-1),
             swept_revision,
             lacks_room: AtomicBool::new(false),
+            is_discarded: AtomicBool::new(false),
+            is_halted: AtomicBool::new(false),
         }
     }
 

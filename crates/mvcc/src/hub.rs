@@ -1,6 +1,7 @@
 //! The parts that a store, its readers and its followers share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 
@@ -21,6 +22,8 @@ pub(crate) struct Hub {
     /// Wakes the maintainer.
     pub wake: ArcSwapOption<Wake>,
     pub compaction_observer: ArcSwapOption<CompactionObserver>,
+    /// The logical size of all changes that were published since the start.
+    pub published_bytes: AtomicU64,
 }
 
 impl Hub {
@@ -31,6 +34,7 @@ impl Hub {
             followers: Followers::new(),
             wake: ArcSwapOption::empty(),
             compaction_observer: ArcSwapOption::empty(),
+            published_bytes: AtomicU64::new(0),
         }
     }
 

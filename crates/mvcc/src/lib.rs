@@ -81,7 +81,7 @@ mod stream;
 
 mod compat;
 
-pub use change::{Change, REVISION_MAX};
+pub use change::{Change, REVISION_MAX, disk_bytes_max};
 pub use changes::Changes;
 pub use compaction_gain::CompactionGain;
 #[allow(deprecated, reason = "programs written for 0.1.0 and 0.2.0 use them")]

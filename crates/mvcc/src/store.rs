@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -14,6 +15,7 @@ use crate::maintainer::Maintainer;
 use crate::sealed::{SealRequest, Sealed, Sealing};
 use crate::state::State;
 use crate::store_reader::StoreReader;
+use crate::tail::TailChange;
 use crate::txn::WriteTxn;
 use crate::view::{NextView, View};
 use crate::writer::Writer;
@@ -103,6 +105,7 @@ impl Store {
     pub fn publish(&mut self) {
         let Some(Batch { mut writer, base, next_view }) = self.batch.take() else { return };
         let mut pending = writer.take_pending();
+        let published_bytes = pending.iter().map(TailChange::stored_bytes).sum();
         let was_compacted = writer.compact_revision > self.compact_revision;
         let cut = was_compacted.then(|| self.hub.followers.cut());
         let state = self.engine.update(|before| {
@@ -119,6 +122,7 @@ impl Store {
                 dead_bytes: before.dead_bytes,
             }
         });
+        self.hub.published_bytes.fetch_add(published_bytes, Ordering::Release);
         // Before the writer is put back: then the maintainer may remove what a compaction in this batch has freed.
         if let Some(NextView(view)) = next_view {
             view.get_or_init(|| View::new(state.clone()));
@@ -163,6 +167,11 @@ impl Store {
     /// The revision of the last compaction, or -1 if there was none.
     pub fn compact_revision(&self) -> i64 {
         self.batch.as_ref().map_or(self.compact_revision, |batch| batch.writer.compact_revision)
+    }
+
+    /// True after [`StoreReader::discard`], until another store is adopted. Nothing may be written meanwhile.
+    pub fn is_discarded(&self) -> bool {
+        self.engine.is_discarded.load(Ordering::Acquire)
     }
 
     /// Creates a handle for readers.

@@ -107,6 +107,25 @@ impl StoreReader {
             && engine.state().content.tail.bytes() >= engine.options.tail_bytes_max as u64 / 2
     }
 
+    /// The logical size of all changes that were published since the start. It never decreases.
+    pub fn published_bytes(&self) -> u64 {
+        self.hub.published_bytes.load(Ordering::Acquire)
+    }
+
+    /// Ends the maintainer's work on this store, so that its files can be [deleted](crate::SegmentDirectory::remove_all) before
+    /// another store is adopted. Returns true once it has ended.
+    pub fn discard(&self) -> bool {
+        let engine = self.hub.engine.load();
+        engine.is_discarded.store(true, Ordering::Release);
+        self.wake_maintainer();
+        engine.is_halted.load(Ordering::Acquire)
+    }
+
+    /// True after [`StoreReader::discard`], until another store is adopted.
+    pub fn is_discarded(&self) -> bool {
+        self.hub.engine.load().is_discarded.load(Ordering::Acquire)
+    }
+
     /// Requests a defragmentation, or joins the running one.
     pub fn defragment(&self) -> Defragmentation {
         let defragmentation = self.hub.requests.defragment();

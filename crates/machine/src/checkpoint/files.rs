@@ -119,6 +119,29 @@ impl Checkpoints {
         self.remove_unneeded();
     }
 
+    /// Deletes all manifests and segments, and frees their space at once. The store must be
+    /// [discarded](kvorum_mvcc::StoreReader::discard), and no checkpoint may be written or received meanwhile.
+    ///
+    /// The oldest manifest goes first and the segments last, so a crash leaves the newest checkpoint or none.
+    pub fn remove_all(&self) -> Result<(), CheckpointError> {
+        let (disk, dir) = (&self.shared.disk, &self.shared.dir);
+        let layout = Layout { dir: dir.parent().unwrap_or(dir).to_owned() };
+        let mut manifests = manifest_files(&**disk, &layout)?;
+        manifests.sort();
+        self.shared.kept.lock().known.clear();
+        for (_, path) in manifests {
+            disk.remove(&path).map_err(CheckpointError::io(&path))?;
+        }
+        self.segments().remove_all().map_err(CheckpointError::store(dir))?;
+        self.free_all_unused();
+        Ok(())
+    }
+
+    /// True if there is no manifest, readable or not.
+    pub fn is_empty(&self) -> bool {
+        self.latest().is_none() && self.shared.unreadable.lock().is_empty()
+    }
+
     /// True if a new checkpoint would help to free segments that the store has replaced, or to replace a damaged manifest.
     pub fn has_obsolete(&self) -> bool {
         let is_obsolete =

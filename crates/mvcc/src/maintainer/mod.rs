@@ -25,10 +25,10 @@ mod rewrite;
 mod sweep;
 mod write_behind;
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use std::{fmt, io};
 
 use crate::engine::Engine;
 use crate::error::{FileError, StoreError};
@@ -57,6 +57,7 @@ pub struct Maintainer {
     core: Core,
     failed: Option<StoreError>,
     reserve_bytes: u64,
+    floor_bytes: u64,
 }
 
 impl fmt::Debug for Maintainer {
@@ -83,7 +84,7 @@ pub struct Maintained {
 impl Maintainer {
     pub(crate) fn new(requests: Arc<Requests>, core: Core) -> Maintainer {
         let notifier = Notifier(requests.clone());
-        Maintainer { requests, notifier, core, failed: None, reserve_bytes: 0 }
+        Maintainer { requests, notifier, core, failed: None, reserve_bytes: 0, floor_bytes: 0 }
     }
 
     pub(crate) fn into_core(self) -> Core {
@@ -93,6 +94,16 @@ impl Maintainer {
     /// Sets the free disk space that rewrites leave.
     pub fn set_reserve_bytes(&mut self, bytes: u64) {
         self.reserve_bytes = bytes;
+    }
+
+    /// Sets the free disk space below which no batch is written, as if the disk were full.
+    pub fn set_floor_bytes(&mut self, bytes: u64) {
+        self.floor_bytes = bytes;
+    }
+
+    /// The disk space that comes back without a compaction: replaced segments, and the file of the running rewrite.
+    pub fn reclaimable_bytes(&self) -> u64 {
+        self.core.directory.retired_bytes() + self.core.rewrite.as_ref().map_or(0, Rewrite::bytes)
     }
 
     /// Does one bounded step, which writes at most one batch. `now` is the time of the monotonic clock that
@@ -111,7 +122,7 @@ impl Maintainer {
         self.core.abandon_rewrite();
     }
 
-    /// Looks at damaged records as a step does, and writes nothing. For a caller that makes no steps while the disk is full.
+    /// Looks at damaged records as a step does, and writes nothing.
     pub fn inspect(&mut self) -> Result<Maintained, StoreError> {
         let lacks_room = self.core.engine.lacks_room.load(Ordering::Relaxed);
         let inspected = self.run(|core, _| {
@@ -145,7 +156,12 @@ impl Maintainer {
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
         }
+        if self.core.engine.is_discarded.load(Ordering::Acquire) {
+            self.core.halt();
+            return Ok(Maintained { idle: true, ..Maintained::default() });
+        }
         self.core.reserve_bytes = self.reserve_bytes;
+        self.core.floor_bytes = self.floor_bytes;
         let result = work(&mut self.core, &self.requests);
         self.notifier.notify();
         let lacks_room = result.as_ref().is_err_and(FileError::is_out_of_space);
@@ -177,6 +193,7 @@ pub(crate) struct Core {
     /// True when tasks do not pause.
     is_hurried: bool,
     reserve_bytes: u64,
+    floor_bytes: u64,
     /// True when write-behind worked last, and the time at which it did.
     has_written: bool,
     written_at: Duration,
@@ -206,6 +223,7 @@ impl Core {
             is_running: false,
             is_hurried: false,
             reserve_bytes: 0,
+            floor_bytes: 0,
             has_written: false,
             written_at: Duration::ZERO,
             rests_after: None,
@@ -282,6 +300,24 @@ impl Core {
         let due = self.swept_at.map_or(Duration::ZERO, |at| at.saturating_add(pause));
         let resumes_at = if self.is_hurried { Duration::ZERO } else { self.resumes_at };
         due.max(resumes_at).checked_sub(self.now).filter(|rest| !rest.is_zero())
+    }
+
+    /// Fails if the disk has less free space than the floor.
+    fn check_floor(&self, doing: &'static str) -> Result<(), FileError> {
+        match self.floor_bytes > 0 && self.directory.available_bytes() < self.floor_bytes {
+            true => Err(FileError::io(doing)(io::ErrorKind::StorageFull.into())),
+            false => Ok(()),
+        }
+    }
+
+    /// Ends all work on a store that is discarded. Seals are abandoned.
+    fn halt(&mut self) {
+        self.rewrite = None;
+        self.open = None;
+        self.seal_request = None;
+        *self.engine.seal_request.lock() = None;
+        self.engine.lacks_room.store(false, Ordering::Relaxed);
+        self.engine.is_halted.store(true, Ordering::Release);
     }
 
     /// Publishes a set that has other files than the current one.

@@ -31,6 +31,13 @@ pub(super) struct Rewrite {
     has_failed: bool,
 }
 
+impl Rewrite {
+    /// The length of the new file so far.
+    pub fn bytes(&self) -> u64 {
+        self.writer.as_ref().and_then(SegmentWriter::segment).map_or(0, |new| new.file.bytes())
+    }
+}
+
 impl Core {
     /// The dictionary for a rewrite of these segments: that of the compressed one that keeps the most.
     pub(super) fn inherited_dictionary(&self, run: &[Arc<Segment>]) -> Option<Arc<Dictionary>> {
@@ -97,6 +104,7 @@ impl Core {
             }
         }
         if !rewrite.has_failed && !changes.is_empty() {
+            self.check_floor("rewrite a segment")?;
             let writer = match &mut rewrite.writer {
                 Some(writer) => writer,
                 empty => empty

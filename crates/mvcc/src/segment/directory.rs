@@ -174,6 +174,13 @@ impl SegmentDirectory {
         }
     }
 
+    /// Deletes all files, whoever holds them. Reads of their records fail as compacted. No manifest may name any.
+    pub fn remove_all(&self) -> Result<(), FileError> {
+        let known = std::mem::take(&mut *self.shared.files.lock());
+        known.values().for_each(|known| known.file.set_freed());
+        self.remove_unknown()
+    }
+
     /// Frees the next part of the deleted files' disk space. Returns true when there is more to free; call again after
     /// [a pause](RemovedFiles::PAUSE).
     pub fn free_piece(&self) -> bool {
