@@ -76,6 +76,11 @@ impl EntryIndex {
         self.segments.push_back(SegmentEntries { file, end, extents, is_open: false });
     }
 
+    /// The number of the oldest segment.
+    pub fn oldest(&self) -> Option<u64> {
+        self.segments.front().map(|segment| segment.file.segment)
+    }
+
     /// The number of the newest segment.
     pub fn newest(&self) -> Option<u64> {
         self.segments.back().map(|segment| segment.file.segment)

@@ -39,7 +39,7 @@ pub struct Options {
     /// Bytes at the end of the last segment kept for votes and other small records while the disk is full, at most an
     /// eighth of a segment. [`crate::Log::reserve`] never hands them out.
     pub reserve_bytes: u64,
-    /// Disk space that must stay free after a new segment is allocated, for other users of the disk.
+    /// Disk space that must stay free after a third or further segment is allocated, for other users of the disk.
     pub left_bytes: u64,
     /// Limit for pending reads from disk. One more fails with [`std::io::ErrorKind::ResourceBusy`].
     pub reads_waiting: usize,

@@ -112,7 +112,7 @@ impl SegmentFiles {
         // Creating the next segment comes first, since the writer waits for it. A removal is urgent only when it frees
         // the disk space for that. A quota of a user or project shows only when a write hits it, hence `is_full`.
         let is_wanted =
-            is_full || (next.prepared.is_none() && is_any_retired && !self.has_room()?);
+            is_full || (next.prepared.is_none() && is_any_retired && !self.has_room(&next)?);
         let rest = match (newest_retired, now) {
             (Some(newest), Some(now)) => Some(self.rest_before_removal(&mut next, newest, now)?),
             _ => None,
@@ -234,10 +234,14 @@ impl SegmentFiles {
         Ok(allocated)
     }
 
-    /// True if the disk has space for one more segment.
-    fn has_room(&self) -> io::Result<bool> {
+    /// True if the disk has space for one more segment. A second one need not leave any: only with it can the first be
+    /// purged, and a log that is down to one full segment takes no entry that would free space.
+    fn has_room(&self, next: &Next) -> io::Result<bool> {
         let options = &self.shared.options;
-        let needed = options.segment_bytes.saturating_add(options.left_bytes);
+        let oldest = self.shared.lock().entry_index.oldest();
+        let is_second = oldest.is_some_and(|oldest| next.segment <= oldest + 1);
+        let left_bytes = if is_second { 0 } else { options.left_bytes };
+        let needed = options.segment_bytes.saturating_add(left_bytes);
         Ok(self.disk.available_bytes(&self.dir)? >= needed)
     }
 
@@ -245,7 +249,7 @@ impl SegmentFiles {
     fn prepare(&self, next: &mut Next) -> io::Result<bool> {
         let bytes = self.shared.options.segment_bytes;
         // Checked first, so that retries on a full disk do not create and remove files each time.
-        if !self.has_room()? {
+        if !self.has_room(next)? {
             return self.note_room(Err(io::ErrorKind::StorageFull.into()));
         }
         let path = segment::path(&self.dir, next.segment);
