@@ -57,6 +57,7 @@ mod recovery;
 mod remains;
 mod replay;
 mod room;
+mod rotation;
 mod search;
 mod segment;
 mod segment_files;

@@ -122,6 +122,24 @@ impl Log {
         self.push(state, Unit::new(Work::Purge(upto), None));
     }
 
+    /// Begins a new segment, so that purges remove every byte that the log has held so far. See [`Log::rotated_end`].
+    pub fn rotate(&self) {
+        self.shared.lock().rotation.is_pending = true;
+        self.shared.wake_reader();
+        self.shared.wake_writer();
+    }
+
+    /// The index before which entries must be purged for the files from before the last [`Log::rotate`] to go. None once
+    /// they are gone.
+    pub fn rotated_end(&self) -> Option<u64> {
+        let state = self.shared.lock();
+        let next_index = state.log_state.next_index();
+        match state.rotation {
+            rotation if rotation.is_pending => Some(next_index),
+            rotation => rotation.has_old_files().then_some(rotation.end.min(next_index)),
+        }
+    }
+
     /// Evicts entries up to index `last` from memory, except the newest, because every peer likely to ask already has
     /// them. They stay on disk.
     pub fn shorten_tail(&self, last: u64) {

@@ -52,8 +52,11 @@ impl Reader {
         }
         match self.segment_files.upkeep(Some(now)) {
             Ok(Upkeep::Done) => {
-                // Writes that waited for disk space may continue.
-                if !self.shared.lock().queue.is_empty() {
+                // Writes that waited for disk space may continue, and so may a rotation.
+                let state = self.shared.lock();
+                let has_work = !state.queue.is_empty() || state.rotation.is_pending;
+                drop(state);
+                if has_work {
                     self.shared.wake_writer();
                 }
                 Served::default()

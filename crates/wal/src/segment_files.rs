@@ -28,6 +28,9 @@ use crate::stop_mark::StopMark;
 /// Files wait to be reused only while the disk has this part of its space available, as its divisor.
 const KEPT_SPACE_DIVISOR: u64 = 3;
 
+/// The zeroes in one write over stale records. Linux would cache a longer one in folios that slow down later syncs.
+const ERASED_PIECE_BYTES: usize = 16 << 10;
+
 /// The rest of a reused file's first block: it must not show a record.
 static FIRST_BLOCK_ZEROES: [u8; BLOCK_BYTES as usize - HEADER_BYTES] = [0; _];
 
@@ -46,6 +49,8 @@ struct Next {
     /// The number of the next segment to create.
     segment: u64,
     prepared: Option<Prepared>,
+    /// True if the file of `prepared` holds records of an earlier segment.
+    has_stale_records: bool,
     /// No segment is removed before this time, unless its disk space is needed.
     removes_at: Duration,
     /// The number of the newest purged segment seen so far.
@@ -89,6 +94,7 @@ impl SegmentFiles {
         let next = Next {
             segment: next,
             prepared: None,
+            has_stale_records: false,
             removes_at: Duration::ZERO,
             newest_retired: 0,
             kept_until: Duration::ZERO,
@@ -125,9 +131,36 @@ impl SegmentFiles {
             Ok(Upkeep::Nothing)
         } else if next.prepared.is_none() {
             Ok(if self.prepare(&mut next)? { Upkeep::Done } else { Upkeep::Nothing })
+        } else if next.has_stale_records && self.shared.lock().rotation.is_pending {
+            self.erase_prepared(&mut next)
         } else {
             Ok(rest.map_or(Upkeep::Nothing, Upkeep::After))
         }
+    }
+
+    /// Overwrites the stale records in the next segment. The file stays, because its space may be promised.
+    fn erase_prepared(&self, next: &mut Next) -> io::Result<Upkeep> {
+        let Some(Prepared { file, .. }) = &next.prepared else { return Ok(Upkeep::Nothing) };
+        let zeroes = vec![0; ERASED_PIECE_BYTES];
+        let erase = |offset: u64| {
+            let bytes = usize::try_from(file.stale_end - offset).unwrap_or(usize::MAX);
+            file.file.write_all_at(offset, &[zeroes.get(..bytes).unwrap_or(&zeroes)])
+        };
+        let mut offsets = (FIRST_RECORD_OFFSET..file.stale_end).step_by(ERASED_PIECE_BYTES);
+        match offsets.try_for_each(erase).and_then(|()| file.file.sync_data()) {
+            Ok(()) => next.has_stale_records = false,
+            Err(error) if is_out_of_space(error.kind()) => return Ok(Upkeep::Nothing),
+            Err(error) => return Err(error),
+        }
+        Ok(Upkeep::Done)
+    }
+
+    /// Takes the next segment if it exists, and holds no stale records. Never waits.
+    pub fn take_clean(&self) -> Option<Prepared> {
+        let mut next = self.next.try_lock().filter(|next| !next.has_stale_records)?;
+        let prepared = next.prepared.take()?;
+        self.shared.lock().space.next = 0;
+        Some(prepared)
     }
 
     /// The time until the oldest purged segment is to be removed, if it is not reused. `newest` is the number of the
@@ -144,7 +177,7 @@ impl SegmentFiles {
         }
         let pause = next.removes_at.saturating_sub(now);
         let wait = next.kept_until.saturating_sub(now);
-        if wait <= pause {
+        if wait <= pause || self.shared.lock().rotation.has_old_files() {
             return Ok(pause);
         }
         let needed = self.disk.total_bytes(&self.dir)? / KEPT_SPACE_DIVISOR;
@@ -160,6 +193,7 @@ impl SegmentFiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.disk.sync_dir(&self.dir),
             removed => removed,
         };
+        let segment = retired.segment;
         match removed {
             Ok(()) => drop(retired),
             Err(error) if is_out_of_space(error.kind()) => {
@@ -173,7 +207,9 @@ impl SegmentFiles {
         if let Some(now) = now {
             next.removes_at = now.saturating_add(self.shared.options.removal_pause);
         }
-        self.shared.lock().counted.segments_removed += 1;
+        let mut state = self.shared.lock();
+        state.counted.segments_removed += 1;
+        state.rotation.removed_segment = segment;
         Ok(Upkeep::Done)
     }
 
@@ -271,6 +307,7 @@ impl SegmentFiles {
         };
         if let Some(file) = file {
             next.prepared = Some(Prepared { file, capacity: bytes });
+            next.has_stale_records = is_reused;
             next.segment += 1;
             let mut state = self.shared.lock();
             state.space.next = bytes.saturating_sub(FIRST_RECORD_OFFSET);
@@ -285,8 +322,11 @@ impl SegmentFiles {
     fn take_reusable(&self) -> io::Result<Option<SegmentFile>> {
         let options = &self.shared.options;
         let mut state = self.shared.lock();
-        let is_unused = |oldest: &SegmentFile| Arc::strong_count(&oldest.file) == 1;
-        if options.reuse_wait.is_zero() || !state.retired.front().is_some_and(is_unused) {
+        let rotation = state.rotation;
+        let is_reusable = |oldest: &SegmentFile| {
+            Arc::strong_count(&oldest.file) == 1 && !rotation.covers(oldest.segment)
+        };
+        if options.reuse_wait.is_zero() || !state.retired.front().is_some_and(is_reusable) {
             return Ok(None);
         }
         let retired = state.retired.pop_front();

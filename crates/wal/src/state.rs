@@ -11,6 +11,7 @@ use crate::errors::Failure;
 use crate::log_state::LogState;
 use crate::queue::{Queue, Unit};
 use crate::read_request::ReadRequest;
+use crate::rotation::Rotation;
 use crate::space::Space;
 use crate::tail::Tail;
 use crate::terms::Terms;
@@ -57,6 +58,7 @@ pub struct State {
     pub is_blocked: bool,
     /// The room left in existing segments.
     pub space: Space,
+    pub rotation: Rotation,
     pub failure: Option<Failure>,
     /// Running counters. The fields that describe the current state are filled in by [`crate::Log::stats`].
     pub counted: WalStats,

@@ -152,7 +152,13 @@ impl Writer {
         if let Some(units) = self.blocked.take() {
             return self.write_encoded(units);
         }
-        let waiting = self.shared.lock().queue.first_bytes();
+        let state = self.shared.lock();
+        let (waiting, rotates) = (state.queue.first_bytes(), state.rotation.is_pending);
+        drop(state);
+        if rotates && self.rotate() {
+            // The head of the segment is written even if nothing waits.
+            return self.write_batch();
+        }
         if let Some(bytes) = waiting
             && self.make_room(bytes)?
         {
@@ -191,7 +197,25 @@ impl Writer {
         }
         let taken = self.segment_files.take(FIRST_RECORD_OFFSET + needed);
         let taken = taken.map_err(|error| self.fail("a segment could not be created", &error))?;
-        let Some(next) = taken else { return Ok(false) };
+        Ok(taken.map(|next| self.begin_segment(next)).is_some())
+    }
+
+    /// Begins the next segment for a rotation. Returns `false` if that has to wait.
+    fn rotate(&mut self) -> bool {
+        let has_records = self.offset > FIRST_RECORD_OFFSET;
+        let Some(next) = has_records.then(|| self.segment_files.take_clean()).flatten() else {
+            return false;
+        };
+        let mut state = self.shared.lock();
+        state.rotation.is_pending = false;
+        state.rotation.first_segment = next.file.segment;
+        state.rotation.end = self.written.next_index();
+        drop(state);
+        self.begin_segment(next);
+        true
+    }
+
+    fn begin_segment(&mut self, next: Prepared) {
         self.active = next;
         self.previous_end = self.offset;
         self.offset = FIRST_RECORD_OFFSET;
@@ -199,7 +223,6 @@ impl Writer {
         self.owes_removal = self.segment_files.retired_count() > RETIRED_MAX;
         self.note_space(&mut self.shared.lock());
         self.shared.wake_reader();
-        Ok(true)
     }
 
     fn write_batch(&mut self) -> io::Result<Written> {
@@ -241,7 +264,10 @@ impl Writer {
         }
         self.encoder.clear();
         let idle = self.note_synced(&units, start);
-        let has_retired = units.iter().any(|unit| matches!(unit.work, Work::Purge(_)));
+        let has_purge = units.iter().any(|unit| matches!(unit.work, Work::Purge(_)));
+        let is_rotated =
+            start == FIRST_RECORD_OFFSET && self.shared.lock().rotation.has_old_files();
+        let has_retired = has_purge || is_rotated;
         let mut copies = Vec::new();
         for unit in units {
             if let Work::Entries(entries) = unit.work {
@@ -327,6 +353,11 @@ impl Writer {
         let mut offsets = self.encoder.entry_offsets();
         for unit in units {
             note_unit(&mut state, unit, &mut offsets);
+        }
+        // After a rotation no further purge may come, if all entries are purged already.
+        if let Some(purged) = self.written.purged.filter(|_| state.rotation.has_old_files()) {
+            let retired = state.entry_index.purge(purged);
+            state.retired.extend(retired);
         }
         // Entries that a pending truncation will drop do not count as durable.
         let kept = state.truncating.iter().min().copied().unwrap_or(u64::MAX);

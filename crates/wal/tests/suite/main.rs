@@ -12,4 +12,5 @@ mod regressions;
 mod remains;
 mod reuse;
 mod room;
+mod rotation;
 mod scripts;
