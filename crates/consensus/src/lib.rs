@@ -130,6 +130,7 @@
 //! below it here:
 //!
 //! ```text
+//! disk_watch              reports a full disk, and frees space on it
 //! member                  the interface for the server
 //! lifecycle               start, bootstrap, recovery, and the tasks that connect all modules
 //! offers     serve        connections for peers that cannot connect to this member; requests from peers
@@ -151,6 +152,7 @@
 //! so a task cannot reach what is above it.
 
 mod compat;
+mod disk_watch;
 mod errors;
 mod member;
 mod settings;
@@ -186,6 +188,7 @@ pub mod hostile;
 
 #[allow(deprecated, reason = "programs written for 0.1.0 use them")]
 pub use self::compat::{Admission, Judging, LeastRate};
+pub use self::disk_watch::{DiskCheck, DiskWatch, Disks};
 pub use self::environment::{
     Bell, Clock, Environment, Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed,
     RepeatLimit, Runtime, Step, TokioRuntime, Transport, WallClock, Worker, Workers,

@@ -90,7 +90,7 @@ impl<E: Environment> Member<E> {
         request: Bytes,
         milestones: Option<Arc<MilestoneRecorder>>,
     ) -> Result<PartialReply, ProposeError> {
-        room::admit(&self.shared, kind, &request)?;
+        let _admitted = room::admit(&self.shared, kind, &request)?;
         level::propose(&self.shared.writing, sender, kind, request, milestones).await
     }
 
@@ -155,7 +155,7 @@ impl<E: Environment> Member<E> {
 
     /// True if the member has caught up, so that [`Member::caught_up`] returns at once.
     pub fn has_caught_up(&self) -> bool {
-        self.shared.reading.catch_up.is_done()
+        catch_up::is_done(&self.shared.reading)
     }
 
     /// Renews a lease. Returns the number of seconds it lives at least from now on, whoever leads, or 0 if there is no
@@ -249,6 +249,11 @@ impl<E: Environment> Member<E> {
     /// True while writes that add data are refused because no majority of the voters has free disk space.
     pub fn is_refusing_for_room(&self) -> bool {
         self.shared.full_disks.is_refusing()
+    }
+
+    /// True while this member takes no entries from its leader, for lack of disk space.
+    pub fn is_stuck_for_space(&self) -> bool {
+        self.shared.budget.is_stuck()
     }
 
     /// The time for which a request may wait for its outcome.

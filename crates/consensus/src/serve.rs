@@ -131,6 +131,18 @@ fn stops_as_split<E: Environment>(
     has_split
 }
 
+/// A member whose state is deleted for a snapshot must apply nothing. It takes only heartbeats, without their commit index.
+fn may_take<E: Environment>(
+    shared: &Shared<E>,
+    request: &mut AppendEntriesRequest<TypeConfig<E::Runtime>>,
+) -> bool {
+    if !shared.budget.awaits_snapshot() {
+        return true;
+    }
+    request.leader_commit = None;
+    request.entries.is_empty()
+}
+
 type AppendResponse<R> = AppendEntriesResponse<TypeConfig<R>>;
 
 /// The engine's answer to an append; none if the engine has stopped.
@@ -197,6 +209,9 @@ async fn feed<E: Environment>(
         return Ok(None);
     }
     let on_its_way = shared.snapshots.feed.clone().read_owned().await;
+    if !may_take(shared, &mut request) {
+        return Ok(None);
+    }
     let engine = shared.engine.clone();
     let mut appended: Appended<E::Runtime> = Box::pin(async move {
         let response = engine.append_entries(request).await;
@@ -333,8 +348,10 @@ async fn answer<E: Environment>(
         }
         Body::VoteRequest(request) => answer_vote(shared, request).await,
         Body::AppendRequest(request) => {
-            let request = codec::append_from_wire::<E::Runtime>(request).ok()?;
-            if !request.entries.is_empty() || stops_as_split(shared, &request) {
+            let mut request = codec::append_from_wire::<E::Runtime>(request).ok()?;
+            let is_heartbeat = request.entries.is_empty();
+            if !is_heartbeat || stops_as_split(shared, &request) || !may_take(shared, &mut request)
+            {
                 return None;
             }
             let response = shared.engine.append_entries(request).await.ok()?;

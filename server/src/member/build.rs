@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use kvorum_catalog::Catalog;
-use kvorum_consensus::{Clock, RepeatLimit, Workers};
+use kvorum_consensus::{Clock, Disks, RepeatLimit, Workers};
 use kvorum_disk::Disk;
 use kvorum_peer::{CoreMember, PeerTransport, clock};
 use kvorum_pool::BufferPool;
@@ -59,7 +59,7 @@ pub(crate) async fn build(
     let slow_requests = Arc::new(SlowRequests::new(spec.config.telemetry.slow_requests));
     let authenticator = Arc::new(load_authenticator(&spec, &clock)?);
     let audit_file = open_audit_file(&spec, &metrics)?;
-    let space = space_of(&spec, &disk, dirs);
+    let (disk, space) = space_of(&spec, disk, dirs);
     let catalog = catalog_of(&spec, dirs, &metrics);
     let opening = Opening {
         spec: &spec,
@@ -115,9 +115,10 @@ pub(crate) async fn build(
     Ok(Built { components, watches, workers, memory_monitor })
 }
 
-fn space_of(spec: &MemberSpec, disk: &Arc<dyn Disk>, dirs: &Dirs) -> Arc<Space> {
-    let disks = dirs.disks(disk.clone(), spec.wal.segment_bytes);
-    Arc::new(Space::new(spec.config.storage.quota_backend_bytes, disks))
+/// The disk with its ballast, and the limits on space.
+fn space_of(spec: &MemberSpec, disk: Arc<dyn Disk>, dirs: &Dirs) -> (Arc<dyn Disk>, Arc<Space>) {
+    let disks = Disks::new(disk, &dirs.member, &dirs.wal, &spec.wal);
+    (disks.disk(), Arc::new(Space::new(spec.config.storage.quota_backend_bytes, disks)))
 }
 
 /// The components that keep rows in the catalog.

@@ -1,7 +1,6 @@
 //! A member's directories, and the locks that keep other processes out of them.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_disk::{Disk, DiskLock, LockError};
@@ -9,7 +8,6 @@ use tokio::time::{Instant, sleep};
 
 use super::error::StartError;
 use crate::config::MemberConfig;
-use crate::limits::space::Disks;
 
 /// Time to wait for a lock that another process holds, and the interval between attempts.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(1);
@@ -25,11 +23,6 @@ pub(crate) struct Dirs {
 impl Dirs {
     pub(crate) fn unusable(&self, source: std::io::Error) -> StartError {
         StartError::DataDir { path: self.data.clone(), source }
-    }
-
-    /// The disks that hold these directories.
-    pub(crate) fn disks(&self, disk: Arc<dyn Disk>, segment_bytes: u64) -> Disks {
-        Disks { disk, dirs: vec![self.member.clone(), self.wal.clone()], segment_bytes }
     }
 
     pub(crate) fn of(config: &MemberConfig) -> Dirs {

@@ -36,13 +36,15 @@ use super::log::{AppliedIndex, LogStore};
 use super::state_machine::{SnapshotBuilder, StateMachine};
 use super::voters::Voters;
 use crate::environment::{Bell, Clock, Runtime, Step, TokioRuntime, Worker};
-use crate::lifecycle::worker_steps::{StoreRoom, WorkerSteps};
+use crate::lifecycle::store_step::StoreStep;
+use crate::lifecycle::worker_steps::WorkerSteps;
 use crate::messages::{
     Entry, LogId, Node, SnapshotMeta, StoredMembership, TypeConfig, Vote, log_id, position,
 };
+use crate::settings::Settings;
 use crate::state::reclaim::Reclaimer;
 use crate::state::{
-    Applied, Applier, ApplierHandle, ApplyListener, CheckpointPolicy, Repairs, Schedule,
+    Applied, Applier, ApplierHandle, ApplyListener, Budget, CheckpointPolicy, Repairs, Schedule,
     SnapshotData, checkpoints,
 };
 use crate::stop::Stop;
@@ -127,7 +129,6 @@ impl Bench {
         let options = kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() };
         let Wal { log, writer, reader, .. } =
             kvorum_wal::open(disk.clone(), Path::new(WAL_DIR), CLUSTER, ME, options).unwrap();
-        let room = StoreRoom::new(disk.clone(), Path::new(DIR), 0);
         let opened = kvorum_machine::open(
             disk,
             Path::new(DIR),
@@ -172,16 +173,18 @@ impl Bench {
             repairs,
             suspended: None,
         };
+        let settings = Settings::new(ME, ClusterId(1), Vec::new());
+        let budget = Arc::new(Budget::new(&settings, 0, store.clone(), clock.clone()));
         let worker_steps =
             WorkerSteps { clock, stop: stop.clone(), log: log.clone(), observers: Arc::default() };
-        let maintainer = worker_steps.maintainer(maintainer, room, schedule.clone());
+        let mut step = StoreStep::new(maintainer, store.clone(), budget, &schedule, &worker_steps);
         let reclaimer = Reclaimer::new(schedule.clone(), handle.clone(), store);
         let checkpointer = worker_steps.checkpointer(checkpointer, reclaimer);
         let threads = vec![
             spawn("writer", &for_writer, worker_steps.writer(writer, Arc::default())),
             spawn("reader", &for_reader, worker_steps.reader(reader)),
             spawn("applier", &for_applier, worker_steps.applier(applier)),
-            spawn("store", &for_store, maintainer),
+            spawn("store", &for_store, Box::new(move || step.step())),
             spawn("checkpoints", &for_checkpoints, checkpointer),
         ];
         let limit = applied.clone();

@@ -10,8 +10,8 @@
 //!
 //! Writes resume by themselves when the members report free space again.
 //!
-//! A member with a full disk stays in the cluster. It votes, and accepts the leader's entries as long as its log has
-//! space (see [`crate::writes::room`]). So it also applies deletes, which may free space.
+//! A member with a full disk stays in the cluster. It votes, and accepts the leader's entries as long as it has
+//! space above its reserve (see [`crate::writes::room`]). After that it [needs a snapshot](crate::snapshots::replace).
 //!
 //! # Voters that do not respond
 //!
@@ -32,6 +32,7 @@ use parking_lot::Mutex;
 
 use super::HealthContext;
 use crate::environment::Environment;
+use crate::state::budget::VoterSet;
 
 /// Number of election timeouts without an answer after which a leader stops counting on a voter's disk.
 const SILENT_ELECTIONS_MAX: u32 = 10;
@@ -98,9 +99,22 @@ fn lacks_room(voters: &[VoterDisk]) -> bool {
     with_room < majority && with_room + count(VoterDisk::Full) >= majority
 }
 
-/// True if a disk of this member is full, or its log has no space for another segment.
+/// True if a disk of this member is full, its log has no space for another segment, or it has none to follow its leader.
 pub(crate) fn is_own_full<E: Environment>(shared: &HealthContext<E>) -> bool {
-    shared.full_disks.is_own_full.load(Ordering::Relaxed) || shared.log.is_full()
+    shared.full_disks.is_own_full.load(Ordering::Relaxed)
+        || shared.log.is_full()
+        || shared.budget.is_stuck()
+}
+
+/// True if the other voters that respond and have free space are no quorum.
+pub(crate) fn is_needed<E: Environment>(shared: &HealthContext<E>) -> bool {
+    let reachable = shared.peer_health.reachable();
+    let has_space = |id: &&MemberId| reachable.contains(id) && !shared.full_disks.is_full(**id);
+    let mut configs = shared.view.voter_sets().into_iter();
+    configs.any(|voters| {
+        voters.contains(&shared.settings.id)
+            && voters.iter().filter(has_space).count() <= voters.len() / 2
+    })
 }
 
 /// Records whether a disk of this member is full.
@@ -123,9 +137,14 @@ fn check_majority<E: Environment>(shared: &HealthContext<E>) {
         id if shared.is_me(id) && is_own_full(shared) => VoterDisk::Full,
         _ => VoterDisk::HasRoom,
     };
-    let mut configs = shared.view.voter_sets().into_iter();
+    let configs = shared.view.voter_sets();
+    let voter_set = |voters: &BTreeSet<MemberId>| VoterSet {
+        quorum: voters.len() / 2 + 1,
+        responsive: voters.iter().copied().filter(|id| !is_silent(*id)).collect(),
+    };
+    shared.budget.set_voters(configs.iter().map(voter_set).collect());
     let is_refusing =
-        configs.any(|voters| lacks_room(&voters.iter().map(disk_of).collect::<Vec<_>>()));
+        configs.iter().any(|voters| lacks_room(&voters.iter().map(disk_of).collect::<Vec<_>>()));
     if shared.full_disks.is_refusing.swap(is_refusing, Ordering::Relaxed) == is_refusing {
         return;
     }

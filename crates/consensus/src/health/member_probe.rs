@@ -41,6 +41,7 @@ pub(crate) async fn send<E: Environment>(
     shared.one_way.record_reply(asked, reply.as_ref().is_some_and(|it| it.cannot_connect), now);
     let reply = reply?;
     shared.full_disks.record(asked, reply.is_disk_full);
+    shared.budget.record(asked, reply.spare_bytes);
     if let Some(candidacy) = reply.candidacy {
         shared.candidacies.record(asked, candidacy);
     }
@@ -132,6 +133,7 @@ fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::Pr
         vote: shared.log.vote().as_ref().map(codec::log_vote_to_wire),
         seen: standings::seen(shared, id),
         is_disk_full: full_disks::is_own_full(shared),
+        spare_bytes: shared.budget.reported_spare_bytes(),
         candidacy: Some(candidacies::own(shared).to_wire()),
         silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         voters_wanted: u32::try_from(voters_wanted).unwrap_or(u32::MAX),

@@ -6,13 +6,15 @@ use std::time::Duration;
 use openraft::async_runtime::Select2;
 
 use super::LeaseContext;
-use super::decisions::Job;
+use super::decisions::{Decision, Job};
 use super::lease_deadlines::{LeaseDeadlines, Slot};
 use crate::environment::Environment;
 use crate::errors::ProposeError;
+use crate::state::cost::Cost;
 
-/// Pause after a failed job.
+/// Pause after a failed job, and after one for which the disks have no space.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+const FULL_DELAY: Duration = Duration::from_millis(500);
 
 impl LeaseDeadlines {
     fn take_job(&self) -> Option<Job> {
@@ -48,16 +50,37 @@ pub(crate) async fn run<E: Environment>(shared: Arc<LeaseContext<E>>) {
         loop {
             shared.lease_deadlines.job_ready.notified().await;
             while let Some(job) = shared.lease_deadlines.take_job() {
-                let (kind, request) = (job.decision.kind(), job.request.clone());
-                let proposed = shared.proposals.propose_as_leader(job.term, kind, request).await;
-                if proposed.is_err() {
-                    E::sleep(RETRY_DELAY).await;
+                let proposed = propose(&shared, &job).await;
+                match proposed {
+                    Ok(()) => {}
+                    Err(ProposeError::NoSpace) => E::sleep(FULL_DELAY).await,
+                    Err(_) => E::sleep(RETRY_DELAY).await,
                 }
-                shared.lease_deadlines.finish(&job, proposed.map(drop));
+                shared.lease_deadlines.finish(&job, proposed);
             }
         }
     };
     match E::select2(Box::pin(shared.stop.stopped()), Box::pin(proposing)).await {
         Select2::First(()) | Select2::Second(()) => {}
     }
+}
+
+/// Proposes a job. Leases expire only once the tombstones of their keys fit on the disks: a lease may always live longer.
+async fn propose<E: Environment>(shared: &LeaseContext<E>, job: &Job) -> Result<(), ProposeError> {
+    let mut cost = Cost::new(&shared.reader, shared.budget.quorum_spare_bytes());
+    if let Decision::Expire(leases) = &job.decision {
+        leases.iter().for_each(|(id, _)| cost.add_revoke(*id));
+    }
+    let Some(_admitted) = shared.budget.admit(cost.bytes, 0) else {
+        if let Some(suppressed) = shared.peers.warnings.pass("expiry waits") {
+            tracing::warn!(
+                suppressed,
+                "leases do not expire: the disks have no space for the tombstones of their keys; delete keys, compact \
+                 and defrag"
+            );
+        }
+        return Err(ProposeError::NoSpace);
+    };
+    let (kind, request) = (job.decision.kind(), job.request.clone());
+    shared.proposals.propose_as_leader(job.term, kind, request).await.map(drop)
 }

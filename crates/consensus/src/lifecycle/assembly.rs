@@ -16,7 +16,8 @@ use tokio::sync::watch;
 use super::clients::Clients;
 use super::peer_list::PeerList;
 use super::startup_workers::StartupWorkers;
-use super::worker_steps::{StoreRoom, WorkerSteps};
+use super::store_step::StoreStep;
+use super::worker_steps::WorkerSteps;
 use crate::autopilot::PilotContext;
 use crate::autopilot::known_urls::KnownUrls;
 use crate::engine::{Engine, EngineView, Voters};
@@ -39,7 +40,7 @@ use crate::shared::Shared;
 use crate::snapshots::{Retention, SnapshotContext, retention};
 use crate::state::reclaim::Reclaimer;
 use crate::state::{
-    Applier, ApplierHandle, Backups, CheckpointPolicy, Repairs, Schedule, Transfers,
+    Applier, ApplierHandle, Backups, Budget, CheckpointPolicy, Repairs, Schedule, Transfers,
 };
 use crate::stop::Stop;
 use crate::writes::{Proposals, WriteContext};
@@ -95,7 +96,7 @@ pub(super) struct Assembly {
     pub(super) reader: machine::MachineReader,
     pub(super) addresses: Arc<Addresses>,
     pub(super) retention: Retention,
-    pub(super) store_room: StoreRoom,
+    pub(super) budget: Arc<Budget>,
     pub(super) repairs: Repairs,
 }
 
@@ -103,7 +104,6 @@ impl Assembly {
     pub(super) fn new<E: Environment>(
         start: &Start<E::Transport>,
         peer_list: PeerList,
-        store_room: StoreRoom,
         parts: &Parts,
         machine: &Machine,
     ) -> Assembly {
@@ -129,6 +129,7 @@ impl Assembly {
         );
         let (store, timeout) = (reader.store().clone(), settings.request_timeout());
         let listed = settings.autopilot.as_ref().map(|it| it.listed.clone()).unwrap_or_default();
+        let budget = Budget::new(settings, start.wal.left_bytes, store.clone(), clock.clone());
         let assembly = Assembly {
             repairs: Repairs::new::<E::Runtime>(store, timeout, clock.clone(), parts.stop.clone()),
             voters: Arc::new(Voters::new(
@@ -146,7 +147,7 @@ impl Assembly {
             ),
             reader,
             retention,
-            store_room,
+            budget: Arc::new(budget),
         };
         let (proposals, reads) = (assembly.proposals.clone(), assembly.reads.clone());
         let lease_requests = assembly.lease_requests.clone();
@@ -250,6 +251,7 @@ impl Assembly {
             engine,
             log: parts.log.clone(),
             reader: self.reader.clone(),
+            budget: self.budget.clone(),
             peers,
             history: parts.history.clone(),
             voters: self.voters.clone(),
@@ -316,7 +318,9 @@ pub(super) fn build_workers<E: Environment>(
         let worker = Worker::new(name, bell.clone(), step, panicked);
         worker.timed(shared.watchdog.watch(name, on_hang))
     };
-    let store = workers.maintainer(maintainer, assembly.store_room.clone(), parts.schedule.clone());
+    let (budget, reader_of_store) = (assembly.budget.clone(), assembly.reader.store().clone());
+    let mut store = StoreStep::new(maintainer, reader_of_store, budget, &parts.schedule, &workers);
+    let store = Box::new(move || store.step());
     let (report, stop) = (OnHang::Report, OnHang::Stop);
     let deadlines = workers.lease_deadlines(assembly.lease_deadlines.clone());
     let writer = workers.writer(writer, shared.candidacies.clone());

@@ -6,7 +6,7 @@ use kvorum_machine::Member;
 use kvorum_types::MemberId;
 
 use crate::environment::Environment;
-use crate::reads::ReadContext;
+use crate::reads::{ReadContext, catch_up};
 use crate::status::Leadership;
 
 /// The leader and the outage that have been logged last.
@@ -31,7 +31,7 @@ impl LeadershipLog {
     ) {
         let now = shared.leadership.now();
         self.log_leader(shared, leadership);
-        if shared.catch_up.is_done() {
+        if catch_up::is_done(shared) {
             self.caught_up_at.get_or_insert(now);
         }
         if let Some(leader) = leadership.leader {

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::Path;
 
-use kvorum_disk::{Disk, KnownFiles, OpenMode, remove_if_empty};
+use kvorum_disk::{BallastDisk, Disk, KnownFiles, OpenMode, remove_if_empty};
 use kvorum_machine::{Layout, old_layout};
 
 use crate::autopilot::known_urls;
@@ -35,6 +35,7 @@ const SMALL_FILES: &[&str] = &[
     "starts",
     "joined",
     "removed",
+    BallastDisk::FILE,
     old_copy::FILE,
     known_urls::FILE,
     WAL_LOCATION,

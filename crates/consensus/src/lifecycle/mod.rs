@@ -21,6 +21,7 @@ mod salvage;
 mod set_aside;
 mod start;
 mod startup_workers;
+pub(crate) mod store_step;
 mod tasks;
 mod wal_location;
 pub(crate) mod worker_steps;

@@ -8,6 +8,7 @@
 use std::io;
 use std::sync::Arc;
 
+use kvorum_disk::is_out_of_space;
 use kvorum_machine::Checkpoints;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
@@ -194,6 +195,18 @@ async fn fetch_from<E: Environment>(
             .await;
     if let Err(error) = &received {
         refuse(&mut tx, error.to_string()).await;
+        drop(incoming);
+        let (checkpoints, lacks_space) =
+            (transfers.checkpoints.clone(), is_out_of_space(error.kind()));
+        // Without a manifest, segments are the rest of a state that was deleted for a snapshot, or of a transfer.
+        let free = move || match lacks_space && checkpoints.is_empty() {
+            true => checkpoints.remove_all().map_err(io::Error::other),
+            false => {
+                checkpoints.free_all_unused();
+                Ok(())
+            }
+        };
+        transfers.run(free).await??;
     }
     let checkpoint = received?;
     let ack = peer::SnapshotAck { installed: true, ..peer::SnapshotAck::default() };

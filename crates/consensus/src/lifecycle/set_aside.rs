@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kvorum_disk::{Disk, KnownFiles, OpenMode};
+use kvorum_disk::{BallastDisk, Disk, KnownFiles, OpenMode};
 use kvorum_machine::old_layout;
 use kvorum_types::MemberId;
 
@@ -103,6 +103,7 @@ impl OldData<'_> {
 
     fn dispose(&self, disposal: Disposal) -> io::Result<BTreeSet<PathBuf>> {
         self.disk.create_dir_all(self.member_dir)?;
+        member_files::remove(self.disk, &self.member_dir.join(BallastDisk::FILE))?;
         // An empty file needs no space.
         self.disk.open(&self.member_dir.join(disposal.marker()), OpenMode::Replace)?;
         self.disk.sync_dir(self.member_dir)?;

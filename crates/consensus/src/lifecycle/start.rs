@@ -21,8 +21,7 @@ use super::directory::{self, Directory};
 use super::engine::build_engine;
 use super::replay::Replayed;
 use super::startup_workers::StartupWorkers;
-use super::worker_steps::StoreRoom;
-use super::{admission, conversion, force_new_cluster, rebuild, replay, tasks};
+use super::{admission, conversion, force_new_cluster, rebuild, replay, store_step, tasks};
 use crate::environment::{Clock, Environment, Transport, Workers, random};
 use crate::errors::{FatalError, StartError};
 use crate::health::moved;
@@ -31,7 +30,7 @@ use crate::members::removal;
 use crate::peers::OwnHistory;
 use crate::settings::{Settings, Start};
 use crate::shared::Shared;
-use crate::snapshots::retention;
+use crate::snapshots::{replace, retention};
 use crate::state::checkpoints;
 use crate::stop::Stop;
 
@@ -48,7 +47,7 @@ pub(crate) async fn start<E: Environment>(
     let Directory { wal: opened, starts, peer_list, is_unused } = directory::open::<E>(&start)?;
     let stop = Arc::new(stop_of(&start.settings));
     let bells = Bells::default();
-    let Start { settings, wal, transport, .. } = &start;
+    let Start { settings, transport, .. } = &start;
     let Wal { log, writer, reader, recovered } = opened;
     let incarnation = recovered.identity.incarnation;
     transport.opened(incarnation);
@@ -65,7 +64,6 @@ pub(crate) async fn start<E: Environment>(
     let logged = replay::unapplied_leaderships(&machine, &log, &mut startup).await?;
     let history = Arc::new(OwnHistory::new(machine.reader(), log.clone(), logged));
     let known_urls = directory::known_urls(&start, forced.is_some())?;
-    let room = StoreRoom::new(start.disk.clone(), &start.data_dir, wal.segment_bytes);
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let (checkpointer, schedule, transfers) = checkpoints::new(
         checkpoints,
@@ -90,7 +88,7 @@ pub(crate) async fn start<E: Environment>(
         transfers,
         forced,
     };
-    let member = Assembly::new::<E>(&start, peer_list, room, &parts, &machine);
+    let member = Assembly::new::<E>(&start, peer_list, &parts, &machine);
     let engine = build_engine::<E>(&start, &parts, &member, &machine, &mut startup).await?;
     let shared = member.build_contexts::<E>(start, &parts, engine);
     let workers = build_workers(&shared, &parts, startup, machine, maintainer, &member);
@@ -119,6 +117,9 @@ fn run<E: Environment>(shared: &Arc<Shared<E>>, parts: &Parts, outdated: Outdate
         ));
     }
     E::spawn(retention::run(shared.snapshots.clone()));
+    if shared.budget.reserve_bytes > 0 {
+        E::spawn(replace::run(shared.snapshots.clone()));
+    }
     if let Some(last) = parts.forced {
         E::spawn(force_new_cluster::run(shared.raft.clone(), last));
     }
@@ -164,6 +165,7 @@ async fn open_and_replay<E: Environment>(
     let mut damaged_index = None;
     loop {
         let mut opened = open_machine::<E>(start, log, stop, startup).await?;
+        store_step::keep_space(&mut opened.maintainer, &start.wal);
         conversion::finish(&*start.disk, &start.data_dir, &start.wal_dir)?;
         let end = damaged_index.unwrap_or_else(|| replay::committed_end(log));
         match replay::up_to(end, (&mut opened.machine, &mut opened.maintainer), log, startup)

@@ -19,6 +19,7 @@ use crate::engine::{Engine, EngineView, VotedLeader, Voters};
 use crate::environment::{Environment, Watchdog};
 use crate::peers::{OwnHistory, Peers};
 use crate::settings::Settings;
+use crate::state::Budget;
 use crate::stop::Stop;
 
 pub(crate) use self::confirmation::{Confirmations, Rounds};
@@ -38,6 +39,7 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) view: EngineView<E::Runtime>,
     pub(crate) log: Log,
     pub(crate) reader: MachineReader,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) peers: Arc<Peers<E::Transport>>,
     pub(crate) history: Arc<OwnHistory>,
     pub(crate) voters: Arc<Voters>,

@@ -33,19 +33,24 @@ impl Default for CatchUp {
     }
 }
 
-impl CatchUp {
-    pub(crate) fn is_done(&self) -> bool {
-        *self.is_done.borrow()
-    }
+/// True if this member has caught up, and has not [deleted its state](crate::snapshots::replace) since.
+pub(crate) fn is_done<E: Environment>(shared: &ReadContext<E>) -> bool {
+    *shared.catch_up.is_done.borrow() && !shared.budget.awaits_snapshot()
 }
 
 /// Waits until this member has caught up, at most for the request timeout.
 pub(crate) async fn wait<E: Environment>(shared: &ReadContext<E>) -> Result<(), ReadBarrierError> {
-    if shared.catch_up.is_done() {
+    if is_done(shared) {
         return Ok(());
     }
     let mut followed = shared.catch_up.is_done.subscribe();
-    let done = Box::pin(async { followed.wait_for(|is_done| *is_done).await.is_ok() });
+    let done = Box::pin(async {
+        let is_done = followed.wait_for(|is_done| *is_done).await.is_ok();
+        while shared.budget.awaits_snapshot() {
+            E::sleep(RETRY_DELAY).await;
+        }
+        is_done
+    });
     let waiting = E::timeout(shared.settings.request_timeout(), done);
     match E::select2(Box::pin(shared.stop.stopped()), Box::pin(waiting)).await {
         Select2::First(()) => Err(ReadBarrierError::Stopped),

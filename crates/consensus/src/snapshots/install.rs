@@ -14,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_disk::is_out_of_space;
 use kvorum_machine::Checkpoint;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
@@ -62,7 +63,7 @@ pub(crate) async fn serve_snapshots<E: Environment>(
 }
 
 /// Reports to the server that a transfer begins.
-fn begin<E: Environment>(
+pub(super) fn begin<E: Environment>(
     shared: &SnapshotContext<E>,
     peer: MemberId,
     direction: Direction,
@@ -85,8 +86,12 @@ async fn receive_and_install<E: Environment>(
     let left_bytes =
         if shared.retention.is_disk_nearly_full() { 0 } else { shared.settings.left_bytes };
     let (transfers, incoming) = (&shared.transfers, &mut incoming);
-    let checkpoint =
-        receive_checkpoint::<E::Runtime>(tx, rx, &header, left_bytes, transfers, incoming).await?;
+    let received =
+        receive_checkpoint::<E::Runtime>(tx, rx, &header, left_bytes, transfers, incoming).await;
+    if received.as_ref().is_err_and(|error| is_out_of_space(error.kind())) {
+        shared.budget.set_refused(true);
+    }
+    let checkpoint = received?;
     let vote = with_acks::<E::Runtime, _>(tx, install(shared, vote, checkpoint)).await??;
     let ack = peer::SnapshotAck {
         installed: true,
@@ -94,6 +99,21 @@ async fn receive_and_install<E: Environment>(
         ..peer::SnapshotAck::default()
     };
     tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await
+}
+
+/// Installs a snapshot that this member has asked for, in the name of the leader that it follows now.
+pub(super) async fn install_requested<E: Environment>(
+    shared: &SnapshotContext<E>,
+    checkpoint: Checkpoint,
+) -> io::Result<()> {
+    let position = checkpoint.position();
+    let is_leaders = |vote: &Vote| {
+        let leader = MemberId(vote.leader_id.voted_for);
+        vote.committed && vote.leader_id.term >= position.term && !shared.is_me(leader)
+    };
+    let replaced = || io::Error::other("the leader has changed meanwhile");
+    let vote = current_vote(shared).await.filter(is_leaders).ok_or_else(replaced)?;
+    if install(shared, vote, checkpoint).await? == vote { Ok(()) } else { Err(replaced()) }
 }
 
 async fn install<E: Environment>(
@@ -110,9 +130,14 @@ async fn install<E: Environment>(
         tracing::info!(position = %checkpoint.position(), "skipping a snapshot: the log already holds its entries");
         return Ok(vote);
     }
-    let meta = snapshot_meta(checkpoint.position(), checkpoint.membership())?;
+    let position = checkpoint.position();
+    let meta = snapshot_meta(position, checkpoint.membership())?;
     let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(checkpoint) };
     let installed = shared.engine.install_full_snapshot(vote, snapshot).await;
+    if shared.reader.applied() >= Some(position) {
+        shared.budget.set_refused(false);
+        shared.budget.set_awaits_snapshot(shared.reader.store().is_discarded());
+    }
     installed.map(|response| response.vote).map_err(|error| io::Error::other(error.to_string()))
 }
 
@@ -143,6 +168,13 @@ async fn wait_until_idle<E: Environment>(shared: &SnapshotContext<E>) {
     }
 }
 
+/// True once openraft is idle, and has nothing committed that it could still hand to the applier.
+pub(super) async fn has_applied_all<E: Environment>(shared: &SnapshotContext<E>) -> bool {
+    let is_idle = E::timeout(IDLE_TIMEOUT, wait_until_idle(shared)).await.is_ok();
+    let committed = shared.engine.with_raft_state(|state| state.local_committed().copied()).await;
+    is_idle && committed.is_ok_and(|committed| shared.view.applied() >= committed)
+}
+
 /// Sends the newest checkpoint to a member that requests it.
 async fn send_latest<E: Environment>(
     shared: &Arc<SnapshotContext<E>>,
@@ -153,6 +185,10 @@ async fn send_latest<E: Environment>(
 ) -> io::Result<()> {
     let latest = shared.schedule.latest();
     let Some(info) = latest.filter(|info| info.position.index >= request.index_min) else {
+        if shared.reader.applied().is_some_and(|applied| applied.index >= request.index_min) {
+            // The member asks again.
+            shared.applier.want_checkpoint();
+        }
         refuse(&mut tx, format!("no snapshot at index {} or later", request.index_min)).await;
         return Ok(());
     };

@@ -1,6 +1,7 @@
 //! Installing the snapshots of other members, and purging the log behind checkpoints.
 
 mod install;
+pub(crate) mod replace;
 pub(crate) mod retention;
 
 use std::ops::Deref;

@@ -27,10 +27,11 @@
 //! it. The snapshot is then the only usable checkpoint, as a first checkpoint is, but other members can provide another
 //! one. It becomes the fallback as soon as the member has written a checkpoint of its own.
 
+use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvorum_machine::Checkpoints;
+use kvorum_machine::{CheckpointInfo, Checkpoints};
 use kvorum_types::Position;
 use kvorum_wal::{Log, SegmentSize};
 use openraft::async_runtime::Select2;
@@ -59,9 +60,15 @@ pub(crate) struct Retention {
     has_lagging_follower: Arc<AtomicBool>,
     /// True while the disk has no space for entries kept for followers.
     is_disk_nearly_full: Arc<AtomicBool>,
-    /// The applied position and the free disk space in MiB when a checkpoint was last
-    /// requested to free space.
-    asked_at: Arc<Mutex<Option<(Position, u64)>>>,
+    /// The state when a checkpoint was last requested to free space.
+    asked_at: Arc<Mutex<Option<CheckpointRequest>>>,
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+struct CheckpointRequest {
+    applied: Position,
+    newest: Option<Position>,
+    available_mebibytes: u64,
 }
 
 impl Retention {
@@ -86,8 +93,18 @@ impl Retention {
     /// True if anything has changed since the last call, so that a checkpoint that found no space is not tried again in
     /// vain.
     fn is_worth_asking(&self, applied: Position, available_bytes: u64) -> bool {
-        let now = (applied, available_bytes >> 20);
+        let newest = self.checkpoints.latest().map(|info| info.position);
+        let now = CheckpointRequest { applied, newest, available_mebibytes: available_bytes >> 20 };
         self.asked_at.lock().replace(now) != Some(now)
+    }
+
+    /// True if a log segment is kept only because the fallback needs it.
+    fn is_segment_kept_for_fallback(&self) -> bool {
+        let index = |info: Option<CheckpointInfo>| info.map(|info| info.position.index);
+        let (fallback, newest) = (self.checkpoints.fallback(), self.checkpoints.latest());
+        let kept = (Bound::Excluded(index(fallback)), Bound::Included(index(newest)));
+        let sizes = self.log.segment_sizes();
+        sizes.iter().rev().skip(1).any(|size| kept.contains(&size.last_index))
     }
 
     pub(crate) fn is_disk_nearly_full(&self) -> bool {
@@ -226,13 +243,14 @@ pub(crate) async fn make_room<E: Environment>(
     shorten_log(shared, available_bytes);
 }
 
-/// Writes a checkpoint if there is anything new, so that the log before it can be purged.
+/// Writes a checkpoint if there is anything new, or if that frees a segment, so that the log before it can be purged.
 /// Entries kept for followers stay.
 pub(crate) fn shorten_log<E: Environment>(shared: &SnapshotContext<E>, available_bytes: u64) {
     let written = shared.schedule.latest().map(|info| info.position);
-    let Some(applied) = shared.reader.applied().filter(|applied| Some(*applied) > written) else {
-        return;
+    let helps = |applied: &Position| {
+        Some(*applied) > written || shared.retention.is_segment_kept_for_fallback()
     };
+    let Some(applied) = shared.reader.applied().filter(helps) else { return };
     // A request while a checkpoint is being written is lost, and has to be repeated.
     if shared.schedule.skip_pauses() {
         return;

@@ -205,8 +205,11 @@ impl Applier {
         if let Some(suspended) = self.suspended.take() {
             return self.resume(suspended);
         }
-        if self.reader.store().sizes().tail_is_full && !self.stop.are_workers_stopped() {
-            // The store's worker writes the tail behind and so makes room.
+        // The store's worker writes the tail behind and so makes room. On a full disk it cannot, and the entry that would
+        // free the disk may be among those that wait. The tail is then limited by what the log accepts.
+        let store = self.reader.store();
+        let is_writing = || !store.lacks_room() && !store.is_discarded();
+        if store.sizes().tail_is_full && is_writing() && !self.stop.are_workers_stopped() {
             return Step::Wait(Some(BEHIND_INTERVAL));
         }
         let job = self.handle.jobs.lock().pop_front();

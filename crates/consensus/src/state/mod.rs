@@ -3,7 +3,9 @@
 mod applier;
 pub(crate) mod backup;
 mod backup_pace;
+pub(crate) mod budget;
 pub(crate) mod checkpoints;
+pub(crate) mod cost;
 mod counters;
 mod min_rate;
 pub(crate) mod reclaim;
@@ -16,6 +18,7 @@ pub(crate) use self::applier::{
 };
 pub(crate) use self::backup::Backups;
 pub use self::backup::{Backup, BackupError, BackupFormat, BackupRules};
+pub(crate) use self::budget::Budget;
 pub(crate) use self::checkpoints::{Checkpointer, Schedule, SnapshotData, Transfers};
 pub use self::counters::ApplyFigures;
 pub use self::min_rate::MinRate;

@@ -131,7 +131,7 @@ impl Incoming {
         transfers: &Transfers,
     ) -> io::Result<PartialSnapshot> {
         let (position, bytes) = (Position::new(header.term, header.index), header.bytes);
-        let disk_bytes = if header.disk_bytes == 0 { bytes } else { header.disk_bytes.min(bytes) };
+        let disk_bytes = disk_bytes(header);
         let (partial, checkpoints) = (self.partial.take(), transfers.checkpoints.clone());
         // This runs on a worker because it may delete the files of an older transfer, which takes the disk a moment.
         let resume = move || {
@@ -157,6 +157,16 @@ impl Incoming {
         };
         transfers.run(resume).await?
     }
+}
+
+/// The disk space that a snapshot needs.
+pub(crate) fn whole_bytes(header: &peer::SnapshotHeader) -> u64 {
+    needed_bytes(disk_bytes(header), 0, header.bytes)
+}
+
+/// The disk space that a snapshot takes. Versions before 0.3.0 do not tell it.
+fn disk_bytes(header: &peer::SnapshotHeader) -> u64 {
+    if header.disk_bytes == 0 { header.bytes } else { header.disk_bytes.min(header.bytes) }
 }
 
 /// The disk space for the rest of a snapshot of `bytes`, which takes `disk_bytes` as a whole.

@@ -6,13 +6,15 @@
 //! entry of a term: see [`kvorum_wal::Log::reserve`].
 //!
 //! While no majority of the voters has space on its disk, every member refuses commands that add data even earlier: see
-//! [`crate::health::full_disks`].
+//! [`crate::health::full_disks`]. And the member that takes a request refuses it if a quorum could not store it, be it a
+//! delete: see [`crate::state::budget`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_machine::txn::may_put;
+use kvorum_mvcc::disk_bytes_max;
 use kvorum_proto::entry::{CommandKind, Entry as EntryMessage};
 use kvorum_proto::wire::TxnRequest;
 use kvorum_wal::{Reservation, Room};
@@ -20,13 +22,18 @@ use prost::Message;
 
 use crate::environment::Environment;
 use crate::errors::ProposeError;
-use crate::health::HealthContext;
+use crate::health::{HealthContext, full_disks};
 use crate::messages::{Entry, Payload, Proposal};
+use crate::state::budget::Admitted;
+use crate::state::cost::Cost;
 
 /// The delay before asking the log again while other writes, or the next segment, are on their way.
 const LATER_INTERVAL: Duration = Duration::from_millis(1);
 /// The delay before a follower asks its log again while the disk is full.
 const FULL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The cost of requests is not counted while the spare space is this many times their largest logical size.
+const AMPLE_FACTOR: u64 = 4;
 
 /// The reason why the log has no space.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -37,25 +44,52 @@ pub(crate) enum NoRoom {
     Busy,
 }
 
-/// Refuses a client's request that adds data while no majority of the voters has room.
-pub(crate) fn admit<E: Environment>(
-    shared: &HealthContext<E>,
+/// Admits a client's request. Its cost counts until the result is dropped; None if the disks are so empty that it need not.
+pub(crate) fn admit<'a, E: Environment>(
+    shared: &'a HealthContext<E>,
     kind: CommandKind,
     request: &Bytes,
-) -> Result<(), ProposeError> {
-    if shared.full_disks.is_refusing() && adds_data(kind, request) {
+) -> Result<Option<Admitted<'a>>, ProposeError> {
+    if refuses_data(shared) && adds_data(kind, request) {
         return Err(ProposeError::NoSpace);
     }
-    Ok(())
+    let (budget, spare_bytes) = (&shared.budget, shared.budget.quorum_spare_bytes());
+    // Deletes take no more than the keys do, and puts no more than the requests that may wait.
+    let worst_bytes = shared.reader.store().in_use_bytes() + shared.settings.limits.bytes as u64;
+    if spare_bytes / AMPLE_FACTOR > worst_bytes + budget.reserve_bytes {
+        return Ok(None);
+    }
+    let mut cost = Cost::new(&shared.reader, spare_bytes);
+    cost.add_command(kind, request);
+    let left_bytes = if cost.adds_data { budget.deletes_bytes() } else { 0 };
+    let admitted = budget.admit(cost.bytes, left_bytes);
+    if admitted.is_none()
+        && !cost.adds_data
+        && let Some(suppressed) = shared.peers.warnings.pass("delete refused")
+    {
+        tracing::warn!(
+            spare_bytes,
+            suppressed,
+            "delete refused: the disks have no space for its tombstones; compact and defrag, and delete fewer keys at a time"
+        );
+    }
+    admitted.map(Some).ok_or(ProposeError::NoSpace)
+}
+
+/// True while no majority of the voters has space, or while changes pile up in this member's memory for lack of it.
+fn refuses_data<E: Environment>(shared: &HealthContext<E>) -> bool {
+    shared.full_disks.is_refusing() || shared.reader.store().is_filling_up()
 }
 
 /// The positions of the commands in a follower's entry that are refused because no majority of the voters has space.
 /// Followers check their clients' requests themselves, but only a leader counts voters that are silent, and members of
 /// version 0.1.0 do not know of full disks.
 pub(crate) fn refused_of<E: Environment>(shared: &HealthContext<E>, entry: &Bytes) -> Vec<u32> {
-    if !shared.full_disks.is_refusing() {
-        return Vec::new();
-    }
+    if refuses_data(shared) { adding_commands(entry) } else { Vec::new() }
+}
+
+/// The positions of the commands in an entry that may add data.
+fn adding_commands(entry: &Bytes) -> Vec<u32> {
     // An entry that cannot be decoded is refused elsewhere, with that reason.
     let batches = EntryMessage::decode(entry.clone()).map(|entry| entry.batches);
     let commands = batches.unwrap_or_default().into_iter().flat_map(|batch| batch.commands);
@@ -75,15 +109,11 @@ fn adds_data(kind: CommandKind, request: &Bytes) -> bool {
     }
 }
 
-/// Reserves log space for one entry of this leader's. Fails at once on a full disk, whether it is the log's or the
-/// store's, because applied entries would soon have to wait for the store.
+/// Reserves log space for one entry of this leader's. Fails at once on a full disk.
 pub(crate) async fn for_proposal<E: Environment>(
     shared: &HealthContext<E>,
     entry_bytes: usize,
 ) -> Result<Reservation, NoRoom> {
-    if shared.reader.store().is_filling_up() {
-        return Err(NoRoom::Full);
-    }
     let asking = async {
         loop {
             match shared.log.reserve(1, entry_bytes) {
@@ -103,12 +133,19 @@ pub(crate) async fn for_entries<E: Environment>(
     entries: &mut [Entry],
 ) -> bool {
     let bytes = entries.iter().filter_map(proposal_of).map(|proposal| proposal.entry.len()).sum();
-    let count = entries.len();
     // Entries without commands are few and short, and use the reserve.
-    let Some(carrier) = entries.iter_mut().find_map(proposal_of_mut) else { return true };
+    if bytes == 0 {
+        return true;
+    }
+    let mut is_full = false;
     let asking = async {
         loop {
-            match shared.log.reserve(count, bytes) {
+            let room = match has_space_in_store(shared, entries) {
+                true => shared.log.reserve(entries.len(), bytes),
+                false => Room::Full,
+            };
+            is_full = matches!(room, Room::Full);
+            match room {
                 Room::Reserved(reservation) => return reservation,
                 Room::Later => E::sleep(LATER_INTERVAL).await,
                 Room::Full => E::sleep(FULL_INTERVAL).await,
@@ -116,8 +153,24 @@ pub(crate) async fn for_entries<E: Environment>(
         }
     };
     let reservation = E::timeout(shared.peer_timeout(), asking).await.ok();
+    shared.budget.set_refused(is_full);
+    let Some(carrier) = entries.iter_mut().find_map(proposal_of_mut) else { return true };
     carrier.room = reservation.map(Arc::new);
     carrier.room.is_some()
+}
+
+/// True if a follower may take these entries. It keeps its reserve from puts, unless no quorum can commit them without it.
+fn has_space_in_store<E: Environment>(shared: &HealthContext<E>, entries: &[Entry]) -> bool {
+    // After a snapshot that this member has asked for, the leader goes on with entries that it holds.
+    let committed = shared.log.committed().max(shared.reader.applied()).map(|at| at.index);
+    let new = || {
+        let new = entries.iter().filter(|entry| Some(entry.position().index) > committed);
+        new.filter_map(proposal_of).map(|proposal| &proposal.entry)
+    };
+    let bytes = disk_bytes_max(new().map(|entry| entry.len() as u64).sum());
+    let has_space = !shared.reader.store().is_filling_up()
+        && (shared.budget.has_space_to_follow(bytes) || full_disks::is_needed(shared));
+    has_space || new().all(|entry| adding_commands(entry).is_empty())
 }
 
 fn proposal_of(entry: &Entry) -> Option<&Proposal> {

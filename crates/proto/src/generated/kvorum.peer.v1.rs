@@ -681,6 +681,9 @@ pub struct ProbeReply {
     /// The replying member's `--autopilot-voters`, or its default. 0 without autopilot, and before version 0.4.0.
     #[prost(uint32, tag = "25")]
     pub voters_wanted: u32,
+    /// The disk space that writes may still take on the replying member. Absent if that is unknown, and before version 0.4.0.
+    #[prost(uint64, optional, tag = "26")]
+    pub spare_bytes: ::core::option::Option<u64>,
 }
 /// How well a member is suited to lead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

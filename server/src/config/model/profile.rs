@@ -57,7 +57,7 @@ pub(crate) struct Sizes {
     /// Recent log entries in memory, and those that stay when all members have them.
     pub(crate) log_tail_bytes: usize,
     pub(crate) log_idle_tail_bytes: usize,
-    /// Disk space that the log leaves to the store, which still has to write out revisions already applied.
+    /// The reserve: disk space that the log and puts leave for deletes, and for the rewrite of a segment.
     pub(crate) left_bytes: u64,
     /// Log between two checkpoints, at least.
     pub(crate) checkpoint_bytes: u64,

@@ -179,28 +179,40 @@ async fn write_until_purged(world: &World, leader: MachineId, last_index: Option
     panic!("nothing is purged");
 }
 
+/// Kills a slow follower once it has installed a snapshot. True if its log was not purged yet, which is a matter of chance.
+async fn kill_after_snapshot(world: &World, leader: MachineId, away: MachineId) -> bool {
+    let last_index = world.member(away).expect("it runs").status().last_index;
+    world.kill(away);
+    write_until_purged(world, leader, last_index).await;
+    world.set_slow(away, Duration::from_millis(500));
+    world.start(away);
+    let is_ahead = || {
+        let member = world.member(away)?;
+        let applied = Some(member.reader().applied()?.index);
+        (applied > last_index).then(|| applied > member.durable_index())
+    };
+    let is_ahead = until(world, "the snapshot is installed", is_ahead).await;
+    world.kill(away);
+    world.set_slow(away, Duration::ZERO);
+    is_ahead
+}
+
 #[test]
 fn a_member_that_was_killed_with_a_snapshot_ahead_of_its_log_can_be_forced() {
     in_a_world(3, with_short_log, async |world| {
         world.settle().await.expect("the cluster is bootstrapped");
         let leader = world.leader().expect("it has settled");
         let away = if leader == M3 { M2 } else { M3 };
-        let status = world.member(away).expect("it runs").status();
-        world.kill(away);
-        write_until_purged(world, leader, status.last_index).await;
-        world.set_slow(away, Duration::from_millis(500));
-        world.start(away);
-        let is_ahead = || {
-            let member = world.member(away)?;
-            let applied = member.reader().applied()?.index;
-            (Some(applied) > member.durable_index().max(status.last_index)).then_some(())
-        };
-        until(world, "the snapshot is installed before the log is purged", is_ahead).await;
-        world.kill(away);
-        world.set_slow(away, Duration::ZERO);
+        let member_id = world.member(away).expect("it runs").status().id;
+        let mut attempts = 0..20;
+        while !kill_after_snapshot(world, leader, away).await {
+            assert!(attempts.next().is_some(), "the log is always purged first");
+            world.start(away);
+            world.settle().await.expect("it catches up");
+        }
         let others = world.machines().into_iter().filter(|id| *id != away);
         others.for_each(|id| world.destroy_machine(id));
-        world.force(away, status.id);
+        world.force(away, member_id);
         world.settle().await.expect("it leads alone");
     });
 }

@@ -1,0 +1,87 @@
+//! The most disk space that a command can take in the store. A delete takes some too: each key gets a tombstone.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use kvorum_machine::MachineReader;
+use kvorum_machine::txn::operations;
+use kvorum_mvcc::disk_bytes_max;
+use kvorum_proto::entry::CommandKind;
+use kvorum_proto::wire::request_op::Request;
+use kvorum_proto::wire::{DeleteRangeRequest, LeaseRevokeRequest, TxnRequest};
+use kvorum_types::{KeyRange, LeaseId};
+use prost::Message;
+
+/// The logical size of a put beside its key and value, and that of a tombstone beside its key.
+const PUT_OVERHEAD_BYTES: usize = 48;
+const TOMBSTONE_OVERHEAD_BYTES: usize = 20;
+
+/// The cost of commands. Counting may stop once it is above a limit.
+pub(crate) struct Cost<'a> {
+    reader: &'a MachineReader,
+    limit_bytes: u64,
+    pub(crate) bytes: u64,
+    /// True if a key may be put, or a lease granted.
+    pub(crate) adds_data: bool,
+}
+
+impl<'a> Cost<'a> {
+    pub(crate) fn new(reader: &'a MachineReader, limit_bytes: u64) -> Cost<'a> {
+        Cost { reader, limit_bytes, bytes: 0, adds_data: false }
+    }
+
+    /// Adds a command. One that cannot be decoded changes nothing.
+    pub(crate) fn add_command(&mut self, kind: CommandKind, request: &Bytes) {
+        let request = request.clone();
+        match kind {
+            CommandKind::Put | CommandKind::LeaseGrant => self.add_put(request.len()),
+            CommandKind::DeleteRange => {
+                DeleteRangeRequest::decode(request).iter().for_each(|it| self.add_delete(it));
+            }
+            CommandKind::Txn => TxnRequest::decode(request).iter().for_each(|it| self.add_txn(it)),
+            CommandKind::LeaseRevoke => {
+                let revoke = LeaseRevokeRequest::decode(request);
+                revoke.iter().for_each(|revoke| self.add_revoke(LeaseId(revoke.id)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds the end of a lease.
+    pub(crate) fn add_revoke(&mut self, id: LeaseId) {
+        let _ = self.reader.leases().keys(id).try_for_each(|key| self.add_tombstone(key));
+    }
+
+    /// Both branches count.
+    fn add_txn(&mut self, request: &TxnRequest) {
+        for operation in operations(request) {
+            match operation {
+                Request::RequestPut(put) => self.add_put(put.encoded_len()),
+                Request::RequestDeleteRange(delete) => self.add_delete(delete),
+                Request::RequestRange(_) | Request::RequestTxn(_) => {}
+            }
+        }
+    }
+
+    fn add_put(&mut self, request_bytes: usize) {
+        self.adds_data = true;
+        self.bytes += disk_bytes_max((request_bytes + PUT_OVERHEAD_BYTES) as u64);
+    }
+
+    fn add_delete(&mut self, request: &DeleteRangeRequest) {
+        let range = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
+        self.reader.store().view().visit_usage(&range, |key| match key.live().key_count {
+            0 => ControlFlow::Continue(()),
+            _ => self.add_tombstone(key.key),
+        });
+    }
+
+    fn add_tombstone(&mut self, key: &[u8]) -> ControlFlow<()> {
+        self.bytes += disk_bytes_max((key.len() + TOMBSTONE_OVERHEAD_BYTES) as u64);
+        if self.bytes > self.limit_bytes {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+}
