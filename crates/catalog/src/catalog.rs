@@ -111,6 +111,25 @@ impl Catalog {
         self.worker.call(move |database| usage::at(database, second))
     }
 
+    /// Removes the folders for which `is_deleted` is true from all samples of the usage, and from the files. Blocks until all
+    /// rows are written anew.
+    pub fn erase_folders(&self, is_deleted: impl Fn(&[u8]) -> bool) -> Result<(), Unavailable> {
+        let mut names = self.worker.call_patiently(usage::folder_names)?;
+        names.retain(|name| is_deleted(name));
+        self.worker.rebuild(move |row| usage::without_folders(row, &names))
+    }
+
+    /// The end of the last erasure of deleted data, in seconds since the Unix epoch. `None` if none was saved.
+    pub fn last_erasure(&self) -> Result<Option<u64>, Unavailable> {
+        let row = self.worker.call(|database| Single::LastErasure.read(database))?;
+        Ok(row.map(|[ended_at]| ended_at))
+    }
+
+    /// Saves the end of an erasure.
+    pub fn set_last_erasure(&self, ended_at: u64) -> Result<(), Unavailable> {
+        self.worker.call(move |database| Single::LastErasure.write(database, &[ended_at]))
+    }
+
     /// The position at which the scrubber resumes. `None` if none was saved.
     pub fn scrub_position(&self) -> Result<Option<u64>, Unavailable> {
         let row = self.worker.call(|database| Single::ScrubPosition.read(database))?;

@@ -25,6 +25,9 @@ const SEGMENT_BYTES: usize = 64 << 10;
 const LOCK_TRIES_MAX: u32 = 1000;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
+/// The size of a batch while all rows are written anew.
+const REBUILT_BATCH_BYTES: usize = 16 << 10;
+
 /// The name of sled's main file.
 const MAIN_FILE: &str = "db";
 
@@ -64,6 +67,31 @@ impl Database {
             }
         }
         config.open().map(Database).map_err(failure)
+    }
+
+    /// Writes all rows into new files in `dir`, each with the value that `change` returns. sled's log keeps removed rows, so
+    /// only this erases them.
+    pub(crate) fn rebuild(
+        &mut self,
+        dir: &Path,
+        change: impl Fn((Key, Vec<u8>)) -> Result<Vec<u8>, Failure>,
+    ) -> Result<(), Failure> {
+        let (mut batches, mut batch, mut bytes) = (Vec::new(), Batch::default(), 0);
+        for row in self.range([0; _]..=[u8::MAX; _]) {
+            let (key, value) = row?;
+            let value = change((key, value))?;
+            bytes += key.len() + value.len();
+            batch.insert(key, value);
+            if bytes >= REBUILT_BATCH_BYTES {
+                batches.push(std::mem::take(&mut batch));
+                bytes = 0;
+            }
+        }
+        batches.push(batch);
+        // The old database is flushed, and is dropped with a main file that has no name any more.
+        Database::remove(dir);
+        *self = Database::open(dir)?;
+        batches.into_iter().try_for_each(|batch| self.apply(batch))
     }
 
     /// True if `dir` holds a database.

@@ -19,6 +19,7 @@ pub(crate) enum Single {
     Uptime = 0x02,
     ScrubPosition = 0x03,
     LastScrub = 0x04,
+    LastErasure = 0x05,
 }
 
 /// A kind of row that maps a time to a revision. Both ascend together.

@@ -1,5 +1,7 @@
 //! Samples of the usage by folder: all of the last two hours, and the first of each hour for eight days.
 
+use std::collections::BTreeSet;
+
 use kvorum_types::{ByteCursor, NamedUsage, UnexpectedEnd, Usage};
 
 use crate::database::{Batch, Database, Key};
@@ -46,6 +48,31 @@ pub(crate) fn at(database: &Database, second: u64) -> Result<Option<UsageSample>
     let time = |([_, time @ ..], _): &(Key, Vec<u8>)| u64::from_be_bytes(*time);
     let row = before.into_iter().max_by_key(time).or_else(|| after.into_iter().min_by_key(time));
     row.map(|row| from_row(time(&row), &row.1).map_err(|_| Failure::UnknownFormat)).transpose()
+}
+
+/// The names of the folders in all samples.
+pub(crate) fn folder_names(database: &Database) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    let mut names = BTreeSet::new();
+    for (kind, ..) in KINDS {
+        for row in database.range(key(kind, 0)..=key(kind, u64::MAX)) {
+            let sample = from_row(0, &row?.1).map_err(|_| Failure::UnknownFormat)?;
+            names.extend(sample.folders.into_iter().map(|folder| folder.name.to_vec()));
+        }
+    }
+    Ok(names)
+}
+
+/// Returns a row of any kind. If it is a sample, then without the folders with these names.
+pub(crate) fn without_folders(
+    ([kind, ..], row): (Key, Vec<u8>),
+    names: &BTreeSet<Vec<u8>>,
+) -> Result<Vec<u8>, Failure> {
+    if !KINDS.iter().any(|(of_samples, ..)| *of_samples == kind) {
+        return Ok(row);
+    }
+    let mut sample = from_row(0, &row).map_err(|_| Failure::UnknownFormat)?;
+    sample.folders.retain(|folder| !names.contains(&*folder.name));
+    Ok(to_row(&sample))
 }
 
 fn to_row(sample: &UsageSample) -> Vec<u8> {

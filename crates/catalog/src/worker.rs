@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::database::Database;
+use crate::database::{Database, Key};
 use crate::error::{Failure, Unavailable};
 use crate::rows;
 
@@ -25,7 +25,7 @@ const JOB_TIME_MAX: Duration = Duration::from_secs(30);
 /// The number of panics and hangs after which no database is opened any more. Each leaks one.
 const LEAKS_MAX: u32 = 3;
 
-type Job = Box<dyn FnOnce(&Database) -> Result<(), Failure> + Send>;
+type Job = Box<dyn FnOnce(&mut Database) -> Result<(), Failure> + Send>;
 
 /// The settings of a [`Worker`].
 pub(crate) struct Options {
@@ -39,7 +39,7 @@ pub(crate) struct Options {
 
 /// Runs jobs on the database, one after the other. The first one starts the thread and opens the database.
 ///
-/// - No caller touches the disk, or waits longer than `call_time_max`.
+/// - No caller touches the disk. Only those that ask for it wait longer than `call_time_max`.
 /// - After a job has failed, the next one finds an empty database.
 pub(crate) struct Worker {
     shared: Arc<Shared>,
@@ -84,10 +84,35 @@ impl Worker {
         &self,
         job: impl FnOnce(&Database) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Unavailable> {
+        self.call_within(self.shared.options.call_time_max, |database| job(database))
+    }
+
+    /// Like [`Worker::call`], but waits until the job counts as hung.
+    pub(crate) fn call_patiently<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Database) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Unavailable> {
+        self.call_within(JOB_TIME_MAX, |database| job(database))
+    }
+
+    /// Writes all rows into new files, each with the value that `change` returns. Waits as [`Worker::call_patiently`] does.
+    pub(crate) fn rebuild(
+        &self,
+        change: impl Fn((Key, Vec<u8>)) -> Result<Vec<u8>, Failure> + Send + 'static,
+    ) -> Result<(), Unavailable> {
+        let dir = self.shared.options.dir.clone();
+        self.call_within(JOB_TIME_MAX, move |database| database.rebuild(&dir, change))
+    }
+
+    fn call_within<T: Send + 'static>(
+        &self,
+        time_max: Duration,
+        job: impl FnOnce(&mut Database) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Unavailable> {
         let (tx, rx) = sync_channel(1);
         // The caller may have stopped waiting.
         self.submit(Box::new(move |database| job(database).map(|result| drop(tx.send(result)))))?;
-        rx.recv_timeout(self.shared.options.call_time_max).map_err(|_| Unavailable)
+        rx.recv_timeout(time_max).map_err(|_| Unavailable)
     }
 
     /// Closes the database, unless that takes longer than a call may. Later calls are [`Unavailable`].
@@ -245,7 +270,7 @@ mod tests {
         let dir = TempDir::new().unwrap();
         let (worker, failures) = worker(&dir);
         let ((entered, has_entered), (release, released)) = (sync_channel(0), sync_channel(0));
-        let hang = move |_: &Database| {
+        let hang = move |_: &mut Database| {
             entered.send(()).unwrap();
             released.recv().unwrap();
             Err(Failure::Mismatch)

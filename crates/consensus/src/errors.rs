@@ -55,6 +55,21 @@ fn log_advice(error: &kvorum_wal::OpenError) -> &'static str {
     }
 }
 
+/// Reasons why old files were not erased.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum EraseError {
+    /// The disk has no space for a checkpoint or for a new segment of the log.
+    #[error("the disk is full: free or add space")]
+    NoSpace,
+    /// The log holds entries that no quorum has committed.
+    #[error("the log cannot be purged without a leader")]
+    Uncommitted,
+    /// The member has stopped.
+    #[error("the member has stopped")]
+    Stopped,
+}
+
 /// Reasons why a proposal has no outcome.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {

@@ -194,7 +194,7 @@ pub use self::environment::{
     RepeatLimit, Runtime, Step, TokioRuntime, Transport, WallClock, Worker, Workers,
 };
 pub use self::errors::{
-    FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
+    EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
 pub use self::leases::TimeToLive;
 pub use self::lifecycle::{

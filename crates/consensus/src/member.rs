@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use crate::autopilot;
 use crate::environment::{Environment, Lane, Transport, WallClock, Workers};
 use crate::errors::{
-    FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
+    EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
 use crate::handover::{self, transfer};
 use crate::health::{clocks, full_disks, member_probe};
@@ -29,7 +29,7 @@ use crate::reads::catch_up;
 use crate::serve::accept;
 use crate::settings::Start;
 use crate::shared::Shared;
-use crate::snapshots::retention;
+use crate::snapshots::{erase, retention};
 use crate::state::{ApplyFigures, Backup, BackupError, BackupRules, Repairs, backup};
 use crate::status::{Leadership, Status};
 use crate::writes::{ForwardCheck, MilestoneRecorder, Sender, append, level, room};
@@ -228,6 +228,12 @@ impl<E: Environment> Member<E> {
     /// entries that followers still need.
     pub fn shorten_log(&self, available_bytes: u64) {
         retention::shorten_log(&self.shared.snapshots, available_bytes);
+    }
+
+    /// Removes the files of the log and the manifests that exist now. After a defragmentation of the store, no file then holds
+    /// what its compaction has removed. Followers that lag behind need a snapshot afterwards.
+    pub async fn erase_old_files(&self) -> Result<(), EraseError> {
+        erase::erase(&self.shared.snapshots).await
     }
 
     /// The amount of snapshot data that this member has sent to others.

@@ -18,6 +18,7 @@ use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::corruption::ChecksDone;
+use crate::tasks::erasure::Eraser;
 use crate::tasks::scrubber::Scrubber;
 use crate::tasks::timeline::Timeline;
 use crate::tasks::usage::UsageLog;
@@ -62,6 +63,7 @@ pub(crate) struct Components<M = CoreMember, H = Hub> {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) checks_done: Arc<ChecksDone>,
     pub(crate) scrubber: Arc<Scrubber>,
+    pub(crate) eraser: Arc<Eraser>,
     /// Warnings about slow requests.
     pub(crate) slow_requests: Arc<SlowRequests>,
     /// Traces of requests. `None`: nothing is traced.
@@ -109,6 +111,7 @@ impl Components {
             metrics,
             checks_done,
             scrubber,
+            eraser,
             slow_requests,
             tracer,
             compaction_hashes,
@@ -139,6 +142,7 @@ impl Components {
             metrics,
             checks_done,
             scrubber,
+            eraser,
             slow_requests,
             tracer,
             compaction_hashes,

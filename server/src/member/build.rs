@@ -28,6 +28,7 @@ use crate::net::busy_poll::BusyPoll;
 use crate::net::certificates::MemberTls;
 use crate::net::sockets::Sockets;
 use crate::tasks::compaction_hashes::CompactionHashes;
+use crate::tasks::erasure::Eraser;
 use crate::tasks::scrubber::Scrubber;
 use crate::tasks::timeline::Timeline;
 use crate::tasks::usage::UsageLog;
@@ -74,7 +75,8 @@ pub(crate) async fn build(
         left_bytes: space.left_bytes(),
     };
     let Opened { member, mut workers, transport, is_joining } = opening.open(force).await?;
-    let (scrubber, usage_log, timeline) = catalog_users(&spec, &member, catalog, &clock);
+    let CatalogUsers { scrubber, eraser, usage_log, timeline } =
+        catalog_users(&spec, &member, catalog, &clock);
     observe(&member, metrics.clone(), slow_requests.clone());
     let (watches, watching) = Watches::new(&member, &config);
     workers.all.push(watching);
@@ -85,6 +87,7 @@ pub(crate) async fn build(
     let components = Components {
         tracer: tracer_of(&config, &metrics, &warnings),
         scrubber,
+        eraser,
         compaction_hashes: sources.hashes.clone(),
         config,
         is_joining,
@@ -122,18 +125,27 @@ fn space_of(spec: &MemberSpec, disk: Arc<dyn Disk>, dirs: &Dirs) -> (Arc<dyn Dis
 }
 
 /// The components that keep rows in the catalog.
+struct CatalogUsers {
+    scrubber: Arc<Scrubber>,
+    eraser: Arc<Eraser>,
+    usage_log: Arc<UsageLog>,
+    timeline: Arc<Timeline>,
+}
+
 fn catalog_users(
     spec: &MemberSpec,
     member: &CoreMember,
     catalog: Option<Catalog>,
     clock: &Clock,
-) -> (Arc<Scrubber>, Arc<UsageLog>, Arc<Timeline>) {
+) -> CatalogUsers {
     let clocks = || (clock.clone(), spec.wall_clock.clone());
-    (
-        Scrubber::new(member, catalog.clone(), clocks()),
-        UsageLog::new(member, catalog.clone(), clocks()),
-        Timeline::of(member, catalog, clocks(), &spec.config),
-    )
+    let usage_log = UsageLog::new(member, catalog.clone(), clocks());
+    CatalogUsers {
+        scrubber: Scrubber::new(member, catalog.clone(), clocks()),
+        eraser: Eraser::new(member, catalog.clone(), usage_log.clone(), clocks()),
+        usage_log,
+        timeline: Timeline::of(member, catalog, clocks(), &spec.config),
+    }
 }
 
 fn audit_log(

@@ -9,6 +9,7 @@ pub(crate) mod attributes;
 pub(crate) mod auto_compaction;
 pub(crate) mod compaction_hashes;
 pub(crate) mod corruption;
+pub(crate) mod erasure;
 pub(crate) mod mended_read;
 pub(crate) mod near_quota;
 pub(crate) mod observer;

@@ -67,6 +67,22 @@ impl UsageLog {
         }
     }
 
+    /// Removes the folders that have neither keys nor history from the catalog. Blocks.
+    pub(crate) fn erase_deleted_folders(&self) {
+        let Some(catalog) = &self.catalog else { return };
+        let is_deleted = |name: &[u8]| {
+            let mut is_empty = true;
+            self.store.view().visit_usage(&KeyRange::prefix(Bytes::copy_from_slice(name)), |_| {
+                is_empty = false;
+                ControlFlow::Break(())
+            });
+            // These two stand for the whole store.
+            is_empty && !matches!(name, b"" | b"/")
+        };
+        // A catalog that was discarded has been logged, and holds nothing any more.
+        let _ = catalog.erase_folders(is_deleted);
+    }
+
     /// The last sample at or before a second since the Unix epoch, or else the first one. It may block for a second.
     pub(crate) fn at(&self, second: u64) -> Option<UsageSample> {
         self.catalog.as_ref()?.usage_at(second).ok()?

@@ -1,5 +1,6 @@
 //! Installing the snapshots of other members, and purging the log behind checkpoints.
 
+pub(crate) mod erase;
 mod install;
 pub(crate) mod replace;
 pub(crate) mod retention;

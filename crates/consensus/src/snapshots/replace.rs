@@ -80,7 +80,8 @@ pub(crate) async fn run<E: Environment>(shared: Arc<SnapshotContext<E>>) {
         loop {
             shared.pause(PAUSE_ELECTIONS * shared.settings.election_timeout).await;
             let store = shared.reader.store();
-            let is_freeing = store.retired_bytes() > 0 && !store.lacks_room();
+            let is_freeing =
+                store.retired_bytes() > 0 && !store.lacks_room() && !shared.schedule.lacks_room();
             let is_stuck = shared.budget.is_stuck() && !is_freeing;
             let is_due = std::mem::replace(&mut was_stuck, is_stuck) && is_stuck;
             let leader = shared.voted_leader().filter(|leader| is_due && !shared.is_me(leader.id));

@@ -60,6 +60,8 @@ pub(crate) struct Retention {
     has_lagging_follower: Arc<AtomicBool>,
     /// True while the disk has no space for entries kept for followers.
     is_disk_nearly_full: Arc<AtomicBool>,
+    /// No entry up to this index is kept for followers, because it is to be erased.
+    erased_index: Arc<Mutex<Option<u64>>>,
     /// The state when a checkpoint was last requested to free space.
     asked_at: Arc<Mutex<Option<CheckpointRequest>>>,
 }
@@ -81,6 +83,7 @@ impl Retention {
             bytes_max,
             has_lagging_follower: Arc::default(),
             is_disk_nearly_full: transfers.is_disk_nearly_full.clone(),
+            erased_index: Arc::default(),
             asked_at: Arc::default(),
         }
     }
@@ -88,6 +91,12 @@ impl Retention {
     /// Sets whether the disk lacks space for entries kept for followers.
     pub(crate) fn set_disk_nearly_full(&self, is_disk_nearly_full: bool) {
         self.is_disk_nearly_full.store(is_disk_nearly_full, Ordering::Relaxed);
+    }
+
+    /// Keeps no entry up to this index for followers.
+    pub(super) fn erase_up_to(&self, index: u64) {
+        let mut erased_index = self.erased_index.lock();
+        *erased_index = erased_index.max(Some(index));
     }
 
     /// True if anything has changed since the last call, so that a checkpoint that found no space is not tried again in
@@ -124,7 +133,7 @@ impl Retention {
         } else {
             self.last_index_over(self.bytes_max / UNNEEDED_PART, fallback)
         };
-        by_number.max(for_room)
+        by_number.max(for_room).max(*self.erased_index.lock())
     }
 
     /// The last index that may be purged. None: no entry may be.
@@ -139,7 +148,7 @@ impl Retention {
         if self.is_disk_nearly_full() {
             Some(fallback)
         } else {
-            self.last_index_over(self.bytes_max, fallback)
+            self.last_index_over(self.bytes_max, fallback).max(*self.erased_index.lock())
         }
     }
 
@@ -197,7 +206,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<SnapshotContext<E>>) {
 }
 
 /// Asks the engine to purge the entries that are no longer needed. False once the engine has stopped.
-async fn purge<E: Environment>(shared: &SnapshotContext<E>) -> bool {
+pub(super) async fn purge<E: Environment>(shared: &SnapshotContext<E>) -> bool {
     let matched = shared.view.matched_by_others().into_iter();
     let followers = matched.filter(|(id, _)| !shared.is_observer(*id));
     shared.retention.note_followers(followers.map(|(_, matched)| matched));

@@ -96,6 +96,8 @@ pub(crate) struct Schedule {
     written: Notify,
     /// True while a rewrite waits for replaced segments to be deleted.
     is_store_held_back: AtomicBool,
+    /// True if the last checkpoint has found the disk full.
+    lacks_room: AtomicBool,
     /// Limits the member's repeated warnings.
     pub(crate) warnings: Arc<RepeatLimit>,
 }
@@ -174,6 +176,10 @@ impl Schedule {
 
     pub(super) fn is_store_held_back(&self) -> bool {
         self.is_store_held_back.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.lacks_room.load(Ordering::Relaxed)
     }
 
     /// Notes that no further checkpoint is requested, because the member stops.
@@ -259,6 +265,7 @@ pub(crate) fn new(
         bell: bell.clone(),
         written: Notify::new(),
         is_store_held_back: AtomicBool::new(false),
+        lacks_room: AtomicBool::new(false),
         warnings: warnings.clone(),
     });
     let (is_disk_nearly_full, sent) = (Arc::default(), Counter::default());
@@ -351,6 +358,8 @@ impl Checkpointer {
 
     fn report(&self, ended: Result<Option<CheckpointInfo>, CheckpointError>) {
         let warnings = &self.schedule.warnings;
+        let lacks_room = ended.as_ref().is_err_and(CheckpointError::is_out_of_space);
+        self.schedule.lacks_room.store(lacks_room, Ordering::Relaxed);
         match ended {
             Ok(None) => {}
             Ok(Some(info)) => {

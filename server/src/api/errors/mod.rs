@@ -55,11 +55,9 @@ pub(crate) enum CallError {
     /// The other member did not become leader in time. etcd's servers send it as `Unknown`.
     #[error("etcdserver: request timed out, leader transfer took too long")]
     LeaderTransferTimedOut,
-    /// The disk has too little free space to rewrite the next segment.
-    #[error(
-        "etcdserver: not defragmented: the next segment needs {needed_bytes} bytes of free space, the disk has {available_bytes}"
-    )]
-    NotDefragmented { needed_bytes: u64, available_bytes: u64 },
+    /// A defragmentation is incomplete, mostly for lack of disk space.
+    #[error("etcdserver: not defragmented: {0}")]
+    NotDefragmented(String),
     /// A backup was refused or aborted to protect the member and its other clients.
     #[error("etcdserver: {error}")]
     NoBackup { error: String, is_too_slow: bool },
@@ -303,7 +301,7 @@ impl CallError {
             CallError::Migration(Refusal::Failed(_)) => Code::FailedPrecondition,
             CallError::DeadlineExceeded => Code::DeadlineExceeded,
             CallError::NoBackup { is_too_slow: true, .. } => Code::Aborted,
-            CallError::NotDefragmented { .. }
+            CallError::NotDefragmented(_)
             | CallError::NoBackup { is_too_slow: false, .. }
             | CallError::TooManyAlarms
             | CallError::Quota(_)

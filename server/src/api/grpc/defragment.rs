@@ -1,29 +1,23 @@
-//! The Defragment call: returns disk space that the store no longer needs.
+//! The Defragment call: returns disk space that the store no longer needs, and erases what compactions have removed.
 //!
 //! etcd blocks all reads and writes meanwhile, and defragments once for each call. Here reads and writes go on, and
 //! calls that arrive during a defragmentation share the next one.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
+use kvorum_consensus::EraseError;
 use kvorum_mvcc::DefragmentationStatus;
 use kvorum_proto::admin::{DefragmentationRequest, DefragmentationResponse};
 use kvorum_proto::api::etcdserverpb::{DefragmentRequest, DefragmentResponse};
 use kvorum_proto::errors::EtcdError;
-use tokio::time::sleep;
-use tracing::info;
 
 use super::call::Call;
 use super::context::{Context, Permit};
 use super::reply::frame;
 use crate::api::errors::CallError;
-
-/// The interval at which a defragmentation is checked for its end.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The longest wait for the replaced segments to be deleted. Old views, and rewrites for later compactions, can put it off.
-const FREE_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::tasks::erasure::ErasureError;
 
 /// Rewrites each segment that has superfluous changes, and answers when their space is free.
 pub(super) async fn defragment(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -59,27 +53,9 @@ async fn measured(context: Arc<Context>, permit: Permit) -> Result<(), CallError
     ended
 }
 
-async fn run(context: &Context, permit: &Permit) -> Result<(), CallError> {
-    let member = &context.components.member;
-    let bytes_before = context.reader().sizes().disk_bytes;
-    let defragmentation = member.defragment(permit);
-    loop {
-        match defragmentation.status() {
-            DefragmentationStatus::Done => break,
-            DefragmentationStatus::NoSpace { needed_bytes, available_bytes } => {
-                return Err(CallError::NotDefragmented { needed_bytes, available_bytes });
-            }
-            DefragmentationStatus::Running { .. } if member.is_stopped() => {
-                return Err(EtcdError::Stopped.into());
-            }
-            DefragmentationStatus::Running { .. } => sleep(POLL_INTERVAL).await,
-        }
-    }
-    let (store, since) = (context.reader().store(), Instant::now());
-    let _unpaused = store.unpause();
-    while store.retired_bytes() > 0 && since.elapsed() < FREE_TIMEOUT && !member.is_stopped() {
-        sleep(POLL_INTERVAL).await;
-    }
-    info!(bytes_before, bytes_after = context.reader().sizes().disk_bytes, "defragmentation done");
-    Ok(())
+async fn run(context: &Context, _: &Permit) -> Result<(), CallError> {
+    context.components.eraser.erase().await.map_err(|error| match error {
+        ErasureError::Log(EraseError::Stopped) => EtcdError::Stopped.into(),
+        error => CallError::NotDefragmented(error.to_string()),
+    })
 }

@@ -9,7 +9,6 @@ use kvorum_consensus::{
 };
 use kvorum_machine::Member;
 use kvorum_machine::quota::Quotas;
-use kvorum_mvcc::Defragmentation;
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
 use kvorum_peer::{CoreMember, PeerTransport};
 use kvorum_types::{KeyRange, LeaseId, MemberId};
@@ -146,10 +145,6 @@ impl GuardedMember {
         transport: &PeerTransport,
     ) -> Option<Comparison> {
         corruption::compare(&self.0, transport).await
-    }
-
-    pub(crate) fn defragment(&self, _: &Permit) -> Defragmentation {
-        self.0.reader().store().defragment()
     }
 
     pub(crate) async fn transfer_leadership(

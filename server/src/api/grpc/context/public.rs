@@ -77,11 +77,6 @@ impl StoreStats<'_> {
         self.0.defragmentation()
     }
 
-    /// The length of the replaced segments that are still to be deleted.
-    pub(crate) fn retired_bytes(self) -> u64 {
-        self.0.retired_bytes()
-    }
-
     /// Makes maintenance run without pauses until the result is dropped.
     pub(crate) fn unpause(self) -> UnpausedMaintenance {
         self.0.unpause()
