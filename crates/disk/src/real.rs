@@ -1,10 +1,13 @@
 //! The disk of the machine, accessed through its file system.
 
+use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::panic::RefUnwindSafe;
 use std::path::Path;
+use std::sync::Arc;
 
 use rustix::fs::{Advice, FallocateFlags, FlockOperation, StatVfs};
 use rustix::io::{Errno, ReadWriteFlags};
@@ -19,20 +22,32 @@ const DIRECTORY_MODE: u32 = 0o700;
 const PARTS_PER_WRITE_MAX: usize = 1024;
 
 /// A [`Disk`] on the machine's file system.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RealDisk {
     sync: bool,
+    take_permit: Option<Arc<dyn Fn() -> Permit + Send + Sync + RefUnwindSafe>>,
 }
+
+/// A value that lives as long as a file is open.
+type Permit = Box<dyn Send + Sync>;
 
 impl RealDisk {
     /// A disk on which syncs are carried out.
     pub fn new() -> RealDisk {
-        RealDisk { sync: true }
+        RealDisk { sync: true, take_permit: None }
     }
 
     /// A disk that skips every sync. It is fast, but a power loss may lose or tear any data. Only for throw-away data.
     pub fn without_sync() -> RealDisk {
-        RealDisk { sync: false }
+        RealDisk { sync: false, take_permit: None }
+    }
+
+    /// Calls `take` before each file is opened, and drops its result when the file is closed. It may block.
+    pub fn with_permits<P: Send + Sync + 'static>(
+        self,
+        take: impl Fn() -> P + Send + Sync + RefUnwindSafe + 'static,
+    ) -> RealDisk {
+        RealDisk { take_permit: Some(Arc::new(move || Box::new(take()) as Permit)), ..self }
     }
 
     /// Syncs the directory that contains `path`.
@@ -42,6 +57,12 @@ impl RealDisk {
             Some(parent) => self.sync_dir(parent),
             None => Ok(()),
         }
+    }
+}
+
+impl fmt::Debug for RealDisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RealDisk").field("sync", &self.sync).finish_non_exhaustive()
     }
 }
 
@@ -61,7 +82,8 @@ impl Disk for RealDisk {
             OpenMode::Create => drop(options.write(true).create_new(true)),
             OpenMode::Replace => drop(options.write(true).create(true).truncate(true)),
         }
-        Ok(Box::new(RealFile { file: options.open(path)?, sync: self.sync }))
+        let _permit = self.take_permit.as_ref().map(|take| take());
+        Ok(Box::new(RealFile { file: options.open(path)?, sync: self.sync, _permit }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -158,6 +180,7 @@ impl DiskLock for RealLock {}
 struct RealFile {
     file: File,
     sync: bool,
+    _permit: Option<Permit>,
 }
 
 impl RealFile {

@@ -3,9 +3,8 @@
 use std::mem::take;
 use std::sync::Arc;
 
-use rustix::process::{Resource, getrlimit};
 use tokio::runtime::{self, Handle, Runtime};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use super::error::StartError;
@@ -16,14 +15,11 @@ use crate::api::ports::gate::StartGate;
 use crate::api::ports::scrapes::Scrapes;
 use crate::api::ports::service::{PortProtocols, PortService};
 use crate::config::GatewayOptions;
+use crate::limits::descriptors::{Descriptors, PortKind};
 use crate::limits::memory::MemoryLimit;
 use crate::net::listen::{ClientPort, ClientPortLimits};
 use crate::net::sockets::{Sockets, listen};
 use crate::telemetry::metrics::MetricsThread;
-
-/// The fewest and the most file descriptors that clients leave for the log, the store, peers and TLS handshakes.
-const RESERVED_DESCRIPTORS_MIN: u64 = 56;
-const RESERVED_DESCRIPTORS_MAX: u64 = 4096;
 
 /// The open ports.
 ///
@@ -48,12 +44,15 @@ impl OpenPorts {
     pub(crate) fn open(
         spec: &MemberSpec,
         memory_limit: &MemoryLimit,
+        descriptors: &Arc<Descriptors>,
         metrics: &MetricsThread,
         sockets: &mut Sockets,
     ) -> Result<OpenPorts, StartError> {
         let MemberSpec { config, progress, .. } = spec;
         let limits = ClientPortLimits {
-            connections_max: spec.connections_max.min(descriptors_for_clients()),
+            connections_max: spec.connections_max.min(Semaphore::MAX_PERMITS),
+            descriptors: descriptors.clone(),
+            kind: PortKind::Clients,
             max_concurrent_streams: config.clients.limits.max_concurrent_streams,
             keep_alive: config.network.keep_alive,
         };
@@ -85,7 +84,8 @@ impl OpenPorts {
         let runtime = ports_opened.threads.insert(runtime);
         for (protocols, listeners) in ports {
             let gate = StartGate::new(progress.clone());
-            let port = ClientPort::new(gate.clone(), (limits, memory_limit), is_closing.clone());
+            let port =
+                ClientPort::new(gate.clone(), (limits.clone(), memory_limit), is_closing.clone());
             ports_opened.clients.push((gate, protocols));
             for bound in listeners {
                 let _in_clients = runtime.enter();
@@ -94,6 +94,7 @@ impl OpenPorts {
                     .spawn_on(port.clone().run(listen(bound)?), runtime.handle());
             }
         }
+        let limits = ClientPortLimits { kind: PortKind::Metrics, ..limits };
         let port =
             ClientPort::new(ports_opened.scrapes.clone(), (limits, memory_limit), is_closing);
         for bound in take(&mut sockets.metrics) {
@@ -155,11 +156,4 @@ impl Drop for OpenPorts {
             threads.shutdown_background();
         }
     }
-}
-
-/// The number of connections that the limit on open files allows. A quarter is reserved, within the bounds above.
-fn descriptors_for_clients() -> usize {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX).min(i32::MAX as u64);
-    let reserved = (limit / 4).clamp(RESERVED_DESCRIPTORS_MIN, RESERVED_DESCRIPTORS_MAX);
-    usize::try_from(limit.saturating_sub(reserved).max(1)).unwrap_or(usize::MAX)
 }

@@ -1,5 +1,6 @@
 //! All that a member starts from.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -11,6 +12,7 @@ use kvorum_peer::{PeerCuts, clock};
 use crate::api::host_services::HostServices;
 use crate::api::relay::Relay;
 use crate::config::{MemberConfig, Sizes};
+use crate::limits::descriptors::Descriptors;
 use crate::net::sockets::GivenSockets;
 use crate::telemetry::dispatch::Logs;
 use crate::telemetry::start_progress::StartProgress;
@@ -76,10 +78,17 @@ impl MemberSpec {
 
     /// The disk the member reads and writes.
     pub(crate) fn open_disk(&self) -> Arc<dyn Disk> {
-        match &self.disk {
-            Some(disk) => disk.clone(),
-            None if self.config.storage.unsafe_no_fsync => Arc::new(RealDisk::without_sync()),
-            None => Arc::new(RealDisk::new()),
-        }
+        self.disk.clone().unwrap_or_else(|| Arc::new(self.real_disk()))
+    }
+
+    /// That disk. Unless it is the embedding program's own, each open file takes one of `descriptors`.
+    pub(crate) fn open_counted_disk(&self, descriptors: &Arc<Descriptors>) -> Arc<dyn Disk> {
+        let descriptors = AssertUnwindSafe(descriptors.clone());
+        let counted = self.real_disk().with_permits(move || descriptors.for_file());
+        self.disk.clone().unwrap_or_else(|| Arc::new(counted))
+    }
+
+    fn real_disk(&self) -> RealDisk {
+        if self.config.storage.unsafe_no_fsync { RealDisk::without_sync() } else { RealDisk::new() }
     }
 }

@@ -18,6 +18,7 @@ use super::{Running, Started};
 use crate::api::components::Components;
 use crate::api::grpc::{Context, Watches};
 use crate::api::relay::Phase;
+use crate::limits::descriptors::Descriptors;
 use crate::limits::memory::{Memory, MemoryLimit, MemoryMonitor};
 use crate::limits::space;
 use crate::member::backups::PendingUploads;
@@ -53,7 +54,8 @@ impl Running {
         let (metrics, registry) = Metrics::new();
         metrics.features.show(&spec.config.maintenance.corruption_checks);
         let (dirs, progress) = (Dirs::of(&spec.config), spec.progress.clone());
-        let disk = spec.open_disk();
+        let descriptors = Descriptors::of_process();
+        let disk = spec.open_counted_disk(&descriptors);
         let disk = ObservedDisk::observe(disk, &dirs.wal, metrics.clone(), progress.clone());
         // The data of an etcd is refused before anything is written beside it, and before the ports are opened, which that
         // etcd may still use. A conversion takes long, so clients wait for it at the ports.
@@ -69,7 +71,8 @@ impl Running {
         metrics_thread.spawn(tls.clone().watch(metrics.events.certificate_days.clone()));
         metrics_thread.spawn(progress.clone().report());
         let memory_limit = MemoryLimit::new(metrics.limits.clone());
-        let mut ports = OpenPorts::open(&spec, &memory_limit, &metrics_thread, &mut sockets)?;
+        let mut ports =
+            OpenPorts::open(&spec, &memory_limit, &descriptors, &metrics_thread, &mut sockets)?;
         let opening = async {
             progress.measure_etcd(&*disk, &dirs.data);
             etcd_data::take_over(&spec.config, &disk, &dirs.wal).map_err(etcd_data_error(&dirs))?;

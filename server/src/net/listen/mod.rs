@@ -5,9 +5,9 @@
 //!
 //! | resource | limit | at the limit |
 //! |---|---|---|
-//! | connections | open files, memory, [`Builder::connections_max`](crate::Builder::connections_max) | closed at once |
+//! | connections | open files, memory, [`Builder::connections_max`](crate::Builder::connections_max) | closed at once; the newest ones are closed when the store opens more files |
 //! | memory of a connection | its [`Account`](crate::limits::memory::Account) | slowed, refused, closed |
-//! | TLS handshakes in flight | [`TLS_HANDSHAKES_MAX`] | the oldest one is aborted |
+//! | TLS handshakes in flight | [`TLS_HANDSHAKES_MAX`], open files | the oldest one is aborted |
 //! | TLS handshake | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | preface and settings, or the first bytes of HTTP/1.1 | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | idle time of an HTTP/1.1 connection | [`HTTP1_IDLE_TIME_MAX`] | closed |

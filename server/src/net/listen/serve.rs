@@ -20,6 +20,7 @@ use super::request::Answer;
 use super::{HANDSHAKE_TIME_MAX, PLAIN_BYTES, TLS_BYTES, TLS_HANDSHAKES_MAX, http1, http2};
 use crate::config::KeepAlive;
 use crate::limits::alerts::Limit;
+use crate::limits::descriptors::{Descriptor, Descriptors, PortKind};
 use crate::limits::memory::{Account, MemoryLimit, Use};
 use crate::net::caller::Caller;
 
@@ -27,10 +28,13 @@ use crate::net::caller::Caller;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Limits on client connections.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 pub(crate) struct ClientPortLimits {
     /// Maximum number of connections, over all clients and listeners.
     pub(crate) connections_max: usize,
+    /// The open files, which all ports share with the store.
+    pub(crate) descriptors: Arc<Descriptors>,
+    pub(crate) kind: PortKind,
     /// Maximum number of streams of one HTTP/2 connection; 0 or `u32::MAX` for no limit.
     pub(crate) max_concurrent_streams: u32,
     /// Pings in both directions.
@@ -54,6 +58,9 @@ struct Admitted {
     account: Account,
     /// Aborted if the connection must release its memory.
     evicted: AbortRegistration,
+    _descriptor: Descriptor,
+    /// Aborted if a file needs the descriptor.
+    displaced: AbortRegistration,
 }
 
 impl<S: Answer> ClientPort<S> {
@@ -65,10 +72,12 @@ impl<S: Answer> ClientPort<S> {
     ) -> Arc<ClientPort<S>> {
         Arc::new(ClientPort {
             service,
-            limits,
             permits: Arc::new(Semaphore::new(limits.connections_max)),
             memory_limit: memory_limit.clone(),
-            handshakes: Handshakes::new(TLS_HANDSHAKES_MAX),
+            handshakes: Handshakes::new(
+                limits.descriptors.handshakes_max().min(TLS_HANDSHAKES_MAX),
+            ),
+            limits,
             warnings: clock::repeat_limit(),
             closing,
         })
@@ -121,8 +130,10 @@ impl<S: Answer> ClientPort<S> {
         let from = socket.remote_address();
         let permit = self.permits.clone().try_acquire_owned().ok();
         let admitted = permit.and_then(|_permit| {
+            let (_descriptor, displaced) =
+                self.limits.descriptors.for_connection(self.limits.kind)?;
             let (account, evicted) = self.memory_limit.connect(from, bytes)?;
-            Some(Admitted { _permit, account, evicted })
+            Some(Admitted { _permit, account, evicted, _descriptor, displaced })
         });
         if admitted.is_none() {
             self.memory_limit.alerts().reached(Limit::Connections, || describe(from));
@@ -206,9 +217,13 @@ impl<S: Answer> ClientPort<S> {
 
     /// Serves a connection until it ends or is evicted.
     async fn drive(self: Arc<Self>, socket: Socket, admitted: Admitted) {
-        let Admitted { _permit, account, evicted } = admitted;
+        let Admitted { _permit, account, evicted, _descriptor, displaced } = admitted;
+        let from = socket.remote_address();
         // An eviction has been logged.
-        let _ = Abortable::new(self.serve(socket, account), evicted).await;
+        let serving = Abortable::new(self.serve(socket, account), evicted);
+        if Abortable::new(serving, displaced).await.is_err() {
+            self.memory_limit.alerts().reached(Limit::Connections, || describe(from));
+        }
     }
 
     async fn serve(&self, mut socket: Socket, account: Account) {

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use super::request::{Answer, Incoming};
 use super::{ClientPort, ClientPortLimits};
 use crate::config::{Address, KeepAlive};
+use crate::limits::descriptors::{Descriptors, PortKind};
 use crate::limits::memory::MemoryLimit;
 
 struct Text(Option<Bytes>);
@@ -69,6 +70,8 @@ fn port(connections_max: usize) -> Port {
     let let_go = Arc::new(Notify::new());
     let limits = ClientPortLimits {
         connections_max,
+        descriptors: Descriptors::new(usize::MAX, usize::MAX),
+        kind: PortKind::Clients,
         max_concurrent_streams: u32::MAX,
         keep_alive: KeepAlive::default(),
     };
