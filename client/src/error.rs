@@ -90,7 +90,7 @@ pub enum Error {
         "the server keeps no times of changes: it is an etcd, or an older kvorum; read by revision instead, or upgrade all members"
     )]
     NoHistoryService,
-    /// No revision is known for a time, because the revisions around it were written without one.
+    /// No revision is known for a time, because the revisions around it were written without one, or a clock went back.
     #[error("{reason}")]
     TimeUnknown {
         /// The reason in the server's words, with the first of these revisions.

@@ -4,9 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use crate::error::{Failure, TimeError, Unavailable};
 use crate::mark_index::{Position, Update};
 use crate::rows::{Series, Single};
+use crate::stretches::{Setbacks, check_stretches};
 use crate::timeline::{self, MarkSource};
 use crate::uptime;
 use crate::usage::{self, UsageSample};
@@ -23,6 +26,8 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Catalog {
     worker: Arc<Worker>,
+    /// Kept in memory: the first lookup after a start scans all marks for it.
+    setbacks: Arc<Mutex<Setbacks>>,
 }
 
 /// The state of the index of time marks after an update.
@@ -54,7 +59,7 @@ impl Catalog {
     ) -> Catalog {
         let on_discard = Box::new(on_discard);
         let options = Options { dir, thread_name, call_time_max: CALL_TIME_MAX, on_discard };
-        Catalog { worker: Arc::new(Worker::new(options)) }
+        Catalog { worker: Arc::new(Worker::new(options)), setbacks: Arc::default() }
     }
 
     /// Indexes one batch of new marks, and drops rows of compacted revisions. There must be one caller only, and `source`
@@ -75,7 +80,12 @@ impl Catalog {
 
     /// The revision that was current at the end of a second since the Unix epoch. The index only says where to look in
     /// `source`. Without a hint that the marks confirm, this is [`revision_at`](crate::revision_at).
-    pub fn revision_at(&self, source: &impl MarkSource, second: u64) -> Result<i64, TimeError> {
+    pub fn revision_at(
+        &self,
+        source: &impl MarkSource,
+        second: u64,
+        now: u64,
+    ) -> Result<i64, TimeError> {
         let seek = move |database: &_| {
             Ok((Position::read(database)?, Series::Marks.at(database, second)?))
         };
@@ -85,7 +95,12 @@ impl Catalog {
             let hint = row.map_or(source.oldest_revision(), |row| row.revision);
             timeline::revision_near(source, second, position.revision, hint)
         });
-        confirmed.map_or_else(|| timeline::revision_at(source, second), Ok)
+        let revision = confirmed.map_or_else(|| timeline::newest_marked(source, second), Ok)?;
+        let has_stretches = self.setbacks.lock().update(source);
+        if has_stretches {
+            check_stretches(source, revision, second, now)?;
+        }
+        Ok(revision)
     }
 
     /// Adds `elapsed`, from a monotonic clock, to the member's uptime, and notes that `revision` exists by now. Returns the

@@ -37,4 +37,15 @@ pub enum TimeError {
         /// The first of these revisions.
         revision: i64,
     },
+    /// A clock went back, so that two stretches of history claim the time.
+    #[error(
+        "the revision of that time is unknown: a clock went back, and both revisions {} to {} and revisions {} to {} claim it",
+        earlier[0], earlier[1], later[0], later[1]
+    )]
+    Ambiguous {
+        /// The first and the last revision of one stretch.
+        earlier: [i64; 2],
+        /// Those of a later one.
+        later: [i64; 2],
+    },
 }

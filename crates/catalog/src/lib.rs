@@ -25,6 +25,7 @@ mod rows;
 mod worker;
 
 mod mark_index;
+mod stretches;
 mod timeline;
 mod uptime;
 mod usage;
@@ -33,5 +34,6 @@ mod catalog;
 
 pub use catalog::{Catalog, Progress, ScrubRecord};
 pub use error::{Failure, TimeError, Unavailable};
+pub use stretches::check_stretches;
 pub use timeline::{MarkSource, revision_at};
 pub use usage::UsageSample;

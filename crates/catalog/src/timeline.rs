@@ -10,12 +10,13 @@
 //! 09:00:00 -> 1    10:00:03 -> 4    10:00:05 -> 7    10:00:20 -> unknown    11:00:00 -> 10
 //! ```
 //!
-//! Marks may go back, as at revision 7: a new leader has another clock, or a clock was corrected. The newer mark wins, so a
-//! clock that was far ahead hides nothing that is written after its correction.
+//! Marks may go back, as at revision 7: a new leader has another clock, or a clock was corrected. The newer mark wins, unless
+//! it goes so far back that it begins a new [stretch](crate::stretches).
 
 use kvorum_mvcc::{Read, TimeMark, View};
 
 use crate::error::TimeError;
+use crate::stretches::check_stretches;
 
 /// The revision of an empty store. No change has it.
 pub(crate) const EMPTY_REVISION: i64 = 1;
@@ -49,9 +50,24 @@ impl MarkSource for View {
     }
 }
 
-/// The revision that was current at the end of a second since the Unix epoch. Scans all marks since the last compaction;
-/// [`Catalog::revision_at`](crate::Catalog::revision_at) gives the same answer without that.
-pub fn revision_at(source: &impl MarkSource, second: u64) -> Result<i64, TimeError> {
+/// The revision that was current at the end of a second since the Unix epoch, of which `now` is the present one. Scans all
+/// marks since the last compaction; [`Catalog::revision_at`](crate::Catalog::revision_at) gives the same answer without that.
+pub fn revision_at(source: &impl MarkSource, second: u64, now: u64) -> Result<i64, TimeError> {
+    let revision = newest_marked(source, second)?;
+    check_stretches(source, revision, second, now).map(|()| revision)
+}
+
+/// All marks of the changes from a revision on.
+pub(crate) fn marks_from(source: &impl MarkSource, first: i64) -> impl Iterator<Item = TimeMark> {
+    let page = |after| source.marks_after(after, SCAN_MARKS_MAX);
+    let next = move |marks: &Vec<TimeMark>| {
+        marks.last().filter(|_| marks.len() == SCAN_MARKS_MAX).map(|last| page(last.revision))
+    };
+    std::iter::successors(Some(page(first - 1)), next).flatten()
+}
+
+/// The last revision of the newest run that is marked at or before `second`.
+pub(crate) fn newest_marked(source: &impl MarkSource, second: u64) -> Result<i64, TimeError> {
     let oldest = source.oldest_revision();
     if let Some((run, next)) = newest_run(source, oldest - 1, second) {
         return end_of_run(source, run, next, second);
@@ -65,7 +81,7 @@ pub fn revision_at(source: &impl MarkSource, second: u64) -> Result<i64, TimeErr
     }
 }
 
-/// Answers as [`revision_at`] does, given the `hint` that the newest run up to the revision `indexed` that is marked at or
+/// Answers as [`newest_marked`] does, given the `hint` that the newest run up to the revision `indexed` that is marked at or
 /// before `second` includes this revision. `None` if the marks do not confirm the hint.
 pub(crate) fn revision_near(
     source: &impl MarkSource,
@@ -86,24 +102,18 @@ pub(crate) fn revision_near(
 /// The newest mark after a revision that is at or before `second`, and the mark that follows it.
 fn newest_run(
     source: &impl MarkSource,
-    mut after: i64,
+    after: i64,
     second: u64,
 ) -> Option<(TimeMark, Option<TimeMark>)> {
     let mut found = None;
-    loop {
-        let marks = source.marks_after(after, SCAN_MARKS_MAX);
-        for &mark in &marks {
-            match &mut found {
-                _ if is_by(mark, second) => found = Some((mark, None)),
-                Some((_, next @ None)) => *next = Some(mark),
-                Some(_) | None => {}
-            }
-        }
-        match marks.last() {
-            Some(last) if marks.len() == SCAN_MARKS_MAX => after = last.revision,
-            _ => return found,
+    for mark in marks_from(source, after + 1) {
+        match &mut found {
+            _ if is_by(mark, second) => found = Some((mark, None)),
+            Some((_, next @ None)) => *next = Some(mark),
+            Some(_) | None => {}
         }
     }
+    found
 }
 
 /// The last revision of a run, if it is known to have been current at `second`.

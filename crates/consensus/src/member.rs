@@ -122,11 +122,11 @@ impl<E: Environment> Member<E> {
     /// Sets the clock with which this member marks its entries while it leads. Without one, changes have no time. To be
     /// called once, when the member has started.
     pub fn set_wall_clock(&self, clock: WallClock) {
-        self.shared.peer_health.clocks.set_own(clock);
+        self.shared.peer_health.clocks.set_own(clock, self.shared.leadership.now());
     }
 
-    /// True if this member's wall clock is over a minute from those of the majority. As the leader it then gives changes no
-    /// time.
+    /// True if this member's wall clock is over a minute from those of the majority, or, just after a start without other
+    /// voters, behind the whole history. As the leader it then gives changes no time.
     pub fn is_clock_skewed(&self) -> bool {
         let own = self.shared.peer_health.clocks.own();
         own.and_then(|own| clocks::skew(&self.shared.health, own)).is_some()

@@ -53,9 +53,10 @@ impl Timeline {
 
     /// The revision of `view` that was current at the end of a second since the Unix epoch.
     pub(crate) fn revision_at(&self, view: &View, second: u64) -> Result<i64, TimeError> {
+        let now = self.wall_clock.unix_seconds();
         match &self.catalog {
-            Some(catalog) => catalog.revision_at(view, second),
-            None => kvorum_catalog::revision_at(view, second),
+            Some(catalog) => catalog.revision_at(view, second, now),
+            None => kvorum_catalog::revision_at(view, second, now),
         }
     }
 

@@ -4,14 +4,14 @@ use std::fs;
 
 use kvorum_random::Random;
 
-use crate::model::{Fixture, History};
+use crate::model::{Fixture, History, NOW};
 
 #[test]
 fn a_directory_that_is_deleted_while_it_is_open_comes_back() {
     let (fixture, history) = (Fixture::new(), History::of(1..100));
     fixture.update(&history);
     fs::remove_dir_all(&fixture.dir).unwrap();
-    assert_eq!(fixture.catalog.revision_at(&history, 50), Ok(51));
+    assert_eq!(fixture.catalog.revision_at(&history, 50, NOW), Ok(51));
     fixture.update(&history);
     assert!(fixture.dir.join("db").exists());
 }
@@ -44,7 +44,7 @@ fn damaged_files_change_no_answer() {
         fixture.reopen();
         for _ in 0..2 {
             for second in [1, 700, 2500, 9000] {
-                let found = fixture.catalog.revision_at(&history, second);
+                let found = fixture.catalog.revision_at(&history, second, NOW);
                 assert_eq!(found, history.expected(second), "seed {seed}");
             }
             fixture.update(&history);

@@ -3,7 +3,7 @@
 use kvorum_catalog::{MarkSource, TimeError, Unavailable, revision_at};
 use kvorum_random::Random;
 
-use crate::model::{Fixture, History, retry};
+use crate::model::{Fixture, History, NOW, retry};
 
 #[test]
 fn the_example_of_the_module_holds() {
@@ -12,12 +12,12 @@ fn the_example_of_the_module_holds() {
     for (second, expected) in
         [(9, Ok(1)), (103, Ok(4)), (105, Ok(7)), (120, unmarked), (999, Ok(10))]
     {
-        assert_eq!(revision_at(&history, second), expected, "at {second}");
+        assert_eq!(revision_at(&history, second, NOW), expected, "at {second}");
     }
     history.compact_revision = 4;
-    assert_eq!(revision_at(&history, 103), Ok(4));
+    assert_eq!(revision_at(&history, 103, NOW), Ok(4));
     history.compact_revision = 5;
-    assert_eq!(revision_at(&history, 103), Err(TimeError::Compacted));
+    assert_eq!(revision_at(&history, 103, NOW), Err(TimeError::Compacted));
 }
 
 #[test]
@@ -41,8 +41,8 @@ fn random_histories_agree_with_the_model_however_far_the_index_is() {
             }
             let second = now + 5 - random.below(60);
             let expected = history.expected(second);
-            assert_eq!(revision_at(&history, second), expected, "seed {seed}, step {step}");
-            let found = fixture.catalog.revision_at(&history, second);
+            assert_eq!(revision_at(&history, second, NOW), expected, "seed {seed}, step {step}");
+            let found = fixture.catalog.revision_at(&history, second, NOW);
             assert_eq!(found, expected, "seed {seed}, step {step}");
         }
         assert_eq!(*fixture.discards.lock().unwrap(), [""; 0]);
@@ -53,7 +53,7 @@ fn random_histories_agree_with_the_model_however_far_the_index_is() {
 fn assert_indexed(fixture: &Fixture, history: &History, second: u64) {
     retry(|| {
         history.read_count.set(0);
-        assert_eq!(fixture.catalog.revision_at(history, second), history.expected(second));
+        assert_eq!(fixture.catalog.revision_at(history, second, NOW), history.expected(second));
         if history.read_count.get() <= 3 { Ok(()) } else { Err(Unavailable) }
     });
 }
@@ -61,7 +61,7 @@ fn assert_indexed(fixture: &Fixture, history: &History, second: u64) {
 #[test]
 fn a_lookup_in_the_index_reads_a_few_marks_also_after_a_restart() {
     let (mut fixture, history) = (Fixture::new(), History::of((1..10_000).flat_map(|at| [at; 2])));
-    assert_eq!(revision_at(&history, 9_000), history.expected(9_000));
+    assert_eq!(revision_at(&history, 9_000, NOW), history.expected(9_000));
     fixture.update(&history);
     assert_indexed(&fixture, &history, 5_000);
     fixture.reopen();
@@ -74,9 +74,11 @@ fn a_clock_that_was_corrected_replaces_more_rows_than_fit_in_a_batch() {
     fixture.update(&history);
     history.seconds.extend(60..70);
     assert!(!retry(|| fixture.catalog.update(&history)).is_complete);
-    assert_eq!(fixture.catalog.revision_at(&history, 6_000), Ok(history.newest_revision()));
+    assert_eq!(fixture.catalog.revision_at(&history, 65, NOW), history.expected(65));
     fixture.update(&history);
-    for second in [30, 65, 6_000] {
+    // The stretch before the correction has to be scanned for as long as it is not compacted.
+    history.compact_revision = history.newest_revision() - 9;
+    for second in [65, 6_000] {
         assert_indexed(&fixture, &history, second);
     }
 }
@@ -86,9 +88,33 @@ fn the_index_of_another_history_is_not_believed() {
     for other in [History::of(200..250), History::of(200..400)] {
         let fixture = Fixture::new();
         fixture.update(&History::of(100..200));
-        assert_eq!(fixture.catalog.revision_at(&other, 220), Ok(22));
+        assert_eq!(fixture.catalog.revision_at(&other, 220, NOW), Ok(22));
         fixture.update(&other);
         assert_eq!(fixture.discards.lock().unwrap()[0], "it does not match the store");
         assert_indexed(&fixture, &other, 220);
     }
+}
+
+#[test]
+fn a_time_that_two_stretches_claim_is_an_error_that_names_them() {
+    let (fixture, mut history) = (Fixture::new(), History::of([1_000, 1_030]));
+    let at = |history: &History, second, now| {
+        let found = fixture.catalog.revision_at(history, second, now);
+        assert_eq!(found, revision_at(history, second, now), "at {second}");
+        found
+    };
+    assert_eq!(at(&history, 1_010, NOW), Ok(2));
+    history.seconds.extend([100, 0, 1_060, 1_090]);
+    fixture.update(&history);
+    let ambiguous = Err(TimeError::Ambiguous { earlier: [1, 3], later: [4, 7] });
+    assert_eq!(at(&history, 100, NOW), ambiguous);
+    history.seconds[3] = 101;
+    assert_eq!(at(&history, 500, NOW), ambiguous);
+    assert_eq!(at(&history, 1_010, NOW), ambiguous);
+    assert_eq!(at(&history, 1_010, 102), ambiguous, "the clock is still behind");
+    assert_eq!(at(&history, 99, NOW), Ok(1));
+    assert_eq!(at(&history, 1_070, NOW), Ok(6));
+    assert_eq!(at(&history, 100, 102), Ok(4), "the first marks lie in the future");
+    history.compact_revision = 4;
+    assert_eq!(at(&history, 1_010, NOW), Ok(5));
 }

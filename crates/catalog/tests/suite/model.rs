@@ -12,6 +12,9 @@ use tempfile::TempDir;
 /// Longer than it takes to replace a thread that hangs.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(120);
 
+/// The present second. Marks from 5,000 on lie in the future.
+pub const NOW: u64 = 4_000;
+
 #[derive(Default)]
 pub struct History {
     /// The second of each revision, from revision 2 on.

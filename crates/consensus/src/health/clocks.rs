@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use kvorum_mvcc::Read;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
@@ -20,10 +21,18 @@ const SKEW_SECONDS_MAX: u64 = 60;
 /// The time for which a peer's report counts.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(30);
 
+/// The time after a start for which a clock that is behind the whole history counts as not set yet.
+const UNSET_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// The revision of the first change of a store.
+const FIRST_CHANGE: i64 = 2;
+
 /// This member's wall clock, and the last report of each peer's.
 #[derive(Default)]
 pub(crate) struct Clocks {
     own: OnceLock<WallClock>,
+    /// The time at which `own` was set, by the clock of the reports.
+    set_at: OnceLock<Duration>,
     reports: Mutex<BTreeMap<MemberId, Report>>,
 }
 
@@ -35,7 +44,8 @@ struct Report {
 
 impl Clocks {
     /// Sets this member's wall clock. Once set, it stays.
-    pub(crate) fn set_own(&self, clock: WallClock) {
+    pub(crate) fn set_own(&self, clock: WallClock, now: Duration) {
+        let _ = self.set_at.set(now);
         let _ = self.own.set(clock);
     }
 
@@ -56,8 +66,8 @@ impl Clocks {
         self.reports.lock().retain(|id, _| ids.contains(id));
     }
 
-    /// See [`skew`]. Voters without a recent report do not count.
-    fn skew(&self, own: u64, voters: &[MemberId], now: Duration) -> Option<i64> {
+    /// The seconds by which the time `own` is ahead of each voter that has reported lately.
+    fn offsets(&self, own: u64, voters: &[MemberId], now: Duration) -> Vec<i64> {
         let reports = self.reports.lock();
         let offsets = voters.iter().filter_map(|id| {
             let report = reports.get(id)?;
@@ -65,6 +75,12 @@ impl Clocks {
             let theirs = report.unix_seconds.saturating_add(age.as_secs());
             (age <= REPORT_AGE_MAX).then(|| own.wrapping_sub(theirs).cast_signed())
         });
+        offsets.collect()
+    }
+
+    /// See [`skew`].
+    fn skew(&self, own: u64, voters: &[MemberId], now: Duration) -> Option<i64> {
+        let offsets = self.offsets(own, voters, now).into_iter();
         let (near, far): (Vec<i64>, Vec<i64>) =
             offsets.partition(|offset| offset.unsigned_abs() <= SKEW_SECONDS_MAX);
         // This member agrees with itself.
@@ -75,8 +91,31 @@ impl Clocks {
 
 /// `None` if the time `own` agrees with a majority of the voters whose clocks are known. Otherwise the seconds by which it is
 /// ahead of the nearest clock that disagrees.
+///
+/// If no other voter's clock is known, the history takes their place for the first minutes of a run. A clock that is behind
+/// all of it has probably not been set yet, as on a board without a battery. Later it is believed: the history may be wrong.
 pub(crate) fn skew<E: Environment>(shared: &HealthContext<E>, own: u64) -> Option<i64> {
-    shared.peer_health.clocks.skew(own, &shared.view.voters(), shared.leadership.now())
+    let (clocks, now) = (&shared.peer_health.clocks, shared.leadership.now());
+    let voters = shared.view.voters();
+    let is_new = clocks.set_at.get().is_some_and(|set_at| now < *set_at + UNSET_TIME_MAX);
+    if is_new && clocks.offsets(own, &voters, now).is_empty() {
+        let view = shared.reader.store().view();
+        return behind(own, view.time_of(view.compact_revision().max(FIRST_CHANGE))?);
+    }
+    clocks.skew(own, &voters, now)
+}
+
+/// The seconds, below zero, by which the time `own` is ahead of the newest change, if it is far behind that.
+pub(crate) fn behind_newest_change<E: Environment>(
+    shared: &HealthContext<E>,
+    own: u64,
+) -> Option<i64> {
+    let view = shared.reader.store().view();
+    behind(own, view.time_of(view.revision())?)
+}
+
+fn behind(own: u64, mark: u64) -> Option<i64> {
+    (mark.saturating_sub(own) > SKEW_SECONDS_MAX).then(|| own.wrapping_sub(mark).cast_signed())
 }
 
 #[cfg(test)]

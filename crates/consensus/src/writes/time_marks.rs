@@ -3,7 +3,7 @@
 //! The state machine gives each change the second of the last mark in its term, so all members agree on the time of every
 //! revision. A mark never makes an entry of its own: an idle cluster writes none.
 //!
-//! A leader whose clock disagrees with the other voters' ([`clocks`]) marks its entries with [`NO_TIME`].
+//! A leader whose clock is not believed ([`clocks`]) marks its entries with [`NO_TIME`].
 
 use std::sync::Arc;
 
@@ -38,15 +38,17 @@ impl TimeMarker {
         }
         let Some(ahead_seconds) = clocks::skew(shared, second) else {
             if state.skewed_in.take() == Some(term) {
-                info!("the clock agrees with the other members again: changes get a time");
+                info!("the clock is believed again: changes get a time");
             }
+            warn_of_setback(shared, second);
             return Some(second);
         };
         if state.skewed_in.replace(term) != Some(term) {
             warn!(
                 member = %shared.settings.id,
                 ahead_seconds,
-                "the leader's clock is over a minute from the other members': changes get no time; set the clocks"
+                "the leader's clock is over a minute from the other members', or behind the whole history: changes get no time; \
+                 set the clocks"
             );
         }
         Some(NO_TIME)
@@ -55,5 +57,18 @@ impl TimeMarker {
     /// Makes the next entry carry a mark, because the one with the last mark has not reached the log.
     pub(super) fn repeat(&self) {
         self.0.lock().last = None;
+    }
+}
+
+fn warn_of_setback<E: Environment>(shared: &HealthContext<E>, second: u64) {
+    if let Some(ahead_seconds) = clocks::behind_newest_change(shared, second)
+        && let Some(suppressed) = shared.peers.warnings.pass("clock went back")
+    {
+        warn!(
+            ahead_seconds,
+            suppressed,
+            "the clock is over a minute behind the newest change: times that history now has twice cannot be read; check \
+             the clock"
+        );
     }
 }

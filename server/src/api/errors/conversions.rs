@@ -16,7 +16,9 @@ impl From<TimeError> for CallError {
     fn from(error: TimeError) -> CallError {
         match error {
             TimeError::Compacted => EtcdError::Compacted.into(),
-            TimeError::Unmarked { .. } => CallError::TimeUnknown(error),
+            TimeError::Unmarked { .. } | TimeError::Ambiguous { .. } => {
+                CallError::TimeUnknown(error)
+            }
         }
     }
 }

@@ -43,3 +43,25 @@ async fn a_clock_that_was_far_ahead_hides_nothing_after_its_correction() {
         assert_eq!(value_at(&cluster.client(), seconds).await.as_deref(), Some(value));
     }
 }
+
+/// Regression test: all times before such a write gave the newest value.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_under_a_clock_that_is_behind_gives_no_wrong_values() {
+    let cluster = Cluster::of(1).start().await;
+    let client = cluster.client();
+    for (seconds, value) in [(1_000, "a"), (2_000, "b"), (10, "c"), (3_000, "d")] {
+        put_at(&cluster, seconds, value).await;
+    }
+    assert_eq!(changes(&client).await, ["d@3000", "c@-", "b@2000", "a@1000"]);
+    assert_eq!(value_at(&client, 1_500).await.as_deref(), Some("a"));
+
+    // This clock is within the history, so it may be the right one.
+    for (seconds, value) in [(1_200, "e"), (4_000, "f")] {
+        put_at(&cluster, seconds, value).await;
+    }
+    let unknown = client.revision_at(at(1_500)).await.unwrap_err();
+    assert!(matches!(unknown, Error::TimeUnknown { .. }), "{unknown:?}");
+    let named = "both revisions 1 to 5 and revisions 6 to 7 claim it";
+    assert!(unknown.to_string().ends_with(named), "{unknown}");
+    assert_eq!(value_at(&client, 3_500).await.as_deref(), Some("e"));
+}
