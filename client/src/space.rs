@@ -1,10 +1,11 @@
-//! Calls about space: usage by folder, and quotas by prefix. Only kvorum's servers have them, not etcd's.
+//! Calls about space: usage by folder, quotas by prefix, and leases by user. Only kvorum's servers have them, not etcd's.
 
 use bytes::Bytes;
+use kvorum_proto::admin::leases_client::LeasesClient;
 use kvorum_proto::admin::space_client::SpaceClient;
 use kvorum_proto::admin::{
-    DeleteQuotaRequest, ListQuotasRequest, MeasureRequest, MeasureResponse, Quota, QuotaUsage,
-    SetQuotaRequest, Usage,
+    CountLeasesRequest, DeleteQuotaRequest, ListQuotasRequest, MeasureRequest, MeasureResponse,
+    Quota, QuotaUsage, SetQuotaRequest, Usage, UserLeases,
 };
 
 use crate::client::Client;
@@ -76,5 +77,16 @@ impl Client {
             Some(listed)
         });
         Ok(within.collect())
+    }
+
+    /// Counts the leases of each user, the one with the most first. A user without the role root gets only its own.
+    pub async fn count_leases(
+        &self,
+        request: CountLeasesRequest,
+    ) -> Result<Vec<UserLeases>, Error> {
+        let answer = self.call(Class::Repeatable, request, |channel, request| async move {
+            LeasesClient::new(channel).count(request).await
+        });
+        Ok(answer.await?.users)
     }
 }

@@ -43,10 +43,11 @@
 //!
 //! # Costs
 //!
-//! All operations take O(log n) in the number of leases, and a step of a scan takes O(its length). Nothing scans all
-//! leases at once.
+//! All operations take O(log n) in the number of leases, and a step of a scan takes O(its length). Only the encoding
+//! of their owners scans all leases at once.
 
 mod event;
+mod owners;
 mod view;
 
 mod table;
@@ -57,6 +58,7 @@ mod deadlines;
 
 pub use deadlines::{Deadlines, LeaseCounts, Renewal};
 pub use event::Event;
+pub use owners::OwnerRuns;
 pub use table::{LeaseExists, Table};
 pub use view::{Lease, LeaseView};
 

@@ -6,6 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use kvorum_types::LeaseId;
 
+use crate::owners::OwnerRuns;
 use crate::view::{Key, Lease, LeaseView};
 
 /// The leases as of the last applied log entry. Only the state machine changes the table.
@@ -62,9 +63,22 @@ impl Table {
         Ok(())
     }
 
+    /// Notes the user that was granted a lease. An empty name is none.
+    pub fn set_owner(&mut self, id: LeaseId, user: &str) {
+        if !user.is_empty() && self.contains(id) {
+            self.view.owners.insert(id, user);
+        }
+    }
+
+    /// Notes the owners that [`LeaseView::owner_runs`] has encoded for these leases.
+    pub fn set_owners(&mut self, owners: &OwnerRuns) {
+        self.view.owners.decode(self.view.leases.keys(), owners);
+    }
+
     /// Revokes a lease and returns the keys that were attached to it, in key order. The caller must delete them.
     pub fn revoke(&mut self, id: LeaseId) -> Option<Vec<Bytes>> {
         self.view.leases.remove(&id)?;
+        self.view.owners.remove(id);
         let keys: Vec<Key> = {
             let attached = self.view.keys.range((id, Key::default())..);
             attached.take_while(|(of, _)| *of == id).map(|(_, key)| key.clone()).collect()
@@ -155,5 +169,41 @@ impl Table {
 impl fmt::Debug for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Table").field(&self.view).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table(owners: &[&str]) -> Table {
+        let mut table = Table::new();
+        for (user, id) in owners.iter().zip(1..) {
+            table.grant(LeaseId(id), 10, 1).unwrap();
+            table.set_owner(LeaseId(id), user);
+        }
+        table
+    }
+
+    #[test]
+    fn owners_follow_grants_and_revokes_and_survive_their_encoding() {
+        let mut granted = table(&["bob", "ada", "ada", "", "ada", "eve"]);
+        granted.revoke(LeaseId(6));
+        let view = granted.view();
+        assert_eq!(view.counts().collect::<Vec<_>>(), [("ada", 3), ("bob", 1)]);
+        let encoded = view.owner_runs();
+        assert_eq!(encoded.users, ["ada", "bob"]);
+        assert_eq!(encoded.runs, [2, 1, 1, 2, 0, 1, 1, 1]);
+        let mut decoded = table(&[""; 5]);
+        decoded.set_owners(&encoded);
+        assert_eq!(decoded.view().owners, view.owners);
+    }
+
+    #[test]
+    fn runs_that_fit_no_user_or_lease_are_ignored() {
+        let mut decoded = table(&[""; 3]);
+        decoded
+            .set_owners(&OwnerRuns { users: vec!["ada".into()], runs: vec![7, 1, 1, u64::MAX, 1] });
+        assert_eq!(decoded.view().counts().collect::<Vec<_>>(), [("ada", 2)]);
     }
 }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use kvorum_types::LeaseId;
 
+use crate::owners::{OwnerRuns, Owners};
+
 /// A key. Its bytes are shared by all places that refer to it.
 pub(crate) type Key = Arc<[u8]>;
 
@@ -29,6 +31,7 @@ pub struct LeaseView {
     pub(crate) leases: OrdMap<LeaseId, Lease>,
     /// Every attached key, sorted by lease and then by key.
     pub(crate) keys: OrdSet<(LeaseId, Key)>,
+    pub(crate) owners: Owners,
 }
 
 impl LeaseView {
@@ -45,6 +48,21 @@ impl LeaseView {
     /// True when there are no leases.
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty()
+    }
+
+    /// The number of leases that a user was granted, and that still exist.
+    pub fn count_of(&self, user: &str) -> u64 {
+        self.owners.count_of(user)
+    }
+
+    /// The users that have leases, by name, each with their number.
+    pub fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.owners.counts()
+    }
+
+    /// Encodes the owners. Empty if no lease has one.
+    pub fn owner_runs(&self) -> OwnerRuns {
+        self.owners.encode(self.leases.keys())
     }
 
     /// The number of attached keys of all leases together.

@@ -206,7 +206,7 @@ fn execute(
         CommandKind::LeaseGrant
         | CommandKind::LeaseRevoke
         | CommandKind::LeaseExpire
-        | CommandKind::LeaseCheckpoint => apply_lease(target, kind, request),
+        | CommandKind::LeaseCheckpoint => apply_lease(target, kind, request, &command.user),
         CommandKind::Unspecified => panic!("the kind of every command was checked"),
     };
     match applied {
@@ -303,8 +303,12 @@ fn apply_lease(
     target: &mut Target<'_>,
     kind: CommandKind,
     request: Bytes,
+    user: &str,
 ) -> Result<Option<Reply>, Failure> {
     let executed = target.leases.execute(kind, request, target.position)?;
+    if let Some((id, _)) = executed.granted {
+        target.leases.table.set_owner(id, user);
+    }
     if executed.has_changed {
         target.state.lease_index = Some(target.position.index);
     }

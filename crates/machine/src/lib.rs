@@ -96,6 +96,6 @@ pub use open::{LogExtent, OpenError, Opened, Origin, RejectedState, open};
 pub use outcome::{BatchOutcome, Outcome, Reply};
 pub use pin::Pin;
 pub use range::RangeError;
-pub use reader::{AppliedReader, MachineReader};
+pub use reader::{AppliedReader, LEASE_BYTES, MachineReader};
 pub use state::{RestoredFrom, StateError};
 pub use validate::RequestError;

@@ -18,7 +18,7 @@ use crate::quota::Quotas;
 use crate::state::State;
 
 /// The size of a lease for the quota: about what it takes in etcd's database.
-const LEASE_BYTES: u64 = 64;
+pub const LEASE_BYTES: u64 = 64;
 
 /// Reads the state as of the machine's last publish.
 ///

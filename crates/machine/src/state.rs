@@ -258,7 +258,7 @@ struct EncodedState {
     first_version: String,
     #[prost(uint64, optional, tag = "11")]
     lease_floor: Option<u64>,
-    // Numbers 13 to 15 and 17 to 19 belong to `checkpoint/metadata.rs`.
+    // Numbers 13 to 15, 17 to 19, 24 and 25 belong to `checkpoint/metadata.rs`.
     #[prost(fixed64, tag = "12")]
     history: u64,
     #[prost(uint64, tag = "16")]

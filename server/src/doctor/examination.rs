@@ -20,6 +20,7 @@ use super::findings::{self, Facts, MemberFacts};
 use super::report::Sources;
 use super::samples::{self, Samples};
 use crate::limits::fairness::ClientLoad;
+use crate::limits::leases;
 use crate::tasks::usage;
 
 /// The interval between two looks at the member's clock, which may jump.
@@ -106,6 +107,7 @@ impl Doctor {
             has_leader: member.status().leader.is_some(),
             alarms,
             quotas: measuring.await.unwrap_or_default(),
+            leases: leases::by_user(config, reader),
             revision,
             compact_revision,
             history_seconds: oldest_second

@@ -1,4 +1,4 @@
-//! Limits on what a member uses: memory, open files, the quota and free disk space. [`alerts`] reports those that clients reach,
+//! Limits on what a member uses: memory, open files, leases, the quota and free disk space. [`alerts`] reports those that clients reach,
 //! and [`fairness`] shares the member among them.
 //!
 //! It may use `config`.
@@ -6,5 +6,6 @@
 pub(crate) mod alerts;
 pub(crate) mod descriptors;
 pub(crate) mod fairness;
+pub(crate) mod leases;
 pub(crate) mod memory;
 pub(crate) mod space;

@@ -13,7 +13,7 @@ use super::backup::Seal;
 use super::format::{
     self, BACKUP_DIGEST_BYTES, CheckpointError, ChunkHead, Header, TRAILER_BYTES, padding_bytes,
 };
-use super::metadata::BackupMetadata;
+use super::metadata::{BackupMetadata, with_lease_owners};
 use crate::pin::Pin;
 
 /// The least that a part has unless it is the last; a part may exceed it by one block. Encoding one takes less than
@@ -177,7 +177,8 @@ impl Encoding {
             time_marks: export.time_marks(),
             ..metadata
         };
-        let header = Header::new(position, revisions, metadata.after(&state), &auth);
+        let state = metadata.after(&with_lease_owners(&state, &leases));
+        let header = Header::new(position, revisions, state, &auth);
         let header = if metadata.base.is_some() { header.into_increment() } else { header };
         let chunks = Chunks::new(&header, &auth, leases, Some(export));
         Encoding::new(header, chunks, seal)

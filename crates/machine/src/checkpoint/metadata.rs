@@ -4,6 +4,7 @@
 //! them skip them.
 
 use bytes::{Bytes, BytesMut};
+use kvorum_lease::{LeaseView, OwnerRuns};
 use kvorum_mvcc::{Listing, TimeMark};
 use kvorum_types::ClusterId;
 use prost::Message;
@@ -57,6 +58,27 @@ struct EncodedMetadata {
     listing: Vec<u8>,
     #[prost(bool, tag = "19")]
     is_in_log: bool,
+}
+
+/// The owners of the leases that follow the header.
+#[derive(Clone, PartialEq, Message)]
+struct EncodedOwners {
+    #[prost(string, repeated, tag = "24")]
+    users: Vec<String>,
+    #[prost(uint64, repeated, tag = "25")]
+    runs: Vec<u64>,
+}
+
+/// Returns an encoded small state with the owners of these leases behind it.
+pub(super) fn with_lease_owners(state: &Bytes, leases: &LeaseView) -> Bytes {
+    let OwnerRuns { users, runs } = leases.owner_runs();
+    [state.as_ref(), &EncodedOwners { users, runs }.encode_to_vec()].concat().into()
+}
+
+/// Reads the owners of the leases behind a small state. If they are missing or malformed, no lease has one.
+pub(super) fn lease_owners(state: &[u8]) -> OwnerRuns {
+    let EncodedOwners { users, runs } = EncodedOwners::decode(state).unwrap_or_default();
+    OwnerRuns { users, runs }
 }
 
 impl EncodedMetadata {

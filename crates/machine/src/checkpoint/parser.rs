@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_auth::Rules;
-use kvorum_lease::Table;
 use kvorum_lease::chunk::Decoder;
+use kvorum_lease::{OwnerRuns, Table};
 use kvorum_types::{ByteCursor, UnexpectedEnd};
 
 use super::format::{
     CHUNK_BYTES_MAX, CHUNK_CRC_OFFSET, CRC_BYTES, CheckpointError, FixedHeader, HEADER_FIXED_BYTES,
     Header, Kind, STATE_BYTES_MAX, TRAILER_BYTES,
 };
+use super::metadata::lease_owners;
 use crate::state::State;
 
 /// Takes exactly the bytes that it asks for, and returns only data whose checksum matched. The state is complete only
@@ -33,6 +34,7 @@ pub(super) struct Parser {
     has_leases: bool,
     auth: Arc<Rules>,
     leases: Decoder,
+    lease_owners: OwnerRuns,
 }
 
 enum Stage {
@@ -70,6 +72,7 @@ impl Parser {
             has_leases: false,
             auth: Arc::default(),
             leases: Decoder::new(),
+            lease_owners: OwnerRuns::default(),
         }
     }
 
@@ -103,7 +106,9 @@ impl Parser {
     /// Takes the users and roles, and the leases without their attached keys.
     pub(super) fn take_leases(&mut self) -> (Arc<Rules>, Table) {
         assert!(!self.is_before_blocks(), "the leases are not complete");
-        (self.auth.clone(), std::mem::replace(&mut self.leases, Decoder::new()).finish())
+        let mut leases = std::mem::take(&mut self.leases).finish();
+        leases.set_owners(&std::mem::take(&mut self.lease_owners));
+        (self.auth.clone(), leases)
     }
 
     /// Takes the next bytes. After an error the parser must be dropped.
@@ -152,6 +157,7 @@ impl Parser {
         let header = Header::of(fixed, bytes.slice_ref(state)).ok_or_else(|| {
             CheckpointError::UnknownFormatVersion { path: path(), found: fixed.format_version }
         })?;
+        self.lease_owners = lease_owners(state);
         let state = State::decode(state)
             .map_err(|source| CheckpointError::State { path: path(), source })?;
         if state.applied != Some(header.position) {

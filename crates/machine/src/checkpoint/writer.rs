@@ -11,7 +11,7 @@ use super::encoding::{Chunks, Contents, Encoding};
 use super::files::{Checkpoints, Shared};
 use super::format::{CheckpointError, Header};
 use super::manifest::{CheckpointInfo, Manifest};
-use super::metadata::ManifestMetadata;
+use super::metadata::{ManifestMetadata, with_lease_owners};
 use super::output::Output;
 
 /// A checkpoint that has begun: the store's maintainer is sealing its segments.
@@ -102,7 +102,8 @@ impl ManifestWriter {
     ) -> Result<ManifestWriter, CheckpointError> {
         let Contents { position, state, leases, auth } = contents;
         let revisions = segments.listing.revisions();
-        let state = ManifestMetadata { listing: segments.listing.clone(), is_in_log }.after(state);
+        let metadata = ManifestMetadata { listing: segments.listing.clone(), is_in_log };
+        let state = metadata.after(&with_lease_owners(state, leases));
         let header = Header::new(*position, revisions, state, auth).into_manifest();
         let chunks = Chunks::new(&header, auth, leases.clone(), None);
         let temporary = shared.next_temporary("new-manifest");

@@ -70,7 +70,7 @@ pub(crate) enum CallError {
     /// The limit on alarms for ids that are not members is reached.
     #[error("etcdserver: too many alarms")]
     TooManyAlarms,
-    /// A write would exceed the quota of a prefix, or there are too many quotas.
+    /// A write would exceed the quota of a prefix or the leases of a user, or there are too many quotas.
     #[error("etcdserver: {0}")]
     Quota(String),
     /// The prefix has no quota to delete.

@@ -1,4 +1,4 @@
-//! The Space service: usage by folder, and quotas by prefix.
+//! The services Space and Leases: usage by folder, quotas by prefix, and leases by user.
 
 use std::ops::ControlFlow;
 
@@ -7,8 +7,9 @@ use kvorum_auth::KeyAccess;
 use kvorum_machine::quota::{Limits, STEP_ITEMS};
 use kvorum_mvcc::{Read, View};
 use kvorum_proto::admin::{
-    self, DeleteQuotaRequest, DeleteQuotaResponse, ListQuotasRequest, ListQuotasResponse,
-    MeasureRequest, MeasureResponse, QuotaUsage, SetQuotaRequest, SetQuotaResponse,
+    self, CountLeasesRequest, CountLeasesResponse, DeleteQuotaRequest, DeleteQuotaResponse,
+    ListQuotasRequest, ListQuotasResponse, MeasureRequest, MeasureResponse, QuotaUsage,
+    SetQuotaRequest, SetQuotaResponse,
 };
 use kvorum_proto::entry::quota_change::Change;
 use kvorum_proto::entry::{CommandKind, QuotaChange};
@@ -80,6 +81,26 @@ fn measure_in(
         folder_count: summary.folder_count,
         earlier_unix_seconds: sample.as_ref().map_or(0, |sample| sample.unix_seconds),
     }
+}
+
+/// Counts the leases of each user. Only a user with the role root learns of others.
+pub(super) async fn count_leases(call: Call<'_>) -> Result<Bytes, CallError> {
+    let CountLeasesRequest { serializable } = call.decode()?;
+    let context = call.context;
+    context.admit(call.headers, serializable)?;
+    if call.permit.is_relayed() {
+        return Err(CallError::WhileMigrating);
+    }
+    context.admit_read(serializable).await?;
+    call.permitted().confirm()?;
+    let mut users =
+        context.components.member.leases_by_user(&call.permit, &context.components.config);
+    if let Some((own, _)) = call.permit.user().filter(|(own, rules)| rules.check_root(own).is_err())
+    {
+        users.retain(|row| row.user == *own);
+    }
+    users.truncate(ROWS_MAX as usize);
+    frame(&CountLeasesResponse { users })
 }
 
 /// Sets a quota. A large prefix is counted in steps first, between the writes of others.

@@ -88,6 +88,7 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.Space/SetQuota", Root, |call| space::set_quota(call).boxed()),
     unary("/kvorum.admin.v1.Space/DeleteQuota", Root, |call| space::delete_quota(call).boxed()),
     unary("/kvorum.admin.v1.Space/ListQuotas", Root, |call| space::list_quotas(call).boxed()),
+    unary("/kvorum.admin.v1.Leases/Count", AnyUser, |call| space::count_leases(call).boxed()),
 
     unary("/kvorum.admin.v1.Doctor/Diagnose", Root, |call| doctor::diagnose(call).boxed()).for_learners().listing(),
     unary("/kvorum.admin.v1.Doctor/Activity", Root, |call| doctor::activity(call).boxed()).for_learners().listing(),

@@ -179,6 +179,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Watches, Time, WATCH_PROGRESS[0], "10m", "Interval of progress notifications for idle watchers that asked for them; at least 100ms."),
     Flag::new(Watches, Time, WATCH_PROGRESS[1], "10m", "Name of --watch-progress-notify-interval in etcd 3.5."),
     Flag::new(Leases, Time, LEASE_CHECKPOINT, "5m", "Interval between checkpoints of the remaining TTL of leases; at least 1s."),
+    Flag::new(Leases, Number, "max-leases-per-user", "0", "Maximum number of leases of each user without the role root; 0: as many as take a quarter of the quota; not in etcd."),
     Flag::new(Compaction, Text, "auto-compaction-mode", "periodic", "'periodic' to keep history for a time, 'revision' to keep a number of revisions."),
     Flag::new(Compaction, Text, "auto-compaction-retention", "0", "History to keep: a time such as 30m, a number of hours, or a number of revisions; 0: no auto-compaction."),
     Flag::new(Compaction, Number, COMPACTION_BATCH[0], "4096", "Maximum number of changes that one step of a compaction processes; above 0."),
@@ -282,7 +283,7 @@ pub(crate) static FLAGS: &[Flag] = &[
 ];
 
 /// Flags that no etcd has. They count beside a configuration file too: its keys are etcd's.
-const OWN: [&str; 33] = [
+const OWN: [&str; 34] = [
     "allow-empty-start",
     "audit-log",
     "audit-log-hash-keys",
@@ -311,6 +312,7 @@ const OWN: [&str; 33] = [
     "import-etcd-data",
     "leader-priority",
     LEASE_CHECKPOINT,
+    "max-leases-per-user",
     "observer",
     "peer-append-compression-bytes",
     PROFILE,

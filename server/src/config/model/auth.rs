@@ -36,6 +36,8 @@ pub struct AuthOptions {
     pub bcrypt_cost: u32,
     /// A file with the password of the user `root`, who is added if missing. With it, authentication is always on.
     pub root_password_file: Option<PathBuf>,
+    /// The most leases of each user without the role root. `None`: as many as take a quarter of the quota.
+    pub leases_per_user_max: Option<u64>,
 }
 
 impl Default for AuthOptions {
@@ -45,6 +47,7 @@ impl Default for AuthOptions {
             token_ttl: Duration::from_secs(300),
             bcrypt_cost: BCRYPT_COST,
             root_password_file: None,
+            leases_per_user_max: None,
         }
     }
 }
@@ -121,7 +124,10 @@ pub(crate) fn auth(settings: &Settings) -> Result<(AuthOptions, Vec<String>), Au
     }
     let bcrypt_cost = cost.and_then(|cost| u32::try_from(cost).ok()).unwrap_or(BCRYPT_COST);
     let root_password_file = settings.text("root-password-file").map(PathBuf::from);
-    Ok((AuthOptions { tokens, token_ttl, bcrypt_cost, root_password_file }, warnings))
+    let leases_per_user_max = settings.number("max-leases-per-user")?.filter(|count| *count > 0);
+    let options =
+        AuthOptions { tokens, token_ttl, bcrypt_cost, root_password_file, leases_per_user_max };
+    Ok((options, warnings))
 }
 
 fn tokens(text: &str) -> Result<TokenOptions, AuthOptionError> {

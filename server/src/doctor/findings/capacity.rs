@@ -1,8 +1,9 @@
-//! Findings about quotas, disks and history.
+//! Findings about quotas, disks, leases and history.
 
 use kvorum_machine::AlarmKind;
 use kvorum_machine::quota::Resource;
 use kvorum_proto::admin::Severity::{Critical, Warning};
+use kvorum_proto::admin::UserLeases;
 use kvorum_proto::peer::Capacity;
 
 use super::facts::{Facts, Findings, critical_if};
@@ -14,6 +15,9 @@ const CRITICAL_PERCENT: u64 = 95;
 
 /// Percent from which it is a warning on a member that compacts by itself at 90 percent.
 const COMPACTING_WARNING_PERCENT: u64 = 92;
+
+/// Percent of the quota from which the leases of one user are a warning.
+const LEASES_PERCENT: u64 = 20;
 
 /// A disk is nearly full with less than this multiple of its reserve above that reserve.
 const RESERVE_FACTOR: u64 = 2;
@@ -35,6 +39,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
     check_quota(facts, findings);
     check_disks(facts, findings);
     check_prefixes(facts, findings);
+    check_leases(facts, findings);
     check_history(facts, findings);
 }
 
@@ -99,6 +104,29 @@ fn check_prefixes(facts: &Facts, findings: &mut Findings) {
             shell_word(prefix)
         );
         findings.add((Warning, "prefix-quota-nearly-full"), None, evidence, remedy);
+    }
+}
+
+fn check_leases(facts: &Facts, findings: &mut Findings) {
+    let quota_bytes = facts.reports().filter_map(|(_, it)| Some(it.quota?.scale_bytes)).min();
+    for UserLeases { user, lease_count, bytes, lease_count_max } in &facts.leases {
+        let limit =
+            lease_count_max.filter(|limit| percent(*lease_count, *limit) >= WARNING_PERCENT);
+        let share =
+            quota_bytes.map(|quota| percent(*bytes, quota)).filter(|it| *it >= LEASES_PERCENT);
+        let owner = match user.as_str() {
+            "" => "clients without a known user have".to_owned(),
+            user => format!("user \"{}\" has", user.escape_debug()),
+        };
+        let evidence = match (limit, share) {
+            (Some(limit), _) => format!("{owner} {lease_count} of {limit} leases"),
+            (None, Some(share)) => {
+                format!("{owner} {lease_count} leases, which take {share}% of the quota")
+            }
+            (None, None) => continue,
+        };
+        let remedy = "fix the client that does not revoke its leases; kvorumctl lease list shows them, and they end with their TTL";
+        findings.add((Warning, "too-many-leases"), None, evidence, remedy);
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_machine::quota::Limits;
 use kvorum_machine::{Alarm, Member};
-use kvorum_proto::admin::{Finding, Severity};
+use kvorum_proto::admin::{Finding, Severity, UserLeases};
 use kvorum_proto::peer::Report;
 use kvorum_types::{MemberId, Usage};
 
@@ -16,6 +16,8 @@ pub(crate) struct Facts {
     pub(crate) has_leader: bool,
     pub(crate) alarms: Vec<Alarm>,
     pub(crate) quotas: Vec<(Bytes, Limits, Usage)>,
+    /// The user with the most leases comes first.
+    pub(crate) leases: Vec<UserLeases>,
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
     /// The age of the oldest change that is not compacted. None if it has no time.

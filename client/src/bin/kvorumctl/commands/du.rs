@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgMatches, Command};
-use kvorum_client::admin::{self, MeasureRequest, MeasureResponse};
+use kvorum_client::admin::{self, CountLeasesRequest, MeasureRequest, MeasureResponse, UserLeases};
 use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::{Client, Error, prefix_request, times};
 use kvorum_types::{NamedUsage, Usage, UsageCounter};
@@ -30,7 +30,8 @@ pub fn command() -> Command {
         .long_about(
             "Shows keys, live bytes and bytes of history by folder, the largest first, and the largest keys. A folder is a \
              prefix that ends with a slash, and counts everything below it. Bytes are the lengths of keys and values. History \
-             is all changes since the last compaction. Only keys that the user may read count.\n\n\
+             is all changes since the last compaction. Only keys that the user may read count. Without a prefix, it also shows the \
+             leases of each user.\n\n\
              kvorum answers from its index. From an etcd all values are read, and history is not known.",
         )
         .override_usage("kvorumctl du [OPTIONS] [prefix]")
@@ -56,7 +57,19 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
             "Warning: growth is not known: kvorum takes its first sample a minute after its start, and etcd takes none"
         );
     }
-    session.printer.usage(&mut output(), &answer, has_history)
+    let leases = match has_history && request.prefix.is_empty() {
+        true => count_leases(&session.client, request.serializable).await?,
+        false => Vec::new(),
+    };
+    session.printer.usage(&mut output(), &answer, &leases, has_history)
+}
+
+/// Versions before 0.4.0 do not count leases.
+async fn count_leases(client: &Client, serializable: bool) -> Result<Vec<UserLeases>, Error> {
+    match client.count_leases(CountLeasesRequest { serializable }).await {
+        Err(Error::Status(status)) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+        counted => counted,
+    }
 }
 
 fn request(matches: &ArgMatches) -> Result<MeasureRequest, Failure> {

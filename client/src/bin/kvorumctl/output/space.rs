@@ -3,7 +3,9 @@
 use std::io::Write;
 
 use chrono::{Local, TimeZone};
-use kvorum_client::admin::{ListQuotasResponse, MeasureResponse, NamedUsage, QuotaUsage, Usage};
+use kvorum_client::admin::{
+    ListQuotasResponse, MeasureResponse, NamedUsage, QuotaUsage, Usage, UserLeases,
+};
 use kvorum_client::times;
 
 use super::grid::{grid, text};
@@ -17,16 +19,17 @@ use crate::go::size;
 const NAME_COLUMNS_MAX: usize = 120;
 
 impl Printer {
-    /// Prints the largest folders and keys. An etcd has told nothing about history.
+    /// Prints the largest folders and keys, and the leases. An etcd has told nothing about history.
     pub fn usage(
         &self,
         out: &mut dyn Write,
         answer: &MeasureResponse,
+        leases: &[UserLeases],
         has_history: bool,
     ) -> Result<(), Failure> {
         match self.format {
             Format::Simple | Format::Table => {
-                write!(out, "{}", self.usage_text(answer, has_history))?
+                write!(out, "{}{}", self.usage_text(answer, has_history), leases_text(leases))?
             }
             Format::Json => {
                 let named = |named: &NamedUsage| {
@@ -41,7 +44,8 @@ impl Printer {
                     .always("total", &named(&answer.total.clone().unwrap_or_default()))
                     .always("folder_count", &answer.folder_count.to_string())
                     .always("folders", &array(answer.folders.iter().map(named)));
-                json::line(out, object.always("keys", &array(answer.keys.iter().map(named))))?;
+                let object = object.always("keys", &array(answer.keys.iter().map(named)));
+                json::line(out, object.list("leases", leases.iter().map(leases_object)))?;
             }
             Format::Protobuf => protobuf::write(out, answer)?,
             Format::Fields => return Err(self.unsupported()),
@@ -162,6 +166,26 @@ fn with_usage(object: Object, usage: Option<Usage>, has_history: bool) -> Object
         .always("key_count", &key_count.to_string())
         .always("live_bytes", &live_bytes.to_string());
     if has_history { object.always("history_bytes", &history_bytes.to_string()) } else { object }
+}
+
+/// The table of the leases, after an empty line. Nothing if there are none.
+fn leases_text(leases: &[UserLeases]) -> String {
+    if leases.is_empty() {
+        return String::new();
+    }
+    let row = |it: &UserLeases| {
+        let user = if it.user.is_empty() { "(none)".to_owned() } else { text(&it.user) };
+        let limit = it.lease_count_max.map(|limit| format!(" of {limit}")).unwrap_or_default();
+        vec![Some(user), Some(format!("{}{limit}", it.lease_count)), Some(size::format(it.bytes))]
+    };
+    let rows: Vec<_> = leases.iter().map(row).collect();
+    format!("\n{}", grid(&["USER", "LEASES", "SIZE"], 1, &rows, NAME_COLUMNS_MAX))
+}
+
+fn leases_object(leases: &UserLeases) -> String {
+    let object = Object::new().text("user", &leases.user).number("lease_count", leases.lease_count);
+    let object = object.number("bytes", leases.bytes);
+    object.number("lease_count_max", leases.lease_count_max.unwrap_or(0)).finish()
 }
 
 fn quota_object(listed: &QuotaUsage) -> String {

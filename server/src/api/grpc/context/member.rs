@@ -11,11 +11,14 @@ use kvorum_machine::Member;
 use kvorum_machine::quota::Quotas;
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
 use kvorum_peer::{CoreMember, PeerTransport};
+use kvorum_proto::admin::UserLeases;
 use kvorum_types::{KeyRange, LeaseId, MemberId};
 use tokio::sync::watch;
 
 use super::permit::Permit;
 use super::public::PublicState;
+use crate::config::MemberConfig;
+use crate::limits::leases;
 use crate::tasks::corruption::{self, Comparison};
 
 /// The member, which only the files of this folder can take out.
@@ -145,6 +148,16 @@ impl GuardedMember {
         transport: &PeerTransport,
     ) -> Option<Comparison> {
         corruption::compare(&self.0, transport).await
+    }
+
+    /// The number of leases that a user has.
+    pub(crate) fn lease_count_of(&self, _: &Permit, user: &str) -> u64 {
+        self.0.reader().leases().count_of(user)
+    }
+
+    /// The leases of each user.
+    pub(crate) fn leases_by_user(&self, _: &Permit, config: &MemberConfig) -> Vec<UserLeases> {
+        leases::by_user(config, self.0.reader())
     }
 
     pub(crate) async fn transfer_leadership(

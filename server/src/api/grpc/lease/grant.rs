@@ -12,6 +12,7 @@ use super::super::call::Call;
 use super::super::context::Permitted;
 use super::super::reply::frame;
 use crate::api::errors::CallError;
+use crate::limits::leases;
 
 /// Number of random ids tried when the id is taken. With 2^63 ids the second attempt is practically never needed.
 const CHOICES_MAX: usize = 4;
@@ -47,6 +48,7 @@ pub(in super::super) async fn grant_any(
 async fn grant_as(context: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
     let ttl = ttl.max(context.components.config.raft.lease_ttl_min());
     let request = LeaseGrantRequest { id, ttl }.encode_to_vec();
+    check_limit(context)?;
     context.components.memory_limit.admit_put()?;
     context.admit_bytes(request.len()).await?;
     match context.propose(CommandKind::LeaseGrant, request.into()).await? {
@@ -55,6 +57,19 @@ async fn grant_as(context: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantRe
             Ok(response)
         }
         _ => Err(CallError::Internal),
+    }
+}
+
+/// Fails if the user has as many leases as it may have.
+fn check_limit(context: &Permitted) -> Result<(), CallError> {
+    let Some((user, rules)) = context.permit().user() else { return Ok(()) };
+    let count = context.components.member.lease_count_of(context.permit(), &user);
+    match leases::limit_of(&context.components.config, &rules, &user) {
+        Some(limit) if count >= limit => Err(CallError::Quota(format!(
+            "user \"{}\" has reached the limit of {limit} leases: revoke some, or raise --max-leases-per-user",
+            user.escape_debug()
+        ))),
+        Some(_) | None => Ok(()),
     }
 }
 
