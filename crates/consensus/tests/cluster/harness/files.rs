@@ -97,3 +97,13 @@ pub fn assert_manifests_are_intact(disk: &FaultyDisk) {
     let refused = opened.expect("it opens").refused;
     assert!(refused.is_empty(), "{refused:?}");
 }
+
+/// The files of the log and of the state that hold this text.
+pub fn files_with(disk: &FaultyDisk, text: &str) -> Vec<PathBuf> {
+    let paths_in = |dir| files_in(disk, dir).into_iter().map(move |name| Path::new(dir).join(name));
+    let has_text = |path: &PathBuf| {
+        let content = disk.contents(path).unwrap_or_default();
+        content.windows(text.len()).any(|bytes| bytes == text.as_bytes())
+    };
+    [WAL, STATE].into_iter().flat_map(paths_in).filter(has_text).collect()
+}

@@ -1,10 +1,15 @@
-//! Values that do not compress, deletions and compactions.
+//! Values that do not compress, deletions, compactions and defragmentations.
 
-use kvorum_proto::api::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
+use kvorum_consensus::ProposeError;
+use kvorum_mvcc::DefragmentationStatus;
+use kvorum_proto::api::etcdserverpb::request_op::Request;
+use kvorum_proto::api::etcdserverpb::{
+    CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
+};
 use kvorum_proto::entry::CommandKind;
 use prost::Message;
 
-use super::Node;
+use super::{Node, eventually};
 
 /// Text that the store does not compress, so it takes its length on the disk. It differs by `seed`.
 pub fn noise(seed: usize, bytes: usize) -> String {
@@ -27,19 +32,51 @@ impl Node {
         }
     }
 
+    /// Puts keys in one transaction.
+    pub async fn put_all(&self, pairs: &[(String, String)]) -> Result<(), ProposeError> {
+        let put = |(key, value): &(String, String)| {
+            let (key, value) = (key.clone().into(), value.clone().into());
+            let request = Request::RequestPut(PutRequest { key, value, ..PutRequest::default() });
+            RequestOp { request: Some(request) }
+        };
+        let request =
+            TxnRequest { success: pairs.iter().map(put).collect(), ..TxnRequest::default() };
+        self.member.propose(CommandKind::Txn, request.encode_to_vec().into()).await.map(drop)
+    }
+
     /// Deletes all keys with a prefix.
     pub async fn delete(&self, prefix: &str) {
+        self.try_delete(prefix).await.expect("a deletion");
+    }
+
+    pub async fn try_delete(&self, prefix: &str) -> Result<(), ProposeError> {
         let (key, range_end) = (prefix.to_owned().into(), format!("{prefix}\x7f").into());
         let request = DeleteRangeRequest { key, range_end, ..DeleteRangeRequest::default() };
         let deleted = self.member.propose(CommandKind::DeleteRange, request.encode_to_vec().into());
-        deleted.await.expect("a deletion");
+        deleted.await.map(drop)
     }
 
     /// Compacts at the current revision.
     pub async fn compact(&self) {
+        self.try_compact().await.expect("a compaction");
+    }
+
+    pub async fn try_compact(&self) -> Result<(), ProposeError> {
         let request = CompactionRequest { revision: self.revision(), physical: false };
         let compacted =
             self.member.propose(CommandKind::Compaction, request.encode_to_vec().into());
-        compacted.await.expect("a compaction");
+        compacted.await.map(drop)
+    }
+
+    /// Defragments as a server does. False if the disk has no space for that.
+    pub async fn defragment(&self) -> bool {
+        let store = self.member.reader().store();
+        let defragmentation = store.defragment();
+        let is_running =
+            || matches!(defragmentation.status(), DefragmentationStatus::Running { .. });
+        let is_stalled = || store.lacks_room() || store.is_discarded();
+        eventually("the end of a defragmentation", || !is_running() || is_stalled()).await;
+        defragmentation.status() == DefragmentationStatus::Done
+            && self.member.erase_old_files().await.is_ok()
     }
 }

@@ -47,6 +47,8 @@ pub struct Plan {
     pub checkpoint_bytes: u64,
     pub segment_bytes: u64,
     pub tail_bytes: usize,
+    /// With a reserve, each member watches its disk as in a server.
+    pub reserve_bytes: u64,
     pub mvcc: kvorum_mvcc::Options,
     pub adjust: fn(&mut Settings),
 }
@@ -59,6 +61,7 @@ impl Plan {
             checkpoint_bytes: 256 << 20,
             segment_bytes: 1 << 20,
             tail_bytes: 32 << 20,
+            reserve_bytes: 0,
             mvcc: kvorum_mvcc::Options::default(),
             adjust: |_| {},
         }
@@ -75,6 +78,30 @@ impl Plan {
         }
     }
 
+    /// The sizes of the server's `--profile small`, divided by `scale`.
+    pub fn small_profile(member_count: u64, scale: u64) -> Plan {
+        let bytes = |full: u64| usize::try_from(full / scale).expect("it is small");
+        Plan {
+            checkpoint_bytes: (32 << 20) / scale,
+            segment_bytes: (4 << 20) / scale,
+            tail_bytes: bytes(4 << 20),
+            reserve_bytes: (16 << 20) / scale,
+            mvcc: kvorum_mvcc::Options {
+                block_bytes: bytes(64 << 10),
+                batch_bytes: bytes(64 << 10),
+                tail_bytes_max: bytes(8 << 20),
+                tombstone_bytes_min: (1 << 20) / scale,
+                ..kvorum_mvcc::Options::default()
+            },
+            ..Plan::members(member_count)
+        }
+    }
+
+    fn wal(&self, defaults: &kvorum_wal::Options) -> kvorum_wal::Options {
+        let Plan { segment_bytes, tail_bytes, reserve_bytes: left_bytes, .. } = *self;
+        kvorum_wal::Options { segment_bytes, tail_bytes, left_bytes, ..defaults.clone() }
+    }
+
     fn settings(&self, id: MemberId) -> Settings {
         let initial = (1..=self.member_count).map(|number| InitialMember {
             id: MemberId(number),
@@ -88,6 +115,7 @@ impl Plan {
         settings.health_interval = Duration::ZERO;
         settings.catchup_entries = self.catchup_entries;
         settings.checkpoint_bytes = self.checkpoint_bytes;
+        settings.left_bytes = self.reserve_bytes;
         // Members beyond the initial number join the existing cluster.
         settings.initialise = id.0 <= self.member_count;
         (self.adjust)(&mut settings);

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_consensus::{FatalError, Identity, ProposeError, Start, StartError};
+use kvorum_consensus::{DiskWatch, Disks, FatalError, Identity, ProposeError, Start, StartError};
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_simulation::world::{Endpoint, SimMember, WorkerTask};
 use kvorum_types::MemberId;
 use tokio::sync::watch;
 
-use super::{CLUSTER, Gate, Network, Plan, eventually, get_here, put};
+use super::files::{MEMBER, WAL};
+use super::{CLUSTER, Gate, Network, Plan, eventually, get_here, put, sleep};
 
 pub struct Node {
     pub id: MemberId,
@@ -43,12 +44,14 @@ impl Node {
     ) -> Result<Node, StartError> {
         let identity =
             Identity { cluster: CLUSTER, member: id, initial_members: vec![], initialise: false };
+        let wal = plan.wal(&kvorum_wal::Options::default());
+        let disks = Disks::new(mounted.clone(), MEMBER.as_ref(), WAL.as_ref(), &wal);
+        let disks = Some(disks).filter(|_| plan.reserve_bytes > 0);
         let adjust = |start: &mut Start<Endpoint>| {
             start.settings = plan.settings(id);
-            start.disk = mounted;
+            start.disk = disks.as_ref().map_or(mounted, Disks::disk);
             start.mvcc = plan.mvcc.clone();
-            start.wal.segment_bytes = plan.segment_bytes;
-            start.wal.tail_bytes = plan.tail_bytes;
+            start.wal = plan.wal(&start.wal);
         };
         let world = &network.world;
         let machine = network.machine_of(id);
@@ -61,6 +64,9 @@ impl Node {
             (name, alive)
         };
         let workers = tasks.into_iter().map(run).collect();
+        if let Some(disks) = disks {
+            world.spawn_on(machine, watch_disks(member.clone(), disks).boxed());
+        }
         Ok(Node { id, member, disk, applier, network: network.clone(), workers })
     }
 
@@ -119,5 +125,12 @@ impl Node {
 
     pub fn revision(&self) -> i64 {
         self.member.reader().store().revision()
+    }
+}
+
+async fn watch_disks(member: SimMember, disks: Disks) {
+    let mut watch = DiskWatch::default();
+    loop {
+        sleep(watch.follow(&member, disks.check().as_ref()).await).await;
     }
 }
