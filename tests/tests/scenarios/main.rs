@@ -13,6 +13,7 @@ mod leases;
 mod migration;
 mod operators;
 mod outside;
+mod power_loss;
 mod released;
 mod repair;
 mod tls;

@@ -29,7 +29,7 @@ pub const CONVERTED: &str = "converted the data directory";
 
 /// A released version.
 #[derive(Clone, Copy)]
-struct Release {
+pub struct Release {
     commit: &'static str,
     /// The files of its backup, the newest last.
     backup: &'static [&'static str],
@@ -40,7 +40,7 @@ struct Release {
 const INCREMENTAL: &[&str] = &["backup.db", "increment.db"];
 
 /// The releases whose data directory a start converts.
-const OLD_LAYOUT: [Release; 2] = [
+pub const OLD_LAYOUT: [Release; 2] = [
     Release { commit: "a482b5d", backup: &["backup.db"], has_users: false, has_quotas: false },
     Release { commit: "b1dc3ea", backup: INCREMENTAL, has_users: true, has_quotas: false },
 ];
@@ -63,7 +63,7 @@ impl Release {
 }
 
 /// The files of a release's data directory, with the paths that they have in `dir`.
-fn files(release: Release, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+pub fn files(release: Release, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     files_below(&release.path("data"), dir)
 }
 
@@ -85,7 +85,7 @@ fn unpacked(release: Release) -> Cluster {
     cluster
 }
 
-fn write_all(files: Vec<(PathBuf, Vec<u8>)>) {
+pub fn write_all(files: Vec<(PathBuf, Vec<u8>)>) {
     for (path, bytes) in files {
         fs::create_dir_all(path.parent().expect("a file is in a folder")).expect("a folder");
         fs::write(path, bytes).expect("a copy");
@@ -181,7 +181,7 @@ async fn assert_users(release: Release, cluster: &Cluster) {
     client("wrong").expect("a client").get("key/00").await.expect_err("the password is wrong");
 }
 
-async fn assert_has_data(release: Release, cluster: &Cluster) {
+pub async fn assert_has_data(release: Release, cluster: &Cluster) {
     let endpoint = cluster.endpoint(0);
     let (data, members) = (answers::data(&endpoint).await, answers::cluster(&endpoint).await);
     assert_eq!(data.expect("the member answers"), release.text("answers.txt"));
