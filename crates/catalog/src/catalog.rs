@@ -50,6 +50,15 @@ pub struct ScrubRecord {
     pub damaged_count: u64,
 }
 
+/// An erasure of deleted data from a member's files.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Erasure {
+    /// Its end, in seconds since the Unix epoch.
+    pub ended_at: u64,
+    /// The revision of the store at its beginning.
+    pub revision: i64,
+}
+
 impl Catalog {
     /// The catalog in `dir`, which it owns: it deletes the directory at any doubt, and then calls `on_discard` on its thread.
     pub fn new(
@@ -134,15 +143,16 @@ impl Catalog {
         self.worker.rebuild(move |row| usage::without_folders(row, &names))
     }
 
-    /// The end of the last erasure of deleted data, in seconds since the Unix epoch. `None` if none was saved.
-    pub fn last_erasure(&self) -> Result<Option<u64>, Unavailable> {
+    /// The last erasure of deleted data. `None` if none was saved.
+    pub fn last_erasure(&self) -> Result<Option<Erasure>, Unavailable> {
         let row = self.worker.call(|database| Single::LastErasure.read(database))?;
-        Ok(row.map(|[ended_at]| ended_at))
+        Ok(row.map(|[ended_at, revision]| Erasure { ended_at, revision: revision.cast_signed() }))
     }
 
-    /// Saves the end of an erasure.
-    pub fn set_last_erasure(&self, ended_at: u64) -> Result<(), Unavailable> {
-        self.worker.call(move |database| Single::LastErasure.write(database, &[ended_at]))
+    /// Saves an erasure.
+    pub fn set_last_erasure(&self, erasure: Erasure) -> Result<(), Unavailable> {
+        let row = [erasure.ended_at, erasure.revision.cast_unsigned()];
+        self.worker.call(move |database| Single::LastErasure.write(database, &row))
     }
 
     /// The position at which the scrubber resumes. `None` if none was saved.

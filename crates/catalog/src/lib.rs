@@ -32,7 +32,7 @@ mod usage;
 
 mod catalog;
 
-pub use catalog::{Catalog, Progress, ScrubRecord};
+pub use catalog::{Catalog, Erasure, Progress, ScrubRecord};
 pub use error::{Failure, TimeError, Unavailable};
 pub use stretches::check_stretches;
 pub use timeline::{MarkSource, revision_at};

@@ -98,6 +98,11 @@ impl Garbage {
         self.by_serial.remove(&segment.file.serial);
     }
 
+    /// The change below which dead tombstones may be dropped.
+    pub fn clean_end(&self) -> u64 {
+        self.clean_end
+    }
+
     /// Lets the dead tombstones below a change be dropped.
     pub fn set_clean_end<'a>(&mut self, change: u64, segments: impl Iterator<Item = &'a Segment>) {
         self.clean_end = change;

@@ -128,7 +128,12 @@ impl StoreReader {
 
     /// Requests a defragmentation, or joins the running one.
     pub fn defragment(&self) -> Defragmentation {
-        let defragmentation = self.hub.requests.defragment();
+        self.defragment_up_to(i64::MAX)
+    }
+
+    /// Like [`StoreReader::defragment`], but it keeps the tombstones after a revision. Increments of later backups need them.
+    pub fn defragment_up_to(&self, tombstone_revision_max: i64) -> Defragmentation {
+        let defragmentation = self.hub.requests.defragment(tombstone_revision_max);
         self.wake_maintainer();
         defragmentation
     }

@@ -1,19 +1,21 @@
-//! Erases what compactions have removed from all files of the member: on request, and otherwise once a week.
+//! Erases what compactions have removed from all files of the member: on request, and otherwise every `--erase-interval`.
 //!
 //! | in | by |
 //! |---|---|
 //! | segments and their dictionaries | a defragmentation of the store |
 //! | the log and older manifests | [`kvorum_consensus::Member::erase_old_files`] |
 //! | the catalog's samples of the usage | [`UsageLog::erase_deleted_folders`] |
+//!
+//! An erasure that nobody has asked for keeps the tombstones since the one before, so increments of newer backups go on.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use kvorum_catalog::Catalog;
+use kvorum_catalog::{Catalog, Erasure};
 use kvorum_consensus::{Clock, EraseError, WallClock};
 use kvorum_mvcc::DefragmentationStatus;
 use kvorum_peer::CoreMember;
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -26,8 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest wait for the replaced segments to be deleted. Old views, and rewrites for later compactions, can put it off.
 const FREE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time from the end of one erasure to the next. It leaves a day of the week for the work.
-const REST: Duration = Duration::from_secs(6 * 24 * 3600);
+/// The most checks at which an erasure waits for an unreachable member, which would need a snapshot afterwards.
+const POSTPONEMENTS_MAX: u32 = 2;
 
 /// The interval at which the member checks whether an erasure is due, and at which it looks at its clock, which may jump.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
@@ -40,8 +42,16 @@ pub(crate) struct Eraser {
     usage_log: Arc<UsageLog>,
     clock: Clock,
     wall_clock: WallClock,
-    /// The compaction revision of the last erasure in this run; 0 before the first.
-    erased_revision: AtomicI64,
+    /// Locked during an erasure.
+    progress: Mutex<Progress>,
+}
+
+/// The erasures of this run.
+#[derive(Default)]
+struct Progress {
+    /// Nothing is left of what the compaction at this revision has removed.
+    erased_revision: i64,
+    last: Option<Erasure>,
 }
 
 /// The reason why an erasure is incomplete.
@@ -62,23 +72,36 @@ impl Eraser {
         usage_log: Arc<UsageLog>,
         (clock, wall_clock): (Clock, WallClock),
     ) -> Arc<Eraser> {
-        let (member, erased_revision) = (member.clone(), AtomicI64::new(0));
-        Arc::new(Eraser { member, catalog, usage_log, clock, wall_clock, erased_revision })
+        let member = member.clone();
+        let progress = Mutex::default();
+        Arc::new(Eraser { member, catalog, usage_log, clock, wall_clock, progress })
     }
 
     /// Defragments the store, and returns when the files with compacted data are gone.
     pub(crate) async fn erase(&self) -> Result<(), ErasureError> {
+        self.erase_up_to(i64::MAX).await
+    }
+
+    async fn erase_up_to(&self, tombstone_revision_max: i64) -> Result<(), ErasureError> {
+        let mut progress = self.progress.lock().await;
         let store = self.member.reader().store();
-        let (revision, bytes_before) = (store.compact_revision(), store.sizes().disk_bytes);
-        self.defragment().await?;
+        let compact_revision = store.compact_revision();
+        let revision = store.revision();
+        let bytes_before = store.sizes().disk_bytes;
+        self.defragment(tombstone_revision_max).await?;
         let _unpaused = store.unpause();
-        if revision > self.erased_revision.load(Ordering::Relaxed) {
+        if compact_revision > progress.erased_revision {
             self.member.erase_old_files().await?;
             let usage_log = self.usage_log.clone();
             // A catalog that fails is deleted.
             let _ = spawn_blocking(move || usage_log.erase_deleted_folders()).await;
-            self.erased_revision.fetch_max(revision, Ordering::Relaxed);
-            self.record_end().await;
+            // A segment with a missing record was left as it is.
+            if store.damaged_segment_count() == 0 {
+                progress.erased_revision = compact_revision.min(tombstone_revision_max);
+            }
+            let erasure = Erasure { ended_at: self.wall_clock.unix_seconds(), revision };
+            progress.last = Some(erasure);
+            self.record(erasure).await;
         }
         let since = Instant::now();
         while store.retired_bytes() > 0
@@ -91,34 +114,47 @@ impl Eraser {
         Ok(())
     }
 
-    /// Erases whenever it is due, until the member stops.
-    pub(crate) async fn run(self: Arc<Eraser>) {
-        let mut ended_at = None;
-        loop {
+    /// Erases at this interval, until the member stops.
+    pub(crate) async fn run(self: Arc<Eraser>, interval: Duration) {
+        let mut postponed_count = 0;
+        while !interval.is_zero() {
             let checks_at = self.clock.now() + CHECK_INTERVAL;
             while self.clock.now() < checks_at {
                 sleep(LOOK_INTERVAL).await;
             }
-            let revision = self.member.reader().store().compact_revision();
-            if revision <= self.erased_revision.load(Ordering::Relaxed) {
-                continue;
-            }
+            let Progress { erased_revision, last } = *self.progress.lock().await;
+            let last = last.or(self.recorded().await);
             let now = self.wall_clock.unix_seconds();
-            if !is_due(self.recorded_end().await.or(ended_at), now) {
+            if self.member.reader().store().compact_revision() <= erased_revision
+                || !is_due(last.map(|last| last.ended_at), now, interval)
+                || !self.has_turn(now)
+            {
                 continue;
             }
-            match self.erase().await {
-                Ok(()) => ended_at = Some(self.wall_clock.unix_seconds()),
-                Err(error) => {
-                    warn!(%error, "cannot erase deleted data from the disk: retrying in an hour")
-                }
+            let is_any_away =
+                self.member.reachable().len() + 1 < self.member.reader().members().len();
+            if is_any_away && postponed_count < POSTPONEMENTS_MAX {
+                postponed_count += 1;
+                continue;
+            }
+            postponed_count = 0;
+            if let Err(error) = self.erase_up_to(last.map_or(0, |last| last.revision)).await {
+                warn!(%error, "cannot erase deleted data from the disk: retrying in a few hours");
             }
         }
     }
 
-    async fn defragment(&self) -> Result<(), ErasureError> {
+    /// The members take turns by the hour, so that they do not all rewrite their stores at once.
+    fn has_turn(&self, unix_seconds: u64) -> bool {
+        let members = self.member.reader().members();
+        let own = self.member.status().id;
+        let rank = members.iter().filter(|member| member.id < own).count() as u64;
+        (unix_seconds / CHECK_INTERVAL.as_secs()).checked_rem(members.len() as u64) == Some(rank)
+    }
+
+    async fn defragment(&self, tombstone_revision_max: i64) -> Result<(), ErasureError> {
         let store = self.member.reader().store();
-        let defragmentation = store.defragment();
+        let defragmentation = store.defragment_up_to(tombstone_revision_max);
         let mut stalled_since = None;
         loop {
             match defragmentation.status() {
@@ -139,22 +175,21 @@ impl Eraser {
         }
     }
 
-    async fn recorded_end(&self) -> Option<u64> {
+    async fn recorded(&self) -> Option<Erasure> {
         let catalog = self.catalog.clone()?;
         spawn_blocking(move || catalog.last_erasure()).await.ok()?.ok()?
     }
 
-    async fn record_end(&self) {
+    async fn record(&self, erasure: Erasure) {
         let Some(catalog) = self.catalog.clone() else { return };
-        let now = self.wall_clock.unix_seconds();
         // Without the record, the next erasure comes earlier.
-        let _ = spawn_blocking(move || catalog.set_last_erasure(now)).await;
+        let _ = spawn_blocking(move || catalog.set_last_erasure(erasure)).await;
     }
 }
 
 /// True if the last erasure is unknown, or long ago. Times are seconds since the Unix epoch; one in the future is not believed.
-fn is_due(ended_at: Option<u64>, now: u64) -> bool {
-    ended_at.and_then(|at| now.checked_sub(at)).is_none_or(|rested| rested >= REST.as_secs())
+fn is_due(ended_at: Option<u64>, now: u64, interval: Duration) -> bool {
+    ended_at.and_then(|at| now.checked_sub(at)).is_none_or(|rested| rested >= interval.as_secs())
 }
 
 #[cfg(test)]
@@ -162,11 +197,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_erasure_is_due_after_six_days_or_at_any_doubt() {
-        let now = 1_800_000_000;
-        assert!(!is_due(Some(now), now) && !is_due(Some(now - REST.as_secs() + 1), now));
-        for ended_at in [None, Some(now - REST.as_secs()), Some(now + 1)] {
-            assert!(is_due(ended_at, now), "ended at {ended_at:?}");
-        }
+    fn an_erasure_is_due_after_the_interval_or_at_any_doubt() {
+        let is_due = |ended_at| is_due(ended_at, 1_000, Duration::from_secs(100));
+        assert_eq!([Some(1_000), Some(901)].map(is_due), [false; 2]);
+        assert_eq!([None, Some(900), Some(1_001)].map(is_due), [true; 3]);
     }
 }

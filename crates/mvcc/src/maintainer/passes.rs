@@ -21,11 +21,12 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use kvorum_types::Revision;
 use parking_lot::Mutex;
 
 use crate::maintainer::Core;
 use crate::maintainer::erasure::StaleDictionaries;
-use crate::maintainer::requests::{Defragmentation, DefragmentationStatus};
+use crate::maintainer::requests::{Defragmentation, DefragmentationStatus, Requests};
 use crate::segment::{Compressor, Segment};
 use crate::state::State;
 
@@ -67,6 +68,8 @@ struct Requested {
     request: Weak<Mutex<DefragmentationStatus>>,
     /// The compaction revision at the time of the request.
     revision: i64,
+    /// The last revision whose tombstones it erases.
+    tombstone_revision_max: i64,
     /// None until that compaction is swept.
     pass: Option<Pass>,
     /// None before that, and if no compaction has come since the last defragmentation.
@@ -109,14 +112,25 @@ impl Core {
     }
 
     /// Takes note of a new request, and forgets one that has ended.
-    pub(super) fn follow_defragmentation(&mut self, request: Option<&Defragmentation>) {
+    pub(super) fn follow_defragmentation(
+        &mut self,
+        requests: &Requests,
+        request: Option<&Defragmentation>,
+    ) {
         let known = &mut self.passes.defragmentation;
         known.take_if(|known| !request.is_some_and(|request| request.is(&known.request)));
         if let (None, Some(request)) = (&known, request) {
             // The state of this step may be older than the request.
             let revision = self.engine.state().compact_revision;
+            let tombstone_revision_max = requests.tombstone_revision_max();
             let request = request.downgrade();
-            *known = Some(Requested { request, revision, pass: None, stale: None });
+            *known = Some(Requested {
+                request,
+                revision,
+                tombstone_revision_max,
+                pass: None,
+                stale: None,
+            });
             self.planner.set_changed();
         }
     }
@@ -149,17 +163,22 @@ impl Core {
 
     /// Starts the pass of a defragmentation once its compaction is swept.
     fn begin_defragmentation(&mut self, state: &State) {
-        let (pass, end) = (self.new_pass(state), self.sweep.tombstone_end());
+        let pass = self.new_pass(state);
         let has_tombstones = self.kept_tombstone_bytes(state) > 0;
         let is_due = |it: &&mut Requested| it.pass.is_none() && it.revision <= pass.revision;
         let Some(requested) = self.passes.defragmentation.as_mut().filter(is_due) else { return };
         requested.pass = Some(pass);
+        let revision = pass.revision.min(requested.tombstone_revision_max.saturating_add(1));
         if pass.revision > self.passes.erased_revision {
             let Pass { last_serial, revision } = pass;
             requested.stale = Some(StaleDictionaries { last_serial, revision, may_grow: false });
             self.compressor = Compressor::new(&self.engine.options, None);
         }
-        if has_tombstones {
+        let end = state.content.change_at(Revision::new(revision, 0));
+        let end = end.min(self.sweep.tombstone_end());
+        let begun_end = self.passes.cleaning.map_or(0, |cleaning| cleaning.end);
+        if has_tombstones && end >= begun_end.max(self.garbage.clean_end()) {
+            let pass = Pass { revision, ..pass };
             self.passes.cleaning = Some(Cleaning { pass, end, dirty_end: end });
         }
     }

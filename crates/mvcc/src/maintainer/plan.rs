@@ -80,7 +80,7 @@ impl Core {
         done: &mut Maintained,
     ) -> Result<bool, FileError> {
         let defragmentation = requests.defragmentation();
-        self.follow_defragmentation(defragmentation.as_ref());
+        self.follow_defragmentation(requests, defragmentation.as_ref());
         let was_settled = std::mem::replace(&mut self.planner.is_settled, true);
         if was_settled && !self.planner.is_waiting {
             return Ok(false);

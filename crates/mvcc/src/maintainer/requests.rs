@@ -1,6 +1,6 @@
 //! Requests of a store and its readers to the maintainer, which takes them at its next step.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -14,6 +14,8 @@ pub(crate) struct Requests {
     pub adopted: Mutex<Option<Core>>,
     /// The last defragmentation that was requested.
     defragmentation: Mutex<Weak<Mutex<DefragmentationStatus>>>,
+    /// It keeps the tombstones of later revisions.
+    tombstone_revision_max: AtomicI64,
     /// The last value set by [`Requests::hurry`].
     is_hurried: AtomicBool,
     /// The number of existing [`UnpausedMaintenance`] values.
@@ -68,11 +70,17 @@ impl Requests {
         self.is_hurried.swap(is_hurried, Ordering::Relaxed) != is_hurried
     }
 
+    /// The last revision whose tombstones the running defragmentation erases.
+    pub fn tombstone_revision_max(&self) -> i64 {
+        self.tombstone_revision_max.load(Ordering::Relaxed)
+    }
+
     /// Requests a defragmentation, or joins the running one.
-    pub fn defragment(&self) -> Defragmentation {
+    pub fn defragment(&self, tombstone_revision_max: i64) -> Defragmentation {
         let mut last = self.defragmentation.lock();
         let running = last.upgrade().map(Defragmentation).filter(Defragmentation::is_running);
         running.unwrap_or_else(|| {
+            self.tombstone_revision_max.store(tombstone_revision_max, Ordering::Relaxed);
             let status = DefragmentationStatus::Running { done_bytes: 0, total_bytes: 0 };
             let status = Arc::new(Mutex::new(status));
             *last = Arc::downgrade(&status);

@@ -94,3 +94,20 @@ fn a_defragmentation_drops_the_only_tombstone_once_no_backup_needs_it() {
     assert_eq!(defragmentation.status(), DefragmentationStatus::Done);
     assert!(!has_secret(&rig));
 }
+
+#[test]
+fn a_defragmentation_can_keep_the_tombstones_that_later_increments_need() {
+    let mut rig = with_deleted_secrets();
+    let saved = rig.put("deleted later", b"value").main;
+    rig.delete("deleted later");
+    rig.put("last", b"value");
+    rig.compact();
+    for (revision, is_left) in [(0, true), (saved, false)] {
+        let defragmentation = rig.reader().defragment_up_to(revision);
+        rig.settle();
+        assert_eq!(defragmentation.status(), DefragmentationStatus::Done);
+        assert_eq!(has_secret(&rig), is_left);
+        assert!(rig.view().deletions_after() <= revision);
+    }
+    assert!(rig.reopened().view().deletions_after() <= saved);
+}

@@ -56,6 +56,8 @@ pub struct MemberOptions {
     pub backup: BackupOptions,
     /// Compacts history before the data reaches the quota.
     pub compact_near_quota: bool,
+    /// The interval at which compacted data is erased from the files. Zero: only by a defragmentation.
+    pub erase_interval: Duration,
 }
 
 /// Settings of a member. Fields have the meaning of etcd's flags of the same names.
@@ -244,6 +246,7 @@ impl MemberOptions {
             role: member.role,
             backup: member.backup,
             compact_near_quota: maintenance.compact_near_quota,
+            erase_interval: maintenance.erase_interval,
         }
     }
 
@@ -299,6 +302,7 @@ impl MemberOptions {
                 compact_near_quota: self.compact_near_quota,
                 compaction_batch_limit: config.compaction_batch_limit,
                 compaction_sleep_interval: config.compaction_sleep_interval,
+                erase_interval: self.erase_interval,
                 corruption_checks: config.corruption_checks,
             },
             resources: ResourceConfig {

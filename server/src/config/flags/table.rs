@@ -186,6 +186,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Compaction, Number, COMPACTION_BATCH[1], "4096", "Name of --compaction-batch-limit in etcd 3.5."),
     Flag::new(Compaction, Time, COMPACTION_SLEEP[0], "0s", "Minimum time between two steps of a compaction."),
     Flag::new(Compaction, Time, COMPACTION_SLEEP[1], "0s", "Name of --compaction-sleep-interval in etcd 3.5."),
+    Flag::new(Compaction, Time, "erase-interval", "60h", "Interval at which the member erases compacted data from its files; 0: only at a defrag; not in etcd."),
     Flag::new(Checks, Time, CORRUPT_CHECK[0], "0s", "Interval at which the leader compares the members' data; 0: never."),
     Flag::new(Checks, Time, CORRUPT_CHECK[1], "0s", "Name of --corrupt-check-time in etcd 3.5."),
     Flag::new(Checks, Switch, COMPACT_HASH_CHECK_ENABLED[0], "false", "Compare the members' data after compactions as well."),
@@ -283,7 +284,7 @@ pub(crate) static FLAGS: &[Flag] = &[
 ];
 
 /// Flags that no etcd has. They count beside a configuration file too: its keys are etcd's.
-const OWN: [&str; 34] = [
+const OWN: [&str; 35] = [
     "allow-empty-start",
     "audit-log",
     "audit-log-hash-keys",
@@ -309,6 +310,7 @@ const OWN: [&str; 34] = [
     "busy-poll",
     "compact-near-quota",
     "console",
+    "erase-interval",
     "import-etcd-data",
     "leader-priority",
     LEASE_CHECKPOINT,

@@ -17,6 +17,9 @@ pub const AUTO_COMPACTION_AGE_MIN: Duration = Duration::from_secs(1);
 /// Default interval between checks for a new compaction, as in etcd.
 const COMPACT_HASH_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Default interval between two erasures. A deleted key is gone after the second, which is within a week.
+const ERASE_INTERVAL: Duration = Duration::from_secs(60 * 60 * 60);
+
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct MaintenanceConfig {
     pub(crate) auto_compaction: AutoCompaction,
@@ -24,6 +27,8 @@ pub(crate) struct MaintenanceConfig {
     /// Above 0.
     pub(crate) compaction_batch_limit: usize,
     pub(crate) compaction_sleep_interval: Duration,
+    /// Zero: never.
+    pub(crate) erase_interval: Duration,
     pub(crate) corruption_checks: CorruptionChecks,
 }
 
@@ -34,6 +39,7 @@ impl Default for MaintenanceConfig {
             compact_near_quota: false,
             compaction_batch_limit: kvorum_mvcc::Options::default().compaction_step_changes,
             compaction_sleep_interval: Duration::ZERO,
+            erase_interval: ERASE_INTERVAL,
             corruption_checks: CorruptionChecks::default(),
         }
     }
@@ -67,6 +73,7 @@ pub(crate) fn read(settings: &Settings) -> Result<MaintenanceConfig, ConfigError
         compact_near_quota: settings.switch("compact-near-quota")?,
         compaction_batch_limit: compaction_batch_limit(settings)?,
         compaction_sleep_interval: settings.time(COMPACTION_SLEEP)?.unwrap_or_default(),
+        erase_interval: settings.read("erase-interval", parse_time)?.unwrap_or(ERASE_INTERVAL),
         corruption_checks: corruption_checks(settings)?,
     })
 }

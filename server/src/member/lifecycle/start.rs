@@ -202,7 +202,7 @@ impl Running {
         self.tasks.spawn(auto_compaction::run(member(), timeline, clock, policy, is_migrating));
         self.tasks.spawn(space::watch(member(), space, config.storage.auto_disarm));
         self.tasks.spawn(components.scrubber.clone().run());
-        self.tasks.spawn(components.eraser.clone().run());
+        self.tasks.spawn(components.eraser.clone().run(config.maintenance.erase_interval));
         self.tasks.spawn(components.usage_log.clone().run());
         self.tasks.spawn(components.doctor.clone().run());
         self.tasks.spawn(corruption::watch(
