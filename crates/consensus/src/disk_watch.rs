@@ -87,10 +87,11 @@ impl Disks {
         self.needed_bytes(self.disk.total_bytes(&self.dirs[0]).unwrap_or_default())
     }
 
-    /// Refills the ballast, checks all disks, and returns the fuller one; `None` if one of them cannot be read. Blocks.
-    pub fn check(&self) -> Option<DiskCheck> {
+    /// Refills the ballast for a store of this size, checks all disks, and returns the fuller one; `None` if one of them cannot
+    /// be read. Blocks.
+    pub fn check(&self, store_bytes: u64) -> Option<DiskCheck> {
         // The next check tries again.
-        let _ = self.disk.refill();
+        let _ = self.disk.refill(store_bytes);
         let [data, wal] = self.dirs.each_ref().map(|dir| self.check_one(dir));
         let rank = |it: &DiskCheck| (!it.is_short(), !it.is_near(), it.available_bytes);
         [data?, wal?].into_iter().min_by_key(rank)
@@ -217,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_disk_must_have_free_space_for_two_segments_and_a_twentieth_of_it() {
-        let check = disks(300, 0).check().unwrap();
+        let check = disks(300, 0).check(0).unwrap();
         assert_eq!((check.available_bytes, check.needed_bytes), (300, 215));
         assert_eq!((check.resumes_at_bytes, check.path.as_path()), (322, Path::new("/data")));
         assert!(!check.is_short() && check.is_near());
@@ -226,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_small_disk_is_full_before_its_reserve() {
-        let check = disks(300, 300).check().unwrap();
+        let check = disks(300, 300).check(0).unwrap();
         assert_eq!((check.needed_bytes, check.resumes_at_bytes), (325, 400));
         assert!(check.is_short());
     }

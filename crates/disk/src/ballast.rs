@@ -12,8 +12,10 @@ use parking_lot::Mutex;
 
 use crate::{Disk, DiskFile, DiskLock, LockError, OpenMode, is_out_of_space};
 
-/// No ballast is allocated on a disk with this much free space. A program that fills the disk passes this mark first.
+/// A disk with this much free space gets no ballast while the data is smaller than the ballast divided by `DATA_PART`.
+/// Deleting so little would not make a full disk usable.
 const AMPLE_BYTES: u64 = 4 << 30;
+const DATA_PART: u64 = 4;
 
 /// The ballast shrinks in steps of its full size divided by this number.
 const STEP_PART: u64 = 32;
@@ -50,8 +52,9 @@ impl BallastDisk {
         BallastDisk(Arc::new(Ballast { disk, dir, path, full_bytes, bytes: Mutex::new(None) }))
     }
 
-    /// Lets the ballast grow back, as far as the disk has space. Call it regularly.
-    pub fn refill(&self) -> io::Result<()> {
+    /// Lets the ballast grow back, as far as the disk has space. Call it regularly, with the size of the data that
+    /// could be deleted.
+    pub fn refill(&self, data_bytes: u64) -> io::Result<()> {
         let Ballast { disk, dir, path, full_bytes, bytes } = &*self.0;
         let mut bytes = bytes.lock();
         // Somebody may have deleted the file.
@@ -61,7 +64,7 @@ impl BallastDisk {
         let held = *bytes.get_or_insert_with(|| self.0.measure());
         let free = disk.available_bytes(dir)?.saturating_add(held);
         let target = free.saturating_sub(full_bytes / MARGIN_PART).min(*full_bytes);
-        if free >= AMPLE_BYTES || target <= held {
+        if (free >= AMPLE_BYTES && data_bytes < full_bytes / DATA_PART) || target <= held {
             return Ok(());
         }
         let file = disk.open(path, if held == 0 { OpenMode::Replace } else { OpenMode::Write })?;
@@ -79,6 +82,12 @@ impl Ballast {
             file.allocate(bytes).inspect_err(|_| drop(file.truncate(0))).map(|()| bytes)
         });
         allocated.unwrap_or(0)
+    }
+
+    /// True if the ballast can free space for this directory. One with a file system of another size is a mount point.
+    fn is_beside(&self, dir: &Path) -> bool {
+        let size_of = |dir| self.disk.total_bytes(dir).ok();
+        dir.starts_with(&self.dir) && size_of(dir) == size_of(&self.dir)
     }
 
     fn bytes(&self) -> u64 {
@@ -152,7 +161,7 @@ impl Disk for BallastDisk {
     }
 
     fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let held = if dir.starts_with(&self.0.dir) { self.0.bytes() } else { 0 };
+        let held = if self.0.is_beside(dir) { self.0.bytes() } else { 0 };
         Ok(self.0.disk.available_bytes(dir)?.saturating_add(held))
     }
 
@@ -217,7 +226,7 @@ mod tests {
         plain.set_capacity(Some(1_000));
         plain.create_dir_all(Path::new(DIR)).unwrap();
         let disk = BallastDisk::new(Arc::new(plain.clone()), Path::new(DIR), 320);
-        disk.refill().unwrap();
+        disk.refill(0).unwrap();
         (plain, disk)
     }
 
@@ -245,7 +254,7 @@ mod tests {
         let (plain, disk) = disks();
         write(&disk, "/member/file", 1_000).unwrap();
         write(&disk, "/member/file", 800).unwrap();
-        disk.refill().unwrap();
+        disk.refill(0).unwrap();
         assert_eq!((free(&plain), free(&disk)), (80, 200));
         let restarted = BallastDisk::new(Arc::new(plain.clone()), Path::new(DIR), 320);
         assert_eq!(free(&restarted), 200);
@@ -256,15 +265,18 @@ mod tests {
         let (plain, disk) = disks();
         plain.remove(Path::new("/member/ballast")).unwrap();
         write(&plain, "/foreign", 1_000).unwrap();
-        disk.refill().unwrap();
+        disk.refill(0).unwrap();
         assert_eq!(free(&disk), 0);
     }
 
     #[test]
-    fn a_disk_with_ample_space_gets_no_ballast() {
+    fn a_disk_with_ample_space_gets_a_ballast_once_there_is_data() {
         let plain = FaultyDisk::new();
         plain.create_dir_all(Path::new(DIR)).unwrap();
-        BallastDisk::new(Arc::new(plain.clone()), Path::new(DIR), 320).refill().unwrap();
+        let disk = BallastDisk::new(Arc::new(plain.clone()), Path::new(DIR), 320);
+        disk.refill(79).unwrap();
         assert!(plain.list(Path::new(DIR)).unwrap().is_empty());
+        disk.refill(80).unwrap();
+        assert_eq!(plain.list(Path::new(DIR)).unwrap(), [BallastDisk::FILE]);
     }
 }

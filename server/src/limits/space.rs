@@ -140,7 +140,9 @@ pub(crate) async fn watch(member: CoreMember, space: Arc<Space>, auto_disarm: bo
         // A timeout and a notification both start a check.
         let _ = timeout(interval, space.check.notified()).await;
         let checking = space.clone();
-        let Ok(check) = spawn_blocking(move || checking.disks.check()).await else { continue };
+        let store_bytes = member.reader().store().sizes().disk_bytes;
+        let check = spawn_blocking(move || checking.disks.check(store_bytes));
+        let Ok(check) = check.await else { continue };
         space.last_check.lock().clone_from(&check);
         interval = disk_watch.follow(&member, check.as_ref()).await;
         keep_quota(&member, &space, disk_watch.is_full(), auto_disarm).await;

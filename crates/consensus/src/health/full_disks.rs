@@ -138,9 +138,14 @@ fn check_majority<E: Environment>(shared: &HealthContext<E>) {
         _ => VoterDisk::HasRoom,
     };
     let configs = shared.view.voter_sets();
+    // A follower does not time silences. A delete that it takes is not counted again, so it trusts only those that answer.
+    let reachable = shared.peer_health.reachable();
+    let responds = |id: &MemberId| {
+        if leads { !is_silent(*id) } else { shared.is_me(*id) || reachable.contains(id) }
+    };
     let voter_set = |voters: &BTreeSet<MemberId>| VoterSet {
         quorum: voters.len() / 2 + 1,
-        responsive: voters.iter().copied().filter(|id| !is_silent(*id)).collect(),
+        responsive: voters.iter().copied().filter(responds).collect(),
     };
     shared.budget.set_voters(configs.iter().map(voter_set).collect());
     let is_refusing =

@@ -10,9 +10,10 @@ use super::decisions::{Decision, Job};
 use super::lease_deadlines::{LeaseDeadlines, Slot};
 use crate::environment::Environment;
 use crate::errors::ProposeError;
+use crate::state::budget::Admitted;
 use crate::state::cost::Cost;
 
-/// Pause after a failed job, and after one for which the disks have no space.
+/// Pause after a failed job, and before an expiry is tried again for which the disks had no space.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 const FULL_DELAY: Duration = Duration::from_millis(500);
 
@@ -42,21 +43,41 @@ impl LeaseDeadlines {
         drop(state);
         self.bell.ring();
     }
+
+    /// Returns leases that were not proposed to the worker.
+    fn give_back(&self, term: u64, decision: &Decision) {
+        let mut state = self.state.lock();
+        if state.active_term == Some(term) {
+            decision.reschedule(&mut state.deadlines);
+        }
+        drop(state);
+        self.bell.ring();
+    }
+}
+
+/// Expired leases whose tombstones do not fit on the disks. They are kept from the worker, so that other leases get their turn.
+#[derive(Default)]
+struct Postponed {
+    /// Each with the term of its job.
+    decisions: Vec<(u64, Decision)>,
+    due_at: Duration,
 }
 
 /// Proposes the jobs of the worker until the member stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<LeaseContext<E>>) {
+    let deadlines = &shared.lease_deadlines;
     let proposing = async {
+        let mut postponed = Postponed::default();
         loop {
-            shared.lease_deadlines.job_ready.notified().await;
-            while let Some(job) = shared.lease_deadlines.take_job() {
-                let proposed = propose(&shared, &job).await;
-                match proposed {
-                    Ok(()) => {}
-                    Err(ProposeError::NoSpace) => E::sleep(FULL_DELAY).await,
-                    Err(_) => E::sleep(RETRY_DELAY).await,
-                }
-                shared.lease_deadlines.finish(&job, proposed);
+            if shared.leadership.now() >= postponed.due_at {
+                let due = postponed.decisions.drain(..);
+                due.for_each(|(term, decision)| deadlines.give_back(term, &decision));
+                postponed.due_at = shared.leadership.now() + FULL_DELAY;
+            }
+            match deadlines.take_job() {
+                Some(job) => propose(&shared, job, &mut postponed).await,
+                None if postponed.decisions.is_empty() => deadlines.job_ready.notified().await,
+                None => drop(E::timeout(FULL_DELAY, deadlines.job_ready.notified()).await),
             }
         }
     };
@@ -65,13 +86,38 @@ pub(crate) async fn run<E: Environment>(shared: Arc<LeaseContext<E>>) {
     }
 }
 
-/// Proposes a job. Leases expire only once the tombstones of their keys fit on the disks: a lease may always live longer.
-async fn propose<E: Environment>(shared: &LeaseContext<E>, job: &Job) -> Result<(), ProposeError> {
-    let mut cost = Cost::new(&shared.reader, shared.budget.quorum_spare_bytes());
-    if let Decision::Expire(leases) = &job.decision {
-        leases.iter().for_each(|(id, _)| cost.add_revoke(*id));
+async fn propose<E: Environment>(shared: &LeaseContext<E>, job: Job, postponed: &mut Postponed) {
+    let (job, _admitted) = admit(shared, job, postponed);
+    let mut outcome = Ok(());
+    if !job.decision.is_empty() {
+        let (kind, request) = (job.decision.kind(), job.request.clone());
+        outcome = shared.proposals.propose_as_leader(job.term, kind, request).await.map(drop);
     }
-    let Some(_admitted) = shared.budget.admit(cost.bytes, 0) else {
+    if outcome.is_err() {
+        E::sleep(RETRY_DELAY).await;
+    }
+    shared.lease_deadlines.finish(&job, outcome);
+}
+
+/// Takes the leases out of an expiry whose tombstones do not fit: a lease may always live longer.
+fn admit<'a, E: Environment>(
+    shared: &'a LeaseContext<E>,
+    job: Job,
+    postponed: &mut Postponed,
+) -> (Job, Vec<Admitted<'a>>) {
+    let budget = &shared.budget;
+    let mut admitted = Vec::new();
+    let leases = match &job.decision {
+        Decision::Expire(leases) if !budget.is_ample(budget.quorum_spare_bytes()) => leases,
+        _ => return (job, admitted),
+    };
+    let (fitting, waiting): (Vec<_>, Vec<_>) = leases.iter().partition(|(id, _)| {
+        let mut cost = Cost::new(&shared.reader, budget.quorum_spare_bytes());
+        cost.add_revoke(*id);
+        budget.admit(cost.bytes, 0).map(|one| admitted.push(one)).is_some()
+    });
+    if !waiting.is_empty() {
+        postponed.decisions.push((job.term, Decision::Expire(waiting)));
         if let Some(suppressed) = shared.peers.warnings.pass("expiry waits") {
             tracing::warn!(
                 suppressed,
@@ -79,8 +125,6 @@ async fn propose<E: Environment>(shared: &LeaseContext<E>, job: &Job) -> Result<
                  and defrag"
             );
         }
-        return Err(ProposeError::NoSpace);
-    };
-    let (kind, request) = (job.decision.kind(), job.request.clone());
-    shared.proposals.propose_as_leader(job.term, kind, request).await.map(drop)
+    }
+    (Job::new(job.term, Decision::Expire(fitting)), admitted)
 }

@@ -14,7 +14,6 @@ use kvorum_wal::Log;
 use tokio::sync::watch;
 
 use super::clients::Clients;
-use super::peer_list::PeerList;
 use super::startup_workers::StartupWorkers;
 use super::store_step::StoreStep;
 use super::worker_steps::WorkerSteps;
@@ -32,11 +31,13 @@ use crate::leases::{LeaseContext, LeaseDeadlines, LeaseRequests};
 use crate::members::{ChangeContext, Configure, RemovalMarker};
 use crate::messages::vote_from_log;
 use crate::observe::CommandTimer;
+use crate::peers::list_file::PeerList;
 use crate::peers::{Addresses, OwnHistory, Peers};
 use crate::raft::{Confirmations, LeadershipTracker, Progress, RaftMember};
 use crate::reads::{CatchUp, ReadContext, Reads};
 use crate::settings::{Settings, Start};
 use crate::shared::Shared;
+use crate::snapshots::last_members::LastMembers;
 use crate::snapshots::{Retention, SnapshotContext, retention};
 use crate::state::reclaim::Reclaimer;
 use crate::state::{
@@ -96,6 +97,7 @@ pub(super) struct Assembly {
     pub(super) reader: machine::MachineReader,
     pub(super) addresses: Arc<Addresses>,
     pub(super) retention: Retention,
+    last_members: LastMembers,
     pub(super) budget: Arc<Budget>,
     pub(super) repairs: Repairs,
 }
@@ -147,6 +149,7 @@ impl Assembly {
             ),
             reader,
             retention,
+            last_members: LastMembers::of(start),
             budget: Arc::new(budget),
         };
         let (proposals, reads) = (assembly.proposals.clone(), assembly.reads.clone());
@@ -227,6 +230,7 @@ impl Assembly {
                 schedule: parts.schedule.clone(),
                 retention: self.retention.clone(),
                 transfers,
+                last_members: self.last_members.clone(),
                 feed: Arc::default(),
                 incoming: Arc::default(),
             }),

@@ -10,7 +10,7 @@ use kvorum_machine::{Layout, LogEvidence};
 use kvorum_wal::Wal;
 
 use super::member_files::{self, RESTORING};
-use super::peer_list::{self, PeerList};
+use super::peer_list;
 use super::set_aside::OldData;
 use super::{conversion, newcomer, wal_location};
 use crate::autopilot::known_urls::KnownUrls;
@@ -18,6 +18,7 @@ use crate::environment::{Environment, random};
 use crate::errors::{FatalError, StartError};
 use crate::health::{StartRecords, start_records};
 use crate::members::RemovalMarker;
+use crate::peers::list_file::PeerList;
 use crate::settings::{Settings, Start};
 
 /// The open log of a member, and its other files.

@@ -11,6 +11,7 @@ use kvorum_machine::{Layout, old_layout};
 
 use crate::autopilot::known_urls;
 use crate::health::old_copy;
+use crate::snapshots::last_members;
 
 /// The directory of the log in a member's directory, without `--wal-dir`.
 pub(super) const DEFAULT_WAL_DIR: &str = "wal";
@@ -36,6 +37,7 @@ const SMALL_FILES: &[&str] = &[
     "joined",
     "removed",
     BallastDisk::FILE,
+    last_members::FILE,
     old_copy::FILE,
     known_urls::FILE,
     WAL_LOCATION,

@@ -22,6 +22,7 @@ use crate::errors::{FatalError, StartError};
 use crate::messages::{Membership, Payload, codec, membership};
 use crate::peers::Addresses;
 use crate::settings::Start;
+use crate::snapshots::last_members::LastMembers;
 use crate::state::{Incoming, Transfers, checkpoints, receive, receive_checkpoint, refuse};
 use crate::stop::Stop;
 
@@ -43,6 +44,9 @@ pub(crate) async fn fetch<E: Environment>(
         checkpoints::new(found, None, clock, Bell::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
     let addresses = Addresses::new(None, peer_list::load(start));
+    for (id, urls) in LastMembers::of(start).load().map_err(|error| no_snapshot(&error))? {
+        addresses.set_fallback(id, &urls);
+    }
     add_addresses_from_checkpoints(&transfers.checkpoints, &addresses);
     add_addresses_from_log(log, &addresses, startup).await?;
     let fetching = fetch_from_any::<E>(start, purged, &addresses, &transfers);

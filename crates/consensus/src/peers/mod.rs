@@ -7,6 +7,7 @@ mod dialer;
 mod greeting;
 mod history;
 mod levels;
+pub(crate) mod list_file;
 mod pipe;
 mod refusals;
 mod runs;

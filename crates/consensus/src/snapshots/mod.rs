@@ -2,6 +2,7 @@
 
 pub(crate) mod erase;
 mod install;
+pub(crate) mod last_members;
 pub(crate) mod replace;
 pub(crate) mod retention;
 
@@ -15,6 +16,7 @@ use crate::raft::RaftMember;
 use crate::state::{ApplierHandle, IncomingSlot, Schedule, Transfers};
 
 pub(crate) use self::install::serve_snapshots;
+use self::last_members::LastMembers;
 pub(crate) use self::retention::Retention;
 
 /// Shared state of the tasks that transfer snapshots and purge the log.
@@ -24,6 +26,7 @@ pub(crate) struct SnapshotContext<E: Environment> {
     pub(crate) schedule: Arc<Schedule>,
     pub(crate) retention: Retention,
     pub(crate) transfers: Transfers,
+    pub(crate) last_members: LastMembers,
     /// Read-locked by every append on its way into the engine, and write-locked while a snapshot is installed: see
     /// `install`.
     pub(crate) feed: Arc<RwLock<()>>,

@@ -182,6 +182,8 @@ async fn delete_state<E: Environment>(
     shared: &SnapshotContext<E>,
     snapshot_index: u64,
 ) -> io::Result<()> {
+    let (last_members, members) = (shared.last_members.clone(), shared.reader.members());
+    shared.transfers.run(move || last_members.save(&members)).await??;
     let alone = shared.feed.write().await;
     shared.budget.set_awaits_snapshot(true);
     // The member may have taken entries since the decision.

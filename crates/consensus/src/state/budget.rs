@@ -29,8 +29,11 @@ use crate::settings::Settings;
 const DELETES_PART: u64 = 4;
 const FOLLOWER_PART: u64 = 8;
 
-/// If another program has taken the reserve, deletes may take this part of it all the same, as its divisor.
+/// However little is spare, deletes may take this part of the reserve, as its divisor. Once more only after they have paid off.
 const OVERDRAFT_PART: u64 = 16;
+
+/// The cost of requests is not counted while the spare space is this many times their largest logical size.
+const AMPLE_FACTOR: u64 = 4;
 
 /// A refusal counts for this many election timeouts, and the longest pause of a leader between two attempts.
 const REFUSAL_ELECTIONS: u32 = 3;
@@ -46,6 +49,13 @@ pub(crate) struct FreeSpace {
     pub(crate) owed_bytes: u64,
 }
 
+impl FreeSpace {
+    /// The space that is left once all that is owed is written, and all that is reclaimable has come back.
+    fn left_bytes(self) -> u64 {
+        self.available_bytes.saturating_add(self.reclaimable_bytes).saturating_sub(self.owed_bytes)
+    }
+}
+
 /// The voters of one configuration.
 pub(crate) struct VoterSet {
     pub(crate) quorum: usize,
@@ -59,6 +69,8 @@ pub(crate) struct Budget {
     store: StoreReader,
     clock: Arc<Clock>,
     pub(crate) reserve_bytes: u64,
+    /// The most bytes of the requests that wait for their outcome.
+    waiting_bytes_max: u64,
     refusal_time: Duration,
     state: Mutex<State>,
     /// The limit that a quorum of the voters reaches. It follows from `state`.
@@ -73,11 +85,30 @@ pub(crate) struct Budget {
 struct State {
     /// The limits of this member and of its peers. One that is missing has none.
     limits: BTreeMap<MemberId, u64>,
-    /// Set while the reserve is lost.
-    overdraft_limit: Option<u64>,
+    /// Set while less is spare than an overdraft.
+    overdraft: Option<Overdraft>,
     voter_sets: Vec<VoterSet>,
     /// The last time at which entries or a snapshot were refused for lack of space, unless some were taken since.
     refused_at: Option<Duration>,
+}
+
+/// The state at which an overdraft began.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+struct Overdraft {
+    charged_bytes: u64,
+    /// The space that would be left in the end, less what other programs have taken since.
+    left_bytes: u64,
+}
+
+impl Overdraft {
+    /// The overdraft that holds at `now`. A new one begins once more is left than before the last.
+    fn updated(self, now: Overdraft) -> Overdraft {
+        if now.left_bytes > self.left_bytes {
+            return now;
+        }
+        let used_bytes = now.charged_bytes.saturating_sub(self.charged_bytes);
+        Overdraft { left_bytes: self.left_bytes.min(now.left_bytes + used_bytes), ..self }
+    }
 }
 
 /// The cost of an admitted write. It counts until this value is dropped.
@@ -104,6 +135,7 @@ impl Budget {
             store,
             clock,
             reserve_bytes,
+            waiting_bytes_max: settings.limits.bytes as u64,
             refusal_time: REFUSAL_ELECTIONS * settings.election_timeout + ATTEMPT_PAUSE_MAX,
             state: Mutex::default(),
             quorum_limit: AtomicU64::new(u64::MAX),
@@ -117,21 +149,26 @@ impl Budget {
         self.reserve_bytes / DELETES_PART
     }
 
+    /// True if this much space outlasts any delete, and all puts that may wait.
+    pub(crate) fn is_ample(&self, spare_bytes: u64) -> bool {
+        let worst_bytes = self.store.in_use_bytes() + self.waiting_bytes_max;
+        spare_bytes / AMPLE_FACTOR > worst_bytes + self.reserve_bytes
+    }
+
     /// Measures this member's disk. `measure` returns None if the disk does not tell its free space.
     pub(crate) fn measure(&self, measure: impl FnOnce() -> Option<FreeSpace>) {
         // Read first: a change that is published meanwhile then counts twice, and never not at all.
         let charged_bytes = self.charged_bytes();
         let free = measure().filter(|_| self.reserve_bytes > 0);
         let mut state = self.state.lock();
-        let limit = free.map(|free| match spare_bytes(free, self.reserve_bytes) {
-            Some(spare_bytes) => {
-                state.overdraft_limit = None;
-                charged_bytes.saturating_add(spare_bytes)
-            }
-            None => {
-                let overdraft_bytes = self.reserve_bytes / OVERDRAFT_PART;
-                *state.overdraft_limit.get_or_insert(charged_bytes + overdraft_bytes)
-            }
+        let limit = free.map(|free| {
+            let spare_bytes = spare_bytes(free, self.reserve_bytes);
+            let overdraft_bytes = self.reserve_bytes / OVERDRAFT_PART;
+            let now = Overdraft { charged_bytes, left_bytes: free.left_bytes() };
+            state.overdraft = (spare_bytes < overdraft_bytes)
+                .then(|| state.overdraft.map_or(now, |overdraft| overdraft.updated(now)));
+            let overdrawn = state.overdraft.map_or(0, |it| it.charged_bytes + overdraft_bytes);
+            charged_bytes.saturating_add(spare_bytes).max(overdrawn)
         });
         self.set_limit(&mut state, self.me, limit);
     }
@@ -223,18 +260,13 @@ impl Budget {
     }
 }
 
-/// The space that writes may take. None if the reserve is lost: writes alone never take that much of it.
-fn spare_bytes(free: FreeSpace, reserve_bytes: u64) -> Option<u64> {
-    let FreeSpace { available_bytes, reclaimable_bytes, owed_bytes } = free;
+/// The space that writes may take.
+fn spare_bytes(free: FreeSpace, reserve_bytes: u64) -> u64 {
     let kept_bytes = reserve_bytes - reserve_bytes / DELETES_PART;
-    let eventual_bytes = available_bytes.saturating_add(reclaimable_bytes);
-    if eventual_bytes < kept_bytes - reserve_bytes / OVERDRAFT_PART {
-        return None;
-    }
     // Replaced segments go only after a checkpoint, so all that is admitted must fit before.
-    let fitting_bytes = available_bytes.saturating_sub(reserve_bytes / OVERDRAFT_PART);
-    let spare_bytes = eventual_bytes.saturating_sub(kept_bytes).min(fitting_bytes);
-    Some(spare_bytes.saturating_sub(owed_bytes))
+    let fitting_bytes =
+        free.available_bytes.saturating_sub(reserve_bytes / OVERDRAFT_PART + free.owed_bytes);
+    free.left_bytes().saturating_sub(kept_bytes).min(fitting_bytes)
 }
 
 /// The highest limit that a quorum reaches. If too few voters respond, writes wait for them and are not refused.
@@ -254,13 +286,22 @@ mod tests {
         let spare = |available_bytes, reclaimable_bytes, owed_bytes| {
             spare_bytes(FreeSpace { available_bytes, reclaimable_bytes, owed_bytes }, 160)
         };
-        assert_eq!(spare(1_000, 50, 10), Some(920));
-        assert_eq!(spare(160, 0, 10), Some(30));
-        assert_eq!(spare(160, 0, 500), Some(0));
-        assert_eq!(spare(80, 70, 0), Some(30), "a rewrite is in flight");
-        assert_eq!(spare(20, 500, 0), Some(10));
-        assert_eq!(spare(110, 0, 0), Some(0));
-        assert_eq!(spare(109, 0, 0), None);
+        assert_eq!(spare(1_000, 50, 10), 920);
+        assert_eq!(spare(160, 0, 10), 30);
+        assert_eq!(spare(160, 0, 500), 0);
+        assert_eq!(spare(80, 70, 0), 30, "a rewrite is in flight");
+        assert_eq!(spare(20, 500, 0), 10);
+        assert_eq!(spare(110, 0, 0), 0);
+    }
+
+    #[test]
+    fn an_overdraft_begins_anew_only_after_it_has_paid_off() {
+        let at = |charged_bytes, left_bytes| Overdraft { charged_bytes, left_bytes };
+        assert_eq!(at(0, 100).updated(at(10, 93)), at(0, 100));
+        assert_eq!(at(0, 100).updated(at(10, 101)), at(10, 101));
+        let after_foreign_file = at(0, 100).updated(at(10, 50));
+        assert_eq!(after_foreign_file.updated(at(10, 60)), at(0, 60));
+        assert_eq!(after_foreign_file.updated(at(10, 61)), at(10, 61));
     }
 
     #[test]

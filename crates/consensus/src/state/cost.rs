@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kvorum_machine::MachineReader;
 use kvorum_machine::txn::operations;
-use kvorum_mvcc::disk_bytes_max;
+use kvorum_mvcc::{Read, disk_bytes_max};
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::wire::request_op::Request;
-use kvorum_proto::wire::{DeleteRangeRequest, LeaseRevokeRequest, TxnRequest};
+use kvorum_proto::wire::{DeleteRangeRequest, LeaseRevokeRequest, PutRequest, TxnRequest};
 use kvorum_types::{KeyRange, LeaseId};
 use prost::Message;
 
@@ -32,6 +32,7 @@ impl<'a> Cost<'a> {
 
     /// Adds a command. One that cannot be decoded changes nothing.
     pub(crate) fn add_command(&mut self, kind: CommandKind, request: &Bytes) {
+        self.bytes += disk_bytes_max(copied_bytes(self.reader, kind, request));
         let request = request.clone();
         match kind {
             CommandKind::Put | CommandKind::LeaseGrant => self.add_put(request.len()),
@@ -83,5 +84,26 @@ impl<'a> Cost<'a> {
         } else {
             ControlFlow::Continue(())
         }
+    }
+}
+
+/// The size of the records that a command stores again, although it does not carry them: those of puts with `ignore_value`.
+pub(crate) fn copied_bytes(reader: &MachineReader, kind: CommandKind, request: &Bytes) -> u64 {
+    let of_put = |put: &PutRequest| {
+        if !put.ignore_value {
+            return 0;
+        }
+        let view = reader.store().view();
+        view.estimated_record_bytes(&put.key, view.revision())
+    };
+    let of_operation = |operation: &Request| match operation {
+        Request::RequestPut(put) => of_put(put),
+        _ => 0,
+    };
+    match kind {
+        CommandKind::Put => PutRequest::decode(request.clone()).map_or(0, |put| of_put(&put)),
+        CommandKind::Txn => TxnRequest::decode(request.clone())
+            .map_or(0, |txn| operations(&txn).map(of_operation).sum()),
+        _ => 0,
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_machine::txn::may_put;
 use kvorum_mvcc::disk_bytes_max;
-use kvorum_proto::entry::{CommandKind, Entry as EntryMessage};
+use kvorum_proto::entry::{Command, CommandKind, Entry as EntryMessage};
 use kvorum_proto::wire::TxnRequest;
 use kvorum_wal::{Reservation, Room};
 use prost::Message;
@@ -25,15 +25,12 @@ use crate::errors::ProposeError;
 use crate::health::{HealthContext, full_disks};
 use crate::messages::{Entry, Payload, Proposal};
 use crate::state::budget::Admitted;
-use crate::state::cost::Cost;
+use crate::state::cost::{Cost, copied_bytes};
 
 /// The delay before asking the log again while other writes, or the next segment, are on their way.
 const LATER_INTERVAL: Duration = Duration::from_millis(1);
 /// The delay before a follower asks its log again while the disk is full.
 const FULL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The cost of requests is not counted while the spare space is this many times their largest logical size.
-const AMPLE_FACTOR: u64 = 4;
 
 /// The reason why the log has no space.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -54,9 +51,7 @@ pub(crate) fn admit<'a, E: Environment>(
         return Err(ProposeError::NoSpace);
     }
     let (budget, spare_bytes) = (&shared.budget, shared.budget.quorum_spare_bytes());
-    // Deletes take no more than the keys do, and puts no more than the requests that may wait.
-    let worst_bytes = shared.reader.store().in_use_bytes() + shared.settings.limits.bytes as u64;
-    if spare_bytes / AMPLE_FACTOR > worst_bytes + budget.reserve_bytes {
+    if budget.is_ample(spare_bytes) && copied_bytes(&shared.reader, kind, request) == 0 {
         return Ok(None);
     }
     let mut cost = Cost::new(&shared.reader, spare_bytes);
@@ -90,12 +85,16 @@ pub(crate) fn refused_of<E: Environment>(shared: &HealthContext<E>, entry: &Byte
 
 /// The positions of the commands in an entry that may add data.
 fn adding_commands(entry: &Bytes) -> Vec<u32> {
+    let adding = (0..)
+        .zip(commands(entry))
+        .filter(|(_, command)| adds_data(command.kind(), &command.request));
+    adding.map(|(place, _)| place).collect()
+}
+
+fn commands(entry: &Bytes) -> impl Iterator<Item = Command> + use<> {
     // An entry that cannot be decoded is refused elsewhere, with that reason.
     let batches = EntryMessage::decode(entry.clone()).map(|entry| entry.batches);
-    let commands = batches.unwrap_or_default().into_iter().flat_map(|batch| batch.commands);
-    let adding =
-        (0..).zip(commands).filter(|(_, command)| adds_data(command.kind(), &command.request));
-    adding.map(|(place, _)| place).collect()
+    batches.unwrap_or_default().into_iter().flat_map(|batch| batch.commands)
 }
 
 /// True for commands that may add data.
@@ -167,7 +166,12 @@ fn has_space_in_store<E: Environment>(shared: &HealthContext<E>, entries: &[Entr
         let new = entries.iter().filter(|entry| Some(entry.position().index) > committed);
         new.filter_map(proposal_of).map(|proposal| &proposal.entry)
     };
-    let bytes = disk_bytes_max(new().map(|entry| entry.len() as u64).sum());
+    let mut bytes = new().map(|entry| entry.len() as u64).sum();
+    if shared.budget.own_spare_bytes().is_some_and(|spare| !shared.budget.is_ample(spare)) {
+        let copied = |it: Command| copied_bytes(&shared.reader, it.kind(), &it.request);
+        bytes += new().flat_map(commands).map(copied).sum::<u64>();
+    }
+    let bytes = disk_bytes_max(bytes);
     let has_space = !shared.reader.store().is_filling_up()
         && (shared.budget.has_space_to_follow(bytes) || full_disks::is_needed(shared));
     has_space || new().all(|entry| adding_commands(entry).is_empty())

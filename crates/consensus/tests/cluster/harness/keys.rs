@@ -34,13 +34,28 @@ impl Node {
 
     /// Puts keys in one transaction.
     pub async fn put_all(&self, pairs: &[(String, String)]) -> Result<(), ProposeError> {
-        let put = |(key, value): &(String, String)| {
-            let (key, value) = (key.clone().into(), value.clone().into());
-            let request = Request::RequestPut(PutRequest { key, value, ..PutRequest::default() });
-            RequestOp { request: Some(request) }
+        let put = |(key, value): &(String, String)| PutRequest {
+            key: key.clone().into(),
+            value: value.clone().into(),
+            ..PutRequest::default()
         };
-        let request =
-            TxnRequest { success: pairs.iter().map(put).collect(), ..TxnRequest::default() };
+        self.transact(pairs.iter().map(put).collect()).await
+    }
+
+    /// Puts keys again with the values that they have, in one transaction.
+    pub async fn touch_all(&self, keys: &[String]) -> Result<(), ProposeError> {
+        let put = |key: &String| PutRequest {
+            key: key.clone().into(),
+            ignore_value: true,
+            ..PutRequest::default()
+        };
+        self.transact(keys.iter().map(put).collect()).await
+    }
+
+    async fn transact(&self, puts: Vec<PutRequest>) -> Result<(), ProposeError> {
+        let operation = |put| RequestOp { request: Some(Request::RequestPut(put)) };
+        let success = puts.into_iter().map(operation).collect();
+        let request = TxnRequest { success, ..TxnRequest::default() };
         self.member.propose(CommandKind::Txn, request.encode_to_vec().into()).await.map(drop)
     }
 

@@ -131,6 +131,7 @@ impl Node {
 async fn watch_disks(member: SimMember, disks: Disks) {
     let mut watch = DiskWatch::default();
     loop {
-        sleep(watch.follow(&member, disks.check().as_ref()).await).await;
+        let check = disks.check(member.reader().store().sizes().disk_bytes);
+        sleep(watch.follow(&member, check.as_ref()).await).await;
     }
 }

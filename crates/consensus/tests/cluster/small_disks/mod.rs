@@ -6,16 +6,19 @@
 mod operator;
 mod workload;
 
+use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kvorum_consensus::ProposeError;
+use kvorum_disk::{BallastDisk, Disk};
 use kvorum_simulation::runtime::scheduler;
-use kvorum_types::MemberId;
+use kvorum_types::{LeaseId, MemberId};
 
 use self::operator::{Order, cure};
 use self::workload::{Shape, Workload};
-use crate::harness::files::{is_write_to, manifests, used_bytes};
+use crate::harness::files::{MEMBER, is_write_to, manifests, used_bytes};
 use crate::harness::{Cluster, Gate, Node, Plan, eventually, grant, put_leased, simulate, sleep};
 
 /// All sizes are divided by this in most scripts.
@@ -90,19 +93,60 @@ fn a_disk_heals_although_a_foreign_file_has_taken_its_reserve() {
     });
 }
 
+/// Regression test: these puts were counted by the length of their requests.
+#[test]
+fn puts_that_keep_their_values_leave_the_reserve() {
+    simulate(|| async {
+        let mut cluster = start(&[80], SCALE).await;
+        let node = &cluster.nodes[0];
+        node.put_noise(workload::PREFIX, 20, ((1 << 20) / SCALE) as usize).await;
+        let keys: Vec<_> = (0..20).map(|number| format!("{}{number}", workload::PREFIX)).collect();
+        let outcomes = join_all((0..12).map(|_| node.touch_all(&keys))).await;
+        assert!(outcomes.iter().any(|it| matches!(it, Err(ProposeError::NoSpace))));
+        cure(&mut cluster, Order::Runbook).await;
+        cluster.stop().await;
+    });
+}
+
+/// Regression test: with a little less than three quarters of the reserve, every delete was refused.
+#[test]
+fn a_small_delete_is_taken_whatever_a_foreign_file_has_left() {
+    simulate(|| async {
+        let cluster = start(&[64], SCALE).await;
+        let (node, reserve_bytes) = (&cluster.nodes[0], cluster.plan.reserve_bytes);
+        node.put_noise("key", 10, 10).await;
+        for number in 0..10 {
+            // Without the ballast, the foreign file decides what is left.
+            let ballast = Path::new(MEMBER).join(BallastDisk::FILE);
+            node.disk
+                .set_contents(&ballast, &[])
+                .and_then(|()| node.disk.remove(&ballast))
+                .unwrap();
+            let left_bytes = reserve_bytes * (26 - number) / 32;
+            node.disk.set_capacity(Some(used_bytes(&node.disk) + left_bytes));
+            sleep(Duration::from_secs(2)).await;
+            node.delete(&format!("key{number}")).await;
+        }
+        cluster.stop().await;
+    });
+}
+
+/// A lease that does not fit once held up all others.
 #[test]
 fn leases_expire_only_once_the_tombstones_of_their_keys_fit() {
     simulate(|| async {
         let cluster = start(&[56], SCALE).await;
         let (node, workload) = (&cluster.nodes[0], Workload::new(Shape::Keys));
         grant(&node.member, 1, 600).await.expect("a grant");
+        grant(&node.member, 2, 601).await.expect("a grant");
+        put_leased(&node.member, "lock", 2).await.expect("a put");
         let mut count = 0;
         while put_leased(&node.member, &workload.key(count), 1).await.is_ok() {
             count += 1;
         }
         node.leap(Duration::from_secs(600));
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(node.member.leases().len(), 1);
+        assert_eq!(node.member.leases(), [LeaseId(1)]);
         for prefix in workload::parts().take_while(|_| !node.member.leases().is_empty()) {
             // The expiry may take the space first.
             drop((node.try_delete(&prefix).await, node.try_compact().await));
@@ -117,22 +161,42 @@ fn leases_expire_only_once_the_tombstones_of_their_keys_fit() {
 /// The member whose disk is smaller than the others'.
 const SMALL: MemberId = MemberId(3);
 
-/// A cluster that has gone on without its third member, and then deleted so much that the rest fits only in place of that
-/// member's state.
 async fn with_stuck_follower() -> Cluster {
     let cluster = start(&[400, 400, 64], SCALE).await;
-    Workload::new(Shape::Values).write(&cluster, (60 << 20) / SCALE).await;
-    eventually("it is stuck", || cluster.node(SMALL).member.is_stuck_for_space()).await;
-    let node = cluster.node(cluster.leader().await);
-    node.put_noise("kept", 24, ((1 << 20) / SCALE) as usize).await;
-    node.delete(workload::PREFIX).await;
-    node.compact().await;
+    outgrow(&cluster, SMALL).await;
     cluster
 }
 
-async fn assert_caught_up(cluster: &Cluster) {
+/// Lets the cluster go on without a member, and then deletes so much that the rest fits only in place of that member's state.
+async fn outgrow(cluster: &Cluster, small: MemberId) {
+    Workload::new(Shape::Values).write(cluster, (60 << 20) / SCALE).await;
+    eventually("it is stuck", || cluster.node(small).member.is_stuck_for_space()).await;
+    let node = cluster.node(cluster.leader().await);
+    node.put_noise("kept", 30, ((1 << 20) / SCALE) as usize).await;
+    node.delete(workload::PREFIX).await;
+    node.compact().await;
+}
+
+/// Takes the power from a member after it has discarded its store, and changed its disk this many times.
+async fn lose_power_while_replacing(cluster: &mut Cluster, small: MemberId, change_count: i64) {
+    let store = cluster.node(small).member.reader().store().clone();
+    let disk = cluster.node(small).disk.clone();
+    let left = AtomicI64::new(change_count);
+    let gate = Gate::before(&disk, move |op| {
+        op.kind.changes() && store.is_discarded() && left.fetch_sub(1, Ordering::Relaxed) <= 0
+    });
+    gate.reached().await;
+    let copy = disk.fork();
+    copy.power_loss(random(u64::MAX));
+    gate.open();
+    cluster.take(small).stop().await;
+    cluster.restart(small, copy).await;
+    assert_caught_up(cluster, small).await;
+}
+
+async fn assert_caught_up(cluster: &Cluster, small: MemberId) {
     cluster.agree().await;
-    let node = cluster.node(SMALL);
+    let node = cluster.node(small);
     eventually("it has space", || node.member.full_disks().is_empty()).await;
     assert!(node.get("kept23").await.is_some());
     node.put("key", "value").await.expect("a put");
@@ -151,7 +215,7 @@ fn a_follower_whose_disk_filled_first_deletes_its_state_for_a_snapshot() {
         assert!(manifests(&node.disk).is_empty());
         assert!(!node.member.has_caught_up(), "it answers no read");
         gate.open();
-        assert_caught_up(&cluster).await;
+        assert_caught_up(&cluster, SMALL).await;
         cluster.stop().await;
     });
 }
@@ -161,24 +225,27 @@ fn a_follower_loses_power_while_it_replaces_its_state() {
     for operation_count in [0, 1, 2, 3, 5, 8, 13, 21, 34] {
         simulate(|| async move {
             let mut cluster = with_stuck_follower().await;
-            let store = cluster.node(SMALL).member.reader().store().clone();
-            let disk = cluster.node(SMALL).disk.clone();
-            let left = AtomicI64::new(operation_count);
-            let gate = Gate::before(&disk, move |op| {
-                op.kind.changes()
-                    && store.is_discarded()
-                    && left.fetch_sub(1, Ordering::Relaxed) <= 0
-            });
-            gate.reached().await;
-            let copy = disk.fork();
-            copy.power_loss(random(u64::MAX));
-            gate.open();
-            cluster.take(SMALL).stop().await;
-            cluster.restart(SMALL, copy).await;
-            assert_caught_up(&cluster).await;
+            lose_power_while_replacing(&mut cluster, SMALL, operation_count).await;
             cluster.stop().await;
         });
     }
+}
+
+/// Regression test: only its manifests named the members that had joined later.
+#[test]
+fn a_first_member_that_has_deleted_its_state_finds_the_others_after_a_restart() {
+    simulate(|| async {
+        let first = MemberId(1);
+        let mut cluster = start(&[64], SCALE).await;
+        cluster.announce_all().await;
+        cluster.grow(first, 2, false).await;
+        cluster.grow(first, 3, false).await;
+        Workload::new(Shape::Values).write(&cluster, (14 << 20) / SCALE).await;
+        cluster.node(first).member.erase_old_files().await.expect("the log is purged");
+        outgrow(&cluster, first).await;
+        lose_power_while_replacing(&mut cluster, first, 8).await;
+        cluster.stop().await;
+    });
 }
 
 #[test]
