@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kvorum_machine::Member;
+use kvorum_proto::admin::UserLeases;
 use kvorum_proto::peer::{BackupState, Capacity, Latency, PeerLatency, Report};
 use kvorum_types::MemberId;
 
@@ -147,4 +148,19 @@ fn a_daily_snapshot_counts_as_a_backup() {
 fn a_prefix_in_a_remedy_is_one_word_of_a_shell() {
     let words = [&b"/a-b/"[..], b"", b"-x", b"a'; rm $x\n"].map(shell_word);
     assert_eq!(words, ["/a-b/", "-- $''", "-- $'-x'", r"-- $'a\'; rm $x\n'"]);
+}
+
+#[test]
+fn leases_are_a_finding_near_their_limit_or_from_a_fifth_of_the_quota() {
+    let with_leases = |user: &str, lease_count, lease_count_max| {
+        let mut facts = healthy(3);
+        let quota = Capacity { scale_bytes: 64_000, free_bytes: 64_000, ..Capacity::default() };
+        facts.members[0].report.as_mut().unwrap().quota = Some(quota);
+        let (user, bytes) = (user.to_owned(), lease_count * 64);
+        facts.leases = vec![UserLeases { user, lease_count, bytes, lease_count_max }];
+        found(&facts)
+    };
+    assert_eq!([with_leases("ada", 79, Some(100)), with_leases("", 199, None)], ["", ""]);
+    assert!(with_leases("ada", 80, Some(100)).ends_with(r#"user "ada" has 80 of 100 leases"#));
+    assert!(with_leases("", 200, None).ends_with("have 200 leases, which take 20% of the quota"));
 }

@@ -23,6 +23,7 @@ mod hanging;
 mod kills;
 mod leaderless;
 mod lifecycle;
+mod open_files;
 mod power;
 mod rebuild;
 mod unanswered;
