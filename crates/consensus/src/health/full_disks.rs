@@ -73,6 +73,11 @@ impl FullDisks {
         self.is_refusing.load(Ordering::Relaxed)
     }
 
+    /// True if the last check found a disk of this member full.
+    pub(crate) fn was_reported_full(&self) -> bool {
+        self.is_own_full.load(Ordering::Relaxed)
+    }
+
     /// True if the last report of another member was a full disk.
     pub(crate) fn is_full(&self, id: MemberId) -> bool {
         self.others.lock().contains(&id)
@@ -101,9 +106,7 @@ fn lacks_room(voters: &[VoterDisk]) -> bool {
 
 /// True if a disk of this member is full, its log has no space for another segment, or it has none to follow its leader.
 pub(crate) fn is_own_full<E: Environment>(shared: &HealthContext<E>) -> bool {
-    shared.full_disks.is_own_full.load(Ordering::Relaxed)
-        || shared.log.is_full()
-        || shared.budget.is_stuck()
+    shared.full_disks.was_reported_full() || shared.log.is_full() || shared.budget.is_stuck()
 }
 
 /// True if the other voters that respond and have free space are no quorum.

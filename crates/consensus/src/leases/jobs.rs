@@ -114,7 +114,10 @@ fn admit<'a, E: Environment>(
     let (fitting, waiting): (Vec<_>, Vec<_>) = leases.iter().partition(|(id, _)| {
         let mut cost = Cost::new(&shared.reader, budget.quorum_spare_bytes());
         cost.add_revoke(*id);
-        budget.admit(cost.bytes, 0).map(|one| admitted.push(one)).is_some()
+        cost.bytes()
+            .and_then(|bytes| budget.admit(bytes, 0))
+            .map(|one| admitted.push(one))
+            .is_some()
     });
     if !waiting.is_empty() {
         postponed.decisions.push((job.term, Decision::Expire(waiting)));

@@ -34,7 +34,7 @@ const HALT_INTERVAL: Duration = Duration::from_millis(5);
 /// A snapshot beside the state leaves the reserve divided by this number, for the manifest.
 const BESIDE_PART: u64 = 8;
 
-/// What is known when the leader has offered a snapshot.
+/// The facts that are known when the leader has offered a snapshot.
 #[derive(Clone, Copy, Debug)]
 struct Facts {
     snapshot_index: u64,

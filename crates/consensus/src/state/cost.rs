@@ -20,7 +20,7 @@ const TOMBSTONE_OVERHEAD_BYTES: usize = 20;
 pub(crate) struct Cost<'a> {
     reader: &'a MachineReader,
     limit_bytes: u64,
-    pub(crate) bytes: u64,
+    bytes: u64,
     /// True if a key may be put, or a lease granted.
     pub(crate) adds_data: bool,
 }
@@ -28,6 +28,11 @@ pub(crate) struct Cost<'a> {
 impl<'a> Cost<'a> {
     pub(crate) fn new(reader: &'a MachineReader, limit_bytes: u64) -> Cost<'a> {
         Cost { reader, limit_bytes, bytes: 0, adds_data: false }
+    }
+
+    /// The cost so far. None above the limit: it is then unknown, and may not be compared with a limit that has risen.
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        (self.bytes <= self.limit_bytes).then_some(self.bytes)
     }
 
     /// Adds a command. One that cannot be decoded changes nothing.
@@ -105,5 +110,30 @@ pub(crate) fn copied_bytes(reader: &MachineReader, kind: CommandKind, request: &
         CommandKind::Txn => TxnRequest::decode(request.clone())
             .map_or(0, |txn| operations(&txn).map(of_operation).sum()),
         _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kvorum_disk::FaultyDisk;
+    use kvorum_machine::LogExtent;
+
+    use super::*;
+
+    /// Regression test: a delete of any size was admitted if space became free while it was counted.
+    #[test]
+    fn a_count_that_was_cut_short_is_no_cost() {
+        let (disk, log) = (Arc::new(FaultyDisk::new()), LogExtent { purged: None });
+        let opened = kvorum_machine::open(disk, "/data".as_ref(), Default::default(), log).unwrap();
+        let reader = opened.machine.reader();
+        let cost_of = |count, limit_bytes| {
+            let mut cost = Cost::new(&reader, limit_bytes);
+            let _ = (0..count).try_for_each(|_| cost.add_tombstone(b"key"));
+            cost.bytes()
+        };
+        let bytes = cost_of(100, u64::MAX).unwrap();
+        assert_eq!([100, 101, 9_999].map(|count| cost_of(count, bytes)), [Some(bytes), None, None]);
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn admit<'a, E: Environment>(
     kind: CommandKind,
     request: &Bytes,
 ) -> Result<Option<Admitted<'a>>, ProposeError> {
-    if refuses_data(shared) && adds_data(kind, request) {
+    if (refuses_data(shared) || cannot_follow(shared)) && adds_data(kind, request) {
         return Err(ProposeError::NoSpace);
     }
     let (budget, spare_bytes) = (&shared.budget, shared.budget.quorum_spare_bytes());
@@ -57,7 +57,7 @@ pub(crate) fn admit<'a, E: Environment>(
     let mut cost = Cost::new(&shared.reader, spare_bytes);
     cost.add_command(kind, request);
     let left_bytes = if cost.adds_data { budget.deletes_bytes() } else { 0 };
-    let admitted = budget.admit(cost.bytes, left_bytes);
+    let admitted = cost.bytes().and_then(|bytes| budget.admit(bytes, left_bytes));
     if admitted.is_none()
         && !cost.adds_data
         && let Some(suppressed) = shared.peers.warnings.pass("delete refused")
@@ -74,6 +74,13 @@ pub(crate) fn admit<'a, E: Environment>(
 /// True while no majority of the voters has space, or while changes pile up in this member's memory for lack of it.
 fn refuses_data<E: Environment>(shared: &HealthContext<E>) -> bool {
     shared.full_disks.is_refusing() || shared.reader.store().is_filling_up()
+}
+
+/// True if the others would commit a put without this member, whose client would then wait for an answer in vain.
+fn cannot_follow<E: Environment>(shared: &HealthContext<E>) -> bool {
+    shared.full_disks.was_reported_full()
+        && (shared.budget.is_stuck() || !shared.budget.has_space_to_follow(0))
+        && !full_disks::is_needed(shared)
 }
 
 /// The positions of the commands in a follower's entry that are refused because no majority of the voters has space.

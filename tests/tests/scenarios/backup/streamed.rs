@@ -3,15 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kvorum_disk::Disk;
+use kvorum_disk::{Disk, OpenMode};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tonic::{Code, Status, Streaming};
 
 use crate::backup::saved::{read_whole, save, snapshot_tool, stream, stream_for_etcd, write};
+use crate::cluster::space::fill_ballast;
 
-/// The length of a log segment in the standard profile.
-const LOG_SEGMENT_BYTES: u64 = 32 << 20;
+/// The free space below which a small disk counts as full in the standard profile.
+const NEEDED_BYTES: u64 = 104 << 20;
 
 async fn fill(endpoint: &Endpoint, keys: usize) {
     for number in 0..keys {
@@ -160,8 +161,10 @@ fn leave(cluster: &Cluster, free_bytes: u64) {
     let (disk, dir) = (cluster.disk(0), cluster.data_dir(0));
     disk.set_capacity(None);
     let used_bytes = disk.total_bytes(dir).unwrap() - disk.available_bytes(dir).unwrap();
-    // That level includes a twentieth of the disk.
-    disk.set_capacity(Some((used_bytes + 2 * LOG_SEGMENT_BYTES + free_bytes) / 19 * 20));
+    // The ballast counts as free.
+    let ballast = disk.open(&dir.join("member/ballast"), OpenMode::Read);
+    let ballast_bytes = ballast.and_then(|file| file.len()).unwrap();
+    disk.set_capacity(Some(used_bytes - ballast_bytes + NEEDED_BYTES + free_bytes));
 }
 
 async fn is_called_full(endpoint: &Endpoint) -> bool {
@@ -173,6 +176,8 @@ async fn is_called_full(endpoint: &Endpoint) -> bool {
 async fn only_a_backup_that_needs_no_file_is_taken_on_a_nearly_full_disk() {
     let cluster = Cluster::of(1).on_faulty_disks().start().await;
     let endpoint = cluster.endpoint(0);
+    // A ballast that is allocated later would disturb the measurement.
+    fill_ballast(&cluster, 0).await;
     fill(&endpoint, 300).await;
     // In etcd's format it takes up to 12 MB, and a quarter more.
     leave(&cluster, 5 << 20);

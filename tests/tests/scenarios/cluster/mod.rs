@@ -14,5 +14,5 @@ mod learners;
 mod moves;
 mod observers;
 mod removed;
-mod space;
+pub(crate) mod space;
 mod wipes;

@@ -1,7 +1,9 @@
 //! Quota, alarms, defragmentation, automatic compaction, and downgrades.
 
+use std::io;
 use std::time::Duration;
 
+use kvorum_disk::{Disk, OpenMode};
 use kvorum_proto::admin::DefragmentationRequest;
 use kvorum_proto::admin::data_client::DataClient;
 use kvorum_proto::api::etcdserverpb as pb;
@@ -141,13 +143,51 @@ async fn full_disks(endpoint: &Endpoint) -> Vec<String> {
     errors.into_iter().filter(|error| error.ends_with("has a full disk")).collect()
 }
 
+/// Makes a member's disk so small that it allocates its ballast, and waits for that.
+pub(crate) async fn fill_ballast(cluster: &Cluster, member: usize) {
+    let (disk, dir) = (cluster.disk(member), cluster.data_dir(member));
+    disk.set_capacity(Some(1 << 30));
+    eventually("the ballast", async || {
+        let ballast = disk.open(&dir.join("member/ballast"), OpenMode::Read)?;
+        if ballast.len()? > 0 { Ok(()) } else { Err(io::Error::other("it is empty")) }
+    })
+    .await;
+}
+
+/// Lets a foreign file take all of a member's disk but its ballast.
+async fn fill_beside_ballast(cluster: &Cluster, member: usize) {
+    fill_ballast(cluster, member).await;
+    let (disk, dir) = (cluster.disk(member), cluster.data_dir(member));
+    disk.set_capacity(Some(disk.total_bytes(dir).unwrap() - disk.available_bytes(dir).unwrap()));
+}
+
+/// Regression test: the others committed the put, and its client got a timeout.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_without_any_reserve_refuses_the_puts_of_its_clients() {
+    let cluster = Cluster::of(3).on_faulty_disks().start().await;
+    let leader = cluster.wait_leader().await;
+    let full = (leader + 1) % 3;
+    cluster.disk(full).set_capacity(Some(0));
+    let refusal = eventually("a refusal", async || {
+        cluster.endpoint(full).put("key", "1").await.err().ok_or("it takes puts")
+    })
+    .await;
+    let refusal = match told(&refusal) == NO_SPACE {
+        true => refusal,
+        // That put was on its way when the member saw its disk.
+        false => cluster.endpoint(full).put("key", "1").await.unwrap_err(),
+    };
+    assert_eq!(told(&refusal), NO_SPACE);
+    cluster.endpoint(leader).put("key", "2").await.expect("a majority has free space");
+}
+
 /// A full disk raises no alarm, so no operator has to disarm one.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disks_stop_writes_only_while_no_majority_has_room() {
     let cluster = Cluster::of(3).on_faulty_disks().start().await;
     let first = cluster.endpoint(0);
     first.put("big/0", "1").await.unwrap();
-    cluster.disk(1).set_capacity(Some(0));
+    fill_beside_ballast(&cluster, 1).await;
     let named = format!("member {:x} has a full disk", cluster.id(1).await);
     for number in 0..3 {
         let endpoint = cluster.endpoint(number);
@@ -161,7 +201,7 @@ async fn full_disks_stop_writes_only_while_no_majority_has_room() {
     }
     assert!(alarms(&first).await.is_empty());
 
-    cluster.disk(2).set_capacity(Some(0));
+    fill_beside_ballast(&cluster, 2).await;
     for number in 0..3 {
         eventually("puts to be refused", async || {
             match cluster.endpoint(number).put("small", "1").await {
