@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 
 use crate::error::{Failure, TimeError, Unavailable};
 use crate::mark_index::{Position, Update};
+use crate::mark_source::MarkSource;
 use crate::rows::{Series, Single};
 use crate::stretches::{Setbacks, check_stretches};
-use crate::timeline::{self, MarkSource};
+use crate::timeline;
 use crate::uptime;
 use crate::usage::{self, UsageSample};
 use crate::worker::{Options, Worker};

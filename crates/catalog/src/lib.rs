@@ -25,6 +25,7 @@ mod rows;
 mod worker;
 
 mod mark_index;
+mod mark_source;
 mod stretches;
 mod timeline;
 mod uptime;
@@ -34,6 +35,7 @@ mod catalog;
 
 pub use catalog::{Catalog, Erasure, Progress, ScrubRecord};
 pub use error::{Failure, TimeError, Unavailable};
+pub use mark_source::{MarkSource, Marks};
 pub use stretches::check_stretches;
-pub use timeline::{MarkSource, revision_at};
+pub use timeline::revision_at;
 pub use usage::UsageSample;

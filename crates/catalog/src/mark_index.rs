@@ -7,8 +7,8 @@ use kvorum_mvcc::TimeMark;
 
 use crate::database::{Batch, Database};
 use crate::error::Failure;
+use crate::mark_source::MarkSource;
 use crate::rows::{BATCH_ROWS_MAX, Point, Series, Single};
-use crate::timeline::MarkSource;
 
 /// The last revision that is indexed, with its second. Revision 0 in an empty index.
 #[derive(Clone, Copy, Eq, PartialEq)]

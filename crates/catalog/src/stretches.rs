@@ -7,12 +7,13 @@
 //! ```
 //!
 //! Either the clock of revision 4 was behind, or that of revisions 2 and 3 was ahead. At 10:00:10 the newest revision was 2 in
-//! one case and 4 in the other, so the marks give no answer. Only marks that still lie in the future are known to be wrong.
+//! one case and 4 in the other, so the marks give no answer. Revision 4 may also have been written at 10:00:50,
+//! so no time is known until revision 5. Only marks that still lie in the future are known to be wrong.
 
 use kvorum_mvcc::TimeMark;
 
 use crate::error::TimeError;
-use crate::timeline::{MarkSource, marks_from};
+use crate::mark_source::{MarkSource, marks_from};
 
 /// A mark begins a new stretch if it goes back by more than this. The clocks of two leaders may differ by as much.
 const SETBACK_SECONDS_MAX: u64 = 60;
@@ -44,7 +45,8 @@ impl Setbacks {
     }
 }
 
-/// Fails if a stretch before that of `revision` has gone on beyond `second`. Times are seconds since the Unix epoch.
+/// Fails if a stretch before that of `revision` has gone on beyond `second`, or far beyond the time of that revision. Times are
+/// seconds since the Unix epoch.
 pub fn check_stretches(
     source: &impl MarkSource,
     revision: i64,
@@ -53,8 +55,11 @@ pub fn check_stretches(
 ) -> Result<(), TimeError> {
     // If the time itself is in the future, it may be the present clock that is wrong.
     let future = Some(now.saturating_add(SETBACK_SECONDS_MAX)).filter(|future| second <= *future);
+    // Whenever the revision was written, that was before the present.
+    let written = source.marks_after(revision - 1, 1).pop().filter(|_| second != now);
+    let latest = written.map_or(second, |it| second.min(it.seconds + SETBACK_SECONDS_MAX));
     let is_beyond =
-        |mark: TimeMark| mark.seconds > second && future.is_none_or(|it| mark.seconds <= it);
+        |mark: TimeMark| mark.seconds > latest && future.is_none_or(|it| mark.seconds <= it);
     // The stretch that is being scanned.
     let mut first = source.oldest_revision();
     let mut end = source.newest_revision();

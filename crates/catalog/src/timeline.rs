@@ -13,57 +13,17 @@
 //! Marks may go back, as at revision 7: a new leader has another clock, or a clock was corrected. The newer mark wins, unless
 //! it goes so far back that it begins a new [stretch](crate::stretches).
 
-use kvorum_mvcc::{Read, TimeMark, View};
+use kvorum_mvcc::TimeMark;
 
 use crate::error::TimeError;
+use crate::mark_source::{EMPTY_REVISION, MarkSource, marks_from};
 use crate::stretches::check_stretches;
-
-/// The revision of an empty store. No change has it.
-pub(crate) const EMPTY_REVISION: i64 = 1;
-
-/// The most marks that a scan holds at once.
-const SCAN_MARKS_MAX: usize = 4096;
-
-/// A history with time marks, pinned at one revision.
-pub trait MarkSource {
-    /// The newest revision.
-    fn newest_revision(&self) -> i64;
-
-    /// The oldest revision that can be read: that of the last compaction, or 1.
-    fn oldest_revision(&self) -> i64;
-
-    /// Up to `limit` marks of the changes after a revision. The first of these changes always has one.
-    fn marks_after(&self, revision: i64, limit: usize) -> Vec<TimeMark>;
-}
-
-impl MarkSource for View {
-    fn newest_revision(&self) -> i64 {
-        self.revision()
-    }
-
-    fn oldest_revision(&self) -> i64 {
-        self.compact_revision().max(EMPTY_REVISION)
-    }
-
-    fn marks_after(&self, revision: i64, limit: usize) -> Vec<TimeMark> {
-        self.time_marks(revision, limit)
-    }
-}
 
 /// The revision that was current at the end of a second since the Unix epoch, of which `now` is the present one. Scans all
 /// marks since the last compaction; [`Catalog::revision_at`](crate::Catalog::revision_at) gives the same answer without that.
 pub fn revision_at(source: &impl MarkSource, second: u64, now: u64) -> Result<i64, TimeError> {
     let revision = newest_marked(source, second)?;
     check_stretches(source, revision, second, now).map(|()| revision)
-}
-
-/// All marks of the changes from a revision on.
-pub(crate) fn marks_from(source: &impl MarkSource, first: i64) -> impl Iterator<Item = TimeMark> {
-    let page = |after| source.marks_after(after, SCAN_MARKS_MAX);
-    let next = move |marks: &Vec<TimeMark>| {
-        marks.last().filter(|_| marks.len() == SCAN_MARKS_MAX).map(|last| page(last.revision))
-    };
-    std::iter::successors(Some(page(first - 1)), next).flatten()
 }
 
 /// The last revision of the newest run that is marked at or before `second`.

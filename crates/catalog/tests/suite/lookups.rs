@@ -112,6 +112,8 @@ fn a_time_that_two_stretches_claim_is_an_error_that_names_them() {
     assert_eq!(at(&history, 500, NOW), ambiguous);
     assert_eq!(at(&history, 1_010, NOW), ambiguous);
     assert_eq!(at(&history, 1_010, 102), ambiguous, "the clock is still behind");
+    assert_eq!(at(&history, 1_045, NOW), ambiguous, "revision 5 may have been written later");
+    assert_eq!(at(&history, 1_045, 102), ambiguous);
     assert_eq!(at(&history, 99, NOW), Ok(1));
     assert_eq!(at(&history, 1_070, NOW), Ok(6));
     assert_eq!(at(&history, 100, 102), Ok(4), "the first marks lie in the future");

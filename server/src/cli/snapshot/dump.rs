@@ -10,8 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use kvorum_catalog::{MarkSource, check_stretches};
-use kvorum_mvcc::TimeMark;
+use kvorum_catalog::{Marks, check_stretches};
 use kvorum_proto::wire::KeyValue;
 
 use super::source::unix_seconds;
@@ -55,28 +54,6 @@ pub(super) fn run(command: &LocationCommand, prefix: &[u8]) -> Result<(), String
     printed.and_then(|()| output.flush()).map_err(|error| format!("cannot print the keys: {error}"))
 }
 
-/// The times of the revisions in a backup.
-struct BackupMarks<'a> {
-    marks: &'a [TimeMark],
-    last: i64,
-    compacted: i64,
-}
-
-impl MarkSource for BackupMarks<'_> {
-    fn newest_revision(&self) -> i64 {
-        self.last
-    }
-
-    fn oldest_revision(&self) -> i64 {
-        self.compacted.max(1)
-    }
-
-    fn marks_after(&self, revision: i64, limit: usize) -> Vec<TimeMark> {
-        let after = self.marks.partition_point(|mark| mark.revision <= revision);
-        self.marks.iter().skip(after).take(limit).copied().collect()
-    }
-}
-
 fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {
     let (last, compacted) = source.revisions();
     let revision = match (when, source) {
@@ -88,7 +65,7 @@ fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {
             let known = known
                 .ok_or("the backup has no revision of that time or before: give a revision")?;
             let revision = marks.get(known + 1).map_or(last, |next| next.revision - 1);
-            let history = BackupMarks { marks: &marks, last, compacted };
+            let history = Marks { marks: &marks, oldest: compacted.max(1), newest: last };
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             check_stretches(&history, revision, seconds, now).map_err(|error| error.to_string())?;
             revision

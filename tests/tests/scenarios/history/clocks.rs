@@ -39,7 +39,7 @@ async fn a_clock_that_was_far_ahead_hides_nothing_after_its_correction() {
     for (seconds, value) in [(10, "a"), (YEAR, "b"), (30, "c"), (40, "d")] {
         put_at(&cluster, seconds, value).await;
     }
-    for (seconds, value) in [(20, "a"), (35, "c"), (YEAR, "d")] {
+    for (seconds, value) in [(20, "a"), (35, "c"), (40, "d")] {
         assert_eq!(value_at(&cluster.client(), seconds).await.as_deref(), Some(value));
     }
 }
@@ -49,9 +49,11 @@ async fn a_clock_that_was_far_ahead_hides_nothing_after_its_correction() {
 async fn a_write_under_a_clock_that_is_behind_gives_no_wrong_values() {
     let cluster = Cluster::of(1).start().await;
     let client = cluster.client();
-    for (seconds, value) in [(1_000, "a"), (2_000, "b"), (10, "c"), (3_000, "d")] {
-        put_at(&cluster, seconds, value).await;
-    }
+    put_at(&cluster, 1_000, "a").await;
+    put_at(&cluster, 2_000, "b").await;
+    cluster.set_wall_clock(0, at(10));
+    client.put("k", "c").await.unwrap();
+    put_at(&cluster, 3_000, "d").await;
     assert_eq!(changes(&client).await, ["d@3000", "c@-", "b@2000", "a@1000"]);
     assert_eq!(value_at(&client, 1_500).await.as_deref(), Some("a"));
 
@@ -63,5 +65,6 @@ async fn a_write_under_a_clock_that_is_behind_gives_no_wrong_values() {
     assert!(matches!(unknown, Error::TimeUnknown { .. }), "{unknown:?}");
     let named = "both revisions 1 to 5 and revisions 6 to 7 claim it";
     assert!(unknown.to_string().ends_with(named), "{unknown}");
-    assert_eq!(value_at(&client, 3_500).await.as_deref(), Some("e"));
+    assert!(client.revision_at(at(3_500)).await.is_err(), "e may have been written after that");
+    assert_eq!(value_at(&client, 4_000).await.as_deref(), Some("f"));
 }
