@@ -75,19 +75,18 @@ pub(crate) async fn build(
         left_bytes: space.left_bytes(),
     };
     let Opened { member, mut workers, transport, is_joining } = opening.open(force).await?;
-    let CatalogUsers { scrubber, eraser, usage_log, timeline } =
-        catalog_users(&spec, &member, catalog, &clock);
+    let users = catalog_users(&spec, &member, catalog, &clock);
     observe(&member, metrics.clone(), slow_requests.clone());
     let (watches, watching) = Watches::new(&member, &config);
     workers.all.push(watching);
     let warnings = Arc::new(RepeatLimit::new(clock.clone()));
-    let audit = audit_file.map(|file| audit_log(file, &member, &authenticator));
     let (served, peers) = ((&member, &watches), (&transport, tls));
     let sources = doctor_sources(&spec, served, peers, (&space, &metrics), &clock);
     let components = Components {
         tracer: tracer_of(&config, &metrics, &warnings),
-        scrubber,
-        eraser,
+        audit: audit_file.map(|file| audit_log(file, &member, &authenticator)),
+        scrubber: users.scrubber,
+        eraser: users.eraser,
         compaction_hashes: sources.hashes.clone(),
         config,
         is_joining,
@@ -104,14 +103,13 @@ pub(crate) async fn build(
         memory,
         memory_limit,
         authenticator,
-        audit,
         metrics,
         checks_done: Arc::default(),
         clients: sources.clients.clone(),
         doctor: Doctor::new(sources),
-        usage_log,
+        usage_log: users.usage_log,
         slow_requests,
-        timeline,
+        timeline: users.timeline,
         busy_poll: BusyPoll::of(&spec.config),
         relay: spec.relay,
     };

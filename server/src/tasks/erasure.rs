@@ -61,6 +61,8 @@ pub(crate) enum ErasureError {
         "the next segment needs {needed_bytes} bytes of free space, the disk has {available_bytes}"
     )]
     NoSpace { needed_bytes: u64, available_bytes: u64 },
+    #[error("this member is behind its leader, so it may keep data that was deleted since")]
+    Behind,
     #[error(transparent)]
     Log(#[from] EraseError),
 }
@@ -77,9 +79,22 @@ impl Eraser {
         Arc::new(Eraser { member, catalog, usage_log, clock, wall_clock, progress })
     }
 
-    /// Defragments the store, and returns when the files with compacted data are gone.
+    /// Defragments the store, and returns when the files with compacted data are gone. A member that is behind frees what it
+    /// can, which may be what lets it catch up. One without a leader cannot know of later compactions.
     pub(crate) async fn erase(&self) -> Result<(), ErasureError> {
-        self.erase_up_to(i64::MAX).await
+        let (member, store) = (&self.member, self.member.reader().store());
+        let compact_revision = store.compact_revision();
+        let catch_up = async {
+            member.status().leader.is_none()
+                || !member.is_stuck_for_space() && member.read_barrier().await.is_ok()
+        };
+        let (erased, is_current) = tokio::join!(self.erase_up_to(i64::MAX), catch_up);
+        erased?;
+        match is_current {
+            true if store.compact_revision() > compact_revision => self.erase_up_to(i64::MAX).await,
+            true => Ok(()),
+            false => Err(ErasureError::Behind),
+        }
     }
 
     async fn erase_up_to(&self, tombstone_revision_max: i64) -> Result<(), ErasureError> {

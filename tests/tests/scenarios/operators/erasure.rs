@@ -3,6 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use kvorum_client::admin::MeasureRequest;
+use kvorum_disk::Disk;
+use kvorum_proto::api::etcdserverpb::DefragmentRequest;
 use kvorum_random::Random;
 use kvorum_testkit::{Cluster, eventually};
 
@@ -95,6 +97,26 @@ async fn after_a_defragmentation_no_file_holds_a_deleted_secret() {
     }
     assert!(cluster.client().get("/pods/19-39").await.unwrap().is_some());
     cluster.assert_members_agree().await;
+}
+
+/// Regression test: it reported success, and kept the secrets.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_cannot_follow_fails_its_defragmentation() {
+    let cluster = Cluster::of(3).on_faulty_disks().start().await;
+    let leader = cluster.wait_leader().await;
+    let full = (leader + 1) % 3;
+    // That is enough for a defragmentation, and too little to follow.
+    let (disk, dir) = (cluster.disk(full), cluster.data_dir(full));
+    let used_bytes = disk.total_bytes(dir).unwrap() - disk.available_bytes(dir).unwrap();
+    disk.set_capacity(Some(used_bytes + (48 << 20)));
+    eventually("the refusal", async || {
+        let _ = cluster.endpoint(leader).put("key", vec![0; 1 << 20]).await;
+        match cluster.endpoint(full).maintenance().defragment(DefragmentRequest {}).await {
+            Err(error) if error.message().contains("this member is behind") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
