@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::panic::RefUnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::fs::{Advice, FallocateFlags, FlockOperation, StatVfs};
 use rustix::io::{Errno, ReadWriteFlags};
@@ -20,6 +21,10 @@ const DIRECTORY_MODE: u32 = 0o700;
 
 /// The maximum number of parts that Linux accepts in one write (`IOV_MAX`).
 const PARTS_PER_WRITE_MAX: usize = 1024;
+
+/// A file that gets no descriptor is opened so often, with this pause.
+const OPEN_ATTEMPTS_MAX: u32 = 100;
+const OPEN_PAUSE: Duration = Duration::from_millis(10);
 
 /// A [`Disk`] on the machine's file system.
 #[derive(Clone)]
@@ -60,6 +65,22 @@ impl RealDisk {
     }
 }
 
+/// Repeats a call while the process has no descriptor left: connections that were told to close still hold theirs for a moment.
+fn with_descriptor<T>(open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    let mut attempts = 1..OPEN_ATTEMPTS_MAX;
+    loop {
+        match open() {
+            Err(error)
+                if Errno::from_io_error(&error) == Some(Errno::MFILE)
+                    && attempts.next().is_some() =>
+            {
+                std::thread::sleep(OPEN_PAUSE);
+            }
+            result => return result,
+        }
+    }
+}
+
 impl fmt::Debug for RealDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RealDisk").field("sync", &self.sync).finish_non_exhaustive()
@@ -83,7 +104,11 @@ impl Disk for RealDisk {
             OpenMode::Replace => drop(options.write(true).create(true).truncate(true)),
         }
         let _permit = self.take_permit.as_ref().map(|take| take());
-        Ok(Box::new(RealFile { file: options.open(path)?, sync: self.sync, _permit }))
+        Ok(Box::new(RealFile {
+            file: with_descriptor(|| options.open(path))?,
+            sync: self.sync,
+            _permit,
+        }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -119,7 +144,7 @@ impl Disk for RealDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(dir)? {
+        for entry in with_descriptor(|| fs::read_dir(dir))? {
             let name = entry?.file_name().into_string().map_err(|name| {
                 let text = format!("{} holds {name:?}, which is not UTF-8", dir.display());
                 io::Error::new(io::ErrorKind::InvalidData, text)
@@ -135,7 +160,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        if self.sync { File::open(dir)?.sync_all() } else { Ok(()) }
+        if self.sync { with_descriptor(|| File::open(dir))?.sync_all() } else { Ok(()) }
     }
 
     fn available_bytes(&self, dir: &Path) -> io::Result<u64> {

@@ -47,12 +47,21 @@ struct Shared<H> {
 impl<H: Host> Acceptor<H> {
     /// Creates an acceptor that uses the identity of `transport` in handshakes, and passes connections to `host`.
     pub fn new(transport: Arc<PeerTransport>, host: H) -> Acceptor<H> {
+        Acceptor::with_handshakes_max(transport, host, HANDSHAKES_MAX)
+    }
+
+    /// Like [`Acceptor::new`], for a process that has descriptors for no more than this many handshakes.
+    pub fn with_handshakes_max(
+        transport: Arc<PeerTransport>,
+        host: H,
+        count: usize,
+    ) -> Acceptor<H> {
         let shared = Shared {
             transport,
             host,
             warnings: clock::repeat_limit(),
             connections: Arc::default(),
-            handshakes: Handshakes::new(HANDSHAKES_MAX),
+            handshakes: Handshakes::new(count.min(HANDSHAKES_MAX)),
         };
         Acceptor { shared: Arc::new(shared) }
     }
@@ -82,6 +91,8 @@ impl<H: Host> Acceptor<H> {
             let handshake = self.shared.handshakes.begin();
             let tls = listener.tls().cloned();
             tasks.spawn(handle_connection(self.shared.clone(), socket, tls, handshake));
+            // The handshake that has given way closes its socket before the next one is accepted.
+            tokio::task::yield_now().await;
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Each segment of the store and of the log is an open file. A file that cannot be opened ends the member, and a connection
 //! only makes its client retry. So a file always gets its descriptor, and the newest connections are closed for it.
+//! TLS handshakes borrow what neither needs, and the oldest gives way to both.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +13,11 @@ use parking_lot::{Condvar, Mutex};
 use rustix::process::{Resource, getrlimit};
 
 /// The fewest and the most descriptors that are left for peers, TLS handshakes, the catalog and the runtimes.
-const RESERVED_MIN: u64 = 56;
+const RESERVED_MIN: u64 = 64;
 const RESERVED_MAX: u64 = 4096;
 
-/// TLS handshakes may take the reserved descriptors divided by this number.
-const HANDSHAKES_PART: u64 = 4;
+/// The handshakes of clients may always take the reserved descriptors divided by this number, and those of peers as many.
+const HANDSHAKES_PART: u64 = 8;
 
 /// The connections that stay however many files are open, so that an operator gets in. Scrapes may have as many more.
 const CONNECTIONS_MIN: usize = 4;
@@ -28,7 +29,7 @@ const CLOSE_TIME_MAX: Duration = Duration::from_millis(100);
 pub(crate) struct Descriptors {
     /// The most descriptors of files and connections together.
     shared_max: usize,
-    handshakes_max: usize,
+    reserved_handshakes: usize,
     state: Mutex<State>,
     connection_closed: Condvar,
 }
@@ -38,6 +39,8 @@ struct State {
     file_count: usize,
     /// The open connections, the newest last.
     connections: BTreeMap<u64, AbortHandle>,
+    /// Likewise the handshakes in flight.
+    handshakes: BTreeMap<u64, AbortHandle>,
     last_number: u64,
 }
 
@@ -49,11 +52,11 @@ pub(crate) enum PortKind {
     Metrics,
 }
 
-/// The descriptor of a file or of a connection. It is free again when this value is dropped.
+/// The descriptor of a file, a connection or a handshake. It is free again when this value is dropped.
 pub(crate) struct Descriptor {
     descriptors: Arc<Descriptors>,
     /// None for a file.
-    connection: Option<u64>,
+    socket: Option<u64>,
 }
 
 impl Descriptors {
@@ -65,26 +68,27 @@ impl Descriptors {
         Descriptors::new(count(limit.saturating_sub(reserved)), count(reserved / HANDSHAKES_PART))
     }
 
-    pub(crate) fn new(shared_max: usize, handshakes_max: usize) -> Arc<Descriptors> {
+    pub(crate) fn new(shared_max: usize, reserved_handshakes: usize) -> Arc<Descriptors> {
         let (state, connection_closed) = (Mutex::default(), Condvar::new());
-        Arc::new(Descriptors { shared_max, handshakes_max, state, connection_closed })
+        Arc::new(Descriptors { shared_max, reserved_handshakes, state, connection_closed })
     }
 
-    /// The most TLS handshakes in flight on one port.
-    pub(crate) fn handshakes_max(&self) -> usize {
-        self.handshakes_max
+    /// The most handshakes in flight on the peer port.
+    pub(crate) fn peer_handshakes_max(&self) -> usize {
+        self.reserved_handshakes
     }
 
     /// Takes a descriptor for a file. Blocks for a moment if connections have to close for it.
     pub(crate) fn for_file(self: &Arc<Self>) -> Descriptor {
         let mut state = self.state.lock();
         state.file_count += 1;
+        self.displace_handshakes(&mut state);
         let kept_count = self.connections_max(&state, PortKind::Metrics);
         let excess_count = state.connections.len().saturating_sub(kept_count);
         state.connections.values().rev().take(excess_count).for_each(AbortHandle::abort);
         let is_over = |state: &mut State| state.connections.len() > kept_count;
         self.connection_closed.wait_while_for(&mut state, is_over, CLOSE_TIME_MAX);
-        Descriptor { descriptors: self.clone(), connection: None }
+        Descriptor { descriptors: self.clone(), socket: None }
     }
 
     /// Takes a descriptor for a connection, which has to close when it is aborted. None at the limit.
@@ -96,11 +100,32 @@ impl Descriptors {
         if state.connections.len() >= self.connections_max(&state, kind) {
             return None;
         }
+        Some(self.for_socket(&mut state, |state| &mut state.connections))
+    }
+
+    /// Takes a descriptor for a TLS handshake, which has to end when it is aborted.
+    pub(crate) fn for_handshake(self: &Arc<Self>) -> (Descriptor, AbortRegistration) {
+        self.for_socket(&mut self.state.lock(), |state| &mut state.handshakes)
+    }
+
+    fn for_socket(
+        self: &Arc<Self>,
+        state: &mut State,
+        sockets: fn(&mut State) -> &mut BTreeMap<u64, AbortHandle>,
+    ) -> (Descriptor, AbortRegistration) {
         let (abort, aborted) = AbortHandle::new_pair();
         state.last_number += 1;
         let number = state.last_number;
-        state.connections.insert(number, abort);
-        Some((Descriptor { descriptors: self.clone(), connection: Some(number) }, aborted))
+        sockets(state).insert(number, abort);
+        self.displace_handshakes(state);
+        (Descriptor { descriptors: self.clone(), socket: Some(number) }, aborted)
+    }
+
+    fn displace_handshakes(&self, state: &mut State) {
+        let free_count = self.shared_max.saturating_sub(state.file_count + state.connections.len());
+        while state.handshakes.len() > free_count.saturating_add(self.reserved_handshakes) {
+            state.handshakes.pop_first().inspect(|(_, oldest)| oldest.abort());
+        }
     }
 
     fn connections_max(&self, state: &State, kind: PortKind) -> usize {
@@ -112,8 +137,9 @@ impl Descriptors {
 impl Drop for Descriptor {
     fn drop(&mut self) {
         let mut state = self.descriptors.state.lock();
-        match self.connection {
+        match self.socket {
             Some(number) => {
+                state.handshakes.remove(&number);
                 state.connections.remove(&number);
                 self.descriptors.connection_closed.notify_all();
             }
@@ -125,6 +151,20 @@ impl Drop for Descriptor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Regression test: most clients of a storm were refused, although descriptors were free.
+    #[test]
+    fn handshakes_borrow_what_is_free_and_the_oldest_give_way() {
+        let descriptors = Descriptors::new(12, 2);
+        let handshakes: Vec<_> = (0..14).map(|_| descriptors.for_handshake()).collect();
+        let aborted_count =
+            || handshakes.iter().take_while(|(_, it)| it.handle().is_aborted()).count();
+        assert_eq!(aborted_count(), 0);
+        let _file = descriptors.for_file();
+        let _connection = descriptors.for_connection(PortKind::Clients).unwrap();
+        let _handshake = descriptors.for_handshake();
+        assert_eq!(aborted_count(), 3);
+    }
 
     #[test]
     fn files_push_out_the_newest_connections_but_not_the_last_few() {

@@ -246,7 +246,9 @@ impl Running {
             doctor: components.doctor.clone(),
             credentials: components.join_credentials.clone(),
         };
-        let acceptor = Arc::new(Acceptor::new(transport.clone(), service));
+        let handshakes_max = Descriptors::of_process().peer_handshakes_max();
+        let acceptor = Acceptor::with_handshakes_max(transport.clone(), service, handshakes_max);
+        let acceptor = Arc::new(acceptor);
         for bound in bound {
             let (acceptor, listener) = (acceptor.clone(), listen(bound)?);
             self.tasks.spawn(async move { acceptor.run(listener).await });

@@ -74,9 +74,7 @@ impl<S: Answer> ClientPort<S> {
             service,
             permits: Arc::new(Semaphore::new(limits.connections_max)),
             memory_limit: memory_limit.clone(),
-            handshakes: Handshakes::new(
-                limits.descriptors.handshakes_max().min(TLS_HANDSHAKES_MAX),
-            ),
+            handshakes: Handshakes::new(TLS_HANDSHAKES_MAX),
             limits,
             warnings: clock::repeat_limit(),
             closing,
@@ -110,9 +108,12 @@ impl<S: Answer> ClientPort<S> {
             };
             match listener.tls() {
                 Some(tls) => {
-                    let handshake = self.handshakes.begin();
+                    let handshake =
+                        (self.handshakes.begin(), self.limits.descriptors.for_handshake());
                     let security = (tls.clone(), listener.accepts_plain());
                     tasks.spawn(self.clone().secure(socket, security, handshake));
+                    // The handshake that has given way closes its socket before the next one is accepted.
+                    tokio::task::yield_now().await;
                 }
                 None => {
                     if let Some(admitted) = self.admit(&socket, PLAIN_BYTES) {
@@ -147,7 +148,7 @@ impl<S: Answer> ClientPort<S> {
         self: Arc<Self>,
         socket: Socket,
         (tls, accepts_plain): (Arc<Tls>, bool),
-        handshake: Handshake,
+        (handshake, (descriptor, displaced)): (Handshake, (Descriptor, AbortRegistration)),
     ) {
         let from = socket.remote_address();
         let mut closing = self.closing.clone();
@@ -157,10 +158,13 @@ impl<S: Answer> ClientPort<S> {
             }
             socket.accept_tls(&tls).await
         };
+        let shaking =
+            Abortable::new(handshake.run(timeout(HANDSHAKE_TIME_MAX, shaking)), displaced);
         let shaken = tokio::select! {
-            shaken = handshake.run(timeout(HANDSHAKE_TIME_MAX, shaking)) => shaken,
+            shaken = shaking => shaken.ok().flatten(),
             () = closed(&mut closing) => return,
         };
+        drop(descriptor);
         let refusal = match shaken {
             Some(Ok(Ok(socket))) => {
                 let bytes = if matches!(socket, Socket::Tls(_)) { TLS_BYTES } else { PLAIN_BYTES };

@@ -4,9 +4,9 @@ use kvorum_random::Random;
 use kvorum_testkit::{Endpoint, Port, Process, eventually};
 use tokio::net::TcpStream;
 
-const OPEN_FILES_MAX: usize = 100;
+const OPEN_FILES_MAX: usize = 128;
 
-/// Regression test: with all descriptors taken by connections and segments, the next segment ended the member.
+/// Regression test: with all descriptors taken by segments and by connections to either port, the next segment ended the member.
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_give_way_to_segments() {
     let folder = tempfile::tempdir().unwrap();
@@ -26,18 +26,17 @@ async fn connections_give_way_to_segments() {
     let mut random = Random::new(1);
     let value: Vec<u8> = (0..1 << 20).map(|_| random.in_range(0..256_u64) as u8).collect();
     // Each 8 MiB are a segment of the store.
-    for number in 0..400 {
+    for number in 0..256 {
         let mut idle = Vec::new();
         for _ in 0..OPEN_FILES_MAX * usize::from(number % 4 == 0) {
-            idle.push(TcpStream::connect(("127.0.0.1", client.number())).await.unwrap());
+            for port in [&client, &peer] {
+                idle.push(TcpStream::connect(("127.0.0.1", port.number())).await.unwrap());
+            }
         }
         let put = endpoint.put(format!("key{number}"), &value).await;
         assert!(put.is_ok(), "{put:?}\n{}", member.last_log_lines());
     }
     assert!(member.is_running());
     let log = member.log();
-    assert!(
-        log.contains(r#"limit="connections""#) && !log.contains("Too many open files"),
-        "{log}"
-    );
+    assert!(log.contains(r#""limit":"connections""#) && !log.contains("ERROR"), "{log}");
 }
