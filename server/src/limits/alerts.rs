@@ -26,10 +26,12 @@ pub(crate) enum Limit {
     Handshakes,
     /// The writes that wait for their outcome.
     Proposals,
+    /// The leases of one user.
+    Leases,
 }
 
 impl Limit {
-    const ALL: [Limit; 7] = [
+    const ALL: [Limit; 8] = [
         Limit::Memory,
         Limit::Size,
         Limit::Streams,
@@ -37,6 +39,7 @@ impl Limit {
         Limit::Connections,
         Limit::Handshakes,
         Limit::Proposals,
+        Limit::Leases,
     ];
 
     /// The name in the log, in the metric and in the docs.
@@ -49,6 +52,7 @@ impl Limit {
             Limit::Connections => "connections",
             Limit::Handshakes => "handshakes",
             Limit::Proposals => "proposals",
+            Limit::Leases => "leases",
         }
     }
 
@@ -67,6 +71,9 @@ impl Limit {
             }
             Limit::Handshakes => "look for clients that connect and send nothing",
             Limit::Proposals => "reduce the load, or check the disks and the quorum",
+            Limit::Leases => {
+                "fix the client that does not revoke its leases, or raise --max-leases-per-user"
+            }
         }
     }
 }

@@ -125,7 +125,7 @@ fn check_leases(facts: &Facts, findings: &mut Findings) {
             }
             (None, None) => continue,
         };
-        let remedy = "fix the client that does not revoke its leases; kvorumctl lease list shows them, and they end with their TTL";
+        let remedy = "fix the client that does not revoke its leases; they end with their TTL, and kvorumctl du counts them by user";
         findings.add((Warning, "too-many-leases"), None, evidence, remedy);
     }
 }

@@ -1,6 +1,6 @@
 //! Leases by user: their limit, and how `du` and `doctor` show them.
 
-use kvorum_testkit::Cluster;
+use kvorum_testkit::{Cluster, eventually};
 
 use super::{cells, control};
 
@@ -36,10 +36,16 @@ async fn a_user_that_leaks_leases_is_stopped_and_named() {
     assert_eq!(leases_shown(&cluster, 0, "bob"), [expected[2]]);
 
     cluster.stop(0).await;
-    cluster.restart(0).await;
+    cluster.launch_with(0, &[]);
+    eventually("the restart", async || match control_as(&cluster, 0, "root", "get key") {
+        (0, ..) => Ok(()),
+        (_, _, error) => Err(error),
+    })
+    .await;
     assert_eq!(leases_shown(&cluster, 0, "root"), expected);
     let (_, _, refusal) = grant(&cluster, "ada");
     assert!(refusal.contains(r#"user "ada" has reached the limit of 3 leases"#), "{refusal}");
+    assert!(cluster.process(0).log().contains(r#"limit="leases" client=ada"#));
     let (_, findings, _) = control_as(&cluster, 0, "root", "doctor");
     assert!(findings.contains(r#"user "ada" has 3 of 3 leases"#), "{findings}");
 

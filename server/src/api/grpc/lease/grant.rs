@@ -12,6 +12,7 @@ use super::super::call::Call;
 use super::super::context::Permitted;
 use super::super::reply::frame;
 use crate::api::errors::CallError;
+use crate::limits::alerts::Limit;
 use crate::limits::leases;
 
 /// Number of random ids tried when the id is taken. With 2^63 ids the second attempt is practically never needed.
@@ -65,10 +66,13 @@ fn check_limit(context: &Permitted) -> Result<(), CallError> {
     let Some((user, rules)) = context.permit().user() else { return Ok(()) };
     let count = context.components.member.lease_count_of(context.permit(), &user);
     match leases::limit_of(&context.components.config, &rules, &user) {
-        Some(limit) if count >= limit => Err(CallError::Quota(format!(
-            "user \"{}\" has reached the limit of {limit} leases: revoke some, or raise --max-leases-per-user",
-            user.escape_debug()
-        ))),
+        Some(limit) if count >= limit => {
+            let user = user.escape_debug();
+            context.components.memory_limit.alerts().reached(Limit::Leases, || &user);
+            Err(CallError::Quota(format!(
+                "user \"{user}\" has reached the limit of {limit} leases: revoke some, or raise --max-leases-per-user"
+            )))
+        }
         Some(_) | None => Ok(()),
     }
 }
