@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use kvorum_consensus::write_old_layout;
-use kvorum_disk::{LockError, RealDisk};
+use kvorum_disk::{BallastDisk, Disk, LockError, RealDisk};
 use kvorum_machine::Layout;
 
 use crate::config::DowngradeLayoutSettings;
@@ -49,8 +49,13 @@ async fn downgrade(dirs: &Dirs) -> Result<String, String> {
     if has_segments {
         eprintln!("writing the old layout of {}", dirs.data.display());
     }
-    let position = write_old_layout(disk, &dirs.member, &dirs.wal)
+    let position = write_old_layout(disk.clone(), &dirs.member, &dirs.wal)
         .map_err(|error| format!("cannot write the old layout: {error}"))?;
+    // An older version would count it as used space.
+    let ballast = dirs.member.join(BallastDisk::FILE);
+    if ballast.exists() {
+        disk.remove(&ballast).map_err(|error| format!("{}: {error}", ballast.display()))?;
+    }
     if !has_segments {
         return Ok(format!("{} already has the layout of {VERSIONS}\n", dirs.data.display()));
     }
