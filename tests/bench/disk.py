@@ -7,10 +7,10 @@ SAMPLE_SECONDS = 0.05
 
 
 def disk_bytes(folder):
-    """What the files below `folder` occupy on disk; files come and go while it is counted."""
+    """What the files below `folder` occupy on disk; files come and go while it is counted. A ballast is free space."""
     blocks = 0
     for place, _, names in os.walk(folder):
-        for name in names:
+        for name in set(names) - {"ballast"}:
             try:
                 blocks += os.lstat(os.path.join(place, name)).st_blocks
             except FileNotFoundError:

@@ -25,7 +25,10 @@ def data_dir(member: Member) -> Path:
 
 
 def footprint(member: Member) -> Footprint:
-    """Counts each file once, including those that are deleted but still open: they occupy the disk too."""
+    """Counts each file once, including those that are deleted but still open: they occupy the disk too.
+
+    The ballast does not count: it is free space that a member keeps from other programs.
+    """
     data = data_dir(member)
     # The name of each file, and a path that leads to it.
     files = [(os.path.join(folder, name),) * 2 for folder, _, names in os.walk(data) for name in names]
@@ -36,7 +39,7 @@ def footprint(member: Member) -> Footprint:
                     files.append((os.readlink(link), str(link)))
     total, inodes = Footprint(), set()
     for name, path in files:
-        if not name.startswith(f"{data}/"):
+        if not name.startswith(f"{data}/") or name == f"{data}/member/ballast":
             continue
         try:
             status = os.stat(path)

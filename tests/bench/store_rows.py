@@ -15,6 +15,7 @@ from footprint import drop_page_cache, footprint, sample_peak
 from go_load import KEY_BYTES, PREFIX, fill, put_each, run
 from load import Load, cpu_seconds, written_bytes
 from members import applied_index, find_leader, has_applied, member_status, restart_seconds
+from pods import put_pods
 from servers import Cluster, Member, clean_environment
 
 Figures = dict[str, float]
@@ -76,6 +77,17 @@ def disk_256(setup: Setup) -> Figures:
     with setup.cluster() as cluster:
         fill(cluster, setup.scaled(5_100_000), 256)
         return setup.disk_at_rest(cluster, "disk-256")
+
+
+def disk_pods(setup: Setup) -> Figures:
+    """The store after a compaction and a defragmentation, which trains new dictionaries."""
+    with setup.cluster() as cluster:
+        (member,) = cluster.members
+        put_pods(member, setup.scaled(100_000))
+        setup.run_client(member, "compaction", "--physical", 2)
+        setup.run_client(member, "defrag")
+        disk = setup.disk_at_rest(cluster, "disk-pods")
+        return {"disk-pods": disk["disk-pods"] - disk["disk-pods log"]}
 
 
 def reboot(setup: Setup) -> Figures:
