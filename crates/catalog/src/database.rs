@@ -76,7 +76,9 @@ impl Database {
         dir: &Path,
         change: impl Fn((Key, Vec<u8>)) -> Result<Vec<u8>, Failure>,
     ) -> Result<(), Failure> {
-        let (mut batches, mut batch, mut bytes) = (Vec::new(), Batch::default(), 0);
+        let mut batches = Vec::new();
+        let mut batch = Batch::default();
+        let mut bytes = 0;
         for row in self.range([0; _]..=[u8::MAX; _]) {
             let (key, value) = row?;
             let value = change((key, value))?;

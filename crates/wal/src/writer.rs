@@ -153,7 +153,8 @@ impl Writer {
             return self.write_encoded(units);
         }
         let state = self.shared.lock();
-        let (waiting, rotates) = (state.queue.first_bytes(), state.rotation.is_pending);
+        let waiting = state.queue.first_bytes();
+        let rotates = state.rotation.is_pending;
         drop(state);
         if rotates && self.rotate() {
             // The head of the segment is written even if nothing waits.

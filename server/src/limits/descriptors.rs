@@ -69,7 +69,8 @@ impl Descriptors {
     }
 
     pub(crate) fn new(shared_max: usize, reserved_handshakes: usize) -> Arc<Descriptors> {
-        let (state, connection_closed) = (Mutex::default(), Condvar::new());
+        let state = Mutex::default();
+        let connection_closed = Condvar::new();
         Arc::new(Descriptors { shared_max, reserved_handshakes, state, connection_closed })
     }
 

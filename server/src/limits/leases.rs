@@ -22,7 +22,8 @@ pub(crate) fn limit_of(config: &MemberConfig, rules: &Rules, user: &str) -> Opti
 
 /// The leases of each user that has some, the one with the most first.
 pub(crate) fn by_user(config: &MemberConfig, reader: &MachineReader) -> Vec<UserLeases> {
-    let (leases, rules) = (reader.leases(), reader.auth().rules());
+    let leases = reader.leases();
+    let rules = reader.auth().rules();
     let owned_count: u64 = leases.counts().map(|(_, count)| count).sum();
     let counts = leases.counts().chain([("", leases.len() as u64 - owned_count)]);
     let row = |(user, lease_count): (&str, u64)| UserLeases {

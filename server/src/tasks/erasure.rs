@@ -82,7 +82,8 @@ impl Eraser {
     /// Defragments the store, and returns when the files with compacted data are gone. A member that is behind frees what it
     /// can, which may be what lets it catch up. One without a leader cannot know of later compactions.
     pub(crate) async fn erase(&self) -> Result<(), ErasureError> {
-        let (member, store) = (&self.member, self.member.reader().store());
+        let member = &self.member;
+        let store = self.member.reader().store();
         let compact_revision = store.compact_revision();
         let catch_up = async {
             member.status().leader.is_none()

@@ -97,7 +97,8 @@ fn the_index_of_another_history_is_not_believed() {
 
 #[test]
 fn a_time_that_two_stretches_claim_is_an_error_that_names_them() {
-    let (fixture, mut history) = (Fixture::new(), History::of([1_000, 1_030]));
+    let fixture = Fixture::new();
+    let mut history = History::of([1_000, 1_030]);
     let at = |history: &History, second, now| {
         let found = fixture.catalog.revision_at(history, second, now);
         assert_eq!(found, revision_at(history, second, now), "at {second}");

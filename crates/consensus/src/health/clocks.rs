@@ -95,7 +95,8 @@ impl Clocks {
 /// If no other voter's clock is known, the history takes their place for the first minutes of a run. A clock that is behind
 /// all of it has probably not been set yet, as on a board without a battery. Later it is believed: the history may be wrong.
 pub(crate) fn skew<E: Environment>(shared: &HealthContext<E>, own: u64) -> Option<i64> {
-    let (clocks, now) = (&shared.peer_health.clocks, shared.leadership.now());
+    let clocks = &shared.peer_health.clocks;
+    let now = shared.leadership.now();
     let voters = shared.view.voters();
     let is_new = clocks.set_at.get().is_some_and(|set_at| now < *set_at + UNSET_TIME_MAX);
     if is_new && clocks.offsets(own, &voters, now).is_empty() {

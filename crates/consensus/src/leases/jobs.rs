@@ -90,7 +90,8 @@ async fn propose<E: Environment>(shared: &LeaseContext<E>, job: Job, postponed: 
     let (job, _admitted) = admit(shared, job, postponed);
     let mut outcome = Ok(());
     if !job.decision.is_empty() {
-        let (kind, request) = (job.decision.kind(), job.request.clone());
+        let kind = job.decision.kind();
+        let request = job.request.clone();
         outcome = shared.proposals.propose_as_leader(job.term, kind, request).await.map(drop);
     }
     if outcome.is_err() {

@@ -322,7 +322,8 @@ pub(super) fn build_workers<E: Environment>(
         let worker = Worker::new(name, bell.clone(), step, panicked);
         worker.timed(shared.watchdog.watch(name, on_hang))
     };
-    let (budget, reader_of_store) = (assembly.budget.clone(), assembly.reader.store().clone());
+    let budget = assembly.budget.clone();
+    let reader_of_store = assembly.reader.store().clone();
     let mut store = StoreStep::new(maintainer, reader_of_store, budget, &parts.schedule, &workers);
     let store = Box::new(move || store.step());
     let (report, stop) = (OnHang::Report, OnHang::Stop);

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn the_saved_peer_list_is_read_back_without_invalid_lines() {
-        let (disk, path) = (FaultyDisk::new(), Path::new("/data/member/joined"));
+        let disk = FaultyDisk::new();
+        let path = Path::new("/data/member/joined");
         let read = || read(&disk, path).expect("no fault is planned");
         assert_eq!(read(), PeerList::new());
         let urls = |urls: &[&str]| urls.iter().map(|url| (*url).to_owned()).collect::<Vec<_>>();

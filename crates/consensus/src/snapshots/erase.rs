@@ -21,7 +21,8 @@ const FOLLOWER_TIME: Duration = Duration::from_secs(1);
 /// Returns once the files are gone.
 pub(crate) async fn erase<E: Environment>(shared: &SnapshotContext<E>) -> Result<(), EraseError> {
     let checkpoints = &shared.transfers.checkpoints;
-    let (began, applied) = (shared.leadership.now(), shared.reader.applied());
+    let began = shared.leadership.now();
+    let applied = shared.reader.applied();
     let mut old_manifests = checkpoints.newest_first();
     old_manifests.retain(|info| Some(info.position) <= applied);
     snapshot_receive::delete_partial(&shared.incoming, &shared.transfers).await;

@@ -155,7 +155,8 @@ async fn gather<E: Environment>(
     header: &peer::SnapshotHeader,
     incoming: &mut Incoming,
 ) -> io::Result<Facts> {
-    let (partial, checkpoints) = (std::mem::take(incoming), shared.transfers.checkpoints.clone());
+    let partial = std::mem::take(incoming);
+    let checkpoints = shared.transfers.checkpoints.clone();
     let store = shared.reader.store();
     let is_deleted = store.is_discarded();
     let measure = move || {
@@ -182,7 +183,8 @@ async fn delete_state<E: Environment>(
     shared: &SnapshotContext<E>,
     snapshot_index: u64,
 ) -> io::Result<()> {
-    let (last_members, members) = (shared.last_members.clone(), shared.reader.members());
+    let last_members = shared.last_members.clone();
+    let members = shared.reader.members();
     shared.transfers.run(move || last_members.save(&members)).await??;
     let alone = shared.feed.write().await;
     shared.budget.set_awaits_snapshot(true);

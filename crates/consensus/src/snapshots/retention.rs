@@ -110,7 +110,8 @@ impl Retention {
     /// True if a log segment is kept only because the fallback needs it.
     fn is_segment_kept_for_fallback(&self) -> bool {
         let index = |info: Option<CheckpointInfo>| info.map(|info| info.position.index);
-        let (fallback, newest) = (self.checkpoints.fallback(), self.checkpoints.latest());
+        let fallback = self.checkpoints.fallback();
+        let newest = self.checkpoints.latest();
         let kept = (Bound::Excluded(index(fallback)), Bound::Included(index(newest)));
         let sizes = self.log.segment_sizes();
         sizes.iter().rev().skip(1).any(|size| kept.contains(&size.last_index))

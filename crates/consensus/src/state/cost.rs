@@ -125,7 +125,8 @@ mod tests {
     /// Regression test: a delete of any size was admitted if space became free while it was counted.
     #[test]
     fn a_count_that_was_cut_short_is_no_cost() {
-        let (disk, log) = (Arc::new(FaultyDisk::new()), LogExtent { purged: None });
+        let disk = Arc::new(FaultyDisk::new());
+        let log = LogExtent { purged: None };
         let opened = kvorum_machine::open(disk, "/data".as_ref(), Default::default(), log).unwrap();
         let reader = opened.machine.reader();
         let cost_of = |count, limit_bytes| {

@@ -50,7 +50,8 @@ pub(crate) fn admit<'a, E: Environment>(
     if (refuses_data(shared) || cannot_follow(shared)) && adds_data(kind, request) {
         return Err(ProposeError::NoSpace);
     }
-    let (budget, spare_bytes) = (&shared.budget, shared.budget.quorum_spare_bytes());
+    let budget = &shared.budget;
+    let spare_bytes = shared.budget.quorum_spare_bytes();
     if budget.is_ample(spare_bytes) && copied_bytes(&shared.reader, kind, request) == 0 {
         return Ok(None);
     }

@@ -124,7 +124,8 @@ impl Checkpoints {
     ///
     /// The oldest manifest goes first and the segments last, so a crash leaves the newest checkpoint or none.
     pub fn remove_all(&self) -> Result<(), CheckpointError> {
-        let (disk, dir) = (&self.shared.disk, &self.shared.dir);
+        let disk = &self.shared.disk;
+        let dir = &self.shared.dir;
         let layout = Layout { dir: dir.parent().unwrap_or(dir).to_owned() };
         let mut manifests = manifest_files(&**disk, &layout)?;
         manifests.sort();

@@ -23,7 +23,8 @@ fn work(harness: &mut Harness) {
 
 /// A log whose current and next segment are reused files with secrets, and whose last entries are not purged.
 fn with_secrets() -> Harness {
-    let (reuse_wait, removal_pause) = (Duration::from_secs(30), Duration::ZERO);
+    let reuse_wait = Duration::from_secs(30);
+    let removal_pause = Duration::ZERO;
     let mut harness = Harness::new(Options { reuse_wait, removal_pause, ..small() });
     harness.save_vote(vote(1));
     for index in 0..SECRET_COUNT {

@@ -156,7 +156,8 @@ fn leases_are_a_finding_near_their_limit_or_from_a_fifth_of_the_quota() {
         let mut facts = healthy(3);
         let quota = Capacity { scale_bytes: 64_000, free_bytes: 64_000, ..Capacity::default() };
         facts.members[0].report.as_mut().unwrap().quota = Some(quota);
-        let (user, bytes) = (user.to_owned(), lease_count * 64);
+        let user = user.to_owned();
+        let bytes = lease_count * 64;
         facts.leases = vec![UserLeases { user, lease_count, bytes, lease_count_max }];
         found(&facts)
     };

@@ -145,7 +145,8 @@ async fn full_disks(endpoint: &Endpoint) -> Vec<String> {
 
 /// Makes a member's disk so small that it allocates its ballast, and waits for that.
 pub(crate) async fn fill_ballast(cluster: &Cluster, member: usize) {
-    let (disk, dir) = (cluster.disk(member), cluster.data_dir(member));
+    let disk = cluster.disk(member);
+    let dir = cluster.data_dir(member);
     disk.set_capacity(Some(1 << 30));
     eventually("the ballast", async || {
         let ballast = disk.open(&dir.join("member/ballast"), OpenMode::Read)?;
@@ -157,7 +158,8 @@ pub(crate) async fn fill_ballast(cluster: &Cluster, member: usize) {
 /// Lets a foreign file take all of a member's disk but its ballast.
 async fn fill_beside_ballast(cluster: &Cluster, member: usize) {
     fill_ballast(cluster, member).await;
-    let (disk, dir) = (cluster.disk(member), cluster.data_dir(member));
+    let disk = cluster.disk(member);
+    let dir = cluster.data_dir(member);
     disk.set_capacity(Some(disk.total_bytes(dir).unwrap() - disk.available_bytes(dir).unwrap()));
 }
 

@@ -106,7 +106,8 @@ async fn a_member_that_cannot_follow_fails_its_defragmentation() {
     let leader = cluster.wait_leader().await;
     let full = (leader + 1) % 3;
     // That is enough for a defragmentation, and too little to follow.
-    let (disk, dir) = (cluster.disk(full), cluster.data_dir(full));
+    let disk = cluster.disk(full);
+    let dir = cluster.data_dir(full);
     let used_bytes = disk.total_bytes(dir).unwrap() - disk.available_bytes(dir).unwrap();
     disk.set_capacity(Some(used_bytes + (48 << 20)));
     eventually("the refusal", async || {

@@ -23,7 +23,8 @@ pub struct Writer {
 
 impl Writer {
     pub fn new(number: u64, seed: u64) -> Writer {
-        let (prefix, random) = (format!("writer{number}/"), Random::new(seed ^ number));
+        let prefix = format!("writer{number}/");
+        let random = Random::new(seed ^ number);
         Writer { prefix, random, acknowledged: Keys::new(), in_flight: None }
     }
 
@@ -45,7 +46,8 @@ impl Writer {
 
     /// Asserts that the member has every acknowledged write. The one in flight may or may not have happened.
     pub async fn check(&mut self, endpoint: &Endpoint) {
-        let (key, range_end) = (self.prefix.clone().into(), self.prefix.replace('/', "0").into());
+        let key = self.prefix.clone().into();
+        let range_end = self.prefix.replace('/', "0").into();
         let found = endpoint.range(RangeRequest { key, range_end, ..Default::default() }).await;
         let found: Keys = found
             .unwrap()

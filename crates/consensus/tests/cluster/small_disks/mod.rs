@@ -113,7 +113,8 @@ fn puts_that_keep_their_values_leave_the_reserve() {
 fn a_small_delete_is_taken_whatever_a_foreign_file_has_left() {
     simulate(|| async {
         let cluster = start(&[64], SCALE).await;
-        let (node, reserve_bytes) = (&cluster.nodes[0], cluster.plan.reserve_bytes);
+        let node = &cluster.nodes[0];
+        let reserve_bytes = cluster.plan.reserve_bytes;
         node.put_noise("key", 10, 10).await;
         for number in 0..10 {
             // Without the ballast, the foreign file decides what is left.
@@ -136,7 +137,8 @@ fn a_small_delete_is_taken_whatever_a_foreign_file_has_left() {
 fn leases_expire_only_once_the_tombstones_of_their_keys_fit() {
     simulate(|| async {
         let cluster = start(&[56], SCALE).await;
-        let (node, workload) = (&cluster.nodes[0], Workload::new(Shape::Keys));
+        let node = &cluster.nodes[0];
+        let workload = Workload::new(Shape::Keys);
         grant(&node.member, 1, 600).await.expect("a grant");
         grant(&node.member, 2, 601).await.expect("a grant");
         put_leased(&node.member, "lock", 2).await.expect("a put");

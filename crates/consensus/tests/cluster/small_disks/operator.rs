@@ -116,8 +116,10 @@ async fn is_healed(cluster: &Cluster) -> bool {
 
 fn describe(cluster: &Cluster) -> String {
     let describe = |node: &Node| {
-        let (status, store) = (node.member.status(), node.member.reader().store());
-        let (total, used) = (node.disk.total_bytes("/".as_ref()), used_bytes(&node.disk));
+        let status = node.member.status();
+        let store = node.member.reader().store();
+        let total = node.disk.total_bytes("/".as_ref());
+        let used = used_bytes(&node.disk);
         format!(
             "\n{status:?}, {used} of {total:?} bytes used, {:?}, full: {:?}, segments: {:?}, log: {:?}",
             store.sizes(),

@@ -53,7 +53,8 @@ impl Workload {
     /// Writes about this many bytes, unless the disks are full before.
     pub async fn write(&mut self, cluster: &Cluster, bytes: u64) {
         let txn_bytes = cluster.plan.reserve_bytes / TXN_PART;
-        let (mut written_bytes, mut written_at) = (0, now());
+        let mut written_bytes = 0;
+        let mut written_at = now();
         while written_bytes < bytes && now() < written_at + FULL_TIME {
             let pairs = self.pairs(txn_bytes);
             match cluster.node(cluster.leader().await).put_all(&pairs).await {
