@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::{Checkpoint, CheckpointError, CheckpointReceiver, SnapshotBase};
+use kvorum_mvcc::disk_bytes_max;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::Position;
@@ -159,9 +160,10 @@ impl Incoming {
     }
 }
 
-/// The disk space that a snapshot needs.
+/// The most disk space that a snapshot needs. A segment holds each key twice, so that may be more than the snapshot's length.
 pub(crate) fn whole_bytes(header: &peer::SnapshotHeader) -> u64 {
-    needed_bytes(disk_bytes(header), 0, header.bytes)
+    let of_sender = if header.disk_bytes == 0 { u64::MAX } else { header.disk_bytes };
+    needed_bytes(of_sender.min(disk_bytes_max(header.bytes)), 0, header.bytes)
 }
 
 /// The disk space that a snapshot takes. Versions before 0.3.0 do not tell it.
@@ -296,6 +298,16 @@ pub(crate) type IncomingSlot = Arc<tokio::sync::Mutex<Incoming>>;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Regression test: a follower deleted its state for a snapshot of long keys, which then did not fit.
+    #[test]
+    fn a_snapshot_may_take_more_than_its_length() {
+        let header =
+            |disk_bytes| peer::SnapshotHeader { bytes: 1000, disk_bytes, ..Default::default() };
+        assert!((1900..2200).contains(&whole_bytes(&header(1900))));
+        assert!((300..400).contains(&whole_bytes(&header(300))), "it is compressed");
+        assert_eq!(whole_bytes(&header(0)), whole_bytes(&header(90_000)));
+    }
 
     #[test]
     fn a_snapshot_needs_space_for_the_segments_that_are_missing() {

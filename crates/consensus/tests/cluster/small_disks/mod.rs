@@ -174,7 +174,8 @@ async fn outgrow(cluster: &Cluster, small: MemberId) {
     Workload::new(Shape::Values).write(cluster, (60 << 20) / SCALE).await;
     eventually("it is stuck", || cluster.node(small).member.is_stuck_for_space()).await;
     let node = cluster.node(cluster.leader().await);
-    node.put_noise("kept", 30, ((1 << 20) / SCALE) as usize).await;
+    let state_bytes = cluster.node(small).member.reader().store().sizes().disk_bytes;
+    node.put_noise("kept", 24, state_bytes as usize / 30).await;
     node.delete(workload::PREFIX).await;
     node.compact().await;
 }

@@ -14,6 +14,9 @@ use crate::harness::{Cluster, Node, now, sleep};
 /// The most steps until all keys are deleted.
 const STEPS_MAX: usize = 600;
 
+/// The time between two steps. A member with a full disk tries again only now and then.
+const STEP_PAUSE: Duration = Duration::from_millis(100);
+
 /// The time that the cluster has after the operator's last step.
 const HEALING_TIME: Duration = Duration::from_secs(30);
 
@@ -58,6 +61,7 @@ pub async fn cure(cluster: &mut Cluster, order: Order) {
             Order::Random => ANY[random(ANY.len() as u64) as usize],
         };
         run(cluster, step, &mut left).await;
+        sleep(STEP_PAUSE).await;
     }
     for step in [Step::Compact, Step::Defragment] {
         run(cluster, step, &mut left).await;
