@@ -50,13 +50,15 @@ impl Reader {
             reply(read(&self.shared, range, bytes_max));
             return Served::default();
         }
-        match self.segment_files.upkeep(Some(now)) {
+        let upkeep = self.segment_files.upkeep(Some(now));
+        // The writer may have found the next segment locked, or not clean yet.
+        if self.shared.lock().rotation.is_pending {
+            self.shared.wake_writer();
+        }
+        match upkeep {
             Ok(Upkeep::Done) => {
-                // Writes that waited for disk space may continue, and so may a rotation.
-                let state = self.shared.lock();
-                let has_work = !state.queue.is_empty() || state.rotation.is_pending;
-                drop(state);
-                if has_work {
+                // Writes that waited for disk space may continue.
+                if !self.shared.lock().queue.is_empty() {
                     self.shared.wake_writer();
                 }
                 Served::default()

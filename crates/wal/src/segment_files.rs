@@ -28,6 +28,9 @@ use crate::stop_mark::StopMark;
 /// Files wait to be reused only while the disk has this part of its space available, as its divisor.
 const KEPT_SPACE_DIVISOR: u64 = 3;
 
+/// The pause after the writer was in the way of the upkeep for a rotation.
+const ROTATION_RETRY_PAUSE: Duration = Duration::from_millis(1);
+
 /// The zeroes in one write over stale records. Linux would cache a longer one in folios that slow down later syncs.
 const ERASED_PIECE_BYTES: usize = 16 << 10;
 
@@ -105,7 +108,11 @@ impl SegmentFiles {
     /// Creates the next segment, or removes one that is no longer needed. With `now` as `None` it removes one only if
     /// the disk space is needed.
     pub fn upkeep(&self, now: Option<Duration>) -> io::Result<Upkeep> {
-        let Some(mut next) = self.next.try_lock() else { return Ok(Upkeep::Nothing) };
+        let Some(mut next) = self.next.try_lock() else {
+            // For a rotation the writer only looks at the next segment, and wakes nobody.
+            let rotates = self.shared.lock().rotation.is_pending;
+            return Ok(if rotates { Upkeep::After(ROTATION_RETRY_PAUSE) } else { Upkeep::Nothing });
+        };
         let (newest_retired, is_full, is_blocked) = {
             let state = self.shared.lock();
             if state.failure.is_some() {

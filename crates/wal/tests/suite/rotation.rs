@@ -1,6 +1,8 @@
 //! Rotations: after one and a purge, no file holds a byte of the earlier entries.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_disk::{Disk, FaultyDisk};
@@ -88,4 +90,17 @@ fn a_power_loss_at_any_operation_of_a_rotation_loses_nothing() {
             return assert!(count > 4, "the rotation has only {count} operations");
         }
     }
+}
+
+/// Regression test: if the writer had found the next segment locked by a reader without work, an idle log never rotated.
+#[test]
+fn every_step_of_the_reader_wakes_the_writer_for_a_rotation() {
+    let mut harness = with_secrets();
+    harness.log().rotate();
+    while !harness.wal.reader.step(Duration::ZERO).idle {}
+    let is_woken = Arc::new(AtomicBool::new(false));
+    let flag = is_woken.clone();
+    harness.log().set_wakes(Arc::new(move || flag.store(true, Ordering::Relaxed)), Arc::new(|| {}));
+    assert!(harness.wal.reader.step(Duration::ZERO).idle);
+    assert!(is_woken.load(Ordering::Relaxed));
 }
