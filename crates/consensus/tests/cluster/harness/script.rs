@@ -8,12 +8,13 @@ use std::future::poll_fn;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, Location};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, select};
+use kvorum_simulation::logs;
 use kvorum_simulation::runtime::{
     Elapsed, JoinHandle, Scheduler, SimInstant, SimRuntime, Timeout, scheduler,
 };
@@ -69,6 +70,10 @@ fn seeds() -> Range<u64> {
 
 /// Runs a script once for each seed. It fails if any task panics, or if a [`PlannedFault`] does not happen.
 pub fn simulate<F: Future<Output = ()> + 'static>(script: impl Fn() -> F) {
+    static LOGS: Once = Once::new();
+    if let Ok(filter) = std::env::var("KVORUM_TEST_LOGS") {
+        LOGS.call_once(|| logs::print(&filter).expect("a filter"));
+    }
     for seed in seeds() {
         run(seed, script().boxed_local());
     }
