@@ -177,7 +177,7 @@ impl Bench {
         let budget = Arc::new(Budget::new(&settings, 0, store.clone(), clock.clone()));
         let worker_steps =
             WorkerSteps { clock, stop: stop.clone(), log: log.clone(), observers: Arc::default() };
-        let mut step = StoreStep::new(maintainer, store.clone(), budget, &schedule, &worker_steps);
+        let mut step = StoreStep::new(maintainer, budget, &schedule, &worker_steps);
         let reclaimer = Reclaimer::new(schedule.clone(), handle.clone(), store);
         let checkpointer = worker_steps.checkpointer(checkpointer, reclaimer);
         let threads = vec![

@@ -323,8 +323,7 @@ pub(super) fn build_workers<E: Environment>(
         worker.timed(shared.watchdog.watch(name, on_hang))
     };
     let budget = assembly.budget.clone();
-    let reader_of_store = assembly.reader.store().clone();
-    let mut store = StoreStep::new(maintainer, reader_of_store, budget, &parts.schedule, &workers);
+    let mut store = StoreStep::new(maintainer, budget, &parts.schedule, &workers);
     let store = Box::new(move || store.step());
     let (report, stop) = (OnHang::Report, OnHang::Stop);
     let deadlines = workers.lease_deadlines(assembly.lease_deadlines.clone());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_mvcc::{Maintained, Maintainer, StoreReader, disk_bytes_max};
+use kvorum_mvcc::{Maintained, Maintainer};
 
 use super::worker_steps::{FULL_INTERVAL, WorkerSteps};
 use crate::environment::{Clock, Step};
@@ -36,7 +36,6 @@ pub(super) fn keep_space(maintainer: &mut Maintainer, wal: &kvorum_wal::Options)
 /// The worker.
 pub(crate) struct StoreStep {
     maintainer: Maintainer,
-    store: StoreReader,
     budget: Arc<Budget>,
     schedule: Arc<Schedule>,
     clock: Arc<Clock>,
@@ -49,14 +48,12 @@ pub(crate) struct StoreStep {
 impl StoreStep {
     pub(crate) fn new(
         maintainer: Maintainer,
-        store: StoreReader,
         budget: Arc<Budget>,
         schedule: &Arc<Schedule>,
         workers: &WorkerSteps,
     ) -> StoreStep {
         StoreStep {
             maintainer,
-            store,
             budget,
             schedule: schedule.clone(),
             clock: workers.clock.clone(),
@@ -90,7 +87,7 @@ impl StoreStep {
     fn free_space(&self) -> Option<FreeSpace> {
         let manifest_bytes = self.schedule.latest().map_or(0, |info| info.bytes);
         Some(FreeSpace {
-            owed_bytes: disk_bytes_max(self.store.sizes().tail_bytes) + manifest_bytes,
+            owed_bytes: self.maintainer.owed_bytes() + manifest_bytes,
             reclaimable_bytes: self.maintainer.reclaimable_bytes(),
             available_bytes: self.schedule.checkpoints().available_bytes()?,
         })

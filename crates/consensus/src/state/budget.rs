@@ -54,6 +54,11 @@ impl FreeSpace {
     fn left_bytes(self) -> u64 {
         self.available_bytes.saturating_add(self.reclaimable_bytes).saturating_sub(self.owed_bytes)
     }
+
+    /// The space that can be written before anything has come back, if `margin_bytes` stay.
+    fn fitting_bytes(self, margin_bytes: u64) -> u64 {
+        self.available_bytes.saturating_sub(margin_bytes + self.owed_bytes)
+    }
 }
 
 /// The voters of one configuration.
@@ -168,6 +173,9 @@ impl Budget {
             state.overdraft = (spare_bytes < overdraft_bytes)
                 .then(|| state.overdraft.map_or(now, |overdraft| overdraft.updated(now)));
             let overdrawn = state.overdraft.map_or(0, |it| it.charged_bytes + overdraft_bytes);
+            // Tombstones that cannot be written would hold up the checkpoint that frees the replaced segments.
+            let writable_bytes = free.fitting_bytes(overdraft_bytes / 2);
+            let overdrawn = overdrawn.min(charged_bytes.saturating_add(writable_bytes));
             charged_bytes.saturating_add(spare_bytes).max(overdrawn)
         });
         self.set_limit(&mut state, self.me, limit);
@@ -264,8 +272,7 @@ impl Budget {
 fn spare_bytes(free: FreeSpace, reserve_bytes: u64) -> u64 {
     let kept_bytes = reserve_bytes - reserve_bytes / DELETES_PART;
     // Replaced segments go only after a checkpoint, so all that is admitted must fit before.
-    let fitting_bytes =
-        free.available_bytes.saturating_sub(reserve_bytes / OVERDRAFT_PART + free.owed_bytes);
+    let fitting_bytes = free.fitting_bytes(reserve_bytes / OVERDRAFT_PART);
     free.left_bytes().saturating_sub(kept_bytes).min(fitting_bytes)
 }
 

@@ -30,6 +30,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{fmt, io};
 
+use crate::change::disk_bytes_max;
 use crate::engine::Engine;
 use crate::error::{FileError, StoreError};
 use crate::garbage::Garbage;
@@ -99,6 +100,11 @@ impl Maintainer {
     /// Sets the free disk space below which no batch is written, as if the disk were full.
     pub fn set_floor_bytes(&mut self, bytes: u64) {
         self.floor_bytes = bytes;
+    }
+
+    /// The most disk space that it takes to seal what has been published.
+    pub fn owed_bytes(&self) -> u64 {
+        self.core.owed_bytes(&self.core.engine.state())
     }
 
     /// The disk space that comes back without a compaction: replaced segments, and the file of the running rewrite.
@@ -302,9 +308,17 @@ impl Core {
         due.max(resumes_at).checked_sub(self.now).filter(|rest| !rest.is_zero())
     }
 
-    /// Fails if the disk has less free space than the floor.
-    fn check_floor(&self, doing: &'static str) -> Result<(), FileError> {
-        match self.floor_bytes > 0 && self.directory.available_bytes() < self.floor_bytes {
+    /// The space for the tail, and for the key table of the open segment, which is written only when that is sealed.
+    fn owed_bytes(&self, state: &State) -> u64 {
+        let table_bytes = self.open.as_ref().map_or(0, |open| open.table().bytes() as u64);
+        disk_bytes_max(state.content.tail.bytes()) + table_bytes
+    }
+
+    /// Fails if the disk has less free space than the floor and `more_bytes`.
+    fn check_floor(&self, doing: &'static str, more_bytes: u64) -> Result<(), FileError> {
+        match self.floor_bytes > 0
+            && self.directory.available_bytes() < self.floor_bytes + more_bytes
+        {
             true => Err(FileError::io(doing)(io::ErrorKind::StorageFull.into())),
             false => Ok(()),
         }

@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::change::disk_bytes_max;
 use crate::error::FileError;
 use crate::maintainer::requests::DefragmentationStatus;
 use crate::maintainer::{Core, Maintained, Requests};
@@ -243,9 +242,8 @@ impl Core {
             }
         };
         let copy_bytes: u64 = replaced.iter().map(copy_bytes).sum();
-        // The replaced segments go only after a checkpoint, which needs the tail on the disk.
-        let tail_bytes = disk_bytes_max(state.content.tail.bytes());
-        let needed_bytes = (copy_bytes + tail_bytes).saturating_add(self.reserve_bytes);
+        // The replaced segments go only after a checkpoint, which seals the tail.
+        let needed_bytes = (copy_bytes + self.owed_bytes(state)).saturating_add(self.reserve_bytes);
         match self.directory.available_bytes() {
             available_bytes if needed_bytes <= available_bytes => Ok(run),
             _ if retired_bytes > 0 => Err(Refusal::HeldBack),

@@ -104,7 +104,8 @@ impl Core {
             }
         }
         if !rewrite.has_failed && !changes.is_empty() {
-            self.check_floor("rewrite a segment")?;
+            // The tail may have grown since the plan, and comes first.
+            self.check_floor("rewrite a segment", self.owed_bytes(state))?;
             let writer = match &mut rewrite.writer {
                 Some(writer) => writer,
                 empty => empty

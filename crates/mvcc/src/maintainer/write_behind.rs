@@ -64,7 +64,7 @@ impl Core {
 
     /// Writes the first changes of the tail, below `end`. Returns their number.
     fn write_batch(&mut self, state: &State, end: u64) -> Result<usize, FileError> {
-        self.check_floor("write a segment")?;
+        self.check_floor("write a segment", 0)?;
         let tail = &state.content.tail;
         let slots = tail.slots_from(tail.start()).take_while(|slot| slot.change < end);
         let slots = slots.take_while(up_to_bytes(self.engine.options.batch_bytes));
