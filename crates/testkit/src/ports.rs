@@ -1,14 +1,20 @@
 //! Ports that stay reserved for a test while a member is down.
 
 use std::fs::{self, File};
+use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use rand::RngExt;
+use tokio::net::TcpSocket;
 
 /// Below the range from which Linux takes the ports of outgoing connections, so that those do not conflict.
 const PORTS: std::ops::Range<u16> = 11_000..32_000;
+
+/// How long a closed listener may stay open elsewhere: a child process has copies of all sockets from its fork to its exec.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A port of the loopback interface. Until it is dropped, no other test takes it, in this process or another.
 ///
@@ -33,16 +39,22 @@ impl Port {
             let path = dir.join(number.to_string());
             let file = File::create(&path).expect("the lock file opens");
             // The file may have been removed, with the port of another test, before it was locked here.
-            let inode =
-                |metadata: std::io::Result<fs::Metadata>| metadata.map(|found| found.ino()).ok();
+            let inode = |metadata: io::Result<fs::Metadata>| metadata.map(|found| found.ino()).ok();
             if file.try_lock().is_err() || inode(file.metadata()) != inode(fs::metadata(&path)) {
                 continue;
             }
             let port = Port { number, lock: (file, path) };
-            if TcpListener::bind((Ipv4Addr::LOCALHOST, number)).is_ok() {
+            if port.probe().is_ok() {
                 return port;
             }
         }
+    }
+
+    /// Fails if another socket has the port. The probe does not listen, so a copy of it in a child process blocks nobody.
+    fn probe(&self) -> io::Result<()> {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, self.number).into())
     }
 
     /// The port number.
@@ -57,7 +69,15 @@ impl Port {
 
     /// Listens on the port.
     pub fn listen(&self) -> TcpListener {
-        TcpListener::bind((Ipv4Addr::LOCALHOST, self.number)).expect("a reserved port is free")
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        loop {
+            match TcpListener::bind((Ipv4Addr::LOCALHOST, self.number)) {
+                Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+                bound => return bound.expect("a reserved port is free"),
+            }
+        }
     }
 }
 
@@ -65,5 +85,23 @@ impl Drop for Port {
     fn drop(&mut self) {
         // A file that stays does no harm.
         let _ = fs::remove_file(&self.lock.1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listener_waits_until_the_last_copy_of_its_predecessor_is_closed() {
+        let port = Port::reserve();
+        let copy = port.listen();
+        assert_eq!(port.probe().unwrap_err().kind(), ErrorKind::AddrInUse);
+        std::thread::scope(|scope| {
+            let successor = scope.spawn(|| port.listen());
+            std::thread::sleep(Duration::from_millis(50));
+            drop(copy);
+            assert_eq!(successor.join().unwrap().local_addr().unwrap().port(), port.number());
+        });
     }
 }
