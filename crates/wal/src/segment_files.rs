@@ -28,7 +28,7 @@ use crate::stop_mark::StopMark;
 /// Files wait to be reused only while the disk has this part of its space available, as its divisor.
 const KEPT_SPACE_DIVISOR: u64 = 3;
 
-/// The pause after the writer was in the way of the upkeep for a rotation.
+/// The pause after the writer was in the way of the maintenance for a rotation.
 const ROTATION_RETRY_PAUSE: Duration = Duration::from_millis(1);
 
 /// The zeroes in one write over stale records. Linux would cache a longer one in folios that slow down later syncs.

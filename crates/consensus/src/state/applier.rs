@@ -205,7 +205,7 @@ impl Applier {
         if let Some(suspended) = self.suspended.take() {
             return self.resume(suspended);
         }
-        // The store's worker writes the tail behind and so makes room. On a full disk it cannot, and the entry that would
+        // The store's worker writes the tail behind and so shrinks it. On a full disk it cannot, and the entry that would
         // free the disk may be among those that wait. The tail is then limited by what the log accepts.
         let store = self.reader.store();
         let is_writing = || !store.lacks_room() && !store.is_discarded();
