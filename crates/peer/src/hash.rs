@@ -31,7 +31,7 @@ const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
 pub async fn ask_report(transport: &PeerTransport, member: &Member) -> io::Result<Report> {
     let asking = async {
         let (mut tx, mut rx) = transport.connect(member.id, &member.peer_urls, Lane::Hash).await?;
-        match exchange(&mut tx, &mut rx, Body::ReportRequest(ReportRequest {})).await? {
+        match exchange(&mut tx, &mut rx, Body::ReportRequest(ReportRequest::default())).await? {
             Some(Body::Report(report)) => Ok(*report),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "expected a report")),
         }

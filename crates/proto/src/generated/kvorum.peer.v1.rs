@@ -1010,7 +1010,11 @@ pub struct HashReply {
 }
 /// Asks a member for its state, to find faults.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReportRequest {}
+pub struct ReportRequest {
+    /// If not 0, the member that uploads the backups makes a full one, once for each such number.
+    #[prost(fixed64, tag = "1")]
+    pub backup_request: u64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Report {
     /// The version of kvorum.
@@ -1065,6 +1069,9 @@ pub struct Report {
     /// The compaction at which its data differed from that of the voters, or 0.
     #[prost(sint64, tag = "19")]
     pub differs_at: i64,
+    /// Absent without a backup location, and before version 0.4.0.
+    #[prost(message, optional, tag = "22")]
+    pub location: ::core::option::Option<LocationState>,
 }
 /// Upper bounds of some durations.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1119,6 +1126,70 @@ pub struct BackupState {
     /// The time since a client took a backup. Absent if none has in this run.
     #[prost(uint64, optional, tag = "6")]
     pub snapshot_age_seconds: ::core::option::Option<u64>,
+}
+/// A backup location, as a member knows it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LocationState {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    /// The folder of the cluster. Empty until the uploader has listed it.
+    #[prost(string, tag = "2")]
+    pub folder: ::prost::alloc::string::String,
+    /// The newest revision that was seen to be restorable, or 0. Absent if the member has not learned of one yet.
+    #[prost(sint64, optional, tag = "3")]
+    pub restorable_revision: ::core::option::Option<i64>,
+    #[prost(message, repeated, tag = "4")]
+    pub spans: ::prost::alloc::vec::Vec<SavedSpan>,
+    #[prost(string, tag = "5")]
+    pub last_error: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub last_error_age_seconds: u64,
+    #[prost(uint64, tag = "7")]
+    pub damaged_count: u64,
+    #[prost(bool, tag = "8")]
+    pub refuses_deletes: bool,
+    /// The uploader's newest full backup, and the note for its last saved state. Others look for the first in their location.
+    #[prost(string, tag = "9")]
+    pub full_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub seen_name: ::prost::alloc::string::String,
+    /// The results of the last requests for a full backup.
+    #[prost(message, repeated, tag = "11")]
+    pub answers: ::prost::alloc::vec::Vec<BackupAnswer>,
+    /// True if the member does not see the uploader's objects.
+    #[prost(bool, tag = "12")]
+    pub is_unshared: bool,
+    /// The reason why its --restore-from would not bring this cluster back. Empty if there is none.
+    #[prost(string, tag = "13")]
+    pub restore_obstacle: ::prost::alloc::string::String,
+    /// True if its --backup-identity matches none of its --backup-recipients.
+    #[prost(bool, tag = "14")]
+    pub lacks_identity: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedSpan {
+    #[prost(sint64, tag = "1")]
+    pub from_revision: i64,
+    #[prost(sint64, tag = "2")]
+    pub to_revision: i64,
+    #[prost(uint64, tag = "3")]
+    pub from_unix_seconds: u64,
+    #[prost(uint64, tag = "4")]
+    pub to_unix_seconds: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupAnswer {
+    #[prost(fixed64, tag = "1")]
+    pub request: u64,
+    /// Empty if the backup was uploaded and read back.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(sint64, tag = "3")]
+    pub revision: i64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
 }
 /// The hash of the history up to a compaction, as it was before.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
