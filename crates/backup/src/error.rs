@@ -11,6 +11,9 @@ pub enum Error {
     /// A request has failed.
     #[error("{0}")]
     Request(String),
+    /// A request is not permitted: a permission is missing, the object is locked, or the file system is read-only.
+    #[error("{0}")]
+    Refused(String),
     /// A listed object is gone.
     #[error("the object {0} is missing")]
     Gone(String),

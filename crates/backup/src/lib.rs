@@ -12,7 +12,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `location` | the store and its credentials, behind blocking calls |
+//! | `location`, `stores` | the blocking interface of a store; folders, buckets and their credentials |
 //! | `name`, `line`, `lineage` | names; the objects of one cluster; clusters that were restored from each other |
 //! | `part`, `keys`, `changes` | the bytes of an object: frames, encryption, changes |
 //! | `upload`, `maintenance`, `retention` | writing, merging and deleting |
@@ -31,6 +31,8 @@ mod maintenance;
 mod name;
 mod part;
 mod retention;
+#[cfg(feature = "stores")]
+mod stores;
 mod upload;
 
 pub use error::Error;
@@ -38,7 +40,9 @@ pub use fetch::{Fetched, Selection, fetch, fetch_span};
 pub use keys::{Identities, Recipients};
 pub use line::{Line, Span, Target};
 pub use lineage::{Choice, Lines};
-pub use location::{Access, Canceller, Location};
+pub use location::{Location, Store, Upload};
 pub use name::{LineId, Object, Point, Stamp, utc};
 pub use retention::Retention;
+#[cfg(feature = "stores")]
+pub use stores::{Access, Executor};
 pub use upload::{Event, Source, Uploader};

@@ -30,15 +30,27 @@ pub enum Choice {
     HeirOf(String),
 }
 
+/// The whole names and the sizes of the objects in a folder.
+fn list(location: &Location, folder: &str) -> Result<Vec<(String, u64)>, Error> {
+    let files = location.store().list(folder)?;
+    Ok(files.into_iter().map(|(file, bytes)| (format!("{folder}/{file}"), bytes)).collect())
+}
+
 impl Lines {
     /// Lists a location.
     pub fn read(location: &Location) -> Result<Lines, Error> {
-        Ok(Lines::of(location.list(None)?))
+        let mut listed = Vec::new();
+        for folder in location.store().folders()? {
+            if LineId::parse(&folder).is_some() {
+                listed.extend(list(location, &folder)?);
+            }
+        }
+        Ok(Lines::of(listed))
     }
 
     /// Lists one folder. A missing one is an empty line.
     pub(crate) fn read_one(location: &Location, id: LineId) -> Result<Line, Error> {
-        let found = Lines::of(location.list(Some(&id.to_string()))?).lines.pop();
+        let found = Lines::of(list(location, &id.to_string())?).lines.pop();
         Ok(found.unwrap_or_else(|| Line::new(id, None, Vec::new())))
     }
 

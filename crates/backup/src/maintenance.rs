@@ -104,7 +104,9 @@ impl Maintenance<'_> {
             if !(self.confirm)() {
                 return Err(Error::Cancelled);
             }
-            batch.iter().try_for_each(|object| self.location.delete(&object.to_string()))?;
+            batch
+                .iter()
+                .try_for_each(|object| self.location.store().delete(&object.to_string()))?;
         }
         Ok(())
     }
@@ -118,9 +120,9 @@ mod tests {
 
     use super::*;
     use crate::keys::Recipients;
-    use crate::location::Access;
     use crate::name::tests::{changes, full, object};
     use crate::part::tests::written;
+    use crate::stores::{Access, Executor};
 
     struct Folder {
         dir: tempfile::TempDir,
@@ -138,9 +140,12 @@ mod tests {
                 )
                 .unwrap();
             }
-            let location =
-                Location::open(&format!("file://{}", dir.path().display()), &Access::default())
-                    .unwrap();
+            let location = Location::open(
+                &format!("file://{}", dir.path().display()),
+                &Access::default(),
+                Executor::new().unwrap(),
+            )
+            .unwrap();
             Folder { dir, location }
         }
 
@@ -152,8 +157,10 @@ mod tests {
         }
 
         fn assert_holds(&self, objects: &[Object]) {
+            let folder = LineId::default().to_string();
+            let files = self.location.store().list(&folder).unwrap();
             let mut found: Vec<String> =
-                self.location.list(None).unwrap().into_iter().map(|it| it.0).collect();
+                files.iter().map(|it| format!("{folder}/{}", it.0)).collect();
             let mut expected: Vec<String> = objects.iter().map(Object::to_string).collect();
             found.sort();
             expected.sort();

@@ -174,7 +174,10 @@ impl<R: Read> Parts<R> {
             decompress(&mut body)
         };
         // Damage may look like anything else, such as a wrong key.
-        if !matches!(result, Err(Error::Request(_) | Error::Gone(_) | Error::Cancelled)) {
+        if !matches!(
+            result,
+            Err(Error::Request(_) | Error::Refused(_) | Error::Gone(_) | Error::Cancelled)
+        ) {
             self.finish()?;
         }
         result

@@ -1,71 +1,67 @@
-//! A folder or a bucket, behind blocking calls. Each request has a time limit, and at most one chunk is in memory.
+//! A location, and the blocking interface of the store behind it.
+//!
+//! A store has one level of folders: an object's name is `folder/file` or `file`. The module `stores` implements it for
+//! folders and buckets, and a simulation does so in memory. Nothing here knows a runtime, a clock or a cloud.
 
-mod clouds;
 mod transfer;
 
-use std::path::PathBuf;
-use std::pin::pin;
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::{Either, select};
-use futures_util::{StreamExt, TryStreamExt};
-use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
-use tokio::runtime::{Builder, Runtime};
-use tokio::sync::watch;
+use bytes::Bytes;
 
-use self::clouds::Secrets;
 use crate::error::Error;
 use crate::name::Object;
 
-pub use self::clouds::Access;
+/// Named objects, each of which appears whole or not at all.
+///
+/// A call fails with [`Error::Refused`] if it is not permitted, and with [`Error::Request`] if a retry may succeed.
+pub trait Store: Send + Sync {
+    /// The names of the folders at the top.
+    fn folders(&self) -> Result<Vec<String>, Error>;
+
+    /// The file names and sizes of the objects directly in a folder. A missing folder is empty.
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, Error>;
+
+    /// The size of an object, or None if it is missing.
+    fn size(&self, name: &str) -> Result<Option<u64>, Error>;
+
+    /// Reads a range, or less if the object ends earlier. Fails with [`Error::Gone`] if the object is missing.
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error>;
+
+    /// Writes an object in one request.
+    fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error>;
+
+    /// Begins to write an object in chunks.
+    fn begin_upload(&self, name: &str) -> Result<Box<dyn Upload + '_>, Error>;
+
+    /// Deletes an object. Succeeds if it is gone already.
+    fn delete(&self, name: &str) -> Result<(), Error>;
+
+    /// Removes the leftovers of unfinished uploads, and then the folder if it is empty. Foreign files stay, and are no
+    /// error. Does nothing in a bucket.
+    fn remove_folder(&self, folder: &str) -> Result<(), Error>;
+}
+
+/// An object that is being written. Dropping this aborts the upload.
+pub trait Upload {
+    /// Appends a chunk. In a bucket, all but the last must have 5 MiB or more.
+    fn send(&mut self, chunk: Bytes) -> Result<(), Error>;
+
+    /// Makes the object durable and visible.
+    fn complete(self: Box<Self>) -> Result<(), Error>;
+}
 
 /// The place of the backups of one or more clusters.
 pub struct Location {
     url: String,
-    store: Arc<dyn ObjectStore>,
-    prefix: Path,
-    /// The folder of a `file` URL.
-    folder: Option<PathBuf>,
-    secrets: Secrets,
-    /// None only while this is dropped.
-    runtime: Option<Runtime>,
-    canceller: Canceller,
-}
-
-/// Ends all calls to a location, now and later.
-#[derive(Clone, Debug, Default)]
-pub struct Canceller(watch::Sender<bool>);
-
-impl Canceller {
-    /// Cancels.
-    pub fn cancel(&self) {
-        self.0.send_replace(true);
-    }
+    store: Arc<dyn Store>,
 }
 
 impl Location {
-    /// Checks the URL and the credentials. Makes no request.
-    pub fn open(url: &str, access: &Access) -> Result<Location, Error> {
-        let secrets = Secrets::of(access);
-        let (store, prefix) =
-            clouds::connect(url, access).map_err(|text| Error::Setting(secrets.hide(&text)))?;
-        let folder = url.starts_with("file:").then(|| format!("/{prefix}").into());
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("kv-backup-io")
-            .enable_all()
-            .build()?;
-        Ok(Location {
-            url: url.to_owned(),
-            store,
-            prefix,
-            folder,
-            secrets,
-            runtime: Some(runtime),
-            canceller: Canceller::default(),
-        })
+    /// A location in any store. The URL only names it in messages.
+    pub fn of_store(url: &str, store: Arc<dyn Store>) -> Location {
+        Location { url: url.to_owned(), store }
     }
 
     /// Its URL, which has no credentials.
@@ -73,112 +69,27 @@ impl Location {
         &self.url
     }
 
-    /// The handle that ends its calls.
-    pub fn canceller(&self) -> Canceller {
-        self.canceller.clone()
-    }
-
     /// Lists, writes and deletes, as an uploader has to. `name` tells the caller from others.
+    ///
+    /// An append-only bucket passes: it refuses to delete the probe, and would refuse to overwrite it.
     pub fn check(&self, name: &str) -> Result<(), Error> {
-        let (name, mut listing) = (format!("check-{name}"), self.store.list(Some(&self.prefix)));
-        self.request("", async { listing.next().await.transpose() })?;
-        self.writer(&name, &|_| {}).finish()?;
-        self.delete(&name)
+        let probe = format!("check-{name}");
+        self.store.folders()?;
+        if self.store.size(&probe)?.is_none() {
+            self.store.put(&probe, Bytes::new())?;
+        }
+        match self.store.delete(&probe) {
+            Err(Error::Refused(_)) => Ok(()),
+            deleted => deleted,
+        }
     }
 
-    /// Waits for a future, unless the location is cancelled.
-    pub fn block_on<T>(&self, future: impl Future<Output = T>) -> Result<T, Error> {
-        let mut cancelled = self.canceller.0.subscribe();
-        self.runtime().block_on(async {
-            match select(pin!(cancelled.wait_for(|it| *it)), pin!(future)).await {
-                Either::Left(_) => Err(Error::Cancelled),
-                Either::Right((done, _)) => Ok(done),
-            }
-        })
-    }
-
-    pub(crate) fn sleep(&self, time: Duration) -> Result<(), Error> {
-        self.block_on(async { tokio::time::sleep(time).await })
-    }
-
-    /// The names and sizes of all objects, or of those in one folder.
-    pub(crate) fn list(&self, folder: Option<&str>) -> Result<Vec<(String, u64)>, Error> {
-        let below = self.path(folder.unwrap_or_default());
-        let listed = self.store.list(Some(&below)).try_filter_map(async |found| {
-            let parts = found.location.prefix_match(&self.prefix).map(Path::from_iter);
-            Ok(parts.map(|name| (name.to_string(), found.size)))
-        });
-        self.request("", listed.try_collect())
+    pub(crate) fn store(&self) -> &dyn Store {
+        &*self.store
     }
 
     /// True if an object exists, and has its size.
     pub(crate) fn has(&self, object: &Object) -> Result<bool, Error> {
-        let name = object.to_string();
-        match self.request(&name, self.store.head(&self.path(&name))) {
-            Err(Error::Gone(_)) => Ok(false),
-            found => Ok(found?.size == object.bytes),
-        }
+        Ok(self.store.size(&object.to_string())? == Some(object.bytes))
     }
-
-    /// Succeeds if the object is gone already.
-    pub(crate) fn delete(&self, name: &str) -> Result<(), Error> {
-        match self.request(name, self.store.delete(&self.path(name))) {
-            Err(Error::Gone(_)) => Ok(()),
-            other => other,
-        }
-    }
-
-    fn path(&self, name: &str) -> Path {
-        self.prefix.parts().chain(Path::from(name).parts()).collect()
-    }
-
-    /// Makes a request. `name` is that of an object which has to exist, or empty.
-    fn request<T>(
-        &self,
-        name: &str,
-        request: impl Future<Output = object_store::Result<T>>,
-    ) -> Result<T, Error> {
-        self.check_folder()?;
-        let answer = self.block_on(request)?;
-        self.check_folder()?;
-        answer.map_err(|error| match error {
-            object_store::Error::NotFound { .. } if !name.is_empty() => {
-                Error::Gone(name.to_owned())
-            }
-            error => Error::Request(self.secrets.hide(&with_cause(&error))),
-        })
-    }
-
-    /// The store would take a missing mount for an empty location, and create the folder in its place.
-    fn check_folder(&self) -> Result<(), Error> {
-        let Some(folder) = self.folder.clone() else { return Ok(()) };
-        match self.block_on(self.runtime().spawn_blocking(move || folder.is_dir()))? {
-            Ok(true) => Ok(()),
-            Ok(false) | Err(_) => {
-                Err(Error::Request("there is no such folder: create or mount it".to_owned()))
-            }
-        }
-    }
-
-    fn runtime(&self) -> &Runtime {
-        self.runtime.as_ref().expect("the location is not being dropped")
-    }
-}
-
-impl Drop for Location {
-    /// A call into a network file system may hang, and is not waited for.
-    fn drop(&mut self) {
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
-    }
-}
-
-/// An error's text on one line, with its first cause, such as a refused connection.
-fn with_cause(error: &dyn std::error::Error) -> String {
-    let text = error.to_string();
-    let cause =
-        std::iter::successors(error.source(), |it| it.source()).last().map(ToString::to_string);
-    let text = cause
-        .filter(|cause| !text.contains(cause))
-        .map_or(text.clone(), |cause| format!("{text}: {cause}"));
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

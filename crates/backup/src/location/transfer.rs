@@ -1,27 +1,24 @@
-//! Objects of any size as streams.
+//! Objects of any size as streams. At most one chunk of each is in memory.
 
 use std::io::{self, Read, Write};
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStoreExt};
 
-use super::Location;
+use super::{Location, Store, Upload};
 use crate::error::Error;
 use crate::name::Object;
 
 /// The size of one request. S3 takes parts from 5 MiB on, and 10,000 of them.
 const CHUNK_BYTES: usize = 8 << 20;
 
-/// The time limit for the request that discards the parts of a broken upload.
-const ABORT_TIME_MAX: Duration = Duration::from_secs(2);
+/// A chunk that could not be read is requested again so often, so that one failure does not abort a long restore.
+const READ_RETRIES_MAX: usize = 3;
 
 impl Location {
-    /// `count` is told the size of each chunk that has arrived.
+    /// `count` is called with the size of each chunk that has arrived.
     pub(crate) fn reader<'a>(&'a self, object: &Object, count: &'a dyn Fn(u64)) -> Reader<'a> {
         Reader {
-            location: self,
+            store: self.store(),
             name: object.to_string(),
             offset: 0,
             bytes: object.bytes,
@@ -30,11 +27,11 @@ impl Location {
         }
     }
 
-    /// `count` is told the size of each chunk that was sent.
+    /// `count` is called with the size of each chunk that was sent.
     pub(crate) fn writer<'a>(&'a self, name: &str, count: &'a dyn Fn(u64)) -> Writer<'a> {
         Writer {
-            location: self,
-            path: self.path(name),
+            store: self.store(),
+            name: name.to_owned(),
             chunk: Vec::new(),
             bytes: 0,
             upload: None,
@@ -44,7 +41,7 @@ impl Location {
 }
 
 pub(crate) struct Reader<'a> {
-    location: &'a Location,
+    store: &'a dyn Store,
     name: String,
     offset: u64,
     bytes: u64,
@@ -52,13 +49,23 @@ pub(crate) struct Reader<'a> {
     count: &'a dyn Fn(u64),
 }
 
+impl Reader<'_> {
+    fn next_chunk(&self) -> Result<Bytes, Error> {
+        let end = self.bytes.min(self.offset + CHUNK_BYTES as u64);
+        let mut retries = 0;
+        loop {
+            match self.store.read(&self.name, self.offset..end) {
+                Err(Error::Request(_)) if retries < READ_RETRIES_MAX => retries += 1,
+                result => return result,
+            }
+        }
+    }
+}
+
 impl Read for Reader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.chunk.is_empty() && self.offset < self.bytes {
-            let (location, end) = (self.location, self.bytes.min(self.offset + CHUNK_BYTES as u64));
-            let path = location.path(&self.name);
-            self.chunk =
-                location.request(&self.name, location.store.get_range(&path, self.offset..end))?;
+            self.chunk = self.next_chunk()?;
             self.offset += self.chunk.len() as u64;
             (self.count)(self.chunk.len() as u64);
         }
@@ -68,42 +75,39 @@ impl Read for Reader<'_> {
 
 /// Writes an object, which appears whole with [`Writer::finish`], or not at all.
 pub(crate) struct Writer<'a> {
-    location: &'a Location,
-    path: Path,
+    store: &'a dyn Store,
+    name: String,
     chunk: Vec<u8>,
     bytes: u64,
-    upload: Option<Box<dyn MultipartUpload>>,
+    /// None until the object has more than one chunk.
+    upload: Option<Box<dyn Upload + 'a>>,
     count: &'a dyn Fn(u64),
 }
 
 impl Writer<'_> {
     /// Returns the size of the object.
-    pub(crate) fn finish(mut self) -> Result<u64, Error> {
-        let location = self.location;
-        if self.upload.is_none() {
-            location.request(
-                "",
-                location.store.put(&self.path, std::mem::take(&mut self.chunk).into()),
-            )?;
-            (self.count)(self.bytes);
-        } else {
-            let upload = self.send_chunk()?;
-            location.request("", upload.complete())?;
-            self.upload = None;
+    pub(crate) fn finish(self) -> Result<u64, Error> {
+        let last_bytes = self.chunk.len() as u64;
+        match self.upload {
+            None => self.store.put(&self.name, self.chunk.into())?,
+            Some(mut upload) => {
+                upload.send(self.chunk.into())?;
+                upload.complete()?;
+            }
         }
+        (self.count)(last_bytes);
         Ok(self.bytes)
     }
 
-    fn send_chunk(&mut self) -> Result<&mut Box<dyn MultipartUpload>, Error> {
-        let location = self.location;
+    fn send_chunk(&mut self) -> Result<(), Error> {
         let upload = match &mut self.upload {
             Some(upload) => upload,
-            none => none.insert(location.request("", location.store.put_multipart(&self.path))?),
+            none => none.insert(self.store.begin_upload(&self.name)?),
         };
-        let (bytes, chunk) = (self.chunk.len() as u64, std::mem::take(&mut self.chunk));
-        location.request("", async { upload.put_part(chunk.into()).await })?;
+        let bytes = self.chunk.len() as u64;
+        upload.send(std::mem::take(&mut self.chunk).into())?;
         (self.count)(bytes);
-        Ok(upload)
+        Ok(())
     }
 }
 
@@ -120,18 +124,5 @@ impl Write for Writer<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl Drop for Writer<'_> {
-    fn drop(&mut self) {
-        if let Some(mut upload) = self.upload.take() {
-            // If this fails too, the parts stay until the bucket's lifecycle rule removes them.
-            drop(
-                self.location
-                    .runtime()
-                    .block_on(async { tokio::time::timeout(ABORT_TIME_MAX, upload.abort()).await }),
-            );
-        }
     }
 }

@@ -73,6 +73,8 @@ pub struct Uploader<'a> {
     pub source: &'a dyn Source,
     /// The place of the objects.
     pub location: &'a Location,
+    /// Sleeps. Fails when the uploader has to stop.
+    pub sleep: &'a (dyn Fn(Duration) -> Result<(), Error> + Sync),
     /// The keys to which they are encrypted.
     pub recipients: &'a Recipients,
     /// The time between two uploads of changes.
@@ -84,7 +86,7 @@ pub struct Uploader<'a> {
 impl Uploader<'_> {
     /// Runs until the location is cancelled.
     pub fn run(&self) {
-        while self.location.sleep(STANDBY_INTERVAL.min(self.interval)).is_ok() {
+        while (self.sleep)(STANDBY_INTERVAL.min(self.interval)).is_ok() {
             if let Some(generation) = self.source.generation() {
                 self.source.report(Event::Leads(true));
                 std::thread::scope(|scope| self.lead(scope, generation));
@@ -103,7 +105,7 @@ impl Uploader<'_> {
                     .and_then(|opened| session.insert(opened).step()),
             };
             self.report_failure(stepped);
-            if self.location.sleep(self.interval.saturating_sub(began.elapsed())).is_err() {
+            if (self.sleep)(self.interval.saturating_sub(began.elapsed())).is_err() {
                 return;
             }
         }

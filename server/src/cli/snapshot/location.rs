@@ -7,8 +7,8 @@ use std::path::Path;
 
 use chrono::{Local, TimeZone};
 use kvorum_backup::{
-    Access, Choice, Fetched, Identities, Line, Lines, Location, Selection, Span, Target, fetch,
-    fetch_span,
+    Access, Choice, Executor, Fetched, Identities, Line, Lines, Location, Selection, Span, Target,
+    fetch, fetch_span,
 };
 use kvorum_client::times;
 use kvorum_machine::InitialState;
@@ -30,7 +30,9 @@ struct Opened {
 
 impl Opened {
     fn of(LocationCommand { source, state, .. }: &LocationCommand) -> Result<Opened, String> {
-        let location = Location::open(source, &Access::of_process(state.uses_instance_credentials));
+        let executor = Executor::new().map_err(|error| error.to_string())?;
+        let location =
+            Location::open(source, &Access::of_process(state.uses_instance_credentials), executor);
         let identities = state.identity_file.as_deref().map(Identities::read).transpose();
         let target = match &state.when {
             None => Target::Newest,

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_backup::{Canceller, Choice, Error, Selection, Target, fetch, utc};
+use kvorum_backup::{Choice, Error, Executor, Selection, Target, fetch, utc};
 use kvorum_consensus::{Founding, Identity, found};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::EtcdData;
@@ -20,7 +20,7 @@ use crate::member::spec::MemberSpec;
 /// More revisions than the old cluster can have made after its last backup. Kubernetes' caches depend on that.
 const BUMP_REVISION: u64 = 1_000_000_000;
 
-struct CancelOnDrop(Canceller);
+struct CancelOnDrop(Executor);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
@@ -57,7 +57,8 @@ pub(in crate::member) async fn run(
         });
         return restoring.await.map_err(|error| error.to_string())?;
     }
-    let location = super::open(&url, options).map_err(|error| error.to_string())?;
+    let executor = Executor::new().map_err(|error| error.to_string())?;
+    let location = super::open(&url, options, &executor).map_err(|error| error.to_string())?;
     let selection = Selection {
         cluster: options.cluster.clone().map_or(Choice::Only, Choice::HeirOf),
         target: Target::Newest,
@@ -66,7 +67,7 @@ pub(in crate::member) async fn run(
     // The next start cleans this directory. The disk of an embedded member may be in memory.
     let temporary =
         Some(dirs.member.clone()).filter(|dir| dir.is_dir()).unwrap_or_else(std::env::temp_dir);
-    let _cancel = CancelOnDrop(location.canceller());
+    let _cancel = CancelOnDrop(executor);
     let restoring = spawn_blocking(move || {
         let show = |done: u64, all: u64| {
             progress.set_wait(Some(&format!(

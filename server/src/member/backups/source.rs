@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{Event, Location, Source};
+use kvorum_backup::{Event, Executor, Location, Source};
 use kvorum_consensus::{Backup, BackupRules, MinRate, WallClock};
 use kvorum_machine::Pin;
 use kvorum_types::ClusterId;
@@ -22,6 +22,7 @@ const READ_BYTES: usize = 1 << 20;
 pub(super) struct MemberSource<'a> {
     pub(super) components: &'a Components,
     pub(super) location: &'a Location,
+    pub(super) executor: &'a Executor,
     pub(super) wall_clock: WallClock,
     pub(super) lag: Arc<Lag>,
 }
@@ -39,12 +40,12 @@ impl Source for MemberSource<'_> {
     }
 
     fn confirm(&self, generation: u64) -> bool {
-        let confirmed = self.location.block_on(self.components.member.read_barrier());
+        let confirmed = self.executor.block_on(self.components.member.read_barrier());
         matches!(confirmed, Ok(Ok(()))) && self.generation() == Some(generation)
     }
 
     fn pin(&self) -> io::Result<Pin> {
-        self.location.block_on(self.components.member.pin())?.map_err(io::Error::other)
+        self.executor.block_on(self.components.member.pin())?.map_err(io::Error::other)
     }
 
     fn backup(&self, pin: Pin) -> io::Result<Box<dyn Read + '_>> {
@@ -52,9 +53,9 @@ impl Source for MemberSource<'_> {
             rate: MinRate { window: RATE_WINDOW, ..MinRate::default() },
             ..BackupRules::default()
         };
-        let backup = self.location.block_on(self.components.member.backup_of(Some(pin), rules))?;
+        let backup = self.executor.block_on(self.components.member.backup_of(Some(pin), rules))?;
         let reader = BackupReader {
-            location: self.location,
+            executor: self.executor,
             backup: backup.map_err(io::Error::other)?,
             offset: 0,
         };
@@ -101,7 +102,7 @@ impl Source for MemberSource<'_> {
 }
 
 struct BackupReader<'a> {
-    location: &'a Location,
+    executor: &'a Executor,
     backup: Backup,
     offset: u64,
 }
@@ -109,7 +110,7 @@ struct BackupReader<'a> {
 impl Read for BackupReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read = self
-            .location
+            .executor
             .block_on(self.backup.read_at(self.offset, into.len()))?
             .map_err(io::Error::other)?;
         into[..read.len()].copy_from_slice(&read);

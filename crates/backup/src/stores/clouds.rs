@@ -10,9 +10,14 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key};
 use object_store::azure::{AzureConfigKey as AzureKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey as GoogleKey};
-use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
+
+use super::bucket::Bucket;
+use super::executor::Executor;
+use super::folder::Folder;
+use crate::error::Error;
+use crate::location::Location;
 
 /// A failed request is repeated so often, within this time. The uploader tries again later.
 const RETRIES_MAX: usize = 3;
@@ -73,8 +78,22 @@ impl Access {
     }
 }
 
-/// The store of a URL, and the path in it.
-pub(super) fn connect(url: &str, access: &Access) -> Result<(Store, Path), String> {
+impl Location {
+    /// Checks the URL and the credentials. Makes no request.
+    pub fn open(url: &str, access: &Access, executor: Executor) -> Result<Location, Error> {
+        let secrets = Secrets::of(access);
+        let (client, prefix) =
+            connect(url, access).map_err(|text| Error::Setting(secrets.hide(&text)))?;
+        let store: Arc<dyn crate::location::Store> = match client {
+            Some(client) => Arc::new(Bucket { client, secrets, prefix, executor }),
+            None => Arc::new(Folder::new(format!("/{prefix}").into(), executor)),
+        };
+        Ok(Location::of_store(url, store))
+    }
+}
+
+/// The client of a URL, or None for a folder, and the path in it.
+fn connect(url: &str, access: &Access) -> Result<(Option<Store>, Path), String> {
     // The URL is not shown, since it may hold a credential.
     let bad = |what: &str| {
         format!(
@@ -94,10 +113,10 @@ pub(super) fn connect(url: &str, access: &Access) -> Result<(Store, Path), Strin
         ..RetryConfig::default()
     };
     let store = match (scheme, bucket.is_empty()) {
-        ("file", true) if !prefix.is_root() => Arc::new(LocalFileSystem::new().with_fsync(true)),
-        ("s3", false) => s3(bucket, access, retry)?,
-        ("gs", false) => google(bucket, access, retry)?,
-        ("az", false) => azure(bucket, access, retry)?,
+        ("file", true) if !prefix.is_root() => None,
+        ("s3", false) => Some(s3(bucket, access, retry)?),
+        ("gs", false) => Some(google(bucket, access, retry)?),
+        ("az", false) => Some(azure(bucket, access, retry)?),
         _ => return Err(bad("")),
     };
     Ok((store, prefix))
