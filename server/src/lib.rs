@@ -30,6 +30,7 @@
 //! | `tasks` | work in the background: auto-compaction, corruption checks, the timeline |
 //! | `limits` | memory limits, quota, free disk space, fair admission |
 //! | [`config`] | settings, from flags, variables and files |
+//! | `printing` | macros that print, and do not panic at a closed pipe |
 //!
 //! # Features
 //!
@@ -47,6 +48,10 @@
     )),
     allow(dead_code, unused_imports, reason = "a feature that is off leaves its helpers unused")
 )]
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
+
+#[macro_use]
+mod printing;
 
 mod api;
 #[cfg(feature = "cli")]

@@ -50,13 +50,13 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
     let action = match parse_action(arguments, environment.clone()) {
         Ok(action) => action,
         Err(error) => {
-            eprintln!("kvorum: {error}");
+            errln!("kvorum: {error}");
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(1));
         }
     };
     match action {
         Action::Print(text) => {
-            print!("{text}");
+            out!("{text}");
             ExitCode::SUCCESS
         }
         Action::Wal(command) => wal::run(&command),
@@ -136,7 +136,7 @@ fn on_runtime(command: impl Future<Output = ExitCode>) -> ExitCode {
     match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(command),
         Err(error) => {
-            eprintln!("kvorum: cannot start: {error}");
+            errln!("kvorum: cannot start: {error}");
             ExitCode::FAILURE
         }
     }

@@ -44,7 +44,7 @@ pub(crate) async fn run(member_count: usize, tls: bool) -> ExitCode {
         },
         _ = signals.next() => return ExitCode::SUCCESS,
     };
-    print!("{}", greeting(&cluster, &dir, certificates.as_ref()));
+    out!("{}", greeting(&cluster, &dir, certificates.as_ref()));
     let failure = tokio::select! {
         ended = cluster.wait() => ended.err(),
         _ = signals.next() => None,

@@ -1,6 +1,5 @@
 //! `kvorum downgrade-layout`: rewrites the data directory of a stopped member for versions 0.1.0 and 0.2.0.
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -20,12 +19,11 @@ const VERSIONS: &str = "kvorum 0.1.0 and 0.2.0";
 pub(crate) async fn run(settings: &DowngradeLayoutSettings) -> ExitCode {
     match downgrade(&Dirs::at(&settings.data_dir, settings.wal_dir.as_deref())).await {
         Ok(report) => {
-            // A write error means that the reader has closed the pipe, which is fine.
-            let _ = io::stdout().write_all(report.as_bytes());
+            out!("{report}");
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("Error: {error}");
+            errln!("Error: {error}");
             ExitCode::FAILURE
         }
     }
@@ -47,7 +45,7 @@ async fn downgrade(dirs: &Dirs) -> Result<String, String> {
     let layout = Layout { dir: dirs.member.clone() };
     let has_segments = layout.state().exists();
     if has_segments {
-        eprintln!("writing the old layout of {}", dirs.data.display());
+        errln!("writing the old layout of {}", dirs.data.display());
     }
     let position = write_old_layout(disk.clone(), &dirs.member, &dirs.wal)
         .map_err(|error| format!("cannot write the old layout: {error}"))?;

@@ -60,7 +60,7 @@ pub(crate) fn raise_descriptor_limit() {
 /// Reports the reason why the process ends, to the log and to standard error.
 pub(crate) fn failed(message: &str) -> ExitCode {
     error!("{message}");
-    eprintln!("kvorum: {message}");
+    errln!("kvorum: {message}");
     ExitCode::FAILURE
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn failed(message: &str) -> ExitCode {
 /// it.
 pub(crate) fn removed(message: &str) -> ExitCode {
     warn!("{message}");
-    eprintln!("kvorum: {message}");
+    errln!("kvorum: {message}");
     ExitCode::SUCCESS
 }
 

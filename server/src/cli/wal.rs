@@ -20,7 +20,7 @@ pub(crate) fn run(command: &WalCommand) -> ExitCode {
     match read {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("kvorum wal: {error}");
+            errln!("kvorum wal: {error}");
             ExitCode::FAILURE
         }
     }

@@ -24,7 +24,7 @@ pub(crate) fn run(settings: &ConvertArguments) -> ExitCode {
     match migrate(settings) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("Error: {error}");
+            errln!("Error: {error}");
             ExitCode::FAILURE
         }
     }
@@ -43,7 +43,7 @@ fn migrate(settings: &ConvertArguments) -> Result<(), String> {
     if !settings.names_members {
         check_alone(&data, from)?;
     }
-    eprintln!("reading {}", data.path().display());
+    errln!("reading {}", data.path().display());
     let bootstrap = bootstrap(config, &marks(&data)?);
     let members = names(&bootstrap);
     let source = Source(data);
@@ -51,15 +51,15 @@ fn migrate(settings: &ConvertArguments) -> Result<(), String> {
         .map_err(|error| describe(&error, data_dir))?;
     disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
         .map_err(|error| format!("{}: {error}", data_dir.display()))?;
-    eprintln!("migrated {}", from.display());
-    eprintln!("  into       {}", data_dir.display());
-    eprintln!("  member     {}", config.name);
-    eprintln!("  cluster    {members}");
+    errln!("migrated {}", from.display());
+    errln!("  into       {}", data_dir.display());
+    errln!("  member     {}", config.name);
+    errln!("  cluster    {members}");
     if source.0.member().is_some()
         && let Some(difference) = compare(&source.0, &config.bootstrap.initial_cluster)
         && !difference.only_in_data.is_empty()
     {
-        eprintln!("  left out   {}: in the etcd, not in this cluster", difference.only_in_data);
+        errln!("  left out   {}: in the etcd, not in this cluster", difference.only_in_data);
     }
     report(&source.0);
     Ok(())
@@ -70,14 +70,14 @@ fn report(data: &EtcdData) {
         ..=0 => "never compacted".to_owned(),
         revision => format!("compacted at {revision}"),
     };
-    eprintln!("  revision   {}, {compacted}", data.revision());
-    eprintln!("  leases     {}", data.leases().len());
+    errln!("  revision   {}, {compacted}", data.revision());
+    errln!("  leases     {}", data.leases().len());
     report_alarm(data);
 }
 
 fn report_alarm(data: &EtcdData) {
     if data.is_corrupt() {
-        eprintln!("  alarm      CORRUPT: {IS_CORRUPT}");
+        errln!("  alarm      CORRUPT: {IS_CORRUPT}");
     }
 }
 
@@ -123,13 +123,13 @@ pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
         bootstrap,
     )
     .map_err(|error| describe(&error, &data_dir))?;
-    eprintln!("restored {}, a backup in etcd's format", settings.path.display());
-    eprintln!("  member     {}", settings.member.name);
-    eprintln!("  cluster    {members}");
-    eprintln!("  revision   {revision}");
+    errln!("restored {}, a backup in etcd's format", settings.path.display());
+    errln!("  member     {}", settings.member.name);
+    errln!("  cluster    {members}");
+    errln!("  revision   {revision}");
     match settings.prefixes.is_empty() {
-        true => eprintln!("  leases     {}", source.0.leases().len()),
-        false => eprint!("{}", part.describe(settings)),
+        true => errln!("  leases     {}", source.0.leases().len()),
+        false => err!("{}", part.describe(settings)),
     }
     report_alarm(&source.0);
     Ok(())

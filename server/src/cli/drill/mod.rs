@@ -11,7 +11,7 @@
 
 mod expected;
 
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -100,7 +100,7 @@ pub(crate) fn hash_kv(path: PathBuf, revision: i64) -> Result<HashResult, String
 }
 
 fn failed(error: &str) -> ExitCode {
-    eprintln!("Error: {error}");
+    errln!("Error: {error}");
     ExitCode::FAILURE
 }
 
@@ -140,8 +140,7 @@ fn drill(
     let proven = restore(empty)
         .and_then(|expected| Handle::current().block_on(prove(config, dir, expected)));
     let expected = proven.map_err(|error| format!("{name} cannot be trusted: {error}"))?;
-    // A write error means that the reader has closed the pipe, which is fine.
-    let _ = io::stdout().write_all(passed(name, &expected, started.elapsed()).as_bytes());
+    out!("{}", passed(name, &expected, started.elapsed()));
     std::fs::remove_dir_all(data_dir)
         .map_err(|error| format!("cannot remove the temporary member: {error}"))
 }

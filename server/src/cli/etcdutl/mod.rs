@@ -11,7 +11,6 @@ mod arguments;
 mod maintenance;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
 use std::process::ExitCode;
 
 use kvorum_mvcc::HashResult;
@@ -31,29 +30,24 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn run_collected(arguments: Vec<OsString>) -> ExitCode {
     let done = arguments::read(arguments).and_then(|task| match task {
         Task::Print(text) => {
-            print(&text);
+            out!("{text}");
             Ok(ExitCode::SUCCESS)
         }
         Task::Snapshot(words) => Ok(command::run(words.into_iter().map(OsString::from), [])),
         Task::HashKv { path, revision, output } => {
-            print(&describe(&drill::hash_kv(path, revision)?, output));
+            out!("{}", describe(&drill::hash_kv(path, revision)?, output));
             Ok(ExitCode::SUCCESS)
         }
         Task::Maintenance { data_dir, reason } => {
             maintenance::check(&data_dir)?;
-            eprintln!("nothing to do for {}: {reason}", data_dir.display());
+            errln!("nothing to do for {}: {reason}", data_dir.display());
             Ok(ExitCode::SUCCESS)
         }
     });
     done.unwrap_or_else(|error| {
-        eprintln!("Error: {error}");
+        errln!("Error: {error}");
         ExitCode::FAILURE
     })
-}
-
-/// A write error means that the reader has closed the pipe, which is fine.
-fn print(text: &str) {
-    let _ = io::stdout().write_all(text.as_bytes());
 }
 
 fn describe(result: &HashResult, output: SnapshotOutput) -> String {

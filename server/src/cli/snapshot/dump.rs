@@ -51,7 +51,12 @@ pub(super) fn run(command: &LocationCommand, prefix: &[u8]) -> Result<(), String
             )
         })
     });
-    printed.and_then(|()| output.flush()).map_err(|error| format!("cannot print the keys: {error}"))
+    match printed.and_then(|()| output.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(format!("cannot print the keys: {error}"))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {

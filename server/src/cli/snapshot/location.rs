@@ -2,7 +2,6 @@
 
 use std::env::temp_dir;
 use std::fs;
-use std::io::{self, Write};
 use std::path::Path;
 
 use chrono::{Local, TimeZone};
@@ -97,12 +96,11 @@ pub(super) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<
             spans.iter().map(|it| row(it).join(", ") + "\n").collect()
         }
     };
-    // A write error means that the reader has closed the pipe, which is fine.
-    let _ = io::stdout().write_all(text.as_bytes());
+    out!("{text}");
     lines
         .iter()
         .filter_map(|line| line.covering_spans().err())
-        .for_each(|error| eprintln!("Warning: {error}"));
+        .for_each(|error| errln!("Warning: {error}"));
     Ok(())
 }
 
@@ -127,14 +125,14 @@ pub(super) fn restore(
     ];
     let described = install(settings, &state, &marks, &progress)?;
     drop(progress);
-    eprint!("restored {}\n  backup     {}\n{described}", command.source, describe(&state));
-    eprintln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });
+    err!("restored {}\n  backup     {}\n{described}", command.source, describe(&state));
+    errln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });
     Ok(())
 }
 
 pub(super) fn source(command: &LocationCommand) -> Result<Source, String> {
     let state = Opened::of(command)?.fetch(&temp_dir(), &Progress::of_bytes(0))?;
-    eprintln!("reading {}", describe(&state));
+    errln!("reading {}", describe(&state));
     Ok(Source::Kvorum(Box::new(state)))
 }
 

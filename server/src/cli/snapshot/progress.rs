@@ -45,7 +45,7 @@ impl Progress {
 
     /// Prints a line, above the progress bar if there is one.
     pub(crate) fn say(&self, line: &str) {
-        self.bar.suspend(|| eprintln!("{line}"));
+        self.bar.suspend(|| errln!("{line}"));
     }
 }
 

@@ -32,13 +32,13 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     let described = install(settings, &backup, &marks(settings, &backup.summary()), &progress)?;
     drop(progress);
     let summary = backup.summary();
-    eprintln!("restored {}", files.last.display());
+    errln!("restored {}", files.last.display());
     if let Some(full) = files.earlier.first() {
-        eprintln!("  backup     {} and {}", full.display(), increments(backup.increment_count()));
+        errln!("  backup     {} and {}", full.display(), increments(backup.increment_count()));
     }
-    eprint!("{described}");
+    err!("{described}");
     if settings.prefixes.is_empty() {
-        eprintln!("  changes    {}, leases {}", summary.change_count, summary.lease_count);
+        errln!("  changes    {}, leases {}", summary.change_count, summary.lease_count);
     }
     Ok(())
 }

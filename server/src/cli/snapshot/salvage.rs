@@ -1,7 +1,7 @@
 //! `kvorum snapshot salvage`: writes a backup of what is left in the data directory of a member that does not start.
 
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -24,12 +24,11 @@ pub(crate) fn run(settings: &SalvageSettings) -> ExitCode {
     raise_descriptor_limit();
     match salvage(settings) {
         Ok(report) => {
-            // A write error means that the reader has closed the pipe, which is fine.
-            let _ = io::stdout().write_all(report.as_bytes());
+            out!("{report}");
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("Error: {error}");
+            errln!("Error: {error}");
             ExitCode::FAILURE
         }
     }

@@ -1,6 +1,5 @@
 //! `kvorum snapshot status`: verifies a backup and prints a summary.
 
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,8 +25,7 @@ pub(super) fn run(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> Re
             Status { hash, revision, key_count: change_count, bytes, version }
         }
     };
-    // A write error means that the reader has closed the pipe, which is fine.
-    let _ = io::stdout().write_all(describe(&status, output).as_bytes());
+    out!("{}", describe(&status, output));
     Ok(())
 }
 
@@ -53,7 +51,7 @@ fn verified(given: &[PathBuf]) -> Result<BackupSummary, String> {
     // Standard output is etcdutl's, for scripts.
     let all = files.all();
     for (base, increment) in all.iter().zip(all.iter().skip(1)) {
-        eprintln!("{} is an increment of {}", increment.display(), base.display());
+        errln!("{} is an increment of {}", increment.display(), base.display());
     }
     let verify = |check| BackupChain::verify(&disk, &files.earlier, &files.last, check);
     let file = match verify(BackupCheck::Digest) {

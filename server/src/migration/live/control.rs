@@ -255,14 +255,14 @@ pub(crate) fn ask(request: &FollowRequest) -> ExitCode {
     match send_request(request) {
         Ok(Some(stop)) if !stop.as_ref().is_ok_and(ExitStatus::success) => {
             let reason = stop.map_or_else(|error| error.to_string(), |status| status.to_string());
-            eprintln!(
+            errln!(
                 "Error: kvorum has taken over, but the command of --stop-etcd has failed ({reason}): stop the etcd now"
             );
             ExitCode::from(STOP_FAILED)
         }
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("Error: {error}");
+            errln!("Error: {error}");
             ExitCode::FAILURE
         }
     }
@@ -307,18 +307,18 @@ fn send_request(request: &FollowRequest) -> Result<Option<io::Result<ExitStatus>
             (Some(reason), _) => return Err(reason.to_owned()),
             (None, _) if line == DONE => return Ok(stop),
             (None, Some(command)) if line == STOP => {
-                println!("stopping the etcd");
+                outln!("stopping the etcd");
                 stop = Some(Command::new("sh").args(["-c", command]).status());
                 // If the member is gone, the answer ends.
                 drop(stream.write_all(b"\n"));
             }
-            (None, _) => println!("{line}"),
+            (None, _) => outln!("{line}"),
         }
     }
     match stop {
         // The member has passed the point of no return.
         Some(_) => {
-            eprintln!(
+            errln!(
                 "warning: the member has ended during the pause: start it again; the cluster takes over by itself"
             );
             Ok(stop)

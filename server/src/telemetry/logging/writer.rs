@@ -186,7 +186,7 @@ impl LossReport {
         }
         self.last_report = Some(Instant::now());
         match written {
-            Err(error) => eprintln!(
+            Err(error) => errln!(
                 "kvorum: cannot write the log to {name}, dropping lines until it can be written again: {error}"
             ),
             Ok(()) => {

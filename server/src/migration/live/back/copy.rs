@@ -29,11 +29,11 @@ pub(super) async fn save(source: &Remote, file: &Path) -> Result<()> {
     let saved = spawn_blocking(move || close(&from, &to)).await;
     let (revision, is_closed) = saved.map_err(|_| MigrateError::Stopped)??;
     let file = file.display();
-    println!("saved revision {revision}; the kvorum keeps taking writes");
-    println!("next: etcdutl snapshot restore {file} --data-dir NEW ..., start etcd on it, and run");
-    println!("      kvorum migrate back --from {} --to URL", source.endpoints());
+    outln!("saved revision {revision}; the kvorum keeps taking writes");
+    outln!("next: etcdutl snapshot restore {file} --data-dir NEW ..., start etcd on it, and run");
+    outln!("      kvorum migrate back --from {} --to URL", source.endpoints());
     if !is_closed {
-        println!("keep clients away from the etcd until it takes over: it has users who may write");
+        outln!("keep clients away from the etcd until it takes over: it has users who may write");
     }
     Ok(())
 }

@@ -30,15 +30,15 @@ pub(super) async fn save_and_stop_writes(source: &Remote, file: &Path) -> Result
         Ok(revision) => revision,
         Err(error) => return Err(roll_back(source, SAVED, error).await),
     };
-    println!(
+    outln!(
         "saved revision {revision} in {} ms, and the cluster takes no more writes",
         begun.elapsed().as_millis()
     );
-    println!(
+    outln!(
         "next: etcdutl snapshot restore {} --data-dir NEW ..., and start etcd on it",
         file.display()
     );
-    println!("to continue with this cluster instead: kvorumctl alarm disarm");
+    outln!("to continue with this cluster instead: kvorumctl alarm disarm");
     Ok(())
 }
 

@@ -41,7 +41,7 @@ pub(crate) async fn run(settings: &BackSettings) -> ExitCode {
     match migrate_back(settings).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("Error: {error}");
+            errln!("Error: {error}");
             ExitCode::FAILURE
         }
     }
@@ -80,19 +80,19 @@ async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result
         false => check_target(&source, &signed_in, guard, is_fenced).await?,
     };
     if let TargetState::HasTakenOver(revision) = has_taken_over {
-        println!("the etcd has taken over already, and has revision {revision}");
+        outln!("the etcd has taken over already, and has revision {revision}");
         return Ok(());
     }
     check_users(&source, &signed_in, guard).await?;
     let members = if is_fenced {
-        eprintln!("an earlier take-over was interrupted, and nobody takes writes: finishing it");
+        errln!("an earlier take-over was interrupted, and nobody takes writes: finishing it");
         None
     } else {
         members.prepare(settings.is_forced).await?
     };
     // Nothing was changed in the etcd up to here.
     let (guard, signed_in) = guard.close(&source, signed_in).await?;
-    eprintln!("{guard}");
+    errln!("{guard}");
     let mut follower = Follower::new(&source, Etcd::open(signed_in).await?, guard);
     let alarm = if members.is_some() { PAUSED.member.0 } else { cluster };
     let paused = follower.catch_up_and_pause(
@@ -116,12 +116,12 @@ async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result
         None => {}
     }
     let (revision, pause) = (follower.etcd.revision, begun.elapsed().as_millis());
-    println!("the etcd took over at revision {revision}: nobody took writes for {pause} ms");
+    outln!("the etcd took over at revision {revision}: nobody took writes for {pause} ms");
     match members {
         Some(_) => {
-            println!("kvorum passes all requests on to it: move the clients, then stop kvorum")
+            outln!("kvorum passes all requests on to it: move the clients, then stop kvorum")
         }
-        None => println!("kvorum refuses writes, and its reads are stale: move the clients now"),
+        None => outln!("kvorum refuses writes, and its reads are stale: move the clients now"),
     }
     Ok(())
 }
@@ -165,12 +165,12 @@ impl Follower<'_> {
         is_ready_at_once: bool,
     ) -> Result<Instant> {
         self.follow(is_ready_at_once).await?;
-        eprintln!("comparing all data");
+        errln!("comparing all data");
         let comparing = Instant::now();
         let history = compare_all(self.source, &self.etcd).await?;
         let is_small = comparing.elapsed() <= COMPARISON_IN_PAUSE_MAX;
         if history != History::Equal {
-            eprintln!("{history}");
+            errln!("{history}");
         }
         if let Some(members) = members {
             // The members may have changed while the operator has waited.
@@ -222,7 +222,7 @@ impl Follower<'_> {
                 (false, true) => "; press Enter to take over",
                 (false, false) => "; start this again with --yes to take over",
             };
-            eprintln!("{progress}{advice}");
+            errln!("{progress}{advice}");
         }
         if count % POLLS_PER_LEASES == POLLS_PER_LEASES - 1 {
             self.etcd.sync_leases(self.source).await?;

@@ -46,17 +46,15 @@ impl<'a> Members<'a> {
         match self.set_upstream().await {
             Ok(_) => return Ok(Some(self)),
             Err(MigrateError::Call { source, .. }) if source.code() == Code::Unimplemented => {
-                eprintln!(
+                errln!(
                     "warning: a member is embedded, or older than 0.3.0, and will pass no requests on"
                 );
             }
             Err(MigrateError::Back(BackError::MemberCannotRelay { name, reason })) if is_forced => {
-                eprintln!(
-                    "warning: kvorum will pass no requests on, because {name} cannot: {reason}"
-                );
+                errln!("warning: kvorum will pass no requests on, because {name} cannot: {reason}");
             }
             Err(MigrateError::Back(BackError::MemberIsDown(name))) if is_forced => {
-                eprintln!("warning: kvorum will pass no requests on, because {name} is down");
+                errln!("warning: kvorum will pass no requests on, because {name} is down");
             }
             Err(error) => return Err(error),
         }
