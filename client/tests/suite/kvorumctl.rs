@@ -84,7 +84,7 @@ fn completion_scripts_name_the_commands() {
 }
 
 #[test]
-fn a_closed_pipe_ends_long_output_without_a_panic() {
+fn output_to_a_closed_pipe_is_dropped_without_a_panic() {
     for arguments in [&["completion", "bash"][..], &["--help"], &["get", "--help"]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
@@ -94,7 +94,7 @@ fn a_closed_pipe_ends_long_output_without_a_panic() {
             .output()
             .unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), said.as_str()), (Some(1), ""), "{arguments:?}");
+        assert_eq!((output.status.code(), said.as_str()), (Some(0), ""), "{arguments:?}");
     }
 }
 

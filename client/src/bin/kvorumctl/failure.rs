@@ -68,7 +68,7 @@ impl Failure {
             // It may quote the server, and whatever answers in its place.
             let is_terminal = stderr().is_terminal();
             let message = if is_terminal { printable(message.as_bytes()) } else { message };
-            eprintln!("Error: {message}");
+            errln!("Error: {message}");
         }
         ExitCode::from(self.code)
     }

@@ -212,7 +212,7 @@ impl Globals {
                 }
                 Some(_) => {}
                 None if OTHER_VARIABLES.contains(&variable.as_str()) => {}
-                None => eprintln!("Warning: unrecognized environment variable {variable}"),
+                None => errln!("Warning: unrecognized environment variable {variable}"),
             }
         }
         let globals = Globals { given };

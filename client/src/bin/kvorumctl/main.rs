@@ -1,6 +1,11 @@
 //! The command line of kvorum, and of any other server of etcd's v3 API. It has etcdctl's commands, flags, formats and
 //! exit codes, and a load generator.
 
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
+
+#[macro_use]
+mod printing;
+
 mod bench;
 mod commands;
 mod failure;
@@ -15,7 +20,7 @@ mod program;
 mod session;
 mod signals;
 
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::process::ExitCode;
 
 use commands::cli::{self, Parsed};
@@ -36,7 +41,7 @@ fn start() -> Result<(), Failure> {
     }
     match cli::parse(std::env::args_os())? {
         Parsed::Print(text) => {
-            stdout().write_all(text.as_bytes())?;
+            output::terminal::standard().write_all(text.as_bytes())?;
             Ok(())
         }
         // One thread is enough for a command, and leaves the other processors to the servers of a benchmark.

@@ -26,12 +26,12 @@ pub fn ask(prompt: &str) -> Result<String> {
     if is_terminal {
         hide_input()?;
     }
-    eprint!("{prompt}");
+    err!("{prompt}");
     let line = unbuffered().and_then(|mut input| read_line(&mut input));
     if is_terminal {
         show_input();
     } else {
-        eprintln!();
+        errln!();
     }
     Ok(line?.trim().to_owned())
 }

@@ -40,7 +40,7 @@ impl Session {
         let globals = Globals::read(matches, std::env::vars_os())?;
         if globals.debug() {
             for setting in globals.shown() {
-                eprintln!("{setting}");
+                errln!("{setting}");
             }
         }
         let printer = Printer::new(globals.write_out(), globals.hex())?;
@@ -97,7 +97,7 @@ async fn warn_if_unreachable(client: Client) {
                 .iter()
                 .map(|(endpoint, error)| format!("{endpoint}: {error}{}", advice(error)));
             let errors = errors.collect::<Vec<_>>().join("; ");
-            eprintln!("Warning: cannot connect to any endpoint, retrying ({errors})");
+            errln!("Warning: cannot connect to any endpoint, retrying ({errors})");
             return;
         }
     }

@@ -2,6 +2,7 @@
 //! `kvorum snapshot drill`, the dashboard and the alerts.
 
 mod check;
+mod closed_pipes;
 pub mod doctor;
 mod drill;
 mod du;

@@ -9,7 +9,7 @@
 //!
 //! Each client has its own connection.
 
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::{ArgMatches, Command};
@@ -26,6 +26,7 @@ use super::{connect, report, run_phase};
 use crate::failure::{BAD_ARGUMENTS, BAD_FEATURE, ERROR, Failure, INVALID_INPUT};
 use crate::flags::{self, Flags};
 use crate::go::quote::quoted;
+use crate::output::terminal;
 use crate::session::Session;
 use kvorum_client::metrics::fetch;
 
@@ -156,7 +157,7 @@ impl Check {
         let before = self.memory("before").await?;
         let Size { clients, puts } = self.size;
         writeln!(
-            stdout(),
+            terminal::standard(),
             "Start data scale check for work load [{puts} key-value pairs, 1024 bytes per key-value, {clients} \
              concurrent clients]."
         )?;
@@ -204,7 +205,7 @@ impl Check {
             Ok(None) => "it is not among the endpoint's metrics".to_owned(),
             Err(error) => error,
         };
-        writeln!(stdout(), "FAIL: Could not read {NAME} {time} the put operations.")?;
+        writeln!(terminal::standard(), "FAIL: Could not read {NAME} {time} the put operations.")?;
         Err(Failure::new(ERROR, format!("{endpoint}: {error}")))
     }
 
@@ -216,24 +217,24 @@ impl Check {
         let deleted = client.delete_range(all).await?;
         let revision = deleted.header.unwrap_or_default().revision;
         if self.compacts {
-            writeln!(stdout(), "Compacting with revision {revision}")?;
+            writeln!(terminal::standard(), "Compacting with revision {revision}")?;
             client.compact(CompactionRequest { revision, physical: true }).await?;
-            writeln!(stdout(), "Compacted with revision {revision}")?;
+            writeln!(terminal::standard(), "Compacted with revision {revision}")?;
         }
         let defragmented = self.session.endpoints.iter().filter(|_| self.defragments);
         for endpoint in defragmented {
             let shown = quoted(endpoint.as_bytes());
-            writeln!(stdout(), "Defragmenting {shown}")?;
+            writeln!(terminal::standard(), "Defragmenting {shown}")?;
             let member = self.session.client_at(endpoint)?.with_timeout(CLEAN_UP_MAX);
             member.defragment().await?;
-            writeln!(stdout(), "Defragmented {shown}")?;
+            writeln!(terminal::standard(), "Defragmented {shown}")?;
         }
         Ok(())
     }
 }
 
 fn end(text: &str, has_passed: bool) -> Result<(), Failure> {
-    stdout().write_all(text.as_bytes())?;
+    terminal::standard().write_all(text.as_bytes())?;
     if has_passed { Ok(()) } else { Err(Failure::silent(ERROR)) }
 }
 

@@ -44,7 +44,7 @@ mod transport;
 mod watch;
 mod work;
 
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -52,6 +52,7 @@ use clap::{ArgMatches, Command};
 use tokio::task::LocalSet;
 
 use crate::failure::{BAD_CONNECTION, ERROR, Failure};
+use crate::output::terminal;
 use crate::session::Session;
 use load::Load;
 use pace::Pace;
@@ -84,7 +85,7 @@ pub async fn run(kind: &str, matches: &ArgMatches) -> Result<(), Failure> {
         report::Format::Text => report.text(),
         report::Format::Json => report.json() + "\n",
     };
-    stdout().write_all(text.as_bytes())?;
+    terminal::standard().write_all(text.as_bytes())?;
     if report.succeeded() == 0 {
         return Err(Failure::new(ERROR, "no operation succeeded"));
     }

@@ -50,7 +50,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         match checked.map_err(explained) {
             checked if is_json => writeln!(output(), "{}", json(endpoint, &checked))?,
             Ok(report) => write!(output(), "{}", summary(endpoint, &report))?,
-            Err(error) => eprintln!("FAIL: {endpoint}: not checked: {error}"),
+            Err(error) => errln!("FAIL: {endpoint}: not checked: {error}"),
         }
     }
     if has_failed { Err(Failure::silent(ERROR)) } else { Ok(()) }

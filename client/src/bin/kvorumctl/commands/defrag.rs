@@ -64,7 +64,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
             }
             Err(error) => {
                 has_failed = true;
-                eprintln!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
+                errln!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
             }
         }
     }

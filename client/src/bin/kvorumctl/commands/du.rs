@@ -53,7 +53,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         answer => (answer?, true),
     };
     if request.since_unix_seconds > 0 && answer.earlier_unix_seconds == 0 {
-        eprintln!(
+        errln!(
             "Warning: growth is not known: kvorum takes its first sample a minute after its start, and etcd takes none"
         );
     }

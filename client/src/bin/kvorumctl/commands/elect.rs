@@ -10,10 +10,11 @@ use kvorum_client::concurrency::{
     Elected, Election, Leadership, Session as Tenure, SessionOptions,
 };
 
+use super::bytes;
 use super::lock::{canceled, show};
-use super::{bytes, output};
 use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
 use crate::flags::{self, Flags};
+use crate::output::terminal;
 use crate::session::Session;
 use crate::signals::Signals;
 
@@ -67,7 +68,7 @@ fn print(session: &Session, elected: Elected) -> Result<(), Failure> {
         RangeResponse { header: Some(elected.header), kvs: vec![elected.kv], ..Default::default() };
     let mut text = Vec::new();
     session.printer.range(&mut text, &answer)?;
-    let mut out = output();
+    let mut out = terminal::stream();
     out.write_all(&text)?;
     Ok(out.flush()?)
 }

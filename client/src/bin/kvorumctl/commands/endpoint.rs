@@ -1,7 +1,6 @@
 //! `endpoint`: status, health and hash of single members.
 
 use std::future::Future;
-use std::io::stderr;
 use std::time::Instant;
 
 use clap::{ArgMatches, Command};
@@ -14,6 +13,7 @@ use super::{help, output};
 use crate::failure::{ERROR, Failure};
 use crate::flags::{self, Flags};
 use crate::go::duration;
+use crate::output::terminal;
 use crate::output::{At, Health};
 use crate::session::Session;
 
@@ -96,7 +96,7 @@ where
         match answer {
             Ok(answer) => answers.push((endpoint, answer)),
             Err(error) => {
-                eprintln!("Failed to get the {what} of endpoint {endpoint} ({error})");
+                errln!("Failed to get the {what} of endpoint {endpoint} ({error})");
                 failed = Some(error);
             }
         }
@@ -128,7 +128,7 @@ async fn health(matches: &ArgMatches) -> Result<(), Failure> {
     while let Some(checked) = checks.join_next().await {
         endpoints.push(checked.map_err(|error| Failure::new(ERROR, error.to_string()))?);
     }
-    session.printer.health(&mut output(), &mut stderr(), &endpoints)?;
+    session.printer.health(&mut output(), &mut terminal::standard_error(), &endpoints)?;
     if endpoints.iter().any(|endpoint| !endpoint.error.is_empty()) {
         return Err(Failure::new(ERROR, "unhealthy cluster"));
     }

@@ -91,7 +91,7 @@ async fn revision_at(
     let revision = found
         .await
         .map_err(|error| Failure::new(ERROR, format!("cannot read at {shown}: {error}")))?;
-    eprintln!("At {shown}: revision {revision}");
+    errln!("At {shown}: revision {revision}");
     Ok(revision)
 }
 

@@ -1,6 +1,7 @@
 //! `heap`: statistics, settings and profiles of a member's allocator. Only kvorum's servers support it, not etcd's.
 
 use std::fs;
+use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Command};
@@ -96,7 +97,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     for at in &endpoints {
         let client = session.client_at(at)?;
         if endpoints.len() > 1 && !session.printer.is_json() {
-            println!("{at}");
+            writeln!(output(), "{at}")?;
         }
         let done = action.run(&session, &client, matches).await;
         done.map_err(|failure| if endpoints.len() > 1 { failure.at(at) } else { failure })?;
@@ -216,7 +217,7 @@ async fn profile(matches: &ArgMatches) -> Result<(), Failure> {
         let why = errno::text(&error);
         Failure::new(ERROR, format!("cannot write {}: {why}", file.display()))
     })?;
-    println!("Profile saved at {}", file.display());
+    writeln!(output(), "Profile saved at {}", file.display())?;
     Ok(())
 }
 

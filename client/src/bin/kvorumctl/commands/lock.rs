@@ -143,7 +143,7 @@ async fn unlock_after_command(lock: &Lock) -> Result<(), Failure> {
 }
 
 fn warn_lost() {
-    eprintln!("Warning: session expired, the lock is lost while the command runs");
+    errln!("Warning: session expired, the lock is lost while the command runs");
 }
 
 fn expired() -> Failure {

@@ -251,7 +251,7 @@ fn report(progress: &Progress) -> std::io::Result<()> {
         0 => String::new(),
         count => format!(", {count} conflicts decided"),
     };
-    eprintln!("Lag: {revisions} revisions, {lag:.1}s{conflicts}");
+    errln!("Lag: {revisions} revisions, {lag:.1}s{conflicts}");
     let mut output = output();
     writeln!(output, "{}", progress.changes)?;
     output.flush()

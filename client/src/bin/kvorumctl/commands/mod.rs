@@ -50,7 +50,7 @@ use crate::bench;
 use crate::failure::{BAD_ARGUMENTS, Failure};
 use crate::flags::Flags;
 use crate::go::quote::quoted;
-use crate::output::terminal::{self, Output};
+use crate::output::terminal::{self, IgnoreClosed, Output};
 
 /// Returns every command, in the order in which help shows them.
 pub fn all() -> Vec<Command> {
@@ -149,8 +149,8 @@ fn help(path: &[&str]) -> Result<(), Failure> {
     Ok(output().write_all(help.as_bytes())?)
 }
 
-/// Standard output, to which answers are printed. A terminal gets control characters as text.
-fn output() -> Output<Stdout> {
+/// Standard output, to which answers are printed. A terminal gets control characters as text, and a closed pipe nothing.
+fn output() -> Output<IgnoreClosed<Stdout>> {
     terminal::standard()
 }
 

@@ -84,7 +84,7 @@ async fn set(matches: &ArgMatches) -> Result<(), Failure> {
     let usage = session.client.set_quota(quota.clone()).await.map_err(Failure::of_own_call)?;
     let mut used = limits.into_iter().zip([usage.key_count, usage.live_bytes, usage.history_bytes]);
     if used.any(|(limit, used)| limit.is_some_and(|limit| used > limit)) {
-        eprintln!("Warning: the prefix is above this quota already, so writes that add to it fail");
+        errln!("Warning: the prefix is above this quota already, so writes that add to it fail");
     }
     session
         .printer

@@ -153,7 +153,7 @@ async fn save(matches: &ArgMatches) -> Result<(), Failure> {
     }?;
     let version = if version.is_empty() { version } else { format!("Server version {version}\n") };
     match is_standard_output(&path) {
-        true => eprint!("Snapshot written to standard output\n{version}"),
+        true => err!("Snapshot written to standard output\n{version}"),
         false => write!(output(), "Snapshot saved at {}\n{version}", path.display())?,
     }
     Ok(())
@@ -255,7 +255,7 @@ async fn receive(
 ) -> Result<String, Failure> {
     let mut snapshot = open(session, format, since).await?;
     if session.endpoints.len() > 1 {
-        eprintln!("Saving the state of the member at {}", snapshot.endpoint());
+        errln!("Saving the state of the member at {}", snapshot.endpoint());
     }
     let bar = progress();
     let mut version = String::new();

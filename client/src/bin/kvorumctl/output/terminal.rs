@@ -1,6 +1,9 @@
 //! Standard output, with everything as text that a terminal might obey.
+//!
+//! A reader may close its pipe at any time, as `head` does. [`standard`] then drops the output, so that the command finishes
+//! its work. [`stream`] fails, which ends a command that does nothing but print.
 
-use std::io::{IsTerminal, Result, Stdout, Write, stdout};
+use std::io::{ErrorKind, IsTerminal, Result, Stderr, Stdout, Write, stderr, stdout};
 
 use crate::go::quote::printable;
 
@@ -13,10 +16,22 @@ pub struct Output<W> {
     is_terminal: bool,
 }
 
-/// Standard output.
-pub fn standard() -> Output<Stdout> {
-    let to = stdout();
-    Output { is_terminal: to.is_terminal(), to }
+/// A writer that drops its bytes if the reader has closed the pipe. It passes other errors on.
+pub struct IgnoreClosed<W>(W);
+
+/// Standard output, which drops what is written to a closed pipe.
+pub fn standard() -> Output<IgnoreClosed<Stdout>> {
+    Output { is_terminal: stdout().is_terminal(), to: IgnoreClosed(stdout()) }
+}
+
+/// Standard output, which fails at a closed pipe.
+pub fn stream() -> Output<Stdout> {
+    Output { is_terminal: stdout().is_terminal(), to: stdout() }
+}
+
+/// Standard error, which drops what is written to a closed pipe.
+pub fn standard_error() -> IgnoreClosed<Stderr> {
+    IgnoreClosed(stderr())
 }
 
 impl<W: Write> Write for Output<W> {
@@ -30,6 +45,22 @@ impl<W: Write> Write for Output<W> {
 
     fn flush(&mut self) -> Result<()> {
         self.to.flush()
+    }
+}
+
+impl<W: Write> Write for IgnoreClosed<W> {
+    fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+        match self.0.write(bytes) {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(bytes.len()),
+            written => written,
+        }
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        match self.0.flush() {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+            flushed => flushed,
+        }
     }
 }
 

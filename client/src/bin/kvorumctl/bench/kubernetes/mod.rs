@@ -36,7 +36,7 @@ mod schedule;
 mod search;
 mod trial;
 
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -47,6 +47,7 @@ use super::connect;
 use super::process::Meter;
 use super::report::Format;
 use crate::failure::{ERROR, Failure};
+use crate::output::terminal;
 use crate::session::Session;
 use objects::Objects;
 use plan::Plan;
@@ -107,7 +108,7 @@ async fn measure_once(
         Format::Text => report.text(),
         Format::Json => report.json(None) + "\n",
     };
-    stdout().write_all(text.as_bytes())?;
+    terminal::standard().write_all(text.as_bytes())?;
     if trial.outcome.changes().succeeded() == 0 {
         return Err(Failure::new(ERROR, "no transaction succeeded"));
     }
@@ -130,7 +131,7 @@ async fn find(trials: &mut Trials<'_>, session: &Session, format: Format) -> Res
         let trial = trials.run(nodes).await?;
         let attempt = Attempt::of(&trial);
         if format == Format::Text {
-            stdout().write_all(attempt.text().as_bytes())?;
+            terminal::standard().write_all(attempt.text().as_bytes())?;
         }
         search.tried(attempt.is_carried);
         if attempt.is_carried || best.as_ref().is_none_or(|best| !best.outcome.is_carried()) {
@@ -145,7 +146,7 @@ async fn find(trials: &mut Trials<'_>, session: &Session, format: Format) -> Res
         Format::Text => report.text(),
         Format::Json => report.json(Some((&search, &attempts))) + "\n",
     };
-    stdout().write_all(text.as_bytes())?;
+    terminal::standard().write_all(text.as_bytes())?;
     if search.carried() == 0 {
         return Err(Failure::new(ERROR, "the servers carried none of these numbers of nodes"));
     }

@@ -15,7 +15,7 @@ mod stream;
 mod watcher;
 
 use std::cell::RefCell;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +32,7 @@ use super::report::Format;
 use super::work::Work;
 use super::{connect, fill, run_phase};
 use crate::failure::{BAD_CONNECTION, ERROR, Failure};
+use crate::output::terminal;
 use crate::session::Session;
 use figures::Figures;
 use stream::Stream;
@@ -54,7 +55,7 @@ pub async fn run(
         Format::Text => figures.text(),
         Format::Json => figures.json() + "\n",
     };
-    stdout().write_all(text.as_bytes())?;
+    terminal::standard().write_all(text.as_bytes())?;
     if figures.puts.succeeded() == 0 {
         return Err(Failure::new(ERROR, "no put succeeded"));
     }

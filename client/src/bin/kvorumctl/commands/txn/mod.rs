@@ -17,7 +17,7 @@
 mod compare;
 mod operation;
 
-use std::io::BufRead;
+use std::io::{BufRead, Write};
 
 use clap::{ArgMatches, Command};
 use kvorum_client::api::etcdserverpb::TxnRequest;
@@ -47,8 +47,12 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         return Err(Failure::new(BAD_ARGUMENTS, "txn command does not accept argument"));
     }
     let session = Session::open(matches).await?;
-    let prompt =
-        if matches.is_on("interactive") { |text: &str| println!("{text}") } else { |_: &str| {} };
+    let prompt = |text: &str| {
+        if matches.is_on("interactive") {
+            // An output that cannot be written is reported with the answer.
+            let _ = writeln!(output(), "{text}");
+        }
+    };
     let request = read(&mut std::io::stdin().lock(), prompt)?;
     let answer = session.client.txn(request).await?;
     session.printer.txn(&mut output(), &answer)

@@ -61,7 +61,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         }
     };
     if let When::Time(time) = when {
-        eprintln!("At {}: revision {}", times::format(&time), earlier.revision);
+        errln!("At {}: revision {}", times::format(&time), earlier.revision);
     }
     let present = Listing::of_present(&client, bytes(prefix)).await?;
     let rules = Rules {

@@ -10,10 +10,9 @@ use kvorum_client::api::mvccpb::Event;
 use kvorum_client::{Error, UpdateKind, Watch, WatchUpdate};
 
 use crate::commands::child::{how, why_not};
-use crate::commands::output;
 use crate::failure::{ERROR, Failure};
 use crate::go::quote::quoted;
-use crate::output::Printer;
+use crate::output::{Printer, terminal};
 
 /// Prints all updates of a watch until it ends, and runs `command` for each event, unless `command` is empty.
 pub async fn follow(
@@ -21,16 +20,21 @@ pub async fn follow(
     printer: Printer,
     command: &[OsString],
 ) -> Result<(), Failure> {
+    // Without a command, printing is all that a watch does, so it ends at a closed pipe.
+    let mut out: Box<dyn Write + Send> = match command.is_empty() {
+        true => Box::new(terminal::stream()),
+        false => Box::new(terminal::standard()),
+    };
     while let Some(item) = watch.next().await {
         let update = match item {
             Ok(update) => update,
             Err(error) => {
-                print_end(printer, &error, watch.header())?;
+                print_end(&mut out, printer, &error, watch.header())?;
                 break;
             }
         };
         let header = update.header;
-        let events = print(printer, update)?;
+        let events = print(&mut out, printer, update)?;
         for event in events.iter().filter(|_| !command.is_empty()) {
             run(command, header, event).await?;
         }
@@ -39,7 +43,11 @@ pub async fn follow(
 }
 
 /// Prints an update, and returns its events.
-fn print(printer: Printer, update: WatchUpdate) -> Result<Vec<Event>, Failure> {
+fn print(
+    out: &mut dyn Write,
+    printer: Printer,
+    update: WatchUpdate,
+) -> Result<Vec<Event>, Failure> {
     let revision = update.header.revision;
     let mut text = Vec::new();
     match update.kind {
@@ -53,13 +61,18 @@ fn print(printer: Printer, update: WatchUpdate) -> Result<Vec<Event>, Failure> {
     let answer =
         WatchResponse { header: Some(update.header), events: update.events, ..Default::default() };
     printer.watch(&mut text, &answer)?;
-    write(&text)?;
+    write(out, &text)?;
     Ok(answer.events)
 }
 
 /// Prints the reason why a watch has ended.
-fn print_end(printer: Printer, error: &Error, header: ResponseHeader) -> Result<(), Failure> {
-    eprintln!("watch was canceled ({error})");
+fn print_end(
+    out: &mut dyn Write,
+    printer: Printer,
+    error: &Error,
+    header: ResponseHeader,
+) -> Result<(), Failure> {
+    errln!("watch was canceled ({error})");
     let mut answer = WatchResponse { canceled: true, ..Default::default() };
     if let Error::Compacted { compact_revision } = error {
         answer.header = Some(header);
@@ -67,11 +80,10 @@ fn print_end(printer: Printer, error: &Error, header: ResponseHeader) -> Result<
     }
     let mut text = Vec::new();
     printer.watch(&mut text, &answer)?;
-    write(&text)
+    write(out, &text)
 }
 
-fn write(text: &[u8]) -> Result<(), Failure> {
-    let mut out = output();
+fn write(out: &mut dyn Write, text: &[u8]) -> Result<(), Failure> {
     out.write_all(text)?;
     Ok(out.flush()?)
 }
@@ -96,6 +108,6 @@ async fn run(command: &[OsString], header: ResponseHeader, event: &Event) -> Res
         Err(error) => why_not(program, &error),
     };
     let words: Vec<String> = command.iter().map(|word| quoted(word.as_bytes())).collect();
-    eprintln!("command [{}] error ({reason})", words.join(" "));
+    errln!("command [{}] error ({reason})", words.join(" "));
     Err(Failure::silent(ERROR))
 }

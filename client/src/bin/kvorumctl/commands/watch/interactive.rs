@@ -59,7 +59,7 @@ fn begin(
             watches.spawn(async move { follow(watch, printer, &command).await });
         }
         Line::Progress => client.request_watch_progress(),
-        Line::Mistake(text) => eprintln!("{text}"),
+        Line::Mistake(text) => errln!("{text}"),
     }
 }
 
