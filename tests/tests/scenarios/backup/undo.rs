@@ -1,15 +1,58 @@
 //! `kvorumctl undo`, from the history and from backups.
 
+use std::fs::File;
+use std::io::{BufRead, BufReader, pipe};
+use std::process::{Command, Stdio};
+
 use kvorum_client::prefix_request;
-use kvorum_testkit::{Cluster, Endpoint};
+use kvorum_testkit::{Cluster, Endpoint, executable};
 
 use super::location::Folder;
 use super::saved::{save, write};
 use crate::operators::run;
 
+const MANY: usize = 250;
+
 fn undo(cluster: &Cluster, flags: &str) -> (i32, String, String) {
     let line = format!("--endpoints {} undo p/ {flags}", cluster.client_urls()[0]);
     run("kvorumctl", &line.split(' ').collect::<Vec<_>>(), &[])
+}
+
+/// `undo --yes`, for tests that choose its outputs.
+fn undo_command(cluster: &Cluster, flags: &str) -> Command {
+    let mut command = Command::new(executable().with_file_name("kvorumctl"));
+    command.args(["--endpoints", &cluster.client_urls()[0], "undo", "p/", "--yes"]);
+    command.args(flags.split(' ')).stderr(Stdio::piped());
+    command
+}
+
+async fn revision(endpoint: &Endpoint) -> i64 {
+    endpoint.range(prefix_request("p")).await.unwrap().header.unwrap().revision
+}
+
+/// Writes more keys than a page has. Their names are so long that the lines of one page do not fit into a pipe.
+async fn put_many(endpoint: &Endpoint, value: &'static str) {
+    for number in 0..MANY {
+        endpoint.put(format!("p/{number:02000}"), value).await.unwrap();
+    }
+}
+
+async fn count_old(endpoint: &Endpoint) -> usize {
+    let found = endpoint.range(prefix_request("p/")).await.unwrap().kvs;
+    found.iter().filter(|it| it.value == "old").count()
+}
+
+/// Compacts all history while the undo waits for the reader of its output. Returns its standard error.
+async fn undo_with_compaction(cluster: &Cluster, flags: &str) -> String {
+    let mut child = undo_command(cluster, flags).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    lines.next().unwrap().unwrap();
+    let endpoint = cluster.endpoint(0);
+    endpoint.compact(revision(&endpoint).await).await.unwrap();
+    assert!(lines.count() < MANY);
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    String::from_utf8(output.stderr).unwrap()
 }
 
 async fn keys(endpoint: &Endpoint) -> String {
@@ -89,11 +132,97 @@ async fn compacted_keys_come_from_a_file_or_a_location() {
     for source in [file, folder.url()] {
         let (code, _, error) =
             undo(&cluster, &format!("--to 8 --from {source} --delete-newer --yes"));
-        assert_eq!(code, 0, "{error}");
+        assert!(code == 1 && error.contains("have lost their leases"), "{error}");
         assert_eq!(
             keys(&endpoint).await,
             "p/changed=old p/deleted=old p/raced=old p/same=old past=new "
         );
         endpoint.delete("p/same").await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_is_skipped_for_its_lease_gives_exit_code_1() {
+    let cluster = Cluster::of(1).in_memory().start().await;
+    damage(&cluster.endpoint(0)).await;
+    let (code, _, error) = undo(&cluster, "--to 7 --yes");
+    assert_eq!((code, &*error), (1, "Error: some keys have lost their leases, and were skipped\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_finishes_its_writes_whatever_happens_to_its_output() {
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let endpoint = cluster.endpoint(0);
+    put_many(&endpoint, "old").await;
+    let flags = format!("--to {}", revision(&endpoint).await);
+
+    put_many(&endpoint, "new").await;
+    let (reader, closed) = pipe().unwrap();
+    drop(reader);
+    let output = undo_command(&cluster, &flags).stdout(closed).output().unwrap();
+    assert_eq!((output.status.code(), count_old(&endpoint).await), (Some(0), MANY));
+
+    put_many(&endpoint, "new").await;
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    let output = undo_command(&cluster, &flags).stdout(full).output().unwrap();
+    assert_eq!((output.status.code(), count_old(&endpoint).await), (Some(1), MANY));
+    assert!(output.stderr.starts_with(b"Error: cannot write to standard output"), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compacted_preview_is_refused_before_the_first_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let endpoint = cluster.endpoint(0);
+    damage(&endpoint).await;
+    let file = write(dir.path(), &save(&endpoint).await.bytes);
+    let flags = format!("--to 8 --from {} --yes", file.display());
+    endpoint.put("other", "13").await.unwrap();
+    endpoint.compact(13).await.unwrap();
+    let (code, _, error) = undo(&cluster, &format!("{flags} --unchanged-since 12"));
+    assert!(code == 1 && error.contains("repeat the preview"), "{error}");
+    assert_eq!(revision(&endpoint).await, 13);
+    assert!(undo(&cluster, "--to 8 --unchanged-since 12 --yes").2.contains("--from"));
+    assert_eq!(undo(&cluster, &format!("{flags} --unchanged-since 13")).0, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advice_after_a_compaction_during_an_undo_works() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let endpoint = cluster.endpoint(0);
+    put_many(&endpoint, "old").await;
+    let file = write(dir.path(), &save(&endpoint).await.bytes);
+    let flags = format!("--to {} --from {}", revision(&endpoint).await, file.display());
+
+    put_many(&endpoint, "new").await;
+    let error = undo_with_compaction(&cluster, &flags).await;
+    assert!(error.ends_with("so repeat the command\n"), "{error}");
+    assert_eq!(undo(&cluster, &format!("{flags} --yes")).0, 0);
+
+    for number in 0..MANY {
+        endpoint.delete(format!("p/{number:02000}")).await.unwrap();
+    }
+    let guarded = format!("{flags} --unchanged-since {}", revision(&endpoint).await);
+    let error = undo_with_compaction(&cluster, &guarded).await;
+    assert!(error.contains("repeat the preview"), "{error}");
+    assert_eq!(undo(&cluster, &format!("{flags} --yes")).0, 0);
+    assert_eq!(count_old(&endpoint).await, MANY);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_preview_of_a_time_in_a_backup_advises_that_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let endpoint = cluster.endpoint(0);
+    endpoint.put("p/key", "old").await.unwrap();
+    let file = write(dir.path(), &save(&endpoint).await.bytes);
+    endpoint.put("p/key", "new").await.unwrap();
+    let from = format!("--from {}", file.display());
+    let (_, said, error) = undo(&cluster, &format!("--to 0sago {from}"));
+    let time = error.split_once("At ").and_then(|(_, rest)| rest.split_once(": ")).expect(&error).0;
+    let advice = format!("--to {time} --unchanged-since 3 --yes");
+    assert!(said.contains(&advice), "{said}");
+    assert_eq!(undo(&cluster, &format!("{advice} {from}")).0, 0);
+    assert_eq!(keys(&endpoint).await, "p/key=old ");
 }

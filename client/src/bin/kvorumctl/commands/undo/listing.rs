@@ -21,6 +21,9 @@ use crate::program;
 
 const PAGE_KEYS: usize = 200;
 
+/// The advice if the earlier keys are compacted.
+const USE_BACKUP: &str = "repeat the command with --from and a backup or its location";
+
 #[derive(Clone, Copy)]
 pub enum When {
     Revision(i64),
@@ -34,7 +37,11 @@ pub struct Listing {
 }
 
 enum Rest {
-    Pages(Box<Pages>),
+    /// `advice` says what to do if the revision of the pages is compacted.
+    Pages {
+        pages: Box<Pages>,
+        advice: &'static str,
+    },
     Dump(Dump),
 }
 
@@ -45,10 +52,15 @@ struct Dump {
 }
 
 impl Listing {
-    pub async fn of_present(client: &Client, prefix: Bytes) -> Result<Listing, Failure> {
+    /// Lists the keys at the current revision. If that is compacted before the end, the error has `advice`.
+    pub async fn of_present(
+        client: &Client,
+        prefix: Bytes,
+        advice: &'static str,
+    ) -> Result<Listing, Failure> {
         let counting = RangeRequest { count_only: true, ..prefix_request(prefix.clone()) };
         let revision = client.range(counting).await?.header.unwrap_or_default().revision;
-        Listing::of_history(client, prefix, When::Revision(revision)).await
+        Ok(Listing::of_revision(client, prefix, revision, advice))
     }
 
     pub async fn of_history(
@@ -58,10 +70,21 @@ impl Listing {
     ) -> Result<Listing, Failure> {
         let revision = match when {
             When::Revision(revision) => revision,
-            When::Time(time) => client.revision_at(time.into()).await.map_err(explained)?,
+            When::Time(time) => client
+                .revision_at(time.into())
+                .await
+                .map_err(|error| explained(error, USE_BACKUP))?,
         };
+        let mut listing = Listing::of_revision(client, prefix, revision, USE_BACKUP);
+        // The first page is read now, so that the need for a backup is the first error.
+        listing.peek().await?;
+        Ok(listing)
+    }
+
+    fn of_revision(client: &Client, prefix: Bytes, revision: i64, advice: &'static str) -> Listing {
         let pages = client.pages(RangeRequest { revision, ..prefix_request(prefix) }, PAGE_KEYS);
-        Ok(Listing { revision, ready: VecDeque::new(), rest: Some(Rest::Pages(Box::new(pages))) })
+        let rest = Rest::Pages { pages: Box::new(pages), advice };
+        Listing { revision, ready: VecDeque::new(), rest: Some(rest) }
     }
 
     pub fn of_backup(
@@ -98,8 +121,9 @@ impl Listing {
     async fn peek(&mut self) -> Result<Option<&Bytes>, Failure> {
         while let Some(rest) = self.rest.as_mut().filter(|_| self.ready.is_empty()) {
             let more = match rest {
-                Rest::Pages(pages) => {
-                    pages.next().await.transpose().map_err(explained)?.map(|page| page.kvs)
+                Rest::Pages { pages, advice } => {
+                    let page = pages.next().await.transpose();
+                    page.map_err(|error| explained(error, advice))?.map(|page| page.kvs)
                 }
                 Rest::Dump(dump) => dump
                     .line()?
@@ -166,12 +190,10 @@ fn unreadable() -> Failure {
     Failure::new(ERROR, "cannot read the keys of the backup")
 }
 
-fn explained(error: Error) -> Failure {
+/// Converts an error, and adds `advice` if a revision is compacted.
+pub fn explained(error: Error, advice: &str) -> Failure {
     match error.etcd() {
-        Some(EtcdError::Compacted) => Failure::new(
-            ERROR,
-            format!("{error}: repeat the command with --from and a backup or its location"),
-        ),
+        Some(EtcdError::Compacted) => Failure::new(ERROR, format!("{error}: {advice}")),
         _ => error.into(),
     }
 }

@@ -7,12 +7,14 @@ mod listing;
 mod step;
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{self, Write};
 
+use bytes::Bytes;
 use chrono::Local;
 use clap::{ArgMatches, Command};
 use futures_util::stream::{FuturesOrdered, StreamExt};
-use kvorum_client::{Client, times};
+use kvorum_client::api::etcdserverpb::RangeRequest;
+use kvorum_client::{Client, Error, EtcdError, prefix_request, times};
 
 use self::listing::{Listing, When};
 use self::step::{Outcome, Rules, Step};
@@ -25,14 +27,30 @@ use crate::session::Session;
 /// The number of writes in flight.
 const WRITES_MAX: usize = 32;
 
+/// The advice if the revision at which the present keys are listed is compacted.
+const REPEAT: &str = "later keys are not all done, so repeat the command";
+
+/// The advice if the revision of `--unchanged-since` is compacted. The same command would fail again.
+const REPEAT_PREVIEW: &str = "--unchanged-since needs the history of its revision; repeat the preview without it for a \
+                              newer revision, or repeat the command without it";
+
+/// The result of a walk over both listings.
+#[derive(Default)]
+struct Walked {
+    /// The number of keys with each outcome.
+    counts: BTreeMap<Outcome, u64>,
+    /// The first error of standard output. It does not stop the writes.
+    output_error: Option<io::Error>,
+}
+
 pub fn command() -> Command {
     Command::new("undo")
         .about("Puts the keys with a prefix back to a time or a revision")
         .long_about(
             "Shows what would change if the keys with a prefix got their earlier values. With --yes it writes them as new \
              revisions, so watchers see them.\n\n\
-             It is not atomic, and can be repeated after an interruption. It ends with 1 if it has skipped a key that \
-             changed meanwhile.",
+             It is not atomic, and can be repeated after an interruption. With --yes it ends with 1 if it has skipped a \
+             key, because that changed meanwhile or its lease is gone.",
         )
         .override_usage("kvorumctl undo [OPTIONS] <prefix> --to <TIME|REVISION>")
         .arg(flags::arguments())
@@ -63,31 +81,70 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     if let When::Time(time) = when {
         errln!("At {}: revision {}", times::format(&time), earlier.revision);
     }
-    let present = Listing::of_present(&client, bytes(prefix)).await?;
     let rules = Rules {
         writes: matches.is_on("yes"),
         deletes_newer: matches.is_on("delete-newer"),
         drops_leases: matches.is_on("without-lease"),
         unchanged_since: matches.integer("unchanged-since"),
     };
-    let (to, at) = (earlier.revision, present.revision);
-    let counts = walk(&client, rules, earlier, present).await?;
-    let parts: Vec<String> = counts
-        .iter()
-        .map(|(outcome, count)| format!("{count} {}", outcome.text(rules.writes)))
-        .collect();
-    let summary = if parts.is_empty() { "nothing differs".to_owned() } else { parts.join(", ") };
-    writeln!(output(), "Revision {to} against revision {at}: {summary}.")?;
-    if !rules.writes && counts.keys().any(|outcome| outcome.is_write()) {
+    let prefix = bytes(prefix);
+    if let Some(revision) = rules.unchanged_since {
+        check_readable(&client, prefix.clone(), revision).await?;
+    }
+    // A compaction of the present revision takes the older one of `--unchanged-since` too.
+    let advice = if rules.unchanged_since.is_some() { REPEAT_PREVIEW } else { REPEAT };
+    let present = Listing::of_present(&client, prefix, advice).await?;
+    let to = earlier.revision;
+    let at = present.revision;
+    let Walked { counts, output_error } = walk(&client, rules, earlier, present).await?;
+    if let Some(error) = output_error {
+        return Err(error.into());
+    }
+    writeln!(output(), "Revision {to} against revision {at}: {}.", summary(&counts, rules))?;
+    if rules.writes {
+        return check_skipped(&counts);
+    }
+    if counts.keys().any(|outcome| outcome.is_write()) {
+        let to = match when {
+            // A location may take a time from an earlier cluster, whose revisions mean other states.
+            When::Time(time) if !matches.text("from").is_empty() => times::format(&time),
+            _ => to.to_string(),
+        };
         let advice = format!(
             "Nothing was written. To write, repeat this with --to {to} --unchanged-since {at} --yes."
         );
         writeln!(output(), "{advice} That is not atomic: each key gets a revision of its own.")?;
     }
-    match counts.contains_key(&Outcome::Changed) && rules.writes {
-        true => Err(Failure::new(ERROR, "some keys have changed meanwhile, and were skipped")),
-        false => Ok(()),
-    }
+    Ok(())
+}
+
+/// Fails if the keys cannot be read at the revision of `--unchanged-since`. A step would notice that only after others
+/// have written.
+async fn check_readable(client: &Client, prefix: Bytes, revision: i64) -> Result<(), Failure> {
+    let request = RangeRequest { revision, count_only: true, ..prefix_request(prefix) };
+    client.range(request).await.map_err(|error| listing::explained(error, REPEAT_PREVIEW))?;
+    Ok(())
+}
+
+fn summary(counts: &BTreeMap<Outcome, u64>, rules: Rules) -> String {
+    let parts: Vec<String> = counts
+        .iter()
+        .map(|(outcome, count)| format!("{count} {}", outcome.text(rules.writes)))
+        .collect();
+    if parts.is_empty() { "nothing differs".to_owned() } else { parts.join(", ") }
+}
+
+/// Fails if a key was skipped.
+fn check_skipped(counts: &BTreeMap<Outcome, u64>) -> Result<(), Failure> {
+    let has_changed = counts.contains_key(&Outcome::Changed);
+    let has_lost_lease = counts.contains_key(&Outcome::LeaseGone);
+    let reason = match (has_changed, has_lost_lease) {
+        (false, false) => return Ok(()),
+        (true, false) => "have changed meanwhile",
+        (false, true) => "have lost their leases",
+        (true, true) => "have changed meanwhile or lost their leases",
+    };
+    Err(Failure::new(ERROR, format!("some keys {reason}, and were skipped")))
 }
 
 fn when(text: &str) -> Result<When, Failure> {
@@ -101,14 +158,16 @@ fn when(text: &str) -> Result<When, Failure> {
     }
 }
 
-/// Carries out and prints the step for each key that differs. Returns the number of keys with each outcome.
+/// Carries out and prints the step for each key that differs.
 async fn walk(
     client: &Client,
     rules: Rules,
     mut earlier: Listing,
     mut present: Listing,
-) -> Result<BTreeMap<Outcome, u64>, Failure> {
-    let (mut counts, mut steps, mut is_listed) = (BTreeMap::new(), FuturesOrdered::new(), false);
+) -> Result<Walked, Failure> {
+    let mut walked = Walked::default();
+    let mut steps = FuturesOrdered::new();
+    let mut is_listed = false;
     loop {
         while !is_listed && steps.len() < WRITES_MAX {
             match listing::next_pair(&mut earlier, &mut present).await? {
@@ -121,22 +180,25 @@ async fn walk(
         // All of them end before the next page is read, so none waits unpolled for its deadline.
         while let Some(done) = steps.next().await {
             let (key, outcome) = done;
-            let outcome = outcome.map_err(|error| {
-                Failure::new(
-                    ERROR,
-                    format!(
-                        "{}: {error}; later keys are not all done, so repeat the command",
-                        quoted(&key)
-                    ),
-                )
-            })?;
+            let outcome = outcome.map_err(|error| step_failed(&key, &error))?;
             if outcome != Outcome::Same {
-                writeln!(output(), "{}: {}", quoted(&key), outcome.text(rules.writes))?;
-                *counts.entry(outcome).or_default() += 1;
+                let printed =
+                    writeln!(output(), "{}: {}", quoted(&key), outcome.text(rules.writes));
+                walked.output_error = walked.output_error.or(printed.err());
+                *walked.counts.entry(outcome).or_default() += 1;
             }
         }
         if is_listed {
-            return Ok(counts);
+            return Ok(walked);
         }
     }
+}
+
+fn step_failed(key: &[u8], error: &Error) -> Failure {
+    let advice = match error.etcd() {
+        // A step reads no other old revision than that of `--unchanged-since`.
+        Some(EtcdError::Compacted) => REPEAT_PREVIEW,
+        _ => REPEAT,
+    };
+    Failure::new(ERROR, format!("{}: {error}; {advice}", quoted(key)))
 }
