@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use kvorum_client::api::etcdserverpb::StatusResponse;
+use kvorum_client::metrics::Page;
 
 use super::changes::Changes;
 use super::figures::{Busy, Figures, addresses, clients, methods};
@@ -89,23 +90,31 @@ fn summary(sample: &Sample) -> String {
 
 /// The state of the backups in a location. None if no member has one.
 fn backups(sample: &Sample) -> Option<String> {
+    const NO_UPLOADER: &str = "none of these endpoints uploads";
     let pages = || sample.answers.iter().filter_map(|answers| answers.page.as_ref());
     let with = |name| pages().find(|page| page.sum(name, &[]) == Some(1.0));
     with("kvorum_backup_configured")?;
-    let Some(page) = with("kvorum_backup_uploader") else {
-        return Some("none of these endpoints uploads".to_owned());
+    let uploader = with("kvorum_backup_uploader");
+    let restorable = |page: &Page| page.sum("kvorum_backup_restorable_revision", &[]);
+    // Up to 0.3.0, only the uploader has figures.
+    let informed = || {
+        pages().find(|page| {
+            page.sum("kvorum_backup_configured", &[]) == Some(1.0) && restorable(page).is_some()
+        })
     };
-    let [revision, age, failures] = ["saved_revision", "age_seconds", "failures_total"]
+    let Some(page) = uploader.or_else(informed) else { return Some(NO_UPLOADER.to_owned()) };
+    let [saved, age, failures] = ["saved_revision", "age_seconds", "failures_total"]
         .map(|name| page.sum(&format!("kvorum_backup_{name}"), &[]).unwrap_or(0.0));
-    let saved = if revision > 0.0 {
+    let revision = restorable(page).unwrap_or(saved);
+    let state = if revision > 0.0 {
         format!("revision {revision} saved {age} s ago")
     } else {
         format!("nothing saved for {age} s")
     };
-    Some(if failures > 0.0 {
-        format!("{saved}; {failures} failures, see the leader's log")
-    } else {
-        saved
+    Some(match uploader {
+        None => format!("{state}; {NO_UPLOADER}"),
+        Some(_) if failures > 0.0 => format!("{state}; {failures} failures, see the leader's log"),
+        Some(_) => state,
     })
 }
 
@@ -205,7 +214,6 @@ mod tests {
 
     use super::super::changes::Count;
     use super::*;
-    use kvorum_client::metrics::Page;
 
     fn answers(endpoint: &str, id: u64, leader: u64, applied: u64) -> Answers {
         let header = ResponseHeader { member_id: id, revision: 40, ..Default::default() };
@@ -262,6 +270,29 @@ cannot watch the keys: context deadline exceeded
         let shown = frame.split("\n\n").last().unwrap_or_default();
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(words(shown), words(expected), "{frame}");
+    }
+
+    #[test]
+    fn backups_are_those_of_the_uploader_or_else_of_any_member() {
+        let state = |members: &[&str]| {
+            let answers = members.iter().map(|gauges| {
+                let lines = gauges.split(", ").map(|gauge| format!("kvorum_backup_{gauge}\n"));
+                let page = Page::parse(&lines.collect::<String>());
+                Answers { page: Some(page), ..answers("a:1", 1, 1, 9) }
+            });
+            backups(&Sample { names: [].into(), answers: answers.collect() })
+        };
+        let follower = "configured 1, uploader 0, restorable_revision 7, age_seconds 4";
+        let leader =
+            "configured 1, uploader 1, restorable_revision 8, saved_revision 9, age_seconds 1";
+        assert_eq!(state(&[follower, leader]).unwrap(), "revision 8 saved 1 s ago");
+        let expected = "revision 7 saved 4 s ago; none of these endpoints uploads";
+        assert_eq!(state(&[follower]).unwrap(), expected);
+        let old_follower = "configured 1, uploader 0, saved_revision 0, age_seconds 0";
+        let old_leader = "configured 1, uploader 1, saved_revision 9, age_seconds 1";
+        assert_eq!(state(&[old_follower, old_leader]).unwrap(), "revision 9 saved 1 s ago");
+        assert_eq!(state(&[old_follower]).unwrap(), "none of these endpoints uploads");
+        assert_eq!(state(&["configured 0, restorable_revision 0"]), None);
     }
 
     #[test]
