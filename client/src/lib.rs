@@ -106,6 +106,7 @@
 //! A watch has no deadline, and continues across lost connections and failed members: see [`watch`]. So do leases that
 //! are kept alive ([`lease`]), and the sessions, locks and elections built on them ([`concurrency`]).
 
+mod backup;
 mod builder;
 mod channel;
 mod client;

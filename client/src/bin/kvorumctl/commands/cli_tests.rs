@@ -82,6 +82,8 @@ fn commands_may_be_shortened() {
     assert_eq!(chosen(&["t"]), ["txn"]);
     assert_eq!(chosen(&["u", "list"]), ["user", "list"]);
     assert_eq!(chosen(&["he", "st"]), ["heap", "stats"]);
+    assert_eq!(chosen(&["b", "put"]), ["bench", "put"]);
+    assert_eq!(chosen(&["ba", "n"]), ["backup", "now"]);
     assert_eq!(chosen(&["ch", "p"]), ["check", "perf"]);
     assert_eq!(chosen(&["ch", "d"]), ["check", "datascale"]);
     assert_eq!(chosen(&["endpoint", "--cluster", "health"]), ["endpoint", "health"]);

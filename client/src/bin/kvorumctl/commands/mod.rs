@@ -3,6 +3,7 @@
 
 mod alarm;
 mod auth;
+mod backup;
 mod check_disk;
 mod child;
 pub mod cli;
@@ -58,7 +59,7 @@ pub fn all() -> Vec<Command> {
         get::command(),
         put::command(),
         del::command(),
-        // Letters that were enough before there were `top`, `help`, `undo` and `doctor`.
+        // Letters that were enough before there were `top`, `help`, `undo`, `doctor` and `backup`.
         txn::command().alias("t"),
         watch::command(),
         history::command(),
@@ -76,6 +77,7 @@ pub fn all() -> Vec<Command> {
         quota::command(),
         defrag::command(),
         snapshot::command(),
+        backup::command(),
         make_mirror::command(),
         downgrade::command().alias("do"),
         auth::command(),
@@ -84,7 +86,7 @@ pub fn all() -> Vec<Command> {
         heap::command().aliases(["h", "he"]),
         top::command(),
         bench::check::command().subcommand(check_disk::command()),
-        bench::command(),
+        bench::command().alias("b"),
         version::command(),
         options::command(),
         completion::command(),
@@ -115,6 +117,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         "du" => du::run(matches).await,
         "quota" => quota::run(matches).await,
         "snapshot" => snapshot::run(matches).await,
+        "backup" => backup::run(matches).await,
         "make-mirror" => make_mirror::run(matches).await,
         "defrag" => defrag::run(matches).await,
         "downgrade" => downgrade::run(matches).await,

@@ -10,6 +10,7 @@
 
 mod admin;
 pub mod auth;
+mod backup;
 mod doctor;
 mod fields;
 pub mod grid;
