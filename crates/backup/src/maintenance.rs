@@ -157,10 +157,12 @@ mod tests {
         }
 
         fn assert_holds(&self, objects: &[Object]) {
-            let folder = LineId::default().to_string();
-            let files = self.location.store().list(&folder).unwrap();
-            let mut found: Vec<String> =
-                files.iter().map(|it| format!("{folder}/{}", it.0)).collect();
+            let store = self.location.store();
+            let mut found = Vec::new();
+            for folder in store.folders().unwrap() {
+                let files = store.list(&folder).unwrap();
+                found.extend(files.iter().map(|it| format!("{folder}/{}", it.0)));
+            }
             let mut expected: Vec<String> = objects.iter().map(Object::to_string).collect();
             found.sort();
             expected.sort();

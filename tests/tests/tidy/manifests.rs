@@ -162,6 +162,7 @@ const PACKAGES: [Package; 28] = [
             CORE,
             RUNTIME,
             &["age", "chrono", "object_store", "prost", "sha2", "tempfile", "zstd"],
+            &["async-trait", "http", "http-body", "humantime", "reqwest", "serde_json"],
         ],
     },
     Package {

@@ -5,10 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use object_store::multipart::PartId;
 use object_store::path::Path;
-use object_store::{ListResult, MultipartUpload, ObjectStore, ObjectStoreExt};
+use object_store::{ListResult, MultipartId, ObjectStoreExt};
 
-use super::clouds::Secrets;
+use super::client::{Client, Cloud, ReloadingClient};
+use super::errors::with_cause;
 use super::executor::Executor;
 use crate::error::Error;
 use crate::location::{Store, Upload};
@@ -23,23 +25,36 @@ const CONFLICTS: [&str; 2] = ["status code: 409", "(code: 409)"];
 const RANGE_AFTER_END: &str = "status code: 416";
 
 pub(super) struct Bucket {
-    pub(super) client: Arc<dyn ObjectStore>,
-    pub(super) secrets: Secrets,
-    pub(super) prefix: Path,
-    pub(super) executor: Executor,
+    client: Arc<ReloadingClient>,
+    prefix: Path,
+    executor: Executor,
 }
 
 impl Bucket {
+    pub(super) fn new(client: ReloadingClient, prefix: Path, executor: Executor) -> Bucket {
+        Bucket { client: Arc::new(client), prefix, executor }
+    }
+
     fn path(&self, name: &str) -> Path {
         self.prefix.parts().chain(Path::from(name).parts()).collect()
     }
 
+    /// The client with the credentials that the files hold now.
+    fn client(&self) -> Result<Client, Error> {
+        if let Some(client) = self.client.fixed() {
+            return Ok(client);
+        }
+        let reloading = self.client.clone();
+        self.executor.request_blocking(move || reloading.reload())
+    }
+
     fn request<T>(
         &self,
-        request: impl AsyncFnOnce(&dyn ObjectStore) -> object_store::Result<T>,
+        request: impl AsyncFnOnce(&Arc<dyn Cloud>) -> object_store::Result<T>,
     ) -> Result<T, Error> {
-        let answer = self.executor.request(request(&*self.client))?;
-        answer.map_err(|error| failure(&error, &self.secrets))
+        let client = self.client()?;
+        let answer = self.executor.request(request(&client.cloud))?;
+        answer.map_err(|error| failure(&error, &client))
     }
 
     fn listing(&self, folder: &Path) -> Result<ListResult, Error> {
@@ -96,8 +111,12 @@ impl Store for Bucket {
 
     fn begin_upload(&self, name: &str) -> Result<Box<dyn Upload + '_>, Error> {
         let path = self.path(name);
-        let parts = self.request(async |store| store.put_multipart(&path).await)?;
-        Ok(Box::new(BucketUpload { bucket: self, parts, is_complete: false }))
+        self.request(async |store| {
+            let id = store.create_multipart(&path).await?;
+            let last_used = Some(store.clone());
+            let upload = BucketUpload { bucket: self, path, id, parts: Vec::new(), last_used };
+            Ok(Box::new(upload) as Box<dyn Upload>)
+        })
     }
 
     fn delete(&self, name: &str) -> Result<(), Error> {
@@ -118,27 +137,37 @@ impl Store for Bucket {
 
 struct BucketUpload<'a> {
     bucket: &'a Bucket,
-    parts: Box<dyn MultipartUpload>,
-    is_complete: bool,
+    path: Path,
+    id: MultipartId,
+    parts: Vec<PartId>,
+    /// The API for an abort, which cannot wait for a reload. None once the upload is complete.
+    last_used: Option<Arc<dyn Cloud>>,
 }
 
 impl Upload for BucketUpload<'_> {
     fn send(&mut self, chunk: Bytes) -> Result<(), Error> {
-        self.bucket.request(async |_| self.parts.put_part(chunk.into()).await)
+        let part = self.bucket.request(async |store| {
+            self.last_used = Some(store.clone());
+            store.put_part(&self.path, &self.id, self.parts.len(), chunk.into()).await
+        })?;
+        self.parts.push(part);
+        Ok(())
     }
 
     fn complete(mut self: Box<Self>) -> Result<(), Error> {
-        self.bucket.request(async |_| self.parts.complete().await)?;
-        self.is_complete = true;
+        let parts = std::mem::take(&mut self.parts);
+        self.bucket
+            .request(async |store| store.complete_multipart(&self.path, &self.id, parts).await)?;
+        self.last_used = None;
         Ok(())
     }
 }
 
 impl Drop for BucketUpload<'_> {
     fn drop(&mut self) {
-        if !self.is_complete {
+        if let Some(store) = &self.last_used {
             // If this fails too, the parts stay until the bucket's lifecycle rule removes them.
-            self.bucket.executor.clean_up(self.parts.abort());
+            self.bucket.executor.clean_up(store.abort_multipart(&self.path, &self.id));
         }
     }
 }
@@ -161,8 +190,8 @@ fn has_mark(error: &object_store::Error, marks: &[&str]) -> bool {
     marks.iter().any(|mark| text.contains(mark))
 }
 
-fn failure(error: &object_store::Error, secrets: &Secrets) -> Error {
-    let text = secrets.hide(&with_cause(error));
+fn failure(error: &object_store::Error, client: &Client) -> Error {
+    let text = client.describe(&with_cause(error));
     let is_denied = matches!(error, object_store::Error::PermissionDenied { .. });
     if is_denied || has_mark(error, &REFUSALS) {
         Error::Refused(text)
@@ -171,12 +200,33 @@ fn failure(error: &object_store::Error, secrets: &Secrets) -> Error {
     }
 }
 
-/// An error's text on one line, with its first cause, such as a refused connection.
-fn with_cause(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let cause = std::iter::successors(error.source(), |it| it.source()).last();
-    if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !text.contains(cause)) {
-        text = format!("{text}: {cause}");
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+
+    use super::*;
+    use crate::stores::Access;
+
+    fn bucket() -> Bucket {
+        let connect = |_: &str, _: &Access, _: &mut _| Ok(Arc::new(InMemory::new()) as _);
+        let client = ReloadingClient::new(connect, "bucket", &Access::default()).unwrap();
+        Bucket::new(client, Path::from("kv"), Executor::new().unwrap())
     }
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+
+    #[test]
+    fn listings_have_one_level_and_only_complete_objects() {
+        let bucket = bucket();
+        for name in ["top", "a/one", "a/deeper/two", "ab/three"] {
+            bucket.put(name, "1".into()).unwrap();
+        }
+        bucket.begin_upload("a/dropped").unwrap().send("1".into()).unwrap();
+        let mut upload = bucket.begin_upload("a/parts").unwrap();
+        upload.send("12".into()).unwrap();
+        upload.send("34".into()).unwrap();
+        upload.complete().unwrap();
+        assert_eq!(bucket.folders().unwrap(), ["a", "ab"]);
+        assert_eq!(bucket.list("a").unwrap(), [("one".to_owned(), 1), ("parts".to_owned(), 4)]);
+        assert_eq!(bucket.read("a/parts", 1..9).unwrap(), "234");
+        assert!(matches!(bucket.read("a/dropped", 0..1), Err(Error::Gone(_))));
+    }
 }

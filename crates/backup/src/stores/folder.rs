@@ -11,9 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_disk::{Disk, DiskFile, OpenMode, RealDisk};
+use kvorum_disk::{Disk, RealDisk};
 
 use super::executor::Executor;
+use super::unfinished::UnfinishedFile;
 use crate::error::Error;
 use crate::location::{Store, Upload};
 
@@ -88,16 +89,15 @@ impl Store for Folder {
     fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let has_folder = name.contains('/');
         self.request(name, move |path| {
-            let unfinished = UnfinishedFile::create(path, has_folder)?;
-            unfinished.file.write_all_at(0, &[&bytes])?;
+            let unfinished = create_unfinished(path, has_folder)?;
+            unfinished.write_at(0, &bytes)?;
             unfinished.publish(path)
         })
     }
 
     fn begin_upload(&self, name: &str) -> Result<Box<dyn Upload + '_>, Error> {
         let has_folder = name.contains('/');
-        let unfinished =
-            self.request(name, move |path| UnfinishedFile::create(path, has_folder))?;
+        let unfinished = self.request(name, move |path| create_unfinished(path, has_folder))?;
         Ok(Box::new(FolderUpload {
             folder: self,
             name: name.to_owned(),
@@ -145,7 +145,7 @@ impl Upload for FolderUpload<'_> {
         let unfinished = self.unfinished();
         let offset = self.offset;
         self.offset += chunk.len() as u64;
-        self.folder.request(&self.name, move |_| unfinished.file.write_all_at(offset, &[&chunk]))
+        self.folder.request(&self.name, move |_| unfinished.write_at(offset, &chunk))
     }
 
     fn complete(self: Box<Self>) -> Result<(), Error> {
@@ -163,32 +163,17 @@ impl Drop for FolderUpload<'_> {
     }
 }
 
-/// An object under its temporary name, which is removed when this is dropped.
-struct UnfinishedFile {
-    file: Box<dyn DiskFile>,
-    /// After `file`, since NFS keeps a file that is removed while it is open.
-    path: tempfile::TempPath,
-}
-
-impl UnfinishedFile {
-    /// `has_folder` is true if the object's parent is a folder in the location, which is created if it is missing.
-    fn create(object: &Path, has_folder: bool) -> io::Result<UnfinishedFile> {
-        if let Some(folder) = object.parent().filter(|_| has_folder) {
-            create_folder(folder)?;
-        }
-        let number = RandomState::new().hash_one(object);
-        let mut path = object.as_os_str().to_owned();
-        path.push(format!("#{number:0NUMBER_DIGITS$}"));
-        // `RealDisk` would create the file for its owner only.
-        File::create_new(&path)?;
-        let path = tempfile::TempPath::try_from_path(path)?;
-        Ok(UnfinishedFile { file: RealDisk::new().open(&path, OpenMode::Write)?, path })
+/// `has_folder` is true if the object's parent is a folder in the location, which is created if it is missing.
+fn create_unfinished(object: &Path, has_folder: bool) -> io::Result<UnfinishedFile> {
+    if let Some(folder) = object.parent().filter(|_| has_folder) {
+        create_folder(folder)?;
     }
-
-    fn publish(&self, object: &Path) -> io::Result<()> {
-        self.file.sync_data()?;
-        RealDisk::new().rename(&self.path, object)
-    }
+    let number = RandomState::new().hash_one(object);
+    let mut path = object.as_os_str().to_owned();
+    path.push(format!("#{number:0NUMBER_DIGITS$}"));
+    // `RealDisk` would create the file for its owner only.
+    File::create_new(&path)?;
+    UnfinishedFile::open(path.as_ref())
 }
 
 /// Creates one folder durably, and none of its parents.
@@ -379,8 +364,8 @@ mod tests {
         for result in results {
             assert!(result.unwrap_err().to_string().contains("create or mount it"));
         }
-        assert!(UnfinishedFile::create(&store.root.join("a/full-3"), true).is_err());
-        assert!(UnfinishedFile::create(&store.root.join("check-1"), false).is_err());
+        assert!(create_unfinished(&store.root.join("a/full-3"), true).is_err());
+        assert!(create_unfinished(&store.root.join("check-1"), false).is_err());
         assert_eq!(names(dir.path()), ["away"]);
     }
 

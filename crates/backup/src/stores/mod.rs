@@ -1,9 +1,34 @@
-//! The real stores: a folder, and the buckets of S3, Google and Azure.
+//! The real stores: a folder, and the buckets of S3, Google and Azure. `docs/buckets.md` lists their variables.
+//!
+//! | module | job |
+//! |---|---|
+//! | `url` | parses a location's URL, and opens its store |
+//! | `folder`, `bucket` | the two implementations of `Store` |
+//! | `unfinished` | a folder's object while it is written |
+//! | `client` | a bucket's client, which is built again when a file with credentials changes |
+//! | `s3`, `aws_profile`, `google`, `azure` | the variables and credentials of each cloud |
+//! | `access`, `inputs` | the variables; the files that a client was built from, and the secrets to hide |
+//! | `connector`, `progress`, `listing`, `errors` | HTTP, with retries, time limits on progress, and no foreign keys in listings |
+//! | `executor` | the runtime behind the blocking calls |
+//!
+//! Without credentials, `object_store` asks the cloud's metadata address. So each cloud's module checks them first.
 
+mod access;
+mod aws_profile;
+mod azure;
 mod bucket;
-mod clouds;
+mod client;
+mod connector;
+mod errors;
 mod executor;
 mod folder;
+mod google;
+mod inputs;
+mod listing;
+mod progress;
+mod s3;
+mod unfinished;
+mod url;
 
-pub use self::clouds::Access;
+pub use self::access::Access;
 pub use self::executor::Executor;

@@ -1,0 +1,120 @@
+//! The URL of a location, and the store that it names.
+
+use std::sync::Arc;
+
+use object_store::path::Path;
+
+use super::access::Access;
+use super::bucket::Bucket;
+use super::client::{Connect, ReloadingClient};
+use super::executor::Executor;
+use super::folder::Folder;
+use super::{azure, google, s3};
+use crate::error::Error;
+use crate::location::{Location, Store};
+
+impl Location {
+    /// Checks the URL and the credentials. Makes no request.
+    pub fn open(url: &str, access: &Access, executor: Executor) -> Result<Location, Error> {
+        let Url { scheme, bucket, prefix } = Url::parse(url)?;
+        let connect: Connect = match (scheme, bucket.is_empty()) {
+            ("file", true) if !prefix.is_root() => {
+                let folder = Folder::new(format!("/{prefix}").into(), executor);
+                return Ok(Location::of_store(url, Arc::new(folder)));
+            }
+            ("s3", false) => s3::connect,
+            ("gs", false) => google::connect,
+            ("az", false) => azure::connect,
+            _ => return Err(bad_url("")),
+        };
+        let client = ReloadingClient::new(connect, bucket, access).map_err(Error::Setting)?;
+        let store: Arc<dyn Store> = Arc::new(Bucket::new(client, prefix, executor));
+        Ok(Location::of_store(url, store))
+    }
+}
+
+struct Url<'a> {
+    scheme: &'a str,
+    /// Empty for a folder.
+    bucket: &'a str,
+    prefix: Path,
+}
+
+impl Url<'_> {
+    fn parse(url: &str) -> Result<Url<'_>, Error> {
+        let (scheme, rest) = url.split_once("://").ok_or_else(|| bad_url(""))?;
+        let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.contains(['@', ':']) || (scheme != "file" && rest.contains('?')) {
+            return Err(bad_url(
+                ", without credentials, a port or a query: those come from variables",
+            ));
+        }
+        let prefix =
+            Path::from_url_path(path).map_err(|_| bad_url(", without empty parts, `.` or `..`"))?;
+        Ok(Url { scheme, bucket, prefix })
+    }
+}
+
+/// The URL is not shown, since it may hold a credential.
+fn bad_url(detail: &str) -> Error {
+    Error::Setting(format!(
+        "a backup location is file:///PATH, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH{detail}"
+    ))
+}
+
+/// No store is used, so no request is made.
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(url: &str, variables: &[(&str, &str)]) -> String {
+        let opened = Location::open(url, &Access::of(variables), Executor::new().unwrap());
+        opened.err().expect("the location is refused").to_string()
+    }
+
+    #[test]
+    fn a_cloud_without_credentials_is_refused() {
+        let incomplete = [
+            ("AWS_ACCESS_KEY_ID", "id"),
+            ("AWS_SECRET_ACCESS_KEY", ""),
+            ("AZURE_STORAGE_ACCOUNT_NAME", "account"),
+            ("AZURE_CLIENT_ID", "client"),
+        ];
+        for url in ["s3://bucket/path", "gs://bucket", "az://container"] {
+            assert!(refusal(url, &incomplete).contains("needs credentials"), "{url}");
+        }
+    }
+
+    #[test]
+    fn a_kind_of_credential_that_cannot_be_used_is_named() {
+        for (url, variable) in [
+            ("s3://bucket", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
+            ("s3://bucket", "AWS_CONTAINER_CREDENTIALS_FULL_URI"),
+            ("az://container", "AZURE_STORAGE_CONNECTION_STRING"),
+            ("az://container", "AZURE_CLIENT_CERTIFICATE_PATH"),
+        ] {
+            let error = refusal(url, &[(variable, "private")]);
+            assert!(error.contains(variable) && !error.contains("private"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_bad_url_is_refused_and_not_shown() {
+        for url in [
+            "/word",
+            "file://word/a",
+            "file:///",
+            "file:///a/../word",
+            "ftp://word",
+            "s3://id:word@b",
+            "az://c?sig=word",
+        ] {
+            let error = refusal(url, &[]);
+            assert!(
+                error.starts_with("a backup location is") && !error.contains("word"),
+                "{url}: {error}"
+            );
+        }
+        assert_eq!(Url::parse("file:///my%20disk/kv/").unwrap().prefix.as_ref(), "my disk/kv");
+    }
+}
