@@ -121,9 +121,10 @@ operations: ## Types the commands of docs/operations.md, with a real etcd for th
 	$(TEST_PROGRAMS)
 	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operations/run
 
-s3: ## Backs up to SeaweedFS through a proxy with faults, and restores (fetches it with micromamba if there is none).
+s3: ## Backs up to SeaweedFS, through a proxy with faults, and to Azurite, and restores (fetches both if they are missing).
 	$(TEST_PROGRAMS)
-	weed=$$(tests/backups/fetch-seaweedfs) && PATH="$$PATH:$$weed" $(ISOLATE) tests/backups/run
+	weed=$$(tests/backups/fetch-seaweedfs) && azurite=$$(tests/backups/fetch-azurite) && \
+		PATH="$$PATH:$$weed:$$azurite" $(ISOLATE) tests/backups/run
 
 upgrade: ## Replaces the members of a cluster of each released version one by one by today's, and back, under load.
 	tests/upgrade/run

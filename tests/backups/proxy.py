@@ -2,13 +2,17 @@
 
 import http.client
 import http.server
+import ssl
 import threading
 import time
+import urllib.parse
 from collections.abc import Callable
 from enum import Enum
 
 SLOW_SECONDS = 0.3
 TIMEOUT_SECONDS = 60
+# S3 takes these keys, and SeaweedFS does not. So the proxy adds them to listings.
+ODD_KEYS = ["a//b", ".", "..", "bell&#x7;", "line&#10;feed"]
 
 
 class Fault(Enum):
@@ -17,6 +21,9 @@ class Fault(Enum):
     BREAK = "closes the connection without passing the request on"
     LOSE_ANSWER = "passes the request on, and closes the connection"
     HANG = "waits until the rule is another"
+    FORBID = "answers 403"
+    ODD_KEYS = "adds keys that are no valid paths to a listing"
+    STALL = "sends half of the answer, and waits until the client closes the connection"
 
 
 Rule = Callable[[str, str], Fault | None]
@@ -26,11 +33,29 @@ def no_fault(_method: str, _path: str) -> None:
     return None
 
 
-class Proxy(http.server.ThreadingHTTPServer):
-    """`rule` chooses the fault for a method and a path. `requests` has all that have arrived."""
+def with_odd_keys(listing: bytes, path: str) -> bytes:
+    """Adds each odd key to a page, as an object and as a folder."""
+    prefix = urllib.parse.parse_qs(urllib.parse.urlsplit(path).query)["prefix"][0]
+    details = "<Size>1</Size><LastModified>2020-01-01T00:00:00Z</LastModified>"
+    rows = "".join(f"<Contents><Key>{prefix}{key}</Key>{details}</Contents>"
+                   f"<CommonPrefixes><Prefix>{prefix}{key}/</Prefix></CommonPrefixes>" for key in ODD_KEYS)
+    end = b"</ListBucketResult>"
+    assert end in listing
+    return listing.replace(end, rows.encode() + end)
 
-    def __init__(self, target_port: int) -> None:
+
+class Proxy(http.server.ThreadingHTTPServer):
+    """`rule` chooses the fault for a method and a path. `requests` has all that have arrived.
+
+    Like a bucket with Object Lock, it refuses every PUT without a checksum, and counts it in `unchecked_puts`.
+    """
+
+    def __init__(self, target_port: int, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
+        self.unchecked_puts = 0
         self.target_port = target_port
         self.rule: Rule = no_fault
         self.requests: list[tuple[str, str, Fault | None]] = []
@@ -59,6 +84,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if fault == Fault.BUSY:
             self.send_error(503, "Slow Down")
             return
+        if fault == Fault.FORBID:
+            self.send_error(403)
+            return
+        if self.command == "PUT" and "x-amz-checksum-sha256" not in self.headers:
+            self.server.unchecked_puts += 1
+            self.send_error(400, "Checksum Required")
+            return
         self.close_connection = fault in (Fault.BREAK, Fault.LOSE_ANSWER)
         if fault == Fault.BREAK:
             return
@@ -69,12 +101,19 @@ class Handler(http.server.BaseHTTPRequestHandler):
         connection.close()
         if fault == Fault.LOSE_ANSWER:
             return
+        if fault == Fault.ODD_KEYS:
+            content = with_odd_keys(content, self.path)
         self.send_response_only(answer.status)
         for name, value in answer.getheaders():
             if name.lower() not in ("content-length", "transfer-encoding", "connection"):
                 self.send_header(name, value)
-        self.send_header("Content-Length", answer.getheader("Content-Length", str(len(content))))
+        length = answer.getheader("Content-Length", "0") if self.command == "HEAD" else str(len(content))
+        self.send_header("Content-Length", length)
         self.end_headers()
+        if fault == Fault.STALL:
+            self.wfile.write(content[:len(content) // 2])
+            self.rfile.read()
+            return
         self.wfile.write(content)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = forward
