@@ -36,6 +36,6 @@ mod catalog;
 pub use catalog::{Catalog, Erasure, Progress, ScrubRecord};
 pub use error::{Failure, TimeError, Unavailable};
 pub use mark_source::{MarkSource, Marks};
-pub use stretches::check_stretches;
+pub use stretches::{SETBACK_SECONDS_MAX, check_stretches};
 pub use timeline::revision_at;
 pub use usage::UsageSample;

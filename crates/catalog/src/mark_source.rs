@@ -54,12 +54,14 @@ impl MarkSource for Marks<'_> {
     }
 
     fn marks_after(&self, revision: i64, limit: usize) -> Vec<TimeMark> {
+        let first = revision.max(EMPTY_REVISION) + 1;
         let (before, after) =
-            self.marks.split_at(self.marks.partition_point(|mark| mark.revision <= revision));
-        let first = revision + 1;
+            self.marks.split_at(self.marks.partition_point(|mark| mark.revision < first));
         let begins_run = after.first().is_some_and(|mark| mark.revision == first);
-        let within_run = before.last().filter(|_| !begins_run && first <= self.newest);
-        let within_run = within_run.map(|run| TimeMark { revision: first, ..*run });
+        // A backup has no mark for changes without a time at its beginning.
+        let seconds = before.last().map_or(0, |run| run.seconds);
+        let within_run =
+            (!begins_run && first <= self.newest).then_some(TimeMark { revision: first, seconds });
         within_run.into_iter().chain(after.iter().copied()).take(limit).collect()
     }
 }

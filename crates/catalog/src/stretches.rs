@@ -16,7 +16,7 @@ use crate::error::TimeError;
 use crate::mark_source::{MarkSource, marks_from};
 
 /// A mark begins a new stretch if it goes back by more than this. The clocks of two leaders may differ by as much.
-const SETBACK_SECONDS_MAX: u64 = 60;
+pub const SETBACK_SECONDS_MAX: u64 = 60;
 
 /// The last setback of a history, as far as that was scanned.
 #[derive(Clone, Copy, Debug, Default)]

@@ -8,6 +8,7 @@ use kvorum_lease::LeaseView;
 use kvorum_mvcc::View;
 use kvorum_types::Position;
 
+use crate::leadership::Leadership;
 use crate::quota::Quotas;
 use crate::state::{RestoredFrom, State};
 
@@ -50,6 +51,11 @@ impl Pin {
     /// The number that tells this cluster from others with the same id.
     pub fn history(&self) -> u64 {
         State::decode(&self.state).map_or(0, |state| state.history)
+    }
+
+    /// The last leaderships up to this state, oldest first.
+    pub fn leaderships(&self) -> Arc<Vec<Leadership>> {
+        State::decode(&self.state).map(|state| state.leaderships.0).unwrap_or_default()
     }
 
     /// The state in a backup location from which the cluster was restored.
