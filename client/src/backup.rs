@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::retry::Class;
 
 /// The backups that a cluster uploads to its `--backup-url`. Both calls need the role `root`, and fail with
-/// `FailedPrecondition` if the cluster has no backup location.
+/// `FailedPrecondition` if the member has no backup location.
 ///
 /// ```no_run
 /// # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use crate::name::{Dated, LineId};
+
 /// The reason why a location could not be used, or a state could not be read from it.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -11,7 +13,7 @@ pub enum Error {
     /// A request has failed.
     #[error("{0}")]
     Request(String),
-    /// A request is not permitted: a permission is missing, the object is locked, or the file system is read-only.
+    /// The location does not permit a request.
     #[error("{0}")]
     Refused(String),
     /// A listed object is gone.
@@ -19,16 +21,16 @@ pub enum Error {
     Gone(String),
     /// The chain of changes is broken.
     #[error(
-        "an object is missing: {line}/changes-{index:012}-..., with the changes after revision {revision}; \
-         that revision is the last one that can be restored from this chain"
+        "an object is missing: {line}/changes-{:012}-..., with the changes after revision {}; the last state \
+         that can be restored from this chain is {end}",
+        end.point.index,
+        end.point.revision
     )]
     Missing {
         /// The folder of the cluster.
-        line: String,
-        /// The index at which the chain ends.
-        index: u64,
-        /// The revision at which it ends.
-        revision: i64,
+        line: LineId,
+        /// The state at which the chain ends.
+        end: Dated,
     },
     /// An object does not match its digest or its name.
     #[error("the object {name} is damaged: {what}")]
@@ -43,6 +45,11 @@ pub enum Error {
         "the object {0} is encrypted, and no key opens it: give the right one with --backup-identity"
     )]
     WrongKey(String),
+    /// An uploader's folder holds changes of another cluster.
+    #[error(
+        "a copy of this cluster has uploaded to its folder {0}: give the copy another location"
+    )]
+    Diverged(LineId),
     /// The location has no backups.
     #[error("there are no backups")]
     Empty,
@@ -55,6 +62,20 @@ pub enum Error {
     /// The caller has stopped.
     #[error("stopped")]
     Cancelled,
+}
+
+impl Error {
+    /// True if the fault lies with one object, so that others may still be read.
+    pub(crate) fn concerns_one_object(&self) -> bool {
+        matches!(
+            self,
+            Error::Refused(_)
+                | Error::Gone(_)
+                | Error::Missing { .. }
+                | Error::Damaged { .. }
+                | Error::WrongKey(_)
+        )
+    }
 }
 
 /// An error of this crate passes through readers and writers unchanged.

@@ -1,9 +1,11 @@
 //! Keys of `age`: public ones to write objects, secret ones to read them.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use age::{Encryptor, pq, x25519};
+use sha2::{Digest, Sha256};
 
 use crate::error::Error;
 
@@ -12,11 +14,18 @@ type Identity = Arc<dyn age::Identity + Send + Sync>;
 
 /// The public keys to which objects are encrypted. Without any, they are plain.
 #[derive(Clone, Default)]
-pub struct Recipients(pub(crate) Vec<Recipient>);
+pub struct Recipients {
+    keys: Vec<Recipient>,
+    texts: BTreeSet<String>,
+}
 
 /// The secret keys with which objects are decrypted.
 #[derive(Clone, Default)]
-pub struct Identities(pub(crate) Vec<Identity>);
+pub struct Identities {
+    pub(crate) keys: Vec<Identity>,
+    /// Their public keys.
+    recipients: BTreeSet<String>,
+}
 
 impl Recipients {
     /// Reads keys such as `age1...`. An error does not repeat the text, which may be a secret key.
@@ -26,14 +35,26 @@ impl Recipients {
                 Error::Setting(format!("recipient {number} is no public key: `age-keygen -y FILE` prints one, as age1..."))
             })
         };
-        let recipients = (1..).zip(texts).map(parse).collect::<Result<_, _>>().map(Recipients)?;
+        let keys = (1..).zip(texts).map(parse).collect::<Result<_, _>>()?;
+        let texts = texts.iter().map(|text| text.trim().to_lowercase()).collect();
+        let recipients = Recipients { keys, texts };
         recipients.encryptor().transpose().map(|_| recipients)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// A number that is the same for the same keys in any order.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let digest = self.texts.iter().fold(Sha256::new(), Sha256::chain_update).finalize();
+        digest.iter().take(size_of::<u64>()).fold(0, |number, byte| number << 8 | u64::from(*byte))
     }
 
     /// None without keys. Post-quantum keys cannot be mixed with others.
     pub(crate) fn encryptor(&self) -> Option<Result<Encryptor, Error>> {
-        let encryptor = (!self.0.is_empty())
-            .then(|| Encryptor::with_recipients(self.0.iter().map(|it| &**it as _)))?;
+        let encryptor = (!self.is_empty())
+            .then(|| Encryptor::with_recipients(self.keys.iter().map(|it| &**it as _)))?;
         Some(encryptor.map_err(|error| Error::Setting(error.to_string())))
     }
 }
@@ -44,9 +65,15 @@ fn recipient(text: &str) -> Option<Recipient> {
     classic.or_else(|_| text.parse().map(|key: pq::Recipient| Arc::new(key) as Recipient)).ok()
 }
 
-fn identity(text: &str) -> Option<Identity> {
-    let classic = text.parse().map(|key: x25519::Identity| Arc::new(key) as Identity);
-    classic.or_else(|_| text.parse().map(|key: pq::Identity| Arc::new(key) as Identity)).ok()
+/// A secret key, and its public key.
+fn identity(text: &str) -> Option<(Identity, String)> {
+    if let Ok(key) = text.parse::<x25519::Identity>() {
+        let public = key.to_public().to_string();
+        return Some((Arc::new(key), public));
+    }
+    let key: pq::Identity = text.parse().ok()?;
+    let public = key.to_public().to_string();
+    Some((Arc::new(key), public))
 }
 
 impl Identities {
@@ -59,7 +86,13 @@ impl Identities {
         Identities::parse(&String::from_utf8_lossy(&bytes)).map_err(refuse)
     }
 
-    pub(crate) fn parse(text: &str) -> Result<Identities, String> {
+    /// True if these keys can read what is encrypted to the recipients.
+    pub fn can_read(&self, recipients: &Recipients) -> bool {
+        recipients.is_empty() || !self.recipients.is_disjoint(&recipients.texts)
+    }
+
+    /// Reads the content of such a file.
+    pub fn parse(text: &str) -> Result<Identities, String> {
         let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
         let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let keys = keys.map(|(number, line)| {
@@ -67,7 +100,10 @@ impl Identities {
         });
         match keys.collect::<Result<Vec<_>, _>>()? {
             keys if keys.is_empty() => Err("it has no key".to_owned()),
-            keys => Ok(Identities(keys)),
+            pairs => {
+                let (keys, recipients) = pairs.into_iter().unzip();
+                Ok(Identities { keys, recipients })
+            }
         }
     }
 }
@@ -86,7 +122,7 @@ mod tests {
         assert_eq!(
             Identities::parse(&format!("\u{feff}# created\r\n{key} \r\n\r\n{key}"))
                 .unwrap()
-                .0
+                .keys
                 .len(),
             2
         );
@@ -96,6 +132,20 @@ mod tests {
         );
         assert!(Identities::parse("# nothing").is_err());
         assert!(!Recipients::parse(&[key.to_owned()]).err().unwrap().to_string().contains(key));
+    }
+
+    #[test]
+    fn recipients_are_compared_in_any_order_and_matched_with_identities() {
+        let [one, other] = [(); 2].map(|()| x25519::Identity::generate());
+        let to = |keys: &[&x25519::Identity]| {
+            let texts: Vec<String> = keys.iter().map(|it| format!(" {}", it.to_public())).collect();
+            Recipients::parse(&texts).unwrap()
+        };
+        assert_eq!(to(&[&one, &other]).fingerprint(), to(&[&other, &one]).fingerprint());
+        assert_ne!(to(&[&one, &other]).fingerprint(), to(&[&one]).fingerprint());
+        let identities = Identities::parse(one.to_string().expose_secret()).unwrap();
+        assert!(identities.can_read(&to(&[&other, &one])) && identities.can_read(&to(&[])));
+        assert!(!identities.can_read(&to(&[&other])));
     }
 
     #[test]

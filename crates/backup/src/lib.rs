@@ -1,5 +1,5 @@
-//! Continuous backups in a **location**: a folder or a bucket. It must never hold up a write, nor delete what a kept
-//! state needs.
+//! Continuous backups in a **location**: a folder or a bucket. It must never hold up a write, delete what a kept state
+//! needs, or return another state than the one that was asked for.
 //!
 //! ```text
 //!  full ----changes----changes----merged------changes--     one line for each cluster
@@ -13,36 +13,51 @@
 //! | module | job |
 //! |---|---|
 //! | `location`, `stores` | the blocking interface of a store; folders, buckets and their credentials |
-//! | `name`, `line`, `lineage` | names; the objects of one cluster; clusters that were restored from each other |
+//! | `name`, `note`, `line`, `lineage` | names; the objects of one cluster; clusters that were restored from each other |
 //! | `part`, `keys`, `changes` | the bytes of an object: frames, encryption, changes |
-//! | `upload`, `maintenance`, `retention` | writing, merging and deleting |
-//! | `fetch` | reading a state |
+//! | `upload`, `retention`, `scrub`, `prune` | writing, merging, reading back and deleting |
+//! | `health`, `sharing`, `hold` | the decisions of every member: is it backed up, does it see the location, what does it keep |
+//! | `plan`, `fetch`, `automatic` | choosing and reading a state |
 //!
-//! Every call blocks, and must not be made on a thread of an async runtime.
+//! Only `stores` has a clock, a thread or a socket, so all else runs in the simulation. Every call that takes a location
+//! blocks, and must not be made on a thread of an async runtime.
 
+mod automatic;
 mod changes;
 mod error;
 mod fetch;
+mod health;
+mod hold;
 mod keys;
 mod line;
 mod lineage;
 mod location;
-mod maintenance;
 mod name;
+mod note;
 mod part;
+mod plan;
+mod prune;
 mod retention;
+mod scrub;
+mod sharing;
 #[cfg(feature = "stores")]
 mod stores;
 mod upload;
 
+pub use automatic::AutomaticRestore;
 pub use error::Error;
 pub use fetch::{Fetched, Selection, fetch, fetch_span};
+pub use health::Health;
+pub use hold::{FreeSpace, Hold, Holding};
 pub use keys::{Identities, Recipients};
-pub use line::{Line, Span, Target};
+pub use line::{Line, Span};
 pub use lineage::{Choice, Lines};
 pub use location::{Location, Store, Upload};
-pub use name::{LineId, Object, Point, Stamp, utc};
+pub use name::{Dated, LineId, Object, Point, Stamp, utc};
+pub use plan::Target;
+pub use prune::Pruning;
 pub use retention::Retention;
+pub use sharing::{Landmark, Sharing};
 #[cfg(feature = "stores")]
 pub use stores::{Access, Executor};
-pub use upload::{Event, Source, Uploader};
+pub use upload::{Done, Event, Job, Saved, Source, UploadOptions, Uploader};

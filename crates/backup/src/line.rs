@@ -6,29 +6,19 @@
 use kvorum_machine::RestoredFrom;
 
 use crate::error::Error;
-use crate::name::{Kind, LineId, Object, utc};
+use crate::location::Location;
+use crate::name::{Dated, Kind, LineId, Object};
+use crate::note::Note;
 
-/// The state to restore.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Target {
-    /// The last one that was saved.
-    #[default]
-    Newest,
-    /// That at the end of this second since the Unix epoch.
-    Time(u64),
-    /// The last one at this revision.
-    Revision(i64),
-}
-
-/// The objects of one cluster.
+/// The folder of one cluster, as it was listed.
 #[derive(Clone, Debug, Default)]
 pub struct Line {
-    /// Its folder.
+    /// Its name.
     pub id: LineId,
-    /// The state from which it was restored.
-    pub origin: Option<RestoredFrom>,
-    /// By ascending index of the state that they continue.
+    /// The objects that are not known to be damaged, by ascending index of the state that they continue.
     objects: Vec<Object>,
+    damaged: Vec<Object>,
+    notes: Vec<Note>,
 }
 
 /// A full backup, and the changes that follow it without a gap. Every state in it can be restored.
@@ -36,75 +26,140 @@ pub struct Line {
 pub struct Span {
     /// The full backup.
     pub first: Object,
+    /// The last state, with the last time at which the cluster is known to have had it.
+    pub end: Dated,
     pub(crate) changes: Vec<Object>,
 }
 
 impl Span {
-    /// The object at its end.
-    pub fn last(&self) -> &Object {
-        self.changes.last().unwrap_or(&self.first)
-    }
-
     /// The size of its objects.
     pub fn bytes(&self) -> u64 {
-        self.first.bytes + self.changes.iter().map(|it| it.bytes).sum::<u64>()
+        self.objects().map(|it| it.bytes).sum()
     }
-}
 
-impl Target {
-    /// True if a state at the end of this object is not after the target.
-    fn includes(self, object: &Object) -> bool {
-        match self {
-            Target::Newest => true,
-            Target::Time(seconds) => object.stamp.seconds <= seconds,
-            Target::Revision(revision) => object.to.revision <= revision,
-        }
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
+        [&self.first].into_iter().chain(&self.changes)
     }
 }
 
 impl Line {
-    pub(crate) fn new(id: LineId, origin: Option<RestoredFrom>, mut objects: Vec<Object>) -> Line {
-        objects.sort_by_key(|it| (it.from.index, it.to.index));
-        Line { id, origin, objects }
+    /// Lists one folder. A missing one is an empty line.
+    pub(crate) fn read(location: &Location, id: LineId) -> Result<Line, Error> {
+        let listed = location.store().list(&id.to_string())?;
+        let objects = listed.iter().filter_map(|(file, bytes)| Object::parse(id, file, *bytes));
+        let notes = listed.iter().filter_map(|(file, _)| Note::parse(id, file));
+        Ok(Line::new(id, objects.collect(), notes.collect()))
+    }
+
+    pub(crate) fn new(id: LineId, mut objects: Vec<Object>, notes: Vec<Note>) -> Line {
+        objects.sort_by_key(|it| (it.from.index, it.end().order()));
+        let noted: Vec<&Object> = notes
+            .iter()
+            .filter_map(|note| if let Note::Damaged(object) = note { Some(object) } else { None })
+            .collect();
+        let is_damaged = |it: &Object| it.bytes == 0 || noted.iter().any(|other| other.is(it));
+        let (damaged, objects) = objects.into_iter().partition(is_damaged);
+        Line { id, objects, damaged, notes }
+    }
+
+    /// This line after uploads and deletions.
+    pub(crate) fn changed(&self, added: &[Object], deleted: &[Object]) -> Line {
+        let all = self.objects.iter().chain(&self.damaged).chain(added);
+        let left = all.filter(|it| !deleted.contains(it));
+        Line::new(self.id, left.copied().collect(), self.notes.clone())
+    }
+
+    /// This line as a restore sees it, which tries every object: one may have been repaired.
+    pub(crate) fn with_damaged(&self) -> Line {
+        let objects = self.objects.iter().chain(&self.damaged).copied();
+        let notes = self.notes.iter().filter(|note| !matches!(note, Note::Damaged(_)));
+        Line::new(self.id, objects.collect(), notes.copied().collect())
     }
 
     pub(crate) fn objects(&self) -> &[Object] {
         &self.objects
     }
 
+    /// The objects that are empty, or were found damaged.
+    pub fn damaged(&self) -> &[Object] {
+        &self.damaged
+    }
+
+    pub(crate) fn notes(&self) -> &[Note] {
+        &self.notes
+    }
+
+    /// The state from which it was restored.
+    pub fn origin(&self) -> Option<RestoredFrom> {
+        self.notes
+            .iter()
+            .find_map(|it| if let Note::Origin(from) = it { Some(*from) } else { None })
+    }
+
+    /// The fingerprint of the newest recipients, after the first generation that has used them.
+    pub(crate) fn recipients(&self) -> Option<(u64, u64)> {
+        let noted = self.notes.iter().filter_map(|note| match *note {
+            Note::Recipients { generation, fingerprint } => Some((generation, fingerprint)),
+            _ => None,
+        });
+        noted.max()
+    }
+
+    /// The terms and ids of the leaders that have uploaded here.
+    pub(crate) fn leaders(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.notes.iter().filter_map(|note| match *note {
+            Note::Leader { term, id } => Some((term, id)),
+            _ => None,
+        })
+    }
+
+    /// The lines that it has replaced, and that were pruned.
+    pub(crate) fn pruned(&self) -> impl Iterator<Item = LineId> {
+        self.notes.iter().filter_map(|it| if let Note::Pruned(id) = it { Some(*id) } else { None })
+    }
+
+    pub(crate) fn seen(&self) -> impl Iterator<Item = Dated> {
+        self.notes
+            .iter()
+            .filter_map(|it| if let Note::Seen(seen) = it { Some(*seen) } else { None })
+    }
+
+    /// All states that the cluster is known to have had, in order. Not all of them can be restored.
+    pub(crate) fn history(&self) -> Vec<Dated> {
+        let ends = self.objects.iter().chain(&self.damaged).map(Object::end);
+        let mut history: Vec<Dated> = ends.chain(self.seen()).collect();
+        history.sort_by_key(|it| (it.order(), it.stamp.seconds));
+        history
+    }
+
+    /// The last state that the cluster is known to have had.
+    pub fn end(&self) -> Option<Dated> {
+        self.history().pop()
+    }
+
+    /// The highest uptime in any name.
+    pub(crate) fn uptime(&self) -> u64 {
+        self.history().iter().map(|it| it.stamp.uptime).max().unwrap_or(0)
+    }
+
     pub(crate) fn fulls(&self) -> impl DoubleEndedIterator<Item = &Object> {
         self.objects.iter().filter(|it| it.kind == Kind::Full)
     }
 
-    /// The object that reaches furthest.
-    pub(crate) fn newest(&self) -> Option<&Object> {
-        self.objects.iter().max_by_key(|it| it.to.index)
-    }
-
     /// The size of all objects.
     pub fn bytes(&self) -> u64 {
-        self.objects.iter().map(|it| it.bytes).sum()
+        self.objects.iter().chain(&self.damaged).map(|it| it.bytes).sum()
     }
 
     /// The longest spans, oldest first.
     pub fn spans(&self) -> Vec<Span> {
         let mut spans: Vec<Span> = Vec::new();
         for full in self.fulls() {
-            if spans.last().is_none_or(|span| span.last().to.index < full.to.index) {
+            if spans.last().is_none_or(|span| span.end.point.index < full.to.index) {
                 spans.push(self.span_from(full));
             }
         }
         spans
-    }
-
-    /// Spans that together read every object that a restore may need: the longest ones, and each other full backup.
-    pub fn covering_spans(&self) -> Result<Vec<Span>, Error> {
-        self.span_to(Target::Newest)?;
-        let mut spans = self.spans();
-        let others: Vec<&Object> =
-            self.fulls().filter(|full| spans.iter().all(|span| span.first != **full)).collect();
-        spans.extend(others.into_iter().map(|full| Span { first: *full, changes: Vec::new() }));
-        Ok(spans)
     }
 
     /// The span from the newest full backup, which an uploader continues.
@@ -113,54 +168,27 @@ impl Line {
     }
 
     pub(crate) fn span_from(&self, full: &Object) -> Span {
-        let mut rest = self.objects.iter().filter(|it| it.kind != Kind::Full).peekable();
-        let (mut span, mut begun) = (Span { first: *full, changes: Vec::new() }, Vec::new());
-        loop {
-            let index = span.last().to.index;
-            begun.extend(std::iter::from_fn(|| rest.next_if(|it| it.from.index <= index)));
-            begun.retain(|it: &&Object| it.to.index > index);
-            match begun
-                .iter()
-                .max_by_key(|it| (it.generation, it.to.index, it.kind == Kind::Merged))
-            {
-                Some(next) => span.changes.push(**next),
-                None => return span,
-            }
-        }
+        let changes = self.chain_after(full.to.index);
+        let last = changes.last().unwrap_or(full).end();
+        let later = self.fulls().map(Object::end).chain(self.seen());
+        let end = later.filter(|it| it.point == last.point).fold(last, |end, it| {
+            std::cmp::max_by_key(end, it, |it| (it.order(), it.stamp.seconds))
+        });
+        Span { first: *full, end, changes }
     }
 
-    /// The shortest span that has the target. None if the line begins after it.
-    pub(crate) fn span_to(&self, target: Target) -> Result<Option<Span>, Error> {
-        let Some(full) = self.fulls().rfind(|it| target.includes(it)) else {
-            return match self.objects.first() {
-                Some(first) if first.kind != Kind::Full && target.includes(first) => Err(
-                    Error::Gone(format!("{}/full-..., the full backup before {first},", self.id)),
-                ),
-                _ => Ok(None),
-            };
-        };
-        let mut span = self.span_from(full);
-        if let Some(at) = span.changes.iter().position(|it| !target.includes(it)) {
-            let is_needed = target != Target::Revision(span.changes[at].from.revision);
-            span.changes.truncate(at + usize::from(is_needed));
-            return Ok(Some(span));
-        }
-        let Object { to, stamp, .. } = *span.last();
-        let next = self.objects.iter().find(|it| it.to.index > to.index);
-        match (target, next) {
-            (Target::Newest | Target::Time(_), None) => Ok(Some(span)),
-            (Target::Revision(revision), _) if revision == to.revision => Ok(Some(span)),
-            (Target::Time(seconds), _) if seconds == stamp.seconds => Ok(Some(span)),
-            (_, Some(next)) if next.kind != Kind::Full => Err(Error::Missing {
-                line: self.id.to_string(),
-                index: to.index,
-                revision: to.revision,
-            }),
-            _ => Err(Error::NotFound(format!(
-                "that state is not in the backups: the last one before it is revision {}, of {}",
-                to.revision,
-                utc(stamp.seconds)
-            ))),
+    /// The objects that continue the state at an index, up to the first gap.
+    pub(crate) fn chain_after(&self, mut index: u64) -> Vec<Object> {
+        let mut rest = self.objects.iter().filter(|it| it.kind != Kind::Full).peekable();
+        let mut begun: Vec<&Object> = Vec::new();
+        let mut chain = Vec::new();
+        loop {
+            begun.extend(std::iter::from_fn(|| rest.next_if(|it| it.from.index <= index)));
+            begun.retain(|it| it.to.index > index);
+            let rank = |it: &&&Object| (it.generation, it.to.index, it.kind == Kind::Merged);
+            let Some(next) = begun.iter().max_by_key(rank) else { return chain };
+            index = next.to.index;
+            chain.push(**next);
         }
     }
 }
@@ -168,14 +196,20 @@ impl Line {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::name::Stamp;
     use crate::name::tests::{changes, full, object};
 
     pub(crate) fn line(objects: &[Object]) -> Line {
-        Line::new(LineId::default(), None, objects.to_vec())
+        Line::new(LineId::default(), objects.to_vec(), Vec::new())
+    }
+
+    /// A note that the cluster still had the state at an index.
+    pub(crate) fn seen(index: u64, seconds: u64) -> Note {
+        Note::Seen(Dated { point: full(index).to, stamp: Stamp { seconds, uptime: seconds } })
     }
 
     fn indexes(span: &Span) -> Vec<u64> {
-        [&span.first].into_iter().chain(&span.changes).map(|it| it.to.index).collect()
+        span.objects().map(|it| it.to.index).collect()
     }
 
     #[test]
@@ -197,42 +231,12 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_target_needs_the_last_full_backup_before_it_and_no_gap() {
-        let line =
-            line(&[full(5), full(10), changes(10, 20), full(20), changes(20, 30), changes(30, 40)]);
-        assert_eq!(
-            line.spans().iter().map(indexes).collect::<Vec<_>>(),
-            [vec![5], vec![10, 20, 30, 40]]
-        );
-        let plan = |target| {
-            line.span_to(target).map(|span| span.as_ref().map(indexes)).map_err(|it| it.to_string())
-        };
-        for (target, expected) in [
-            (Target::Newest, &[20, 30, 40][..]),
-            (Target::Revision(19), &[10, 20]),
-            (Target::Revision(20), &[20]),
-            (Target::Revision(30), &[20, 30]),
-            (Target::Time(30), &[20, 30, 40]),
-            (Target::Time(99), &[20, 30, 40]),
-            (Target::Time(5), &[5]),
-        ] {
-            assert_eq!(plan(target), Ok(Some(expected.to_vec())), "{target:?}");
-        }
-        assert_eq!(plan(Target::Time(4)), Ok(None));
-        assert!(
-            plan(Target::Time(7)).unwrap_err().contains("is revision 5, of 1970-01-01T00:00:05Z")
-        );
-        assert!(plan(Target::Revision(41)).unwrap_err().contains("is revision 40"));
-    }
-
-    #[test]
-    fn a_missing_object_is_named_in_place_of_an_older_state() {
-        let error = |objects| line(objects).span_to(Target::Newest).unwrap_err().to_string();
-        let objects = [full(10), changes(10, 20), changes(30, 40)];
-        assert!(
-            error(&objects)
-                .contains("0-0/changes-000000000020-..., with the changes after revision 20")
-        );
-        assert!(error(&objects[1..]).contains("0-0/full-..."));
+    fn a_span_ends_at_a_damaged_object_and_lasts_while_its_cluster_is_idle() {
+        let objects = vec![full(10), changes(10, 20), changes(20, 30)];
+        let notes = vec![seen(20, 25), Note::damaged(&changes(20, 30))];
+        let line = Line::new(LineId::default(), objects, notes);
+        assert_eq!(line.spans()[0].end.stamp.seconds, 25);
+        assert_eq!(line.end(), Some(changes(20, 30).end()));
+        assert_eq!(indexes(&line.with_damaged().spans()[0]), [10, 20, 30]);
     }
 }

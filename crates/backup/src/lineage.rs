@@ -1,27 +1,36 @@
 //! The clusters in a location, and the choice among them.
 //!
-//! A cluster that was restored after another had ended is its **heir**. One that ran beside it is a copy. Only heirs are
-//! followed without being named. The copy of an idle cluster looks like an heir until that cluster has marked it.
+//! A restore that is meant to replace a cluster records its **heir** in that cluster's folder. Only heirs are followed without
+//! being named. No clock decides: a record is void once the replaced cluster has uploaded anything more, and a choice that
+//! leaves several clusters is refused.
+//!
+//! ```text
+//!  first --heir--> second --heir--> third      the only choice is `third`
+//!    |
+//!    +--restored--> copy                       with this one, a person has to choose
+//! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use kvorum_types::ClusterId;
 
 use crate::error::Error;
-use crate::line::{Line, Span, Target};
+use crate::line::Line;
 use crate::location::Location;
-use crate::name::{LineId, Named, utc};
+use crate::name::{LineId, Point, utc};
+use crate::note::{Note, Succession};
+use crate::plan::{Plan, Target};
 
-/// All clusters that have objects in a location.
+/// All clusters that have backups in a location.
 #[derive(Debug)]
 pub struct Lines {
     lines: Vec<Line>,
-    /// The lines that their originals have seen beside themselves.
-    copies: BTreeSet<LineId>,
+    /// Folders that are named as a cluster's and may not be listed, with the error.
+    unreadable: Vec<(LineId, String)>,
 }
 
 /// The cluster to read. A name is the id of a cluster, or that of its folder.
 #[derive(Clone, Debug, Default)]
 pub enum Choice {
-    /// The newest heir of the only succession.
+    /// The only cluster that has no heir.
     #[default]
     Only,
     /// This cluster.
@@ -30,46 +39,48 @@ pub enum Choice {
     HeirOf(String),
 }
 
-/// The whole names and the sizes of the objects in a folder.
-fn list(location: &Location, folder: &str) -> Result<Vec<(String, u64)>, Error> {
-    let files = location.store().list(folder)?;
-    Ok(files.into_iter().map(|(file, bytes)| (format!("{folder}/{file}"), bytes)).collect())
+impl Choice {
+    fn name(&self) -> Option<&str> {
+        match self {
+            Choice::Only => None,
+            Choice::Named(name) | Choice::HeirOf(name) => Some(name),
+        }
+    }
+
+    fn names(&self, id: LineId) -> bool {
+        self.name().is_none_or(|name| name == id.to_string() || name == id.cluster.to_string())
+    }
 }
 
 impl Lines {
-    /// Lists a location.
+    /// Lists a location. Folders with foreign names are not entered.
     pub fn read(location: &Location) -> Result<Lines, Error> {
-        let mut listed = Vec::new();
-        for folder in location.store().folders()? {
-            if LineId::parse(&folder).is_some() {
-                listed.extend(list(location, &folder)?);
-            }
-        }
-        Ok(Lines::of(listed))
+        Lines::read_some(location, |_| true)
     }
 
-    /// Lists one folder. A missing one is an empty line.
-    pub(crate) fn read_one(location: &Location, id: LineId) -> Result<Line, Error> {
-        let found = Lines::of(list(location, &id.to_string())?).lines.pop();
-        Ok(found.unwrap_or_else(|| Line::new(id, None, Vec::new())))
+    /// Lists all folders but that of a known line.
+    pub(crate) fn read_except(location: &Location, known: &Line) -> Result<Lines, Error> {
+        Lines::read_some(location, |id| id != known.id)
     }
 
-    fn of(listed: Vec<(String, u64)>) -> Lines {
-        let (mut objects, mut origins) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-        let mut copies = BTreeSet::new();
-        for named in listed.iter().filter_map(|(name, bytes)| Named::parse(name, *bytes)) {
-            match named {
-                // An object that has lost its content is as good as missing.
-                Named::Object(object) if object.bytes == 0 => {}
-                Named::Copy(_, copy) => drop(copies.insert(copy)),
-                Named::Object(object) => objects.entry(object.line).or_default().push(object),
-                Named::Origin(line, origin) => drop(origins.insert(line, origin)),
+    fn read_some(location: &Location, is_read: impl Fn(LineId) -> bool) -> Result<Lines, Error> {
+        let mut lines = Vec::new();
+        let mut unreadable = Vec::new();
+        let folders = location.store().folders()?;
+        for id in folders.iter().filter_map(|name| LineId::parse(name)).filter(|id| is_read(*id)) {
+            match Line::read(location, id) {
+                Ok(line) => lines.push(line),
+                Err(Error::Refused(error)) => unreadable.push((id, error)),
+                Err(error) => return Err(error),
             }
         }
-        let mut lines: Vec<Line> =
-            objects.into_iter().map(|(id, all)| Line::new(id, origins.remove(&id), all)).collect();
-        lines.sort_by_key(begin);
-        Lines { lines, copies }
+        Ok(Lines { unreadable, ..Lines::of(lines) })
+    }
+
+    pub(crate) fn of(mut lines: Vec<Line>) -> Lines {
+        lines.retain(|line| line.end().is_some());
+        lines.sort_by_cached_key(|line| (line.history()[0].stamp.seconds, line.id));
+        Lines { lines, unreadable: Vec::new() }
     }
 
     /// The lines, in the order of their oldest objects.
@@ -77,166 +88,349 @@ impl Lines {
         &self.lines
     }
 
-    /// The lines that were restored from this one, and are not marked as copies.
-    pub(crate) fn children(&self, id: LineId) -> impl Iterator<Item = &Line> {
-        self.lines.iter().filter(move |it| {
-            it.origin.map(LineId::of) == Some(id) && !self.copies.contains(&it.id)
-        })
-    }
-
-    /// The objects that hold a state of the chosen cluster, or of the ancestor that had it.
-    pub(crate) fn span_to(&self, choice: &Choice, target: Target) -> Result<Span, Error> {
-        let newest = self.choose(choice)?;
-        for line in
-            std::iter::successors(Some(newest), |line| self.parent(line)).take(self.lines.len())
-        {
-            if let Some(span) = line.span_to(target)? {
-                return Ok(span);
-            }
-        }
-        Err(Error::NotFound(format!(
-            "that state is older than all backups of cluster {}",
-            newest.id
-        )))
-    }
-
     /// Fails unless the choice leaves exactly one cluster.
     pub fn choose(&self, choice: &Choice) -> Result<&Line, Error> {
-        let (named, depth) = match choice {
-            Choice::Only => (None, self.lines.len()),
-            Choice::Named(name) => (Some(name.as_str()), 0),
-            Choice::HeirOf(name) => (Some(name.as_str()), self.lines.len()),
+        let named = self.named(choice);
+        let candidates = match choice {
+            Choice::Only | Choice::Named(_) => named,
+            Choice::HeirOf(_) => self.with_descendants(named),
         };
-        let is_named = |line: &&Line| {
-            named.is_none_or(|it| it == line.id.to_string() || it == line.id.cluster.to_string())
-        };
-        let mut heirs: Vec<&Line> =
-            self.lines.iter().filter(is_named).map(|line| self.last_heir(line, depth)).collect();
-        let is_succeeded = |line: &Line| {
-            self.parent(line).is_some_and(|parent| {
-                let heir = self.last_heir(parent, self.lines.len());
-                !self.copies.contains(&line.id)
-                    && heir.id != line.id
-                    && end(line) <= begin(heir)
-                    && end(parent) <= begin(line)
-            })
-        };
-        if named.is_none() {
-            heirs.retain(|line| !is_succeeded(line));
-        }
-        heirs.sort_by_key(|line| line.id);
-        heirs.dedup_by_key(|line| line.id);
-        let describe = |lines: &mut dyn Iterator<Item = &Line>| {
-            lines
-                .map(|line| format!("{} (until {})", line.id, utc(end(line))))
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
-        match heirs[..] {
+        self.check_readable(choice, &candidates)?;
+        match self.without_replaced(&candidates)[..] {
             [only] => Ok(only),
             [] if self.lines.is_empty() => Err(Error::Empty),
             [] => Err(Error::NotFound(format!(
                 "cluster {} has no backups here; --backup-cluster takes {}",
-                named.unwrap_or_default(),
-                describe(&mut self.lines.iter())
+                choice.name().unwrap_or_default(),
+                describe(&self.lines.iter().collect::<Vec<_>>())
             ))),
-            _ => Err(Error::NotFound(format!(
-                "there are backups of several clusters: name one with --backup-cluster: {}",
-                describe(&mut heirs.into_iter())
+            ref several => Err(Error::NotFound(format!(
+                "there are backups of several clusters, and none is recorded as the heir of the others: name one with \
+                 --backup-cluster: {}",
+                describe(several)
             ))),
         }
     }
 
-    fn parent(&self, line: &Line) -> Option<&Line> {
-        let id = LineId::of(line.origin?);
+    /// The line that has a state of the chosen cluster, or of an earlier one that it continues, and the objects to read.
+    pub(crate) fn find(
+        &self,
+        choice: &Choice,
+        target: Target,
+        now: u64,
+    ) -> Result<(Line, Plan), Error> {
+        let chosen = self.choose(choice)?;
+        let ancestors = std::iter::successors(Some(chosen), |line| self.earlier(line, target));
+        for line in ancestors.take(self.lines.len()).map(Line::with_damaged) {
+            match line.plan(target, now) {
+                Ok(Some(plan)) => return Ok((line, plan)),
+                Ok(None) => {}
+                Err(Error::NotFound(reason)) if line.id != chosen.id => {
+                    return Err(too_old(chosen, &format!("; in {}, {reason}", line.id)));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let parent = self.parent(chosen).map(|parent| {
+            format!("; it was restored from {}, which --backup-cluster can name", parent.id)
+        });
+        Err(too_old(chosen, &parent.unwrap_or_default()))
+    }
+
+    /// The lines that an heir of the chosen cluster would replace.
+    pub(crate) fn replaced_by_restore(&self, choice: &Choice) -> Vec<&Line> {
+        self.without_replaced(&self.with_descendants(self.named(choice)))
+    }
+
+    /// Fails if a cluster here was restored with the settings of this restore, so that the new member may be meant for it.
+    /// `cluster_of` gives the id of the cluster that these settings make from a state.
+    pub fn refuse_second_cluster(
+        &self,
+        target: Target,
+        cluster_of: &dyn Fn(LineId, Point) -> ClusterId,
+    ) -> Result<(), Error> {
+        for line in self.replaced_by_restore(&Choice::Only) {
+            let (Some(origin), Some(parent)) = (line.origin(), self.parent(line)) else { continue };
+            let revision = match target {
+                Target::Revision(revision) => Some(revision),
+                Target::Newest | Target::Time(_) | Target::Index(_) => {
+                    let ends = parent.history().into_iter().map(|it| it.point);
+                    ends.filter(|it| it.index == origin.index).map(|it| it.revision).next()
+                }
+            };
+            let point = revision.map(|revision| Point { index: origin.index, revision });
+            if point.is_some_and(|point| cluster_of(parent.id, point) == line.id.cluster) {
+                return Err(Error::NotFound(format!(
+                    "cluster {0} was restored with these flags, and has begun to upload: add --backup-cluster {1} to restore \
+                     one more of its members, or --backup-cluster {0} to make a new cluster from its backups; to begin again \
+                     from {1}, name that and use a new --initial-cluster-token",
+                    line.id, parent.id
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// True if a line has replaced another, which has uploaded nothing since.
+    pub(crate) fn is_heir(&self, line: &Line, replaced: &Line) -> bool {
+        let is_valid = |record: Succession| {
+            let now = replaced.succession(record.heir);
+            now.index <= record.index && now.uptime <= record.uptime
+        };
+        !replaced.has_copy(line)
+            && (replaced.records_for(line).any(is_valid) || self.is_older_heir(line, replaced))
+    }
+
+    /// Version 0.3.0 kept no records. Its line is an heir if it is the only child of another, and lacks nothing of it.
+    fn is_older_heir(&self, line: &Line, replaced: &Line) -> bool {
+        let Some(origin) = line.origin().filter(|_| line.is_of_version_0_3()) else { return false };
+        let has_all = || replaced.end().is_some_and(|end| end.point.index <= origin.index);
+        LineId::of(origin) == replaced.id
+            && self.children(replaced).count() == 1
+            && (line.is_branch() || has_all())
+    }
+
+    /// The lines that were restored from this one or claim to replace it, and are not marked as copies.
+    pub(crate) fn children<'a>(&'a self, parent: &'a Line) -> impl Iterator<Item = &'a Line> {
+        self.lines.iter().filter(|it| it.descends_from(parent) && !parent.has_copy(it))
+    }
+
+    pub(crate) fn parent(&self, line: &Line) -> Option<&Line> {
+        let id = LineId::of(line.origin()?);
         self.lines.iter().find(|parent| parent.id == id)
     }
 
-    /// The end of the succession that begins with a line. `depth` ends a circle of forged names.
-    fn last_heir<'a>(&'a self, line: &'a Line, depth: usize) -> &'a Line {
-        let mut last = line;
-        for child in self.children(line.id).filter(|_| depth > 0) {
-            // This holds even if the clock of the older cluster was ahead.
-            let has_all = child.origin == last.newest().map(|it| last.id.at(it.to.index));
-            if has_all || end(last) <= begin(child) {
-                last = self.last_heir(child, depth - 1);
+    /// The line that this one has replaced, if there is exactly one.
+    pub(crate) fn predecessor(&self, line: &Line) -> Option<&Line> {
+        let mut replaced = self.lines.iter().filter(|other| self.is_heir(line, other));
+        replaced.next().filter(|_| replaced.next().is_none())
+    }
+
+    /// All lines that `is_linked` leads to from these, in any number of steps.
+    pub(crate) fn closure<'a>(
+        &'a self,
+        mut found: Vec<&'a Line>,
+        is_linked: impl Fn(&Line, &Line) -> bool,
+    ) -> Vec<&'a Line> {
+        loop {
+            let is_new = |line: &&Line| found.iter().all(|known| known.id != line.id);
+            let is_next = |line: &&Line| found.iter().any(|known| is_linked(known, line));
+            match self.lines.iter().filter(is_new).find(is_next) {
+                Some(next) => found.push(next),
+                None => return found,
             }
         }
-        last
+    }
+
+    fn named(&self, choice: &Choice) -> Vec<&Line> {
+        let follows_heirs = matches!(choice, Choice::HeirOf(_));
+        let has_replaced = |line: &Line| follows_heirs && line.pruned().any(|id| choice.names(id));
+        self.lines.iter().filter(|line| choice.names(line.id) || has_replaced(line)).collect()
+    }
+
+    /// A known copy is left out, unless it claims to be the heir: then both have run, and nobody knows which one serves.
+    fn with_descendants<'a>(&'a self, lines: Vec<&'a Line>) -> Vec<&'a Line> {
+        self.closure(lines, |parent, line| {
+            let is_claimed = parent.records_for(line).next().is_some();
+            is_claimed || (line.descends_from(parent) && !parent.has_copy(line))
+        })
+    }
+
+    fn without_replaced<'a>(&self, lines: &[&'a Line]) -> Vec<&'a Line> {
+        let is_replaced = |line: &Line| lines.iter().any(|heir| self.is_heir(heir, line));
+        lines.iter().copied().filter(|line| !is_replaced(line)).collect()
+    }
+
+    /// The line that holds a target from before the beginning of another.
+    fn earlier(&self, line: &Line, target: Target) -> Option<&Line> {
+        match target {
+            Target::Newest | Target::Index(_) => None,
+            Target::Time(_) => self.predecessor(line),
+            // After the restore, both may have used the same revisions for different changes.
+            Target::Revision(revision) => self.parent(line).filter(|parent| {
+                let index = line.origin().map_or(0, |origin| origin.index);
+                let history = parent.history();
+                history.iter().any(|it| it.point.index <= index && it.point.revision >= revision)
+            }),
+        }
+    }
+
+    /// Fails if a folder that cannot be listed may be the chosen one.
+    fn check_readable(&self, choice: &Choice, candidates: &[&Line]) -> Result<(), Error> {
+        let is_heir = |id: LineId| {
+            matches!(choice, Choice::HeirOf(_))
+                && candidates.iter().flat_map(|it| it.records()).any(|it| it.heir == id.cluster)
+        };
+        match self.unreadable.iter().find(|(id, _)| choice.names(*id) || is_heir(*id)) {
+            None => Ok(()),
+            Some((id, error)) => Err(Error::Refused(format!(
+                "cannot list the backups of cluster {id}: {error}; --backup-cluster can name another"
+            ))),
+        }
     }
 }
 
-fn begin(line: &Line) -> u64 {
-    line.objects().first().map_or(0, |it| it.stamp.seconds)
+impl Line {
+    /// The record that a cluster replaces this line as it is now.
+    pub(crate) fn succession(&self, heir: ClusterId) -> Succession {
+        let index = self.end().map_or(0, |end| end.point.index);
+        Succession { heir, index, uptime: self.uptime() }
+    }
+
+    /// True if it was restored from the other line, or claims to replace it.
+    pub(crate) fn descends_from(&self, parent: &Line) -> bool {
+        self.origin().map(LineId::of) == Some(parent.id)
+            || parent.records_for(self).next().is_some()
+    }
+
+    /// True if no later version has written here.
+    pub(crate) fn is_of_version_0_3(&self) -> bool {
+        self.notes().iter().all(|note| {
+            matches!(note, Note::Origin(_) | Note::Copy(_) | Note::Heir(_) | Note::Pruned(_))
+        })
+    }
+
+    /// True if it continues a cluster that has gone back to an older copy of its disks.
+    fn is_branch(&self) -> bool {
+        self.origin().is_some_and(|origin| origin.cluster == self.id.cluster)
+    }
+
+    fn has_copy(&self, line: &Line) -> bool {
+        self.notes().contains(&Note::Copy(line.id))
+    }
+
+    fn records(&self) -> impl Iterator<Item = Succession> {
+        self.notes().iter().filter_map(|it| if let Note::Heir(it) = it { Some(*it) } else { None })
+    }
+
+    /// The records that name a line as the heir of this one. They know its cluster, and not its history.
+    fn records_for(&self, line: &Line) -> impl Iterator<Item = Succession> {
+        let may_be_meant = match line.is_branch() {
+            true => line.origin().map(LineId::of) == Some(self.id),
+            false => line.id.cluster != self.id.cluster,
+        };
+        self.records().filter(move |record| may_be_meant && record.heir == line.id.cluster)
+    }
 }
 
-fn end(line: &Line) -> u64 {
-    line.newest().map_or(0, |it| it.stamp.seconds)
+fn too_old(line: &Line, more: &str) -> Error {
+    let first = line.fulls().next().map(|full| format!(", which begin with {}", full.end()));
+    Error::NotFound(format!(
+        "that state is older than all backups of cluster {}{}{more}",
+        line.id,
+        first.unwrap_or_default()
+    ))
+}
+
+fn describe(lines: &[&Line]) -> String {
+    let until = |line: &Line| utc(line.end().unwrap_or_default().stamp.seconds);
+    let described = lines.iter().map(|line| format!("{} (until {})", line.id, until(line)));
+    described.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
-mod tests {
-    use kvorum_types::ClusterId;
-
+pub(crate) mod tests {
     use super::*;
+    use crate::line::tests::seen;
     use crate::name::Object;
     use crate::name::tests::{changes, full};
 
-    /// A cluster's id, the times at which it began and ended, and the cluster and the index that it was restored from.
-    type Cluster = (u64, u64, u64, Option<(u64, u64)>);
+    const CURRENT: Note = Note::Recipients { generation: 1, fingerprint: 0 };
 
-    fn chosen(clusters: &[Cluster], named: Option<&str>, target: Target) -> Result<u64, String> {
-        let id = |cluster| LineId { cluster: ClusterId(cluster), history: 7 };
-        let mut names = Vec::new();
-        for &(cluster, begin, end, origin) in clusters {
-            let line = id(cluster);
-            names.extend(
-                [full(begin), changes(begin, end)].map(|it| Named::Object(Object { line, ..it })),
-            );
-            names.extend(origin.map(|(parent, index)| Named::Origin(line, id(parent).at(index))));
-        }
-        let lines = Lines::of(names.iter().map(|it| (it.to_string(), 1)).collect());
-        lines
-            .span_to(&named.map_or(Choice::Only, |it| Choice::HeirOf(it.to_owned())), target)
-            .map(|span| span.first.line.cluster.0)
-            .map_err(|error| error.to_string())
+    pub(crate) fn id(cluster: u64) -> LineId {
+        LineId { cluster: ClusterId(cluster), history: 7 }
+    }
+
+    pub(crate) fn from(cluster: u64, index: u64) -> Note {
+        Note::Origin(id(cluster).at(index))
+    }
+
+    pub(crate) fn heir(cluster: u64, at: u64) -> Note {
+        Note::Heir(Succession { heir: ClusterId(cluster), index: at, uptime: at })
+    }
+
+    fn of_version_0_3(cluster: u64, [begin, end]: [u64; 2], notes: &[Note]) -> Line {
+        let objects =
+            [full(begin), changes(begin, end)].map(|it| Object { line: id(cluster), ..it });
+        Line::new(id(cluster), objects.to_vec(), notes.to_vec())
+    }
+
+    pub(crate) fn cluster(cluster: u64, times: [u64; 2], notes: &[Note]) -> Line {
+        of_version_0_3(cluster, times, &[notes, &[CURRENT]].concat())
+    }
+
+    fn chosen(lines: &[Line], named: Option<&str>, target: Target) -> Result<u64, String> {
+        let choice = named.map_or(Choice::Only, |it| Choice::HeirOf(it.to_owned()));
+        let found = Lines::of(lines.to_vec()).find(&choice, target, 1000);
+        found.map(|(line, _)| line.id.cluster.0).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn the_newest_heir_is_restored_and_its_ancestors_have_the_past() {
-        let clusters = [(1, 10, 20, None), (2, 30, 40, Some((1, 15))), (3, 50, 60, Some((2, 40)))];
+    fn the_newest_heir_is_restored_and_those_that_it_has_replaced_have_the_past() {
+        let lines = [
+            cluster(1, [10, 20], &[heir(2, 20)]),
+            cluster(2, [30, 40], &[from(1, 15), heir(3, 40)]),
+            cluster(3, [50, 60], &[from(1, 10)]),
+        ];
         for named in [None, Some("1"), Some("2-7")] {
-            assert_eq!(chosen(&clusters, named, Target::Newest), Ok(3), "{named:?}");
+            assert_eq!(chosen(&lines, named, Target::Newest), Ok(3), "{named:?}");
         }
-        assert_eq!(chosen(&clusters, None, Target::Time(12)), Ok(1));
-        assert!(
-            chosen(&clusters, None, Target::Time(9))
-                .unwrap_err()
-                .contains("older than all backups")
-        );
-        let again = [clusters[0], clusters[1], (3, 50, 60, Some((1, 12)))];
-        assert_eq!(chosen(&again, None, Target::Newest), Ok(3), "the second attempt at a restore");
-        let skewed = [(1, 910, 920, None), (2, 30, 40, Some((1, 920)))];
-        assert_eq!(chosen(&skewed, None, Target::Newest), Ok(2));
+        assert_eq!(chosen(&lines, None, Target::Time(35)), Ok(2));
+        assert_eq!(chosen(&lines, None, Target::Time(12)), Ok(1));
+        assert_eq!(chosen(&lines, None, Target::Revision(10)), Ok(1));
+        for target in [Target::Time(9), Target::Time(45), Target::Revision(12)] {
+            let error = chosen(&lines, None, target).unwrap_err();
+            assert!(error.contains("older than all backups of cluster 3-7"), "{error}");
+        }
     }
 
     #[test]
-    fn unrelated_clusters_and_copies_have_to_be_named() {
-        for other in [(2, 30, 60, None), (2, 30, 60, Some((1, 25)))] {
-            let clusters = [(1, 10, 50, None), other];
-            assert!(
-                chosen(&clusters, None, Target::Newest)
-                    .unwrap_err()
-                    .contains("--backup-cluster: 1-7 (until")
-            );
-            assert_eq!(chosen(&clusters, Some("1"), Target::Newest), Ok(1));
-            assert_eq!(chosen(&clusters, Some("2"), Target::Newest), Ok(2));
-            assert!(
-                chosen(&clusters, Some("3"), Target::Newest)
-                    .unwrap_err()
-                    .contains("3 has no backups")
-            );
+    fn without_a_valid_record_a_person_has_to_choose() {
+        let child = cluster(2, [30, 60], &[from(1, 20)]);
+        for (notes, after_naming) in [
+            (vec![], None),
+            (vec![heir(2, 20), seen(20, 25)], None),
+            (vec![heir(2, 20), Note::Copy(id(2))], None),
+            (vec![Note::Copy(id(2))], Some(1)),
+        ] {
+            let lines = [cluster(1, [10, 20], &notes), child.clone()];
+            let error = chosen(&lines, None, Target::Newest).unwrap_err();
+            assert!(error.contains("--backup-cluster: 1-7 (until"), "{notes:?}: {error}");
+            assert_eq!(chosen(&lines, Some("1"), Target::Newest).ok(), after_naming, "{notes:?}");
+            assert_eq!(chosen(&lines, Some("2"), Target::Newest), Ok(2));
+            assert!(chosen(&lines, Some("2"), Target::Time(15)).is_err());
+            assert!(chosen(&lines, Some("3"), Target::Newest).unwrap_err().contains("3 has no"));
         }
         assert_eq!(chosen(&[], None, Target::Newest), Err(Error::Empty.to_string()));
+    }
+
+    #[test]
+    fn the_name_of_a_pruned_cluster_leads_to_its_heir() {
+        let lines = [cluster(2, [30, 40], &[Note::Pruned(id(1))]), cluster(3, [1, 2], &[])];
+        assert_eq!(chosen(&lines, Some("1"), Target::Newest), Ok(2));
+        assert!(Lines::of(lines.to_vec()).choose(&Choice::Named("1".to_owned())).is_err());
+    }
+
+    #[test]
+    fn a_line_of_version_0_3_is_the_heir_of_one_that_it_has_all_of() {
+        let with = |index| {
+            let child = of_version_0_3(2, [30, 40], &[from(1, index)]);
+            chosen(&[of_version_0_3(1, [10, 20], &[]), child], None, Target::Newest).ok()
+        };
+        assert_eq!([with(20), with(15)], [Some(2), None]);
+    }
+
+    #[test]
+    fn the_flags_of_a_cluster_that_uploads_already_are_refused() {
+        let lines = Lines::of(vec![
+            cluster(1, [10, 20], &[heir(2, 20)]),
+            cluster(2, [30, 40], &[from(1, 20)]),
+        ]);
+        let refusal = |cluster| {
+            let cluster_of = |_, point: Point| ClusterId(cluster * u64::from(point.revision == 20));
+            lines.refuse_second_cluster(Target::Newest, &cluster_of).err()
+        };
+        assert!(refusal(2).unwrap().to_string().contains("add --backup-cluster 1-7"));
+        assert!(refusal(3).is_none());
     }
 }

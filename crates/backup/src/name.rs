@@ -32,6 +32,15 @@ pub struct Stamp {
     pub uptime: u64,
 }
 
+/// A state, and a time at which the cluster had it.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Dated {
+    /// The state.
+    pub point: Point,
+    /// The time.
+    pub stamp: Stamp,
+}
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Kind {
     Full,
@@ -51,19 +60,10 @@ pub struct Object {
     pub to: Point,
     /// The time of that state.
     pub stamp: Stamp,
-    /// The term in which its uploader led.
+    /// The term in which its uploader led; 0 if a follower has uploaded it at its stop.
     pub(crate) generation: u64,
-    pub(crate) bytes: u64,
-}
-
-/// The meaning of a name.
-#[derive(Debug, Eq, PartialEq)]
-pub(crate) enum Named {
-    Object(Object),
-    /// An empty object that says where a line comes from.
-    Origin(LineId, RestoredFrom),
-    /// An empty object that says that a cluster has run beside another, which was restored from it.
-    Copy(LineId, LineId),
+    /// Its size.
+    pub bytes: u64,
 }
 
 const KINDS: [(Kind, &str); 3] =
@@ -74,10 +74,12 @@ impl LineId {
         LineId { cluster: origin.cluster, history: origin.history }
     }
 
-    pub(crate) fn parse(text: &str) -> Option<LineId> {
+    /// None for a folder that this crate would not create.
+    pub fn parse(text: &str) -> Option<LineId> {
         let (cluster, history) = text.split_once('-')?;
         let number = |text| u64::from_str_radix(text, 16).ok();
-        Some(LineId { cluster: ClusterId(number(cluster)?), history: number(history)? })
+        let id = LineId { cluster: ClusterId(number(cluster)?), history: number(history)? };
+        (id.to_string() == text).then_some(id)
     }
 
     pub(crate) fn at(self, index: u64) -> RestoredFrom {
@@ -92,36 +94,52 @@ impl Stamp {
     }
 }
 
-impl Named {
+impl Object {
     /// None for a name that this crate would not write.
-    pub(crate) fn parse(name: &str, bytes: u64) -> Option<Named> {
-        let (line, file) = name.split_once('/')?;
-        let (line, (word, rest)) = (LineId::parse(line)?, file.split_once('-')?);
-        let named = if word == "from" {
-            let (parent, index) = rest.rsplit_once('-')?;
-            Named::Origin(line, LineId::parse(parent)?.at(index.parse().ok()?))
-        } else if word == "copy" {
-            Named::Copy(line, LineId::parse(rest)?)
-        } else {
-            let kind = KINDS.iter().find(|(_, name)| *name == word)?.0;
-            let numbers: Vec<u64> =
-                rest.split('-').map(|it| it.parse().ok()).collect::<Option<_>>()?;
-            let [from_index, index, from_revision, revision, seconds, uptime, generation] =
-                numbers.try_into().ok()?;
-            let from = Point { index: from_index, revision: from_revision.try_into().ok()? };
-            let to = Point { index, revision: revision.try_into().ok()? };
-            Named::Object(Object {
-                line,
-                kind,
-                from,
-                to,
-                stamp: Stamp { seconds, uptime },
-                generation,
-                bytes,
-            })
-        };
-        (named.to_string() == name).then_some(named)
+    pub(crate) fn parse(line: LineId, file: &str, bytes: u64) -> Option<Object> {
+        let (word, rest) = file.split_once('-')?;
+        let kind = KINDS.iter().find(|(_, name)| *name == word)?.0;
+        let [from_index, index, from_revision, revision, seconds, uptime, generation] =
+            numbers(rest)?;
+        let from = Point { index: from_index, revision: from_revision.try_into().ok()? };
+        let to = Point { index, revision: revision.try_into().ok()? };
+        let stamp = Stamp { seconds, uptime };
+        let object = Object { line, kind, from, to, stamp, generation, bytes };
+        (object.file() == file).then_some(object)
     }
+
+    /// Its name within its folder.
+    pub(crate) fn file(&self) -> String {
+        let Object { kind, from, to, stamp: Stamp { seconds, uptime }, generation, .. } = self;
+        let word = KINDS.iter().find(|(known, _)| known == kind).map_or("", |(_, word)| word);
+        format!(
+            "{word}-{:012}-{:012}-{}-{}-{seconds}-{uptime}-{generation}",
+            from.index, to.index, from.revision, to.revision
+        )
+    }
+
+    /// True if both have one name.
+    pub(crate) fn is(&self, other: &Object) -> bool {
+        *self == Object { bytes: self.bytes, ..*other }
+    }
+
+    /// The state at its end.
+    pub fn end(&self) -> Dated {
+        Dated { point: self.to, stamp: self.stamp }
+    }
+}
+
+impl Dated {
+    /// The order in which a cluster has been through its states. It does not depend on the wall clock.
+    pub(crate) fn order(&self) -> (u64, u64) {
+        (self.point.index, self.stamp.uptime)
+    }
+}
+
+/// The decimal numbers between the dashes of a name, if there are exactly so many.
+pub(crate) fn numbers<const COUNT: usize>(text: &str) -> Option<[u64; COUNT]> {
+    let parsed: Vec<u64> = text.split('-').map(|it| it.parse().ok()).collect::<Option<_>>()?;
+    parsed.try_into().ok()
 }
 
 impl fmt::Display for LineId {
@@ -132,27 +150,13 @@ impl fmt::Display for LineId {
 
 impl fmt::Display for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Object { line, kind, from, to, stamp: Stamp { seconds, uptime }, generation, .. } =
-            self;
-        let word = KINDS.iter().find(|(known, _)| known == kind).map_or("", |(_, word)| word);
-        write!(
-            f,
-            "{line}/{word}-{:012}-{:012}-{}-{}",
-            from.index, to.index, from.revision, to.revision
-        )?;
-        write!(f, "-{seconds}-{uptime}-{generation}")
+        write!(f, "{}/{}", self.line, self.file())
     }
 }
 
-impl fmt::Display for Named {
+impl fmt::Display for Dated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Named::Object(object) => object.fmt(f),
-            Named::Copy(line, copy) => write!(f, "{line}/copy-{copy}"),
-            Named::Origin(line, from) => {
-                write!(f, "{line}/from-{}-{}", LineId::of(*from), from.index)
-            }
-        }
+        write!(f, "revision {}, of {}", self.point.revision, utc(self.stamp.seconds))
     }
 }
 
@@ -183,29 +187,18 @@ pub(crate) mod tests {
 
     #[test]
     fn names_are_read_back_and_foreign_ones_are_passed_over() {
-        let name = "a1-b2/changes-000000000007-000000000009-3-5-1798279500-60-4";
-        let Some(Named::Object(object)) = Named::parse(name, 1) else { panic!("{name}") };
-        assert_eq!(
-            (object.from, object.to),
-            (Point { index: 7, revision: 3 }, Point { index: 9, revision: 5 })
-        );
-        assert_eq!(
-            (object.stamp, object.generation),
-            (Stamp { seconds: 1_798_279_500, uptime: 60 }, 4)
-        );
-        let parent = LineId { cluster: ClusterId(0xc), history: 0xd };
-        assert_eq!(
-            Named::parse("a1-b2/from-c-d-17", 0),
-            Some(Named::Origin(object.line, parent.at(17)))
-        );
-        for foreign in [
-            &format!("{name}.bak"),
-            &format!("old/{name}"),
-            &name.replace("a1", "A1"),
-            "a1-b2/notes",
-            "",
-        ] {
-            assert_eq!(Named::parse(foreign, 1), None, "{foreign}");
+        let line = LineId::parse("a1-b2").unwrap();
+        let file = "changes-000000000007-000000000009-3-5-1798279500-60-4";
+        let object = Object::parse(line, file, 1).unwrap();
+        assert_eq!(object.from, Point { index: 7, revision: 3 });
+        assert_eq!(object.to, Point { index: 9, revision: 5 });
+        assert_eq!(object.stamp, Stamp { seconds: 1_798_279_500, uptime: 60 });
+        assert_eq!(object.to_string(), format!("a1-b2/{file}"));
+        for foreign in [&format!("{file}.bak"), &file.replace("-3-", "-03-"), "notes", ""] {
+            assert_eq!(Object::parse(line, foreign, 1), None, "{foreign}");
+        }
+        for foreign in ["A1-b2", "a1-0b2", "lost+found", "a1"] {
+            assert_eq!(LineId::parse(foreign), None, "{foreign}");
         }
     }
 }

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 
 use crate::error::Error;
 use crate::keys::{Identities, Recipients};
+use crate::location::Location;
 use crate::name::Object;
 
 const MAGIC: &[u8; 8] = b"kvorumlp";
@@ -57,7 +58,7 @@ pub(crate) fn write(
         index: to.index,
         revision: to.revision,
         seconds: stamp.seconds,
-        is_encrypted: !recipients.0.is_empty(),
+        is_encrypted: !recipients.is_empty(),
     };
     let mut output = Hashed { inner: output, digest: Sha256::new() };
     output.write_all(&[&MAGIC[..], &FORMAT_VERSION.to_le_bytes()].concat())?;
@@ -77,6 +78,11 @@ pub(crate) fn write(
     frames.into_inner().map_err(io::IntoInnerError::into_error)?;
     write_frame(&mut output, &[])?;
     output.inner.write_all(&output.digest.finalize())
+}
+
+/// Reads an object back, and checks every digest.
+pub(crate) fn verify(location: &Location, object: &Object) -> Result<(), Error> {
+    Parts::new(object, location.reader(object, &|_| {})).verify()
 }
 
 pub(crate) fn write_frame(output: &mut (impl Write + ?Sized), bytes: &[u8]) -> io::Result<()> {
@@ -163,7 +169,7 @@ impl<R: Read> Parts<R> {
         let (name, mut body) = (self.object.to_string(), Body(self));
         let decompress = |input: &mut dyn Read| read(&mut zstd::Decoder::new(input)?);
         let result = if header.is_encrypted {
-            let keys = identities.0.iter().map(|it| &**it as _);
+            let keys = identities.keys.iter().map(|it| &**it as _);
             match age::Decryptor::new(&mut body).and_then(|it| it.decrypt(keys)) {
                 Ok(mut plain) => decompress(&mut plain),
                 Err(age::DecryptError::NoMatchingKeys) => Err(Error::WrongKey(name)),
@@ -174,11 +180,9 @@ impl<R: Read> Parts<R> {
             decompress(&mut body)
         };
         // Damage may look like anything else, such as a wrong key.
-        if !matches!(
-            result,
-            Err(Error::Request(_) | Error::Refused(_) | Error::Gone(_) | Error::Cancelled)
-        ) {
-            self.finish()?;
+        match result {
+            Err(Error::Request(_) | Error::Refused(_) | Error::Gone(_) | Error::Cancelled) => {}
+            _ => self.finish()?,
         }
         result
     }
@@ -267,8 +271,7 @@ impl<W: Write> Write for Hashed<W> {
 #[cfg(test)]
 #[expect(deprecated, reason = "classic keys are short, and a test changes every byte")]
 pub(crate) mod tests {
-    use std::sync::Arc;
-
+    use age::secrecy::ExposeSecret;
     use age::x25519::Identity;
 
     use super::*;
@@ -281,6 +284,15 @@ pub(crate) mod tests {
         let mut bytes = Vec::new();
         write(&mut bytes, object, recipients, |body| body.write_all(TEXT)).unwrap();
         bytes
+    }
+
+    fn recipients(keys: &[Identity]) -> Recipients {
+        let texts: Vec<String> = keys.iter().map(|key| key.to_public().to_string()).collect();
+        Recipients::parse(&texts).unwrap()
+    }
+
+    fn identities(key: &Identity) -> Identities {
+        Identities::parse(key.to_string().expose_secret()).unwrap()
     }
 
     fn bodies(object: &Object, bytes: &[u8], identities: &Identities) -> Result<Vec<u8>, Error> {
@@ -300,11 +312,8 @@ pub(crate) mod tests {
     #[test]
     fn each_recipient_reads_and_every_changed_or_missing_byte_is_damage() {
         let keys = [(); 3].map(|()| Identity::generate());
-        let only = |at: usize| Identities(vec![Arc::new(keys[at].clone())]);
-        let bytes = written(
-            &changes(3, 5),
-            &Recipients(vec![Arc::new(keys[0].to_public()), Arc::new(keys[1].to_public())]),
-        );
+        let only = |at: usize| identities(&keys[at]);
+        let bytes = written(&changes(3, 5), &recipients(&keys[..2]));
         assert!(!bytes.windows(5).any(|it| it == &TEXT[..5]));
         (0..2).for_each(|at| assert_eq!(bodies(&changes(3, 5), &bytes, &only(at)).unwrap(), TEXT));
         for other in [only(2), Identities::default()] {
@@ -330,13 +339,10 @@ pub(crate) mod tests {
     #[test]
     fn parts_are_merged_and_verified_without_a_key() {
         let key = Identity::generate();
-        let encrypted = written(&changes(3, 5), &Recipients(vec![Arc::new(key.to_public())]));
+        let encrypted = written(&changes(3, 5), &recipients(std::slice::from_ref(&key)));
         let bytes = [encrypted, written(&changes(5, 9), &Recipients::default())].concat();
         let merged = object(Kind::Merged, 3, 9);
         Parts::new(&merged, &bytes[..]).verify().unwrap();
-        assert_eq!(
-            bodies(&merged, &bytes, &Identities(vec![Arc::new(key)])).unwrap(),
-            TEXT.repeat(2)
-        );
+        assert_eq!(bodies(&merged, &bytes, &identities(&key)).unwrap(), TEXT.repeat(2));
     }
 }

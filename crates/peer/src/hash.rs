@@ -28,10 +28,14 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Asks a member for a report. One before version 0.3.0 closes the connection.
-pub async fn ask_report(transport: &PeerTransport, member: &Member) -> io::Result<Report> {
+pub async fn ask_report(
+    transport: &PeerTransport,
+    member: &Member,
+    request: ReportRequest,
+) -> io::Result<Report> {
     let asking = async {
         let (mut tx, mut rx) = transport.connect(member.id, &member.peer_urls, Lane::Hash).await?;
-        match exchange(&mut tx, &mut rx, Body::ReportRequest(ReportRequest::default())).await? {
+        match exchange(&mut tx, &mut rx, Body::ReportRequest(request)).await? {
             Some(Body::Report(report)) => Ok(*report),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "expected a report")),
         }
@@ -77,7 +81,7 @@ pub async fn answer_hash(
     mut tx: PeerTx,
     mut rx: PeerRx,
     find: impl AsyncFnOnce(i64) -> HashReply,
-    report: impl FnOnce() -> Report,
+    report: impl FnOnce(ReportRequest) -> Report,
 ) -> io::Result<()> {
     let asked = timeout(ANSWER_TIME_MAX, rx.receive()).await;
     let asked = asked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
@@ -85,7 +89,7 @@ pub async fn answer_hash(
     let Message { id, body } = Message::decode(asked)?;
     let body = match body {
         Some(Body::HashRequest(request)) => Body::HashReply(find(request.revision).await),
-        Some(Body::ReportRequest(_)) => Body::Report(Box::new(report())),
+        Some(Body::ReportRequest(request)) => Body::Report(Box::new(report(request))),
         _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "expected a hash request")),
     };
     let reply = Message { id, body: Some(body) };

@@ -16,6 +16,7 @@ use crate::limits::fairness::Clients;
 use crate::limits::memory::{Memory, MemoryLimit, Traffic};
 use crate::limits::space::Space;
 use crate::net::busy_poll::BusyPoll;
+use crate::tasks::backup_status::BackupStatus;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::corruption::ChecksDone;
 use crate::tasks::erasure::Eraser;
@@ -82,6 +83,8 @@ pub(crate) struct Components<M = CoreMember, H = Hub> {
     pub(crate) doctor: Arc<Doctor>,
     /// The clients, and the load that each causes.
     pub(crate) clients: Arc<Clients>,
+    /// The state of the backup location.
+    pub(crate) backups: Arc<BackupStatus>,
 }
 
 impl Components {
@@ -121,6 +124,7 @@ impl Components {
             usage_log,
             doctor,
             clients,
+            backups,
         } = self;
         Components {
             member: guard_member(member),
@@ -152,6 +156,7 @@ impl Components {
             usage_log,
             doctor,
             clients,
+            backups,
         }
     }
 }

@@ -30,6 +30,7 @@ use crate::config::{
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
 use crate::limits::memory;
+use crate::member::lifecycle::LAST_UPLOAD_TIME_MAX;
 use crate::migration::live;
 use crate::migration::live::MigrateError;
 use crate::telemetry::logging;
@@ -264,7 +265,7 @@ async fn serve_member(
         }
     };
     match ended {
-        None => Ok(Served::Exit(shut_down(server).await)),
+        None => Ok(Served::Exit(shut_down(server, config).await)),
         Some(ended) => {
             // The reason to stop is the migration's, and more important than a failure on the way.
             let _ = server.stop().await;
@@ -282,12 +283,13 @@ fn member(config: MemberConfig) -> Builder {
     }
 }
 
-/// Waits for an orderly shutdown, at most [`STOP_TIME_MAX`]. Further signals change nothing: some supervisors send
-/// several at once.
-async fn shut_down(server: Server) -> ExitCode {
+/// Waits for an orderly shutdown, at most [`STOP_TIME_MAX`] and the time for a last upload. Further signals change
+/// nothing: some supervisors send several at once.
+async fn shut_down(server: Server, config: &MemberConfig) -> ExitCode {
+    let upload_time = config.backup.url.as_ref().map(|_| LAST_UPLOAD_TIME_MAX).unwrap_or_default();
     let member = server.member().clone();
     let mut stopping = pin!(server.stop());
-    match timeout(STOP_TIME_MAX, stopping.as_mut()).await {
+    match timeout(STOP_TIME_MAX + upload_time, stopping.as_mut()).await {
         Ok(Ok(())) => {
             info!("stopped");
             ExitCode::SUCCESS

@@ -9,7 +9,7 @@ use kvorum_metrics::Histogram;
 use kvorum_mvcc::Read;
 use kvorum_peer::ask_report;
 use kvorum_proto::admin::{ActivityResponse, ClientActivity, DiagnoseResponse};
-use kvorum_proto::peer::Report;
+use kvorum_proto::peer::{Report, ReportRequest};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -71,6 +71,26 @@ impl Doctor {
         }
     }
 
+    /// The report for a member that asks. The uploader takes its request for a full backup.
+    pub(crate) fn answer(&self, ReportRequest { backup_request }: ReportRequest) -> Report {
+        if backup_request != 0 && self.sources.metrics.backups.is_uploader.value() == 1 {
+            self.sources.backups.request(backup_request);
+        }
+        self.report()
+    }
+
+    /// The name and the report of the leader, which may be this member. None if there is none, or it does not answer.
+    pub(crate) async fn leader_report(&self, request: ReportRequest) -> Option<(String, Report)> {
+        let id = self.sources.member.status().leader?;
+        let members = self.sources.member.reader().members();
+        let leader = members.iter().find(|member| member.id == id)?;
+        Some((leader.name.clone(), self.ask(leader, request).await?))
+    }
+
+    pub(super) fn election_timeout(&self) -> Duration {
+        self.sources.config.raft.election_timeout
+    }
+
     pub(crate) fn activity(&self) -> ActivityResponse {
         let busiest = self.busiest.lock().clone().into_iter();
         let clients = busiest.map(|ClientLoad { name, call_count, bytes }| ClientActivity {
@@ -119,10 +139,14 @@ impl Doctor {
     }
 
     async fn report_of(&self, member: &Member) -> Option<Report> {
+        self.ask(member, ReportRequest::default()).await
+    }
+
+    async fn ask(&self, member: &Member, request: ReportRequest) -> Option<Report> {
         if member.id == self.sources.member.status().id {
-            return Some(self.report());
+            return Some(self.answer(request));
         }
-        ask_report(&self.sources.transport, member).await.ok()
+        ask_report(&self.sources.transport, member, request).await.ok()
     }
 
     async fn sample(&self) {

@@ -10,11 +10,13 @@
 //!
 //! It may use `net`, `telemetry`, `tasks`, `limits` and `config`.
 
+mod backups;
 mod comparison;
 mod examination;
 mod findings;
 mod report;
 mod samples;
 
+pub(crate) use backups::LocationError;
 pub(crate) use examination::Doctor;
 pub(crate) use report::Sources;

@@ -16,6 +16,7 @@ use crate::config::{Address, AutoCompaction, MemberConfig, ServerUrl};
 use crate::limits::fairness::Clients;
 use crate::limits::space::Space;
 use crate::net::certificates::MemberTls;
+use crate::tasks::backup_status::BackupStatus;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::telemetry::metrics::Metrics;
 
@@ -27,6 +28,7 @@ pub(crate) struct Sources {
     pub(crate) hub: Hub,
     pub(crate) space: Arc<Space>,
     pub(crate) clients: Arc<Clients>,
+    pub(crate) backups: Arc<BackupStatus>,
     pub(crate) hashes: Arc<CompactionHashes>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tls: MemberTls,
@@ -90,6 +92,7 @@ impl Sources {
                 .map(|(file, days_left)| CertificateExpiry { file, days_left })
                 .collect(),
             backups: Some(self.backups()),
+            location: self.backups.state(now.at),
             plain_urls,
             open_client_urls,
             blocked_watchers: samples.blocked_watchers(&now),

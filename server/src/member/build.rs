@@ -57,7 +57,6 @@ pub(crate) async fn build(
     let join_credentials = autopilot::credentials(&config)?;
     let (memory, memory_monitor) = start_memory(&spec, &disk, (&pool, &memory_limit))?.unzip();
     let clock = spec.clock.clone().unwrap_or_else(clock::machine);
-    let slow_requests = Arc::new(SlowRequests::new(spec.config.telemetry.slow_requests));
     let authenticator = Arc::new(load_authenticator(&spec, &clock)?);
     let audit_file = open_audit_file(&spec, &metrics)?;
     let (disk, space) = space_of(&spec, disk, dirs);
@@ -76,7 +75,7 @@ pub(crate) async fn build(
     };
     let Opened { member, mut workers, transport, is_joining } = opening.open(force).await?;
     let users = catalog_users(&spec, &member, catalog, &clock);
-    observe(&member, metrics.clone(), slow_requests.clone());
+    let slow_requests = observe(&spec, &member, metrics.clone());
     let (watches, watching) = Watches::new(&member, &config);
     workers.all.push(watching);
     let warnings = Arc::new(RepeatLimit::new(clock.clone()));
@@ -106,6 +105,7 @@ pub(crate) async fn build(
         metrics,
         checks_done: Arc::default(),
         clients: sources.clients.clone(),
+        backups: sources.backups.clone(),
         doctor: Doctor::new(sources),
         usage_log: users.usage_log,
         slow_requests,
@@ -173,6 +173,7 @@ fn doctor_sources(
         hub: watches.hub(),
         space: space.clone(),
         clients: Arc::default(),
+        backups: Arc::default(),
         hashes: CompactionHashes::of(member),
         metrics: metrics.clone(),
         tls: tls.clone(),
@@ -182,12 +183,15 @@ fn doctor_sources(
 }
 
 /// Passes what the member measures on to its metrics, and to the warnings about slow requests.
-fn observe(member: &CoreMember, metrics: Arc<Metrics>, slow_requests: Arc<SlowRequests>) {
+fn observe(spec: &MemberSpec, member: &CoreMember, metrics: Arc<Metrics>) -> Arc<SlowRequests> {
+    let slow_requests = Arc::new(SlowRequests::new(spec.config.telemetry.slow_requests));
+    let observer = slow_requests.clone();
     let own = member.status().id;
     member.observe(move |observation| {
-        slow_requests.observe(&observation);
+        observer.observe(&observation);
         metrics.observed.record(own, observation);
     });
+    slow_requests
 }
 
 fn tracer_of(

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | lock the directories, and open the ports | [`dirs`], [`open_ports`] |
 //! | convert the data of an etcd | [`etcd_data`] |
+//! | create it from a backup | [`restore`], [`backups`] |
 //! | bootstrap a cluster, or join one | [`srv_discovery`], [`identity`], [`join`], [`autopilot`] |
 //! | open the data, and start the threads | [`open_member`], [`build`], [`workers`] |
 //!
@@ -25,6 +26,7 @@ pub(crate) mod lifecycle;
 mod open_member;
 mod open_ports;
 pub(crate) mod pause;
+pub(crate) mod restore;
 mod root_user;
 pub(crate) mod spec;
 #[cfg(feature = "srv")]

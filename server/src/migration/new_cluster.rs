@@ -2,18 +2,81 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
+use chrono::{Local, TimeZone};
+use indicatif::HumanDuration;
+use kvorum_client::times;
 use kvorum_consensus::Founding;
+use kvorum_disk::RealDisk;
 use kvorum_machine::InitialState;
 
 use super::prefixes::PrefixState;
 use crate::config::{MemberConfig, RestoreArguments, identity};
+use crate::member::etcd_data::{MEMBER, describe};
+use crate::member::restore::NewMember;
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
 const REVISION_MAX: i64 = i64::MAX / 2;
 
+/// A member that a restore has created.
+pub(crate) struct Restored {
+    pub(crate) bootstrap: Founding,
+    /// The revision with which it starts.
+    pub(crate) revision: i64,
+    /// Lines for people: the state that was restored, its age, and its prefixes.
+    pub(crate) state: String,
+}
+
+/// Writes a state into the empty directories of a new member. `marks` identify it, and `seconds` is its time if that is known.
+pub(crate) fn restore(
+    settings: &RestoreArguments,
+    state: &dyn InitialState,
+    marks: &[u64],
+    seconds: Option<u64>,
+) -> Result<Restored, String> {
+    let (data_dir, wal_dir) = dirs(settings)?;
+    let revision = bumped_revision(state.revision(), settings.bump_revision)?;
+    let bootstrap = restored(settings, marks);
+    let part = Part::of(state, settings)?;
+    let member = NewMember {
+        disk: Arc::new(RealDisk::new()),
+        member_dir: &data_dir.join(MEMBER),
+        wal_dir: &wal_dir,
+        wal: Default::default(),
+        bootstrap: bootstrap.clone(),
+    };
+    member.create(part.state()).map_err(|error| describe(&error, &data_dir))?;
+    let time = seconds.map_or("an unknown time".to_owned(), time_and_age);
+    let state = format!(
+        "  state      revision {}, of {time}\n{}",
+        state.revision(),
+        part.describe(settings)
+    );
+    Ok(Restored { bootstrap, revision, state })
+}
+
+/// A time in the local zone, from seconds since the Unix epoch.
+pub(crate) fn local_time(seconds: u64) -> String {
+    let time = i64::try_from(seconds).ok().and_then(|it| Local.timestamp_opt(it, 0).single());
+    time.as_ref().map(times::format).unwrap_or_default()
+}
+
+/// The present, in seconds since the Unix epoch.
+pub(crate) fn unix_now() -> u64 {
+    Local::now().timestamp().max(0).unsigned_abs()
+}
+
+fn time_and_age(seconds: u64) -> String {
+    match unix_now().checked_sub(seconds).map(Duration::from_secs) {
+        Some(age) => format!("{}, {} ago", local_time(seconds), HumanDuration(age)),
+        None => format!("{}, which is still to come here", local_time(seconds)),
+    }
+}
+
 /// The revision after a bump, which must not exceed [`REVISION_MAX`].
-pub(crate) fn bumped_revision(revision: i64, bump: u64) -> Result<i64, String> {
+fn bumped_revision(revision: i64, bump: u64) -> Result<i64, String> {
     revision.checked_add_unsigned(bump).filter(|raised| *raised <= REVISION_MAX).ok_or_else(|| {
         format!("--bump-revision {bump} raises revision {revision} beyond {REVISION_MAX}")
     })
@@ -76,27 +139,24 @@ pub(crate) fn restored(settings: &RestoreArguments, marks: &[u64]) -> Founding {
 }
 
 /// The part of a state that a restore takes.
-pub(crate) struct Part<'a> {
+struct Part<'a> {
     whole: &'a dyn InitialState,
     prefixes: Option<PrefixState<'a>>,
 }
 
 impl<'a> Part<'a> {
-    pub(crate) fn of(
-        whole: &'a dyn InitialState,
-        settings: &'a RestoreArguments,
-    ) -> Result<Part<'a>, String> {
+    fn of(whole: &'a dyn InitialState, settings: &'a RestoreArguments) -> Result<Part<'a>, String> {
         let prefixes = Some(&settings.prefixes).filter(|prefixes| !prefixes.is_empty());
         let prefixes = prefixes.map(|prefixes| PrefixState::of(whole, prefixes)).transpose()?;
         Ok(Part { whole, prefixes })
     }
 
-    pub(crate) fn state(&self) -> &dyn InitialState {
+    fn state(&self) -> &dyn InitialState {
         self.prefixes.as_ref().map_or(self.whole, |state| state)
     }
 
     /// A line for people, unless this is the whole state.
-    pub(crate) fn describe(&self, settings: &RestoreArguments) -> String {
+    fn describe(&self, settings: &RestoreArguments) -> String {
         let line = |state: &PrefixState<'_>| {
             let prefixes: Vec<_> = settings.prefixes.iter().map(|it| format!("{it:?}")).collect();
             format!("  only       {}; leases {}\n", prefixes.join(", "), state.leases().len())

@@ -4,11 +4,10 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kvorum_consensus::found;
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{EtcdData, ReadOptions};
 
-use super::new_cluster::{Part, bootstrap, bumped_revision, dirs, names, restored};
+use super::new_cluster::{self, bootstrap, dirs, names};
 use super::progress_bar::WithProgress;
 use crate::config::{ConvertArguments, RestoreArguments};
 use crate::member::etcd_data::{
@@ -99,38 +98,25 @@ fn check_alone(data: &EtcdData, from: &Path) -> Result<(), String> {
 
 /// Restores a backup in etcd's format as `kvorum snapshot restore` does with one in kvorum's.
 pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
-    let (data_dir, wal_dir) = dirs(settings)?;
+    dirs(settings)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let options = ReadOptions { any_digest: settings.skip_hash_check, ..ReadOptions::default() };
-    let (data, _guard) = open(disk.clone(), &settings.path, &options)?;
+    let (data, _guard) = open(disk, &settings.path, &options)?;
     if data.digest().is_none() && !settings.skip_hash_check {
         return Err("snapshot missing hash but --skip-hash-check=false".to_owned());
     }
-    let revision = bumped_revision(data.revision(), settings.bump_revision)?;
     let bump = [settings.bump_revision, settings.mark_compacted.into()];
     let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();
-    let bootstrap = restored(settings, &marks);
-    let members = names(&bootstrap);
     let source = Source(data);
-    let member_dir = data_dir.join(MEMBER);
-    let part = Part::of(&source, settings)?;
-    found(
-        disk,
-        &member_dir,
-        &wal_dir,
-        Default::default(),
-        &WithProgress::new(part.state()),
-        bootstrap,
-    )
-    .map_err(|error| describe(&error, &data_dir))?;
+    let restored = new_cluster::restore(settings, &WithProgress::new(&source), &marks, None)?;
     errln!("restored {}, a backup in etcd's format", settings.path.display());
     errln!("  member     {}", settings.member.name);
-    errln!("  cluster    {members}");
-    errln!("  revision   {revision}");
-    match settings.prefixes.is_empty() {
-        true => errln!("  leases     {}", source.0.leases().len()),
-        false => err!("{}", part.describe(settings)),
+    errln!("  cluster    {}", names(&restored.bootstrap));
+    errln!("  revision   {}", restored.revision);
+    if settings.prefixes.is_empty() {
+        errln!("  leases     {}", source.0.leases().len());
     }
+    err!("{}", restored.state);
     report_alarm(&source.0);
     Ok(())
 }

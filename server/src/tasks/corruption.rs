@@ -31,7 +31,7 @@ use kvorum_peer::{CoreMember, PeerRx, PeerTransport, PeerTx, answer_hash, ask_ha
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::{AlarmRequest, AlarmType};
 use kvorum_proto::entry::CommandKind;
-use kvorum_proto::peer::{HashReply, Report};
+use kvorum_proto::peer::{HashReply, Report, ReportRequest};
 use kvorum_types::MemberId;
 use prost::Message;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -387,7 +387,7 @@ pub(crate) async fn answer(
     member: &CoreMember,
     from: MemberId,
     (tx, rx): (PeerTx, PeerRx),
-    report: impl FnOnce() -> Report,
+    report: impl FnOnce(ReportRequest) -> Report,
 ) {
     let find = async |revision: i64| {
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;

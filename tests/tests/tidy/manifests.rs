@@ -157,7 +157,7 @@ const PACKAGES: [Package; 28] = [
     },
     Package {
         folder: "crates/backup",
-        workspace: &["auth", "disk", "lease", "machine", "mvcc", "types"],
+        workspace: &["auth", "catalog", "disk", "lease", "machine", "mvcc", "types"],
         layers: &[
             CORE,
             RUNTIME,
@@ -241,6 +241,8 @@ const PACKAGES: [Package; 28] = [
     Package {
         folder: "tests/simulation",
         workspace: &[
+            "backup",
+            "catalog",
             "consensus",
             "disk",
             "judges",

@@ -1,33 +1,28 @@
 //! Reads one state from a location into unnamed temporary files. All of it is verified before any is used.
+//!
+//! An object that is damaged or gone ends a restore only if no other path leads to the state: an older full backup with its
+//! changes, or the sources of a merged object.
 
+mod download;
+mod fetched;
 mod replay;
 
-use std::cell::Cell;
-use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Seek};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
-use kvorum_auth::Rules;
-use kvorum_disk::RealDisk;
-use kvorum_machine::quota::Quotas;
-use kvorum_machine::{
-    BackupCheck, BackupFile, CheckpointError, InitialBlocks, InitialLease, InitialState,
-    RestoredFrom,
-};
-use kvorum_mvcc::TimeMark;
-use kvorum_types::LeaseId;
+use kvorum_catalog::{TimeError, revision_at};
 
-use self::replay::{Replay, Replayed};
+use self::download::Download;
+use self::replay::Replay;
 use crate::error::Error;
 use crate::keys::Identities;
-use crate::line::{Span, Target};
+use crate::line::{Line, Span};
 use crate::lineage::{Choice, Lines};
 use crate::location::Location;
-use crate::name::LineId;
-use crate::part::{Parts, read_frame};
+use crate::plan::{Plan, Target, is_past};
 
-/// The number of listings. An uploader may merge or delete an object between a listing and the read.
+pub use self::fetched::Fetched;
+
+/// The number of listings. An uploader may merge or delete an object during a listing, or between that and the read.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// The state to read.
@@ -39,16 +34,8 @@ pub struct Selection {
     pub target: Target,
     /// The keys for encrypted objects.
     pub identities: Identities,
-}
-
-/// A verified state. Its files are gone when it is dropped, also after a crash.
-pub struct Fetched {
-    url: PathBuf,
-    line: LineId,
-    full: BackupFile,
-    /// The blocks after the full backup, as frames.
-    spool: File,
-    state: Replayed,
+    /// The present, in seconds since the Unix epoch. Later times in the location are from a wrong clock.
+    pub now: u64,
 }
 
 /// Reads a state. Its files lie in `dir`. `progress` is told the bytes that have arrived, and those of all objects.
@@ -59,116 +46,75 @@ pub fn fetch(
     progress: &dyn Fn(u64, u64),
 ) -> Result<Fetched, Error> {
     let mut attempts = 1..ATTEMPTS_MAX;
-    loop {
-        let span = Lines::read(location)
-            .and_then(|lines| lines.span_to(&selection.cluster, selection.target));
-        match span.and_then(|span| fetch_span(location, selection, &span, dir, progress)) {
+    let (lines, line, plan) = loop {
+        let found = Lines::read(location).and_then(|lines| {
+            let (line, plan) = lines.find(&selection.cluster, selection.target, selection.now)?;
+            Ok((lines, line, plan))
+        });
+        match found {
             Err(Error::Gone(_) | Error::Missing { .. }) if attempts.next().is_some() => {}
-            result => return result,
+            found => break found?,
         }
+    };
+    let mut download = Download::new(location, &selection.identities, dir, progress);
+    let mut replay = download.any_path(&line, &plan)?;
+    if let Target::Index(index) = selection.target {
+        replay.cut_after(index);
     }
+    let revision = revision_of(&replay, &plan, selection)?;
+    let time = if let Target::Time(seconds) = selection.target { Some(seconds) } else { None };
+    let mut fetched = Fetched::of(location, replay.state_at(revision, time)?);
+    fetched.seconds =
+        time.or_else(|| last_seen(&line, &fetched, selection.now)).unwrap_or(fetched.seconds);
+    fetched.detours = download.into_detours();
+    fetched.replaced = lines.replaced_by_restore(&selection.cluster).into_iter().cloned().collect();
+    Ok(fetched)
 }
 
-/// Reads the state in one span, as [`fetch`] does.
+/// Reads the state at the end of a span, from exactly its objects.
 pub fn fetch_span(
     location: &Location,
-    selection: &Selection,
+    identities: &Identities,
     span: &Span,
     dir: &Path,
     progress: &dyn Fn(u64, u64),
 ) -> Result<Fetched, Error> {
-    let (arrived, total) = (Cell::new(0), span.bytes());
-    let count = |bytes| {
-        arrived.update(|before| before + bytes);
-        progress(arrived.get(), total);
+    let replay = Download::new(location, identities, dir, progress).whole_span(span)?;
+    Ok(Fetched::of(location, replay.state_at(span.end.point.revision, None)?))
+}
+
+fn revision_of(replay: &Replay, plan: &Plan, selection: &Selection) -> Result<i64, Error> {
+    let seconds = match selection.target {
+        Target::Newest => return Ok(replay.end().point.revision),
+        Target::Revision(revision) => return Ok(revision),
+        Target::Index(index) if replay.end().point.index == index => {
+            return Ok(replay.end().point.revision);
+        }
+        Target::Index(index) => {
+            let last = replay.end();
+            return Err(Error::NotFound(format!(
+                "no upload ends at index {index}: the last one before it is {last}"
+            )));
+        }
+        Target::Time(seconds) => seconds,
     };
-    let file = tempfile::Builder::new().prefix(".kvorum-fetch-").tempfile_in(dir)?;
-    let mut parts = Parts::new(&span.first, location.reader(&span.first, &count));
-    while let Some(header) = parts.next()? {
-        parts.read_body(&header, &selection.identities, |body| {
-            let mut output = BufWriter::with_capacity(1 << 20, file.as_file());
-            io::copy(body, &mut output)?;
-            Ok(output.into_inner().map_err(io::IntoInnerError::into_error)?)
-        })?;
-    }
-    // The digest of the part has covered it.
-    let full = BackupFile::verify(&RealDisk::new(), file.path(), BackupCheck::NoDigest);
-    let full = full.map_err(|error| Error::Damaged {
-        name: span.first.to_string(),
-        what: error.to_string(),
-    })?;
-    drop(file);
-    let mut replay =
-        Replay::after(&span.first, &full, selection.target, tempfile::tempfile_in(dir)?);
-    for object in &span.changes {
-        replay.read(
-            object,
-            Parts::new(object, location.reader(object, &count)),
-            &selection.identities,
-        )?;
-    }
-    let (spool, state) = replay.finish()?;
-    Ok(Fetched { url: location.url().into(), line: span.first.line, full, spool, state })
+    let least = plan.revision_before.max(replay.first_revision());
+    let reason = match revision_at(&replay.marks(), seconds, selection.now) {
+        Ok(revision) if revision >= least => return Ok(revision),
+        Ok(revision) => format!(
+            "the revision of that time is unknown: a wrong clock has dated revision {} after it, or its upload before it",
+            revision + 1
+        ),
+        Err(TimeError::Unmarked { .. } | TimeError::Compacted) if plan.is_idle => {
+            return Ok(plan.revision_before);
+        }
+        Err(error) => error.to_string(),
+    };
+    Err(Error::NotFound(format!("{reason}; use --to-revision")))
 }
 
-impl Fetched {
-    /// The cluster that had this state.
-    pub fn line(&self) -> LineId {
-        self.line
-    }
-
-    /// The time of the state, in seconds since the Unix epoch.
-    pub fn unix_seconds(&self) -> u64 {
-        self.state.seconds
-    }
-}
-
-impl InitialState for Fetched {
-    fn path(&self) -> &Path {
-        &self.url
-    }
-
-    fn revision(&self) -> i64 {
-        self.state.at.revision
-    }
-
-    fn compact_revision(&self) -> i64 {
-        self.state.compact_revision
-    }
-
-    fn leases(&self) -> Vec<InitialLease> {
-        self.state
-            .ttls
-            .iter()
-            .map(|(id, ttl)| InitialLease { id: LeaseId(*id), ttl: *ttl, remaining: 0 })
-            .collect()
-    }
-
-    fn auth(&self) -> Arc<Rules> {
-        self.state.auth.clone()
-    }
-
-    fn quotas(&self) -> Quotas {
-        self.state.quotas.clone()
-    }
-
-    fn restored_from(&self) -> Option<RestoredFrom> {
-        Some(self.line.at(self.state.at.index))
-    }
-
-    fn time_marks(&self) -> Vec<TimeMark> {
-        self.state.time_marks.clone()
-    }
-
-    /// All iterators share one offset in the file, so only the last one may be used.
-    fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
-        let failed = |source| CheckpointError::Io { path: self.url.clone(), source };
-        let mut spool = BufReader::new(&self.spool);
-        spool.rewind().map_err(failed)?;
-        let later = std::iter::from_fn(move || match read_frame(&mut spool) {
-            Ok(block) => (!block.is_empty()).then_some(Ok(block)),
-            Err(error) => Some(Err(failed(error))),
-        });
-        Ok(Box::new(self.full.blocks()?.chain(later)))
-    }
+/// The last time at which the cluster is known to have had a state.
+fn last_seen(line: &Line, fetched: &Fetched, now: u64) -> Option<u64> {
+    let same = line.history().into_iter().filter(|it| it.point == fetched.point());
+    same.map(|it| it.stamp.seconds).rfind(|seconds| is_past(*seconds, now))
 }

@@ -1,15 +1,17 @@
-//! Applies the parts after a full backup, up to a target.
+//! Collects the parts after a full backup, and cuts them at a revision.
 //!
 //! Keys are exact to the revision. Leases, users and quotas are known only at the end of a part. A state within one has the
 //! users and quotas from before it, and the leases from before and after it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufWriter, Read};
+use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_auth::Rules;
+use kvorum_catalog::Marks;
 use kvorum_machine::quota::Quotas;
 use kvorum_machine::{BackupFile, InitialState};
 use kvorum_mvcc::{HistoryPacker, RestoreError, TimeMark, changes_in};
@@ -18,45 +20,86 @@ use prost::Message;
 use crate::changes::Preface;
 use crate::error::Error;
 use crate::keys::Identities;
-use crate::line::Target;
-use crate::name::{Object, Point};
+use crate::name::{Dated, LineId, Object, Point, Stamp};
 use crate::part::{Header, Parts, read_frame, write_frame};
+use crate::plan::Plan;
 
 /// The TTL of a lease that began and ended within one part, so that nothing of it was saved.
 const SHORT_LIVED_TTL: i64 = 5;
 
-/// All of a state but its keys.
-pub(super) struct Replayed {
+/// A full backup, and the verified parts that follow it.
+pub(super) struct Replay {
+    first: Object,
+    full: BackupFile,
+    parts: Vec<Part>,
+    marks: Vec<TimeMark>,
+    /// The blocks of the parts, as frames. Bytes of a part that has failed may follow.
+    spool: File,
+}
+
+struct Part {
+    object: Object,
+    header: Header,
+    preface: Preface,
+    /// The offsets of its blocks in the spool.
+    blocks: Range<u64>,
+}
+
+/// The state at one revision.
+pub(super) struct State {
+    pub(super) line: LineId,
     pub(super) at: Point,
+    /// True if it lies within a part, so that it has more than the entries up to its index.
+    pub(super) is_cut: bool,
     pub(super) seconds: u64,
     pub(super) compact_revision: i64,
     pub(super) ttls: BTreeMap<i64, i64>,
     pub(super) auth: Arc<Rules>,
     pub(super) quotas: Quotas,
     pub(super) time_marks: Vec<TimeMark>,
-}
-
-pub(super) struct Replay {
-    state: Replayed,
-    target: Target,
-    is_done: bool,
-    spool: BufWriter<File>,
+    /// The keys: those of the full backup, of the frames at the beginning of the spool, and of the last blocks.
+    pub(super) full: BackupFile,
+    pub(super) spool: File,
+    pub(super) spool_bytes: u64,
+    pub(super) last_blocks: Vec<Bytes>,
 }
 
 impl Replay {
-    pub(super) fn after(object: &Object, full: &BackupFile, target: Target, spool: File) -> Replay {
-        let state = Replayed {
-            at: Point { index: object.to.index, revision: full.revision() },
-            seconds: object.stamp.seconds,
-            compact_revision: full.compact_revision(),
-            ttls: full.leases().iter().map(|lease| (lease.id.0, lease.ttl)).collect(),
-            auth: full.auth(),
-            quotas: full.quotas(),
-            time_marks: full.time_marks(),
-        };
-        Replay { state, target, is_done: false, spool: BufWriter::new(spool) }
+    pub(super) fn after(object: &Object, full: BackupFile, spool: File) -> Replay {
+        Replay { first: *object, marks: full.time_marks(), full, parts: Vec::new(), spool }
     }
 
+    /// The last state that was read.
+    pub(super) fn end(&self) -> Dated {
+        self.parts.last().map_or(self.first.end(), |Part { header, object, .. }| Dated {
+            point: Point { index: header.index, revision: header.revision },
+            stamp: Stamp { seconds: header.seconds, ..object.stamp },
+        })
+    }
+
+    /// The revision of the full backup.
+    pub(super) fn first_revision(&self) -> i64 {
+        self.first.to.revision
+    }
+
+    /// Forgets the parts that end after an index.
+    pub(super) fn cut_after(&mut self, index: u64) {
+        self.parts.retain(|part| part.header.index <= index);
+    }
+
+    /// True if enough was read. The first parts of a damaged object may be.
+    pub(super) fn reaches(&self, plan: &Plan) -> bool {
+        let end = self.end().point;
+        end.index >= plan.needed_index || plan.revision.is_some_and(|it| end.revision >= it)
+    }
+
+    /// The times of all revisions that were read.
+    pub(super) fn marks(&self) -> Marks<'_> {
+        let oldest = self.full.compact_revision().max(1);
+        Marks { marks: &self.marks, oldest, newest: self.end().point.revision }
+    }
+
+    /// Adds the parts of an object. After an error, those that were verified stay.
     pub(super) fn read(
         &mut self,
         object: &Object,
@@ -64,106 +107,146 @@ impl Replay {
         identities: &Identities,
     ) -> Result<(), Error> {
         while let Some(header) = parts.next()? {
-            if self.is_done || header.index <= self.state.at.index {
+            if header.index <= self.end().point.index {
                 parts.finish()?;
-            } else {
-                parts.read_body(&header, identities, |body| self.apply(object, &header, body))?;
+                continue;
             }
+            let (part, marks) =
+                parts.read_body(&header, identities, |body| self.spool(object, header, body))?;
+            // The part may begin before the state that it continues.
+            let first = self.end().point.revision + 1;
+            let current = marks.iter().rposition(|mark| mark.revision <= first).unwrap_or(0);
+            let marks = marks[current..].iter();
+            let marks = marks.map(|mark| TimeMark { revision: mark.revision.max(first), ..*mark });
+            self.marks.extend(marks.filter(|mark| mark.revision <= header.revision));
+            self.parts.push(part);
         }
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> io::Result<(File, Replayed)> {
-        write_frame(&mut self.spool, &[])?;
-        Ok((self.spool.into_inner().map_err(io::IntoInnerError::into_error)?, self.state))
-    }
-
-    fn apply(
-        &mut self,
-        object: &Object,
-        header: &Header,
-        body: &mut dyn Read,
-    ) -> Result<(), Error> {
-        let damaged = |what: &dyn std::fmt::Display| Error::Damaged {
-            name: object.to_string(),
-            what: what.to_string(),
+    /// The last state at a revision. With a time, it has no lease or user that is known to be later.
+    pub(super) fn state_at(self, revision: i64, time: Option<u64>) -> Result<State, Error> {
+        let Replay { first, full, parts, mut marks, spool } = self;
+        marks.retain(|mark| mark.revision <= revision);
+        let mut state = State {
+            line: first.line,
+            at: first.to,
+            is_cut: false,
+            seconds: first.stamp.seconds,
+            compact_revision: full.compact_revision(),
+            ttls: full.leases().iter().map(|lease| (lease.id.0, lease.ttl)).collect(),
+            auth: full.auth(),
+            quotas: full.quotas(),
+            time_marks: marks,
+            full,
+            spool,
+            spool_bytes: 0,
+            last_blocks: Vec::new(),
         };
-        let preface = Preface::decode(read_frame(body)?).map_err(|error| damaged(&error))?;
-        let Point { index, revision } = self.state.at;
-        if header.from_index > index || (header.from_index < index && !preface.is_whole) {
-            return Err(Error::Missing { line: object.line.to_string(), index, revision });
+        let is_whole = |Part { header, .. }: &Part| {
+            let is_later = time.is_some_and(|time| header.seconds > time);
+            header.revision < revision || (header.revision == revision && !is_later)
+        };
+        let whole_count = parts.iter().take_while(|part| is_whole(part)).count();
+        parts[..whole_count].iter().try_for_each(|part| state.add(part))?;
+        if let Some(part) = parts.get(whole_count).filter(|_| state.at.revision < revision) {
+            state.add_up_to(part, revision)?;
         }
-        let marks = TimeMark::decode_all(&preface.time_marks)
-            .ok_or_else(|| damaged(&"its times are malformed"))?;
-        let cut = self.cut(header, &marks);
-        let last = cut.unwrap_or(header.revision).max(revision);
-        if cut.is_none() && preface.is_whole {
-            self.state.ttls.clear();
+        assert_eq!(state.at.revision, revision, "the parts reach the revision");
+        Ok(state)
+    }
+
+    /// Writes the new blocks of a part to the spool.
+    fn spool(
+        &self,
+        object: &Object,
+        header: Header,
+        body: &mut dyn Read,
+    ) -> Result<(Part, Vec<TimeMark>), Error> {
+        let mut preface = Preface::decode(read_frame(body)?).map_err(damaged(object))?;
+        let end = self.end();
+        if header.from_index > end.point.index
+            || (header.from_index < end.point.index && !preface.is_whole)
+        {
+            return Err(Error::Missing { line: object.line, end });
         }
-        self.state.ttls.extend(preface.granted.iter().map(|lease| (lease.id, lease.ttl)));
+        let marks = TimeMark::decode_all(&std::mem::take(&mut preface.time_marks));
+        let marks = marks.ok_or("its times are malformed").map_err(damaged(object))?;
+        let start = self.parts.last().map_or(0, |part| part.blocks.end);
+        let mut spool = BufWriter::new(&self.spool);
+        spool.seek(SeekFrom::Start(start))?;
         while let Some(block) = Some(read_frame(body)?).filter(|block| !block.is_empty()) {
-            for block in self.within(block, last, cut.is_some()).map_err(|error| damaged(&error))? {
-                write_frame(&mut self.spool, &block)?;
-            }
+            let new = within(block, end.point.revision + 1..=header.revision, &mut |_| {});
+            new.map_err(damaged(object))?.iter().try_for_each(|it| write_frame(&mut spool, it))?;
         }
-        let state = &mut self.state;
-        let marks = marks
-            .into_iter()
-            .map(|mark| TimeMark { revision: mark.revision.max(revision + 1), ..mark });
-        state.time_marks.extend(marks.filter(|mark| mark.revision <= last));
-        state.at.revision = last;
-        self.is_done = cut.is_some();
-        if cut.is_some() {
-            state.seconds =
-                state.seconds.max(state.time_marks.last().map_or(0, |mark| mark.seconds));
-            return Ok(());
+        spool.flush()?;
+        let blocks = start..spool.stream_position()?;
+        Ok((Part { object: *object, header, preface, blocks }, marks))
+    }
+}
+
+impl State {
+    fn add(&mut self, Part { object, header, preface, blocks }: &Part) -> Result<(), Error> {
+        if preface.is_whole {
+            self.ttls.clear();
         }
-        preface.revoked.iter().for_each(|id| _ = state.ttls.remove(id));
-        if let Some(auth) = preface.auth {
-            state.auth = Arc::new(Rules::decode(&auth).map_err(|error| damaged(&error))?);
+        self.ttls.extend(preface.granted.iter().map(|lease| (lease.id, lease.ttl)));
+        preface.revoked.iter().for_each(|id| _ = self.ttls.remove(id));
+        if let Some(auth) = &preface.auth {
+            self.auth = Arc::new(Rules::decode(auth).map_err(damaged(object))?);
         }
-        if let Some(quotas) = preface.quotas {
-            state.quotas = Quotas::decode(&quotas).map_err(|error| damaged(&error))?;
+        if let Some(quotas) = &preface.quotas {
+            self.quotas = Quotas::decode(quotas).map_err(damaged(object))?;
         }
-        (state.at.index, state.seconds, state.compact_revision) =
-            (header.index, header.seconds, preface.compact_revision);
+        self.at = Point { index: header.index, revision: header.revision };
+        self.seconds = header.seconds;
+        self.compact_revision = preface.compact_revision;
+        self.spool_bytes = blocks.end;
         Ok(())
     }
 
-    /// The last revision to take of a part that ends after the target. One without a time counts as later.
-    fn cut(&self, header: &Header, marks: &[TimeMark]) -> Option<i64> {
-        match self.target {
-            Target::Revision(revision) if header.revision > revision => Some(revision),
-            Target::Time(seconds) if header.seconds > seconds => {
-                let later = marks.iter().find(|mark| !(1..=seconds).contains(&mark.seconds));
-                Some(later.map_or(header.revision, |mark| mark.revision - 1))
+    fn add_up_to(&mut self, part: &Part, revision: i64) -> Result<(), Error> {
+        self.ttls.extend(part.preface.granted.iter().map(|lease| (lease.id, lease.ttl)));
+        let mut spool = BufReader::new(&self.spool);
+        spool.seek(SeekFrom::Start(part.blocks.start))?;
+        while self.spool_bytes < part.blocks.end {
+            let block = read_frame(&mut spool)?;
+            let mut keep_lease = |id| _ = self.ttls.entry(id).or_insert(SHORT_LIVED_TTL);
+            let taken = within(block.clone(), 0..=revision, &mut keep_lease);
+            let taken = taken.map_err(damaged(&part.object))?;
+            if taken != [block] {
+                self.last_blocks = taken;
+                break;
             }
-            Target::Newest | Target::Revision(_) | Target::Time(_) => None,
+            self.spool_bytes = spool.stream_position()?;
         }
+        self.at.revision = revision;
+        self.is_cut = true;
+        self.seconds = self.seconds.max(self.time_marks.last().map_or(0, |mark| mark.seconds));
+        Ok(())
     }
+}
 
-    /// The changes of a block after the state and up to `last`, as blocks.
-    fn within(
-        &mut self,
-        block: Bytes,
-        last: i64,
-        is_cut: bool,
-    ) -> Result<Vec<Bytes>, RestoreError> {
-        let mut changes = changes_in(block.clone())?;
-        let (count, wanted) = (changes.len(), self.state.at.revision + 1..=last);
-        changes.retain(|change| wanted.contains(&change.revision.main));
-        for lease in
-            changes.iter().map(|change| change.record.lease()).filter(|lease| is_cut && *lease != 0)
-        {
-            self.state.ttls.entry(lease).or_insert(SHORT_LIVED_TTL);
-        }
-        if changes.len() == count {
-            return Ok(vec![block]);
-        }
-        let mut packer = HistoryPacker::default();
-        changes
-            .into_iter()
-            .try_for_each(|it| packer.push(it.revision, it.is_tombstone, it.record.into_bytes()))?;
-        Ok(packer.finish())
+/// The changes of a block at these revisions, as blocks. `see_lease` is told their leases.
+fn within(
+    block: Bytes,
+    revisions: RangeInclusive<i64>,
+    see_lease: &mut dyn FnMut(i64),
+) -> Result<Vec<Bytes>, RestoreError> {
+    let mut changes = changes_in(block.clone())?;
+    let count = changes.len();
+    changes.retain(|change| revisions.contains(&change.revision.main));
+    changes.iter().map(|change| change.record.lease()).filter(|id| *id != 0).for_each(see_lease);
+    if changes.len() == count {
+        return Ok(vec![block]);
     }
+    let mut packer = HistoryPacker::default();
+    changes
+        .into_iter()
+        .try_for_each(|it| packer.push(it.revision, it.is_tombstone, it.record.into_bytes()))?;
+    Ok(packer.finish())
+}
+
+fn damaged<Cause: ToString>(object: &Object) -> impl Fn(Cause) -> Error {
+    |cause| Error::Damaged { name: object.to_string(), what: cause.to_string() }
 }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::Error;
-use crate::name::Object;
 
 /// Named objects, each of which appears whole or not at all.
 ///
@@ -86,10 +85,5 @@ impl Location {
 
     pub(crate) fn store(&self) -> &dyn Store {
         &*self.store
-    }
-
-    /// True if an object exists, and has its size.
-    pub(crate) fn has(&self, object: &Object) -> Result<bool, Error> {
-        Ok(self.store.size(&object.to_string())? == Some(object.bytes))
     }
 }

@@ -20,7 +20,7 @@ const UNSUPPORTED: [(&str, &str); 5] = [
 pub(super) struct Profile(BTreeMap<String, String>);
 
 impl Profile {
-    /// Reads the profile that the variables choose. None if they name neither a profile nor a credentials file.
+    /// Reads the profile that the variables choose. None if they name none, or the instance has to stand in for it.
     pub(super) fn read(access: &Access, inputs: &mut Inputs) -> Result<Option<Profile>, String> {
         let chosen = access.get("AWS_PROFILE");
         if chosen.is_none() && access.get("AWS_SHARED_CREDENTIALS_FILE").is_none() {
@@ -35,8 +35,12 @@ impl Profile {
         }
         profile.add_section(&config, &format!("profile {name}"));
         profile.add_section(&credentials, name);
-        profile.check(name, access.uses_instance)?;
-        Ok(Some(profile))
+        match profile.check(name) {
+            Ok(()) => Ok(Some(profile)),
+            // It may be meant for other programs.
+            Err(_) if access.uses_instance => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
@@ -69,7 +73,7 @@ impl Profile {
         }
     }
 
-    fn check(&self, name: &str, uses_instance: bool) -> Result<(), String> {
+    fn check(&self, name: &str) -> Result<(), String> {
         let has_keys =
             self.get("aws_access_key_id").is_some() && self.get("aws_secret_access_key").is_some();
         // Keys in an SSO profile are its exported credentials. Those beside a role only serve to assume it.
@@ -81,7 +85,6 @@ impl Profile {
                 "the AWS profile {name} uses {kind}, which is not supported: use a profile with aws_access_key_id and \
                  aws_secret_access_key"
             )),
-            None if uses_instance => Ok(()),
             None => Err(format!(
                 "the backup location needs credentials: there is no AWS profile {name} with aws_access_key_id and \
                  aws_secret_access_key"

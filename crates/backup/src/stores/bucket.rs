@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{ListResult, MultipartId, ObjectStoreExt};
@@ -53,7 +55,14 @@ impl Bucket {
         request: impl AsyncFnOnce(&Arc<dyn Cloud>) -> object_store::Result<T>,
     ) -> Result<T, Error> {
         let client = self.client()?;
-        let answer = self.executor.request(request(&client.cloud))?;
+        // `object_store` panics on some settings, and those in a file may change at any time.
+        let answer =
+            self.executor.request(AssertUnwindSafe(request(&client.cloud)).catch_unwind())?;
+        let answer = answer.map_err(|_| {
+            Error::Request(
+                "cannot build a request: check the endpoint and the credentials".to_owned(),
+            )
+        })?;
         answer.map_err(|error| failure(&error, &client))
     }
 
@@ -191,7 +200,10 @@ fn has_mark(error: &object_store::Error, marks: &[&str]) -> bool {
 }
 
 fn failure(error: &object_store::Error, client: &Client) -> Error {
-    let text = client.describe(&with_cause(error));
+    let mut text = client.describe(&with_cause(error));
+    if text.to_ascii_lowercase().contains("checksum") {
+        text.push_str("; see AWS_REQUEST_CHECKSUM_CALCULATION");
+    }
     let is_denied = matches!(error, object_store::Error::PermissionDenied { .. });
     if is_denied || has_mark(error, &REFUSALS) {
         Error::Refused(text)

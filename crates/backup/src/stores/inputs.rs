@@ -64,14 +64,20 @@ impl Inputs {
         self.files.iter().any(|(path, content)| fs::read(path).ok() != *content)
     }
 
-    /// Removes the secrets from a text, and the queries of URLs, which may be signed.
+    /// Removes the secrets from a text, and the passwords and queries of URLs, which may be signed.
     pub(super) fn hide(&self, text: &str) -> String {
         let text = self
             .secrets
             .iter()
             .fold(text.to_owned(), |text, secret| text.replace(secret, "[hidden]"));
-        let words = text.split(' ').map(|word| {
-            word.split_once('?').filter(|_| word.contains("://")).map_or(word, |it| it.0)
+        let words = text.split(' ').map(|word| match word.split_once("://") {
+            Some((scheme, rest)) => {
+                let rest = rest.split_once('?').map_or(rest, |it| it.0);
+                let host_end = rest.find('/').unwrap_or(rest.len());
+                let host = rest[..host_end].rfind('@').map_or(0, |at| at + 1);
+                format!("{scheme}://{}", &rest[host..])
+            }
+            None => word.to_owned(),
         });
         words.collect::<Vec<_>>().join(" ")
     }
@@ -107,7 +113,8 @@ mod tests {
         let mut inputs =
             Inputs::of(&Access::of(&[("AWS_ACCESS_KEY_ID", "AKIA1\n"), ("AWS_REGION", "north")]));
         inputs.add_secret("AKIA1-longer");
-        let hidden = inputs.hide("PUT https://north/a?sig=x <Key>AKIA1</Key> AKIA1-longer why?");
+        let hidden =
+            inputs.hide("PUT https://me:pw@north/a?sig=x <Key>AKIA1</Key> AKIA1-longer why?");
         assert_eq!(hidden, "PUT https://north/a <Key>[hidden]</Key> [hidden] why?");
     }
 

@@ -40,6 +40,7 @@ fn settings(access: &Access, inputs: &mut Inputs) -> Result<Settings<Key>, Strin
     if !has_credentials(&settings) {
         check_instance_credentials(access, &settings)?;
     }
+    check_values(&settings)?;
     if settings.is_plain_http(&Key::Endpoint) || settings.is_plain_http(&Key::S3Endpoint) {
         settings.set_default(Key::Client(ClientConfigKey::AllowHttp), "true");
     }
@@ -55,6 +56,25 @@ fn settings(access: &Access, inputs: &mut Inputs) -> Result<Settings<Key>, Strin
         }
     }
     Ok(settings)
+}
+
+/// `object_store` panics in a request if a value cannot be part of a URL or a header.
+fn check_values(settings: &Settings<Key>) -> Result<(), String> {
+    let is_plain = |value: &str| value.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_url = |value: &str| {
+        let url = reqwest::Url::parse(value).ok().filter(|url| url.fragment().is_none());
+        is_plain(value) && url.is_some_and(|url| ["http", "https"].contains(&url.scheme()))
+    };
+    let bad = settings.0.iter().find_map(|(key, value)| match key {
+        Key::Endpoint | Key::S3Endpoint if !is_url(value) => {
+            Some("the S3 endpoint is not a URL that begins with http:// or https://")
+        }
+        Key::AccessKeyId | Key::Token | Key::Region | Key::DefaultRegion if !is_plain(value) => {
+            Some("the AWS key id, session token or region has a space or a special character")
+        }
+        _ => None,
+    });
+    bad.map_or(Ok(()), |error| Err(error.to_owned()))
 }
 
 fn has_credentials(settings: &Settings<Key>) -> bool {
@@ -153,6 +173,17 @@ mod tests {
         assert_eq!(of_file.get(&Key::Region), Some("south"));
         assert_eq!(of_file.get(&Key::Token), None);
         assert_eq!(inputs.hide("AKIA2 s2"), "[hidden] [hidden]");
+    }
+
+    #[test]
+    fn values_that_cannot_be_sent_are_refused() {
+        for bad in [
+            ("AWS_ENDPOINT_URL", "http://localhost:9000 # minio"),
+            ("AWS_ENDPOINT_URL", "localhost:9000"),
+            ("AWS_SESSION_TOKEN", "token\0\0"),
+        ] {
+            assert!(settings_of(&[KEYS[0], KEYS[1], bad]).is_err(), "{bad:?}");
+        }
     }
 
     #[test]

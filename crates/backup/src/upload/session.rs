@@ -1,297 +1,396 @@
 //! The uploads of one generation.
 
-use std::io::{self, Read, Write};
-use std::thread::{self, Scope, ScopedJoinHandle};
+use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_catalog::SETBACK_SECONDS_MAX;
 use kvorum_machine::{Pin, RestoredFrom};
 use kvorum_mvcc::Read as _;
 
-use super::{Event, Uploader};
+use super::branches::{Branches, Relation, relation};
+use super::chain::Chain;
+use super::job::{FullBackup, Job, JobKind, Outcome, Work};
+use super::maintenance::{Maintenance, Progress};
+use super::notes;
+use super::source::{Event, Saved, UploadOptions};
 use crate::changes::{Baseline, Changes};
 use crate::error::Error;
 use crate::line::Line;
-use crate::lineage::Lines;
-use crate::maintenance::{MERGED_COUNT, Maintenance};
-use crate::name::{Kind, LineId, Named, Object, Point, Stamp};
-use crate::part;
-use crate::retention::DAY_SECONDS;
+use crate::name::{Dated, Kind, LineId, Object, Point, Stamp};
+use crate::note::Note;
 
-/// Fewer changes never cause a full backup, however small the last one was.
-const CHANGES_BYTES_MIN: u64 = 16 << 20;
+/// The generation of a member that does not lead. A chain takes its objects only where there are no others.
+const NO_GENERATION: u64 = 0;
 
 /// The number of intervals after which a failed full backup is repeated, while the chain goes on without it.
 const FULL_RETRY_INTERVALS: u32 = 12;
 
-/// The number of bytes of a full backup after which the leadership is checked.
-const COPY_BYTES: u64 = 1 << 20;
-
-/// The objects from the newest full backup on.
-struct Chain {
-    full: Object,
-    /// The size of the changes since.
-    changes_bytes: u64,
-    end: Point,
-    /// None if the state at the end is not known here, or an upload may have left another object.
-    baseline: Option<Baseline>,
-}
-
-/// The result of the work beside the changes.
-enum Done {
-    Full(Object, Baseline),
-    /// The listed line, and the end of the chain before the listing.
-    Maintenance(Line, Point),
-}
-
-pub(super) struct Session<'scope, 'env> {
-    uploader: Uploader<'scope>,
-    scope: &'scope Scope<'scope, 'env>,
+pub(super) struct Session {
+    options: Arc<UploadOptions>,
     generation: u64,
     line: LineId,
     origin: Option<RestoredFrom>,
-    /// The uptime of the line at a time of the monotonic clock.
-    uptime: (u64, Duration),
+    /// The first generation that has used the present recipients.
+    recipients_since: u64,
+    /// The uptime of the line when this session began, and the monotonic clock then.
+    uptime: u64,
+    began_at: Duration,
+    /// The wall clock at the last saved state.
+    saved_seconds: u64,
     /// None until a full backup is complete. Changes without one could not be restored.
     chain: Option<Chain>,
-    job: Option<ScopedJoinHandle<'scope, Result<Done, Error>>>,
-    /// Times of the monotonic clock before which no job of this kind begins.
+    /// A listing that the maintenance has yet to work on.
+    listed: Option<Line>,
+    progress: Progress,
+    has_failed: bool,
+    /// The uptime at which the last full backup has begun.
+    full_uptime: Option<u64>,
+    /// Times of the monotonic clock from which these are due.
+    listing_from: Duration,
+    heartbeat_from: Duration,
     full_from: Duration,
-    maintenance_from: Duration,
 }
 
-impl<'scope, 'env> Session<'scope, 'env> {
+/// A pinned state.
+struct Capture {
+    pin: Pin,
+    state: Dated,
+    /// True if a quorum has confirmed that the cluster had no later state at its time.
+    is_current: bool,
+    /// The monotonic clock at that time.
+    at: Duration,
+}
+
+impl Session {
     /// Finds the end of the cluster's line.
-    pub(super) fn open(
-        uploader: Uploader<'scope>,
-        scope: &'scope Scope<'scope, 'env>,
-        generation: u64,
-    ) -> Result<Self, Error> {
-        let Uploader { source, location, .. } = uploader;
-        let (history, mut origin) = source.pin().map(|pin| (pin.history(), pin.restored_from()))?;
-        let mut line = Lines::read_one(location, LineId { cluster: source.cluster(), history })?;
-        let branch_of = |id: LineId| LineId { history: id.history.wrapping_add(1), ..id };
-        while let Some(branch) =
-            Some(Lines::read_one(location, branch_of(line.id))?).filter(|it| it.newest().is_some())
-        {
-            (origin, line) = (branch.origin, branch);
-        }
+    pub(super) fn open(options: &Arc<UploadOptions>, generation: u64) -> Result<Session, Error> {
+        let branches = Branches::read(options)?;
         // All that was listed is older than a state that is pinned after this.
-        if !source.confirm(generation) {
+        if !options.source.confirm(generation) {
             return Err(Error::Cancelled);
         }
-        let pin = source.pin()?;
-        if line.newest().is_some_and(|newest| has_diverged(&pin, newest)) {
-            tracing::warn!(
-                folder = %line.id,
-                "the backups hold changes that this cluster lacks, as after a return to an older copy of its disks: \
-                 continuing in a new folder, no action needed"
-            );
-            origin = Some(line.id.at(0));
-            line = Line::new(branch_of(line.id), None, Vec::new());
+        let own = branches.own(&options.source.pin()?, options.source.unix_seconds());
+        let line = own.unwrap_or_else(|| branches.begin());
+        notes::record_older_heir(options, &line)?;
+        let mut session = Session::at_end_of(&line, options, generation);
+        session.origin = branches.origin_of(line.id);
+        session.take_listing(line)?;
+        let url = options.location.url();
+        tracing::info!(url, folder = %session.line, generation, "this member uploads the backups now");
+        Ok(session)
+    }
+
+    /// Uploads the changes that a member has and the location lacks, without a quorum. They are all committed.
+    pub(super) fn append_alone(options: &Arc<UploadOptions>) -> Result<(), Error> {
+        let branches = Branches::read(options)?;
+        let pin = options.source.pin()?;
+        let needs_leader = || Error::NotFound("only a leader can begin a new chain".to_owned());
+        let Some(line) = branches.own(&pin, options.source.unix_seconds()) else {
+            return if branches.reach(pin.position().index) { Ok(()) } else { Err(needs_leader()) };
+        };
+        if line.end().is_some_and(|end| end.point.index >= pin.position().index) {
+            return Ok(());
         }
-        let chain = line.newest_span().map(|span| {
-            let changes_bytes = span.bytes() - span.first.bytes;
-            Chain { full: span.first, changes_bytes, end: span.last().to, baseline: None }
-        });
-        let uptime =
-            (line.objects().iter().map(|it| it.stamp.uptime).max().unwrap_or(0), source.now());
-        tracing::info!(url = location.url(), folder = %line.id, generation, "this member uploads the backups now");
-        let (line, job, full_from, maintenance_from) =
-            (line.id, None, Duration::ZERO, Duration::ZERO);
-        Ok(Session {
-            uploader,
-            scope,
+        drop(pin);
+        let mut session = Session::at_end_of(&line, options, NO_GENERATION);
+        let capture = session.capture_after(|| false)?;
+        session.drop_compacted_chain(&capture.pin);
+        let has_own_keys = |(_, known)| known == options.recipients.fingerprint();
+        if session.chain.is_none() || !line.recipients().is_none_or(has_own_keys) {
+            return Err(needs_leader());
+        }
+        session.upload_changes(capture, false).map(drop)
+    }
+
+    fn at_end_of(line: &Line, options: &Arc<UploadOptions>, generation: u64) -> Session {
+        Session {
+            options: options.clone(),
             generation,
-            line,
-            origin,
-            uptime,
-            chain,
-            job,
-            full_from,
-            maintenance_from,
+            line: line.id,
+            origin: None,
+            recipients_since: 0,
+            uptime: line.uptime(),
+            began_at: options.source.now(),
+            saved_seconds: line.end().map_or(0, |end| end.stamp.seconds),
+            chain: line.newest_span().as_ref().map(Chain::of),
+            listed: None,
+            progress: Progress::default(),
+            has_failed: false,
+            full_uptime: None,
+            listing_from: Duration::ZERO,
+            heartbeat_from: Duration::ZERO,
+            full_from: Duration::ZERO,
+        }
+    }
+
+    /// Uploads what has changed, and returns the job that is due. A full backup takes the `requests` for one.
+    pub(super) fn step(
+        &mut self,
+        running: Option<JobKind>,
+        requests: &mut Vec<u64>,
+    ) -> Result<Option<Job>, Error> {
+        let stepped = self.try_step(running, requests);
+        self.has_failed = stepped.is_err();
+        stepped
+    }
+
+    /// The last step before a stop. It makes a full backup at once if there is no chain.
+    pub(super) fn last_step(&mut self) -> Result<(), Error> {
+        // The changes go first: without a quorum, a confirmation takes until its time limit.
+        let capture = self.capture_after(|| false)?;
+        if capture.pin.position().term != self.generation {
+            return Session::append_alone(&self.options);
+        }
+        self.drop_compacted_chain(&capture.pin);
+        self.upload_changes(capture, false)?;
+        let capture = self.capture()?;
+        let Capture { state, is_current, .. } = capture;
+        if self.chain.is_none() {
+            return self.full_backup(state, capture.pin, Vec::new()).upload().map(drop);
+        }
+        if !is_current
+            || state.point.revision != self.chain.as_ref().map_or(0, |it| it.end.revision)
+        {
+            return Ok(());
+        }
+        self.write_heartbeat(state.stamp)
+    }
+
+    /// True if the next step should not wait for the interval.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.chain.is_none() && !self.has_failed && self.options.source.now() >= self.full_from
+    }
+
+    /// Takes the result of a job that this session has begun.
+    pub(super) fn finish(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Full(Some((full, _))) if full.line != self.line => {}
+            Outcome::Full(Some((full, baseline))) => {
+                let end = full.to;
+                let first = Chain { full, changes_bytes: 0, end, baseline: Some(baseline) };
+                self.chain.get_or_insert(first).full = full;
+                self.listing_from = Duration::ZERO;
+                self.full_from = Duration::ZERO;
+            }
+            Outcome::Full(None) => {
+                let intervals = if self.chain.is_some() { FULL_RETRY_INTERVALS } else { 1 };
+                self.full_from = self.options.source.now() + self.options.interval * intervals;
+            }
+            Outcome::Maintenance { progress, has_found_damage } => {
+                self.progress = progress;
+                if has_found_damage {
+                    self.listing_from = Duration::ZERO;
+                }
+            }
+        }
+    }
+
+    fn try_step(
+        &mut self,
+        running: Option<JobKind>,
+        requests: &mut Vec<u64>,
+    ) -> Result<Option<Job>, Error> {
+        let now = self.options.source.now();
+        let may_begin_full = running.is_none() && (now >= self.full_from || !requests.is_empty());
+        // A pin keeps compacted segments. So a location that has failed must answer first.
+        if self.has_failed {
+            self.drop_compacted_chain(&self.options.source.pin()?);
+            self.look_for_full()?;
+        }
+        // A listing beside a merge could miss both the sources and the result.
+        let is_listing_due = now >= self.listing_from && running != Some(JobKind::Maintenance);
+        let listed = match is_listing_due || (self.chain.is_none() && may_begin_full) {
+            true => self.list(),
+            false => Ok(()),
+        };
+        if let Err(error @ Error::Diverged(_)) = listed {
+            return Err(error);
+        }
+        let had_chain = self.chain.is_some();
+        let capture = self.capture()?;
+        // A state of another term would not sort with this generation.
+        if capture.pin.position().term != self.generation {
+            return Ok(None);
+        }
+        self.drop_compacted_chain(&capture.pin);
+        let Capture { state, is_current, at, .. } = capture;
+        // Two full backups of one state in one second would have one name.
+        let may_begin_full =
+            may_begin_full && is_current && self.full_uptime < Some(state.stamp.uptime);
+        let Some(chain) = &self.chain else {
+            listed?;
+            if had_chain || !may_begin_full {
+                return Ok(None);
+            }
+            self.options.source.report(Event::Needs(state.point.revision));
+            return Ok(Some(self.full_job(state, capture.pin, requests)));
+        };
+        let is_needed =
+            !requests.is_empty() || chain.needs_full(state.stamp, self.recipients_since);
+        let is_full_due = is_needed && may_begin_full && !self.has_failed;
+        let pin = self.upload_changes(capture, is_full_due)?;
+        if is_current && now >= self.heartbeat_from {
+            self.write_heartbeat(state.stamp)?;
+        }
+        listed?;
+        let Some(chain) = self.chain.as_ref().filter(|_| is_current) else { return Ok(None) };
+        let saved = Dated { point: chain.end, stamp: state.stamp };
+        let report =
+            Saved { state: saved, at, covered_seconds: self.saved_seconds, full: chain.full };
+        self.options.source.report(Event::Saved(report));
+        Ok(match pin {
+            Some(pin) => Some(self.full_job(state, pin, requests)),
+            None if running.is_none() => self.maintenance_job(saved),
+            None => None,
         })
     }
 
-    /// Uploads what has changed, and begins the work that is due.
-    pub(super) fn step(&mut self) -> Result<(), Error> {
-        let collected = self.collect_job();
-        self.uploader.report_failure(collected);
-        let (source, now) = (self.uploader.source, self.uploader.source.now());
+    /// Pins the state, and dates it with a time at which the cluster had no later one.
+    fn capture(&self) -> Result<Capture, Error> {
+        self.capture_after(|| self.options.source.confirm(self.generation))
+    }
+
+    fn capture_after(&self, confirm: impl FnOnce() -> bool) -> Result<Capture, Error> {
+        let source = &self.options.source;
+        let asked = source.unix_seconds();
+        let at = source.now();
+        let uptime = self.uptime + at.saturating_sub(self.began_at).as_secs();
+        let is_current = confirm();
         let pin = source.pin()?;
-        // A state of another term would not sort with this generation.
-        if pin.position().term != self.generation {
-            return Ok(());
-        }
-        if let Some(broken) =
-            self.chain.take_if(|chain| chain.end.revision < pin.view().whole_after())
-        {
-            source.report(Event::Gap(broken.end.revision));
-        }
-        let to = Point { index: pin.position().index, revision: pin.view().revision() };
-        let (line, stamp, generation) = (self.line, self.stamp(), self.generation);
-        let full = Object { line, kind: Kind::Full, from: to, to, stamp, generation, bytes: 0 };
-        let Some(chain) = &mut self.chain else {
-            if self.job.is_none() {
-                source.report(Event::Needs(to.revision));
-                self.begin_full(full, pin)?;
-            }
-            return Ok(());
-        };
-        source.report(Event::Needs(chain.end.revision));
-        let is_maintenance_due = self.job.is_none() && now >= self.maintenance_from;
-        let is_full_due = self.job.is_none()
-            && !is_maintenance_due
-            && now >= self.full_from
-            && chain.needs_full(stamp);
-        let (changes, baseline) =
-            (Changes::of(&pin, chain.end.revision, chain.baseline.as_ref()), Baseline::of(&pin));
+        let point = Point { index: pin.position().index, revision: pin.view().revision() };
+        // The last write may be dated after the question: by a slow answer, or by the clock of an earlier leader.
+        let latest = source.unix_seconds().saturating_add(SETBACK_SECONDS_MAX);
+        let written = pin.view().time_of(point.revision).filter(|seconds| *seconds <= latest);
+        let known = if is_current { asked } else { self.saved_seconds.min(asked) };
+        let seconds = Some(known.max(written.unwrap_or(0))).filter(|it| *it > 0).unwrap_or(asked);
+        let state = Dated { point, stamp: Stamp { seconds, uptime } };
+        Ok(Capture { pin, state, is_current, at })
+    }
+
+    /// Continues the chain. With `is_full_due` that gets an object even without a change, and the pin is returned.
+    fn upload_changes(
+        &mut self,
+        capture: Capture,
+        is_full_due: bool,
+    ) -> Result<Option<Pin>, Error> {
+        let Capture { pin, state, .. } = capture;
+        let Some(chain) = &self.chain else { return Ok(None) };
+        let from = chain.end;
+        self.options.source.report(Event::Needs(from.revision));
+        let changes = Changes::of(&pin, from.revision, chain.baseline.as_ref());
+        let baseline = Baseline::of(&pin);
         // The pin keeps every segment, and the upload may hang.
         let pin = is_full_due.then_some(pin);
         // A full backup lies at the end of an object.
-        if to.index > chain.end.index && (!changes.is_empty || is_full_due) {
-            if !self.uploader.location.has(&chain.full)? {
-                source.report(Event::Gap(chain.end.revision));
-                self.chain = None;
-                return Ok(());
-            }
+        if state.point.index > from.index && (!changes.is_empty || is_full_due) {
+            self.look_for_full()?;
+            let object = Object { kind: Kind::Changes, from, ..self.full_object(state) };
+            let Some(chain) = &mut self.chain else { return Ok(None) };
             chain.baseline = None;
-            let object = Object { kind: Kind::Changes, from: chain.end, ..full };
-            chain.changes_bytes += upload(self.uploader, &object, |body| changes.write(body))?;
-            (chain.end, chain.baseline) = (to, Some(baseline));
+            chain.changes_bytes += self.options.upload(&object, |body| changes.write(body))?.bytes;
+            chain.end = state.point;
+            chain.baseline = Some(baseline);
+            self.saved_seconds = state.stamp.seconds;
         }
-        let end = chain.end;
-        source.report(Event::Needs(to.revision));
-        source.report(Event::Saved(to.revision));
-        match pin {
-            Some(pin) => self.begin_full(full, pin),
-            None if is_maintenance_due => self.begin_maintenance(end),
-            None => Ok(()),
-        }
+        self.options.source.report(Event::Needs(state.point.revision));
+        Ok(pin)
     }
 
-    fn stamp(&self) -> Stamp {
-        let (source, (uptime, at)) = (self.uploader.source, self.uptime);
-        Stamp {
-            seconds: source.unix_seconds(),
-            uptime: uptime.saturating_add(source.now().saturating_sub(at).as_secs()),
-        }
-    }
-
-    fn begin_full(&mut self, object: Object, pin: Pin) -> Result<(), Error> {
-        let (uploader, origin, baseline) = (self.uploader, self.origin, Baseline::of(&pin));
-        self.full_from = uploader.source.now() + FULL_RETRY_INTERVALS * uploader.interval;
-        self.begin(move || {
-            let mut backup = uploader.source.backup(pin)?;
-            if let Some(origin) = origin {
-                uploader
-                    .location
-                    .writer(&Named::Origin(object.line, origin).to_string(), &|_| {})
-                    .finish()?;
-            }
-            let bytes = upload(uploader, &object, |body| {
-                while io::copy(&mut backup.by_ref().take(COPY_BYTES), body)? > 0 {
-                    if uploader.source.generation() != Some(object.generation) {
-                        return Err(Error::Cancelled.into());
-                    }
-                }
-                Ok(())
-            })?;
-            tracing::info!(revision = object.to.revision, bytes, "uploaded a full backup");
-            uploader.source.report(Event::SavedFull);
-            Ok(Done::Full(Object { bytes, ..object }, baseline))
-        })
-    }
-
-    fn begin_maintenance(&mut self, end: Point) -> Result<(), Error> {
-        let (Uploader { source, location, retention, interval, .. }, now) =
-            (self.uploader, self.stamp());
-        let (line, generation) = (self.line, self.generation);
-        self.maintenance_from = source.now() + interval * MERGED_COUNT as u32;
-        self.begin(move || {
-            let maintenance =
-                Maintenance { location, retention, confirm: &|| source.confirm(generation) };
-            Ok(Done::Maintenance(maintenance.run(line, now)?, end))
-        })
-    }
-
-    fn begin(
-        &mut self,
-        job: impl FnOnce() -> Result<Done, Error> + Send + 'scope,
-    ) -> Result<(), Error> {
-        let logs = tracing::dispatcher::get_default(Clone::clone);
-        let builder = thread::Builder::new().name("kv-backup-job".to_owned());
-        self.job = Some(
-            builder
-                .spawn_scoped(self.scope, move || tracing::dispatcher::with_default(&logs, job))?,
-        );
+    /// Leaves evidence that the end of the chain was the cluster's state at this time.
+    fn write_heartbeat(&mut self, stamp: Stamp) -> Result<(), Error> {
+        self.look_for_full()?;
+        let Some(chain) = &self.chain else { return Ok(()) };
+        Note::Seen(Dated { point: chain.end, stamp }).write(&self.options.location, self.line)?;
+        self.saved_seconds = stamp.seconds;
+        self.heartbeat_from = self.options.source.now() + self.options.heartbeat_interval();
         Ok(())
     }
 
-    fn collect_job(&mut self) -> Result<(), Error> {
-        let Some(job) = self.job.take_if(|job| job.is_finished()) else { return Ok(()) };
-        match job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
-            Ok(Done::Full(full, baseline)) => match &mut self.chain {
-                Some(chain) => (chain.full, chain.changes_bytes) = (full, 0),
-                None => {
-                    self.chain = Some(Chain {
-                        full,
-                        changes_bytes: 0,
-                        end: full.to,
-                        baseline: Some(baseline),
-                    })
-                }
-            },
-            Ok(Done::Maintenance(line, end)) => {
-                // Somebody may have deleted objects.
-                let reached = line.newest_span().map(|span| span.last().to).unwrap_or_default();
-                if reached.index < end.index && self.chain.take().is_some() {
-                    self.uploader.source.report(Event::Gap(reached.revision));
-                }
-            }
-            Err(error @ Error::Damaged { .. }) => {
-                // The chain may need that object. Once a full backup follows it, the error is only repeated.
-                self.chain.take_if(
-                    |chain| matches!(&error, Error::Damaged { name, .. } if chain.needs(name)),
-                );
-                return Err(error);
-            }
-            Err(error) => return Err(error),
+    fn list(&mut self) -> Result<(), Error> {
+        // A listing cannot tell that an object has lost its end.
+        self.look_for_full()?;
+        let line = Line::read(&self.options.location, self.line)?;
+        // A leader that was deposed finds its successor's objects.
+        let source = &self.options.source;
+        let has_diverged = || Ok::<_, Error>(relation(&source.pin()?, &line) == Relation::Diverged);
+        if has_diverged()? && source.confirm(self.generation) && has_diverged()? {
+            return Err(Error::Diverged(self.line));
         }
+        self.take_listing(line)
+    }
+
+    /// Compares the chain with the folder: somebody may have deleted objects, or the maintenance has found damage.
+    fn take_listing(&mut self, line: Line) -> Result<(), Error> {
+        self.options.source.report(Event::Listed(&line));
+        if let Some(chain) = &mut self.chain {
+            match line.newest_span() {
+                Some(span) if span.end.point.index >= chain.end.index => {
+                    *chain = Chain {
+                        end: chain.end,
+                        baseline: chain.baseline.take(),
+                        ..Chain::of(&span)
+                    };
+                }
+                span => self.break_chain(span.map_or(0, |span| span.end.point.revision)),
+            }
+        }
+        self.recipients_since =
+            notes::write_missing(&self.options, &line, self.origin, self.generation)?;
+        self.listed = Some(line);
+        self.listing_from = self.options.source.now() + self.options.listing_interval();
         Ok(())
     }
-}
 
-impl Chain {
-    /// A full backup that is early costs only space, so either clock may make it due.
-    fn needs_full(&self, now: Stamp) -> bool {
-        let then = self.full.stamp;
-        let is_old = now.seconds.abs_diff(then.seconds).max(now.uptime.saturating_sub(then.uptime))
-            >= DAY_SECONDS;
-        (is_old && self.changes_bytes > 0)
-            || self.changes_bytes >= CHANGES_BYTES_MIN.max(self.full.bytes / 2)
+    fn look_for_full(&mut self) -> Result<(), Error> {
+        let Some(Chain { full, end, .. }) = self.chain else { return Ok(()) };
+        let location = &self.options.location;
+        match location.store().size(&full.to_string())? {
+            Some(bytes) if bytes == full.bytes => return Ok(()),
+            Some(_) => Note::damaged(&full).write(location, self.line)?,
+            None => {}
+        }
+        self.options.source.report(Event::Lost);
+        self.break_chain(end.revision);
+        Ok(())
     }
 
-    fn needs(&self, name: &str) -> bool {
-        matches!(Named::parse(name, 0), Some(Named::Object(it)) if it.to.index >= self.full.to.index + u64::from(it.kind != Kind::Full))
+    fn drop_compacted_chain(&mut self, pin: &Pin) {
+        let end = self.chain.as_ref().map(|chain| chain.end.revision);
+        if let Some(revision) = end.filter(|end| *end < pin.view().whole_after()) {
+            self.break_chain(revision);
+        }
     }
-}
 
-/// True if the cluster has not been through the state at the end of an object.
-fn has_diverged(pin: &Pin, object: &Object) -> bool {
-    let (view, Object { to, stamp, .. }) = (pin.view(), object);
-    to.index > pin.position().index
-        || to.revision > view.revision()
-        || view.time_of(to.revision).is_some_and(|written| written > stamp.seconds + 1)
-}
+    fn break_chain(&mut self, revision: i64) {
+        self.chain = None;
+        self.full_from = Duration::ZERO;
+        self.heartbeat_from = Duration::ZERO;
+        self.options.source.report(Event::Gap(revision));
+    }
 
-/// Returns the size of the object.
-fn upload(
-    uploader: Uploader<'_>,
-    object: &Object,
-    body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<u64, Error> {
-    let count = |bytes| uploader.source.report(Event::Sent(bytes));
-    let mut writer = uploader.location.writer(&object.to_string(), &count);
-    part::write(&mut writer, object, uploader.recipients, body)?;
-    writer.finish()
+    fn full_object(&self, Dated { point, stamp }: Dated) -> Object {
+        let Session { line, generation, .. } = *self;
+        Object { line, kind: Kind::Full, from: point, to: point, stamp, generation, bytes: 0 }
+    }
+
+    fn full_backup(&self, state: Dated, pin: Pin, requests: Vec<u64>) -> FullBackup {
+        FullBackup { options: self.options.clone(), object: self.full_object(state), pin, requests }
+    }
+
+    fn full_job(&mut self, state: Dated, pin: Pin, requests: &mut Vec<u64>) -> Job {
+        self.full_uptime = Some(state.stamp.uptime);
+        let backup = self.full_backup(state, pin, std::mem::take(requests));
+        Job { generation: self.generation, work: Work::Full(Box::new(backup)) }
+    }
+
+    fn maintenance_job(&mut self, saved: Dated) -> Option<Job> {
+        let maintenance = Maintenance {
+            options: self.options.clone(),
+            generation: self.generation,
+            line: self.listed.take()?,
+            saved,
+            progress: std::mem::take(&mut self.progress),
+        };
+        Some(Job { generation: self.generation, work: Work::Maintenance(Box::new(maintenance)) })
+    }
 }

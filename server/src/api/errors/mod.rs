@@ -161,6 +161,9 @@ pub(crate) enum CallError {
     /// The progress of a check of the disk was requested, and there is none.
     #[error("etcdserver: no check of the disk has begun since this member started")]
     NoDiskCheck,
+    /// A call about the backup location has failed.
+    #[error("etcdserver: {0}")]
+    Location(#[from] crate::doctor::LocationError),
     /// A bug: a handler panicked, or got a reply of the wrong type.
     #[error("etcdserver: internal error")]
     Internal,
@@ -284,6 +287,7 @@ impl CallError {
             | CallError::NoIncrement(_)
             | CallError::NoProfiler(_)
             | CallError::NoDiskCheck
+            | CallError::Location(_)
             | CallError::MemberTooOld(_) => Code::FailedPrecondition,
             CallError::BadSetting(_) => Code::InvalidArgument,
             CallError::HealthUnknown | CallError::TimeUnknown(_) | CallError::QuotaNotFound => {

@@ -41,6 +41,7 @@ mod host;
 mod kv;
 mod leader_watch;
 mod lease;
+mod location;
 mod maintenance;
 mod meters;
 mod method;

@@ -11,7 +11,7 @@ use super::context::Relayed::{self, Read, ReadWithAuth, Write};
 use super::method::{Handler, Method, ResponseStreamHandler, Unary, UnaryHandler};
 use super::{
     alarm, auth, cluster, concurrency, defragment, disk, doctor, downgrade, health, heap, history,
-    maintenance, migration, range_stream, snapshot, space,
+    location, maintenance, migration, range_stream, snapshot, space,
 };
 use crate::api::errors::MethodError;
 
@@ -101,6 +101,8 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners().listing(),
 
     response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Location/Status", Root, |call| location::status(call).boxed()).for_learners(),
+    unary("/kvorum.admin.v1.Location/Save", Root, |call| location::save(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
     unary("/kvorum.admin.v1.Data/Defragmentation", Root, |call| defragment::progress(call).boxed()),
     unary("/kvorum.admin.v1.Disk/Check", Root, |call| disk::check(call).boxed()).for_learners(),
@@ -249,6 +251,7 @@ mod tests {
                 "Data/",
                 "Disk/",
                 "Backup/",
+                "Location/",
                 "Migration/",
             ]
             .iter()

@@ -89,7 +89,7 @@ fn drill_location(command: &LocationCommand, dir: &Path) -> Result<(), String> {
             let Source::Kvorum(state) = source else {
                 unreachable!("a location has kvorum's format")
             };
-            install(&empty, &*state, &[], &Progress::of_bytes(0)).map(|_| expected)
+            install(&empty, &*state, &[], None, &Progress::of_bytes(0)).map(|_| expected)
         })
     })
 }

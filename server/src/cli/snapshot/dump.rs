@@ -5,17 +5,18 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use kvorum_catalog::{Marks, check_stretches};
+use kvorum_catalog::Marks;
+use kvorum_machine::InitialState;
 use kvorum_proto::wire::KeyValue;
 
 use super::source::unix_seconds;
 use super::{Source, location};
 use crate::config::{LocationCommand, When};
+use crate::migration::new_cluster::{local_time, unix_now};
 
 /// Number of times that a file is read: for its digest, its checksums, and here.
 const READING_COUNT: u64 = 3;
@@ -65,15 +66,10 @@ fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {
         (None, _) => last,
         (Some(When::Revision(revision)), _) => *revision,
         (Some(When::Time(text)), Source::Kvorum(state)) => {
-            let (seconds, marks) = (unix_seconds(text)?, state.time_marks());
-            let known = marks.iter().rposition(|mark| (1..=seconds).contains(&mark.seconds));
-            let known = known
-                .ok_or("the backup has no revision of that time or before: give a revision")?;
-            let revision = marks.get(known + 1).map_or(last, |next| next.revision - 1);
-            let history = Marks { marks: &marks, oldest: compacted.max(1), newest: last };
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-            check_stretches(&history, revision, seconds, now).map_err(|error| error.to_string())?;
-            revision
+            revision_of_time(&**state, unix_seconds(text)?)?
+        }
+        (Some(When::Index(_)), _) => {
+            return Err("--to-index needs the URL of a location".to_owned());
         }
         (Some(When::Time(_)), Source::Etcd(_)) => {
             return Err("a backup of etcd has no times: give a revision".to_owned());
@@ -85,5 +81,22 @@ fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {
             "revision {revision} is not in the backup, which has {} to {last}",
             compacted.max(1)
         )),
+    }
+}
+
+/// A file does not say when it was saved, so it covers no time after its last change.
+fn revision_of_time(state: &dyn InitialState, seconds: u64) -> Result<i64, String> {
+    let marks = state.time_marks();
+    let newest = state.revision();
+    let history = Marks { marks: &marks, oldest: state.compact_revision().max(1), newest };
+    let revision = kvorum_catalog::revision_at(&history, seconds, unix_now());
+    let revision = revision.map_err(|error| format!("{error}: give a revision"))?;
+    match marks.last().map_or(0, |mark| mark.seconds) {
+        last if revision == newest && last < seconds => Err(format!(
+            "the cluster may have changed between this backup and that time: its last change is revision {newest}, of {}; \
+             give that revision to take it all the same",
+            local_time(last)
+        )),
+        _ => Ok(revision),
     }
 }

@@ -4,12 +4,11 @@ use std::env::temp_dir;
 use std::fs;
 use std::path::Path;
 
-use chrono::{Local, TimeZone};
+use indicatif::DecimalBytes;
 use kvorum_backup::{
-    Access, Choice, Executor, Fetched, Identities, Line, Lines, Location, Selection, Span, Target,
-    fetch, fetch_span,
+    Access, Choice, Error, Executor, Fetched, Identities, Line, LineId, Lines, Location, Point,
+    Pruning, Selection, Span, Target, fetch, fetch_span,
 };
-use kvorum_client::times;
 use kvorum_machine::InitialState;
 use serde_json::json;
 
@@ -17,7 +16,7 @@ use super::source::unix_seconds;
 use super::status::table_of;
 use super::{Progress, Source, install};
 use crate::config::{LocationCommand, RestoreArguments, SnapshotOutput, When};
-use crate::migration::new_cluster::dirs;
+use crate::migration::new_cluster::{dirs, local_time, restored, unix_now};
 
 const HEADINGS: [&str; 7] =
     ["CLUSTER", "FROM", "TO", "FROM REVISION", "TO REVISION", "SIZE", "RESTORED FROM"];
@@ -36,6 +35,7 @@ impl Opened {
         let target = match &state.when {
             None => Target::Newest,
             Some(When::Revision(revision)) => Target::Revision(*revision),
+            Some(When::Index(index)) => Target::Index(*index),
             Some(When::Time(text)) => Target::Time(unix_seconds(text)?),
         };
         let identities = identities.map_err(|error| error.to_string())?.unwrap_or_default();
@@ -43,23 +43,34 @@ impl Opened {
             cluster: state.cluster.clone().map_or(Choice::Only, Choice::Named),
             target,
             identities,
+            now: unix_now(),
         };
         Ok(Opened { location: location.map_err(|error| error.to_string())?, selection })
     }
 
     fn fetch(&self, dir: &Path, progress: &Progress) -> Result<Fetched, String> {
-        fetch(&self.location, &self.selection, dir, &|done, all| progress.show(done, all))
-            .map_err(self.failed())
+        let show = |done, all| progress.show(done, all);
+        let state = fetch(&self.location, &self.selection, dir, &show).map_err(self.failed())?;
+        for error in state.detours() {
+            progress.say(&format!(
+                "Warning: went around an object, and the state lacks nothing: {error}"
+            ));
+        }
+        Ok(state)
     }
 
-    fn failed(&self) -> impl Fn(kvorum_backup::Error) -> String {
+    fn lines(&self) -> Result<Lines, String> {
+        Lines::read(&self.location).map_err(self.failed())
+    }
+
+    fn failed(&self) -> impl Fn(Error) -> String {
         |error| format!("{}: {error}", self.location.url())
     }
 }
 
 pub(super) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<(), String> {
     let opened = Opened::of(command)?;
-    let lines = Lines::read(&opened.location).map_err(opened.failed())?;
+    let lines = opened.lines()?;
     let lines = match &opened.selection.cluster {
         Choice::Only => lines.all(),
         named => std::slice::from_ref(lines.choose(named).map_err(opened.failed())?),
@@ -68,12 +79,12 @@ pub(super) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<
         .iter()
         .flat_map(|line| line.spans().into_iter().map(move |span| (line, span)))
         .collect();
-    let parent = |line: &Line| line.origin.map(|it| format!("{}-{:x}", it.cluster, it.history));
+    let parent = |line: &Line| line.origin().map(|it| format!("{}-{:x}", it.cluster, it.history));
     let row = |(line, span): &(&Line, Span)| {
-        let (first, last) = (&span.first, span.last());
-        let [from, to] = [first, last].map(|it| local(it.stamp.seconds));
-        let size = indicatif::DecimalBytes(span.bytes()).to_string();
-        let revisions = [first, last].map(|it| it.to.revision.to_string());
+        let ends = [span.first.end(), span.end];
+        let [from, to] = ends.map(|it| local_time(it.stamp.seconds));
+        let size = DecimalBytes(span.bytes()).to_string();
+        let revisions = ends.map(|it| it.point.revision.to_string());
         [
             &[line.id.to_string(), from, to][..],
             &revisions,
@@ -82,15 +93,15 @@ pub(super) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<
         .concat()
     };
     let described = |(line, span): &(&Line, Span)| {
-        let [from, to] = [&span.first, span.last()]
-            .map(|it| json!({"time": local(it.stamp.seconds), "revision": it.to.revision}));
+        let [from, to] = [span.first.end(), span.end]
+            .map(|it| json!({"time": local_time(it.stamp.seconds), "revision": it.point.revision}));
         json!({"cluster": line.id.to_string(), "from": from, "to": to, "bytes": span.bytes(), "restored_from": parent(line)})
     };
     let text = match output {
         SnapshotOutput::Json => {
             format!("{}\n", spans.iter().map(described).collect::<serde_json::Value>())
         }
-        _ if spans.is_empty() => return Err(opened.failed()(kvorum_backup::Error::Empty)),
+        _ if spans.is_empty() => return Err(opened.failed()(Error::Empty)),
         SnapshotOutput::Table => table_of(&HEADINGS, &spans.iter().map(row).collect::<Vec<_>>()),
         SnapshotOutput::Simple | SnapshotOutput::Fields => {
             spans.iter().map(|it| row(it).join(", ") + "\n").collect()
@@ -109,24 +120,65 @@ pub(super) fn restore(
     settings: &RestoreArguments,
 ) -> Result<(), String> {
     settings.member.check_bootstrap().map_err(|error| error.to_string())?;
-    let (opened, (data_dir, _)) = (Opened::of(command)?, dirs(settings)?);
+    let opened = Opened::of(command)?;
+    let (data_dir, _) = dirs(settings)?;
+    let cluster_of = |line, point| restored(settings, &marks(settings, line, point)).cluster;
+    if command.state.cluster.is_none() {
+        let checked = opened.lines()?.refuse_second_cluster(opened.selection.target, &cluster_of);
+        checked.map_err(opened.failed())?;
+    }
     // The disk of the new member is the one that has space for its data.
     fs::create_dir_all(&data_dir)
         .map_err(|error| format!("cannot create {}: {error}", data_dir.display()))?;
     let progress = Progress::of_bytes(0);
     let state = opened.fetch(&data_dir, &progress)?;
-    let (line, index) = (state.line(), state.restored_from().map_or(0, |it| it.index));
-    let marks = [
-        line.cluster.0,
-        line.history,
-        index,
-        state.revision().cast_unsigned(),
-        settings.bump_revision,
-    ];
-    let described = install(settings, &state, &marks, &progress)?;
+    // A record counts only once its cluster uploads, so it does no harm if the rest fails.
+    if command.state.is_heir {
+        let recorded = state.record_heir(&opened.location, cluster_of(state.line(), state.point()));
+        recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;
+    }
+    let marks = marks(settings, state.line(), state.point());
+    let described = install(settings, &state, &marks, Some(state.unix_seconds()), &progress)?;
     drop(progress);
     err!("restored {}\n  backup     {}\n{described}", command.source, describe(&state));
     errln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });
+    errln!(
+        "  others     restore them with --backup-cluster {}{}",
+        state.line(),
+        target_flag(state.fixed_target().unwrap_or(opened.selection.target))
+    );
+    if !command.state.is_heir && settings.prefixes.is_empty() {
+        errln!(
+            "  heir       no: if it uploads to this location, later restores need --backup-cluster; see --as-heir"
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(), String> {
+    let opened = Opened::of(command)?;
+    let pruning =
+        Pruning::of(&opened.lines()?, &opened.selection.cluster).map_err(opened.failed())?;
+    let show = |verdict: &str, line: &Line| {
+        let end = line.end().unwrap_or_default();
+        let time = local_time(end.stamp.seconds);
+        let size = DecimalBytes(line.bytes());
+        outln!("{}: {verdict} (until revision {}, {time}; {size})", line.id, end.point.revision);
+    };
+    show("kept", &pruning.kept);
+    pruning.spared.iter().for_each(|line| show("kept, since it may still run", line));
+    if is_confirmed {
+        pruning.run(&opened.location).map_err(opened.failed())?;
+    }
+    let verdict = if is_confirmed { "removed" } else { "to remove" };
+    pruning.removed.iter().for_each(|line| show(verdict, line));
+    if pruning.removed.is_empty() {
+        outln!("There is no earlier cluster to remove.");
+    } else if !is_confirmed {
+        outln!(
+            "Nothing was removed. To remove them, repeat this with --yes. Their times cannot be restored afterwards."
+        );
+    }
     Ok(())
 }
 
@@ -154,10 +206,9 @@ pub(in crate::cli) fn each_state(
             spans().map_err(opened.failed())?.into_iter().find(|span| span.first == listed.first);
         let Some(span) = current else { continue };
         let progress = Progress::of_bytes(0);
-        let state =
-            fetch_span(&opened.location, &opened.selection, &span, &temp_dir(), &|done, all| {
-                progress.show(done, all)
-            });
+        let show = |done, all| progress.show(done, all);
+        let identities = &opened.selection.identities;
+        let state = fetch_span(&opened.location, identities, &span, &temp_dir(), &show);
         drop(progress);
         take(state.map_err(opened.failed())?)?;
     }
@@ -169,12 +220,22 @@ fn describe(state: &Fetched) -> String {
         "revision {} of cluster {}, {}",
         state.revision(),
         state.line(),
-        local(state.unix_seconds())
+        local_time(state.unix_seconds())
     )
 }
 
-fn local(seconds: u64) -> String {
-    let time =
-        i64::try_from(seconds).ok().and_then(|seconds| Local.timestamp_opt(seconds, 0).single());
-    time.as_ref().map(times::format).unwrap_or_default()
+/// Numbers that identify the restored state.
+fn marks(settings: &RestoreArguments, line: LineId, point: Point) -> [u64; 5] {
+    let revision = point.revision.cast_unsigned();
+    [line.cluster.0, line.history, point.index, revision, settings.bump_revision]
+}
+
+/// The flag for a target, after a space.
+fn target_flag(target: Target) -> String {
+    match target {
+        Target::Index(index) => format!(" --to-index {index}"),
+        Target::Newest => String::new(),
+        Target::Time(seconds) => format!(" --to-time {}", local_time(seconds)),
+        Target::Revision(revision) => format!(" --to-revision {revision}"),
+    }
 }

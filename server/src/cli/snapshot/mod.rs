@@ -1,4 +1,4 @@
-//! `kvorum snapshot status|list|dump|restore|salvage`: inspects, restores and salvages backups, without a running member.
+//! `kvorum snapshot status|list|dump|restore|prune|salvage`: inspects, restores and salvages backups, without a running member.
 //!
 //! Backups in etcd's format are recognised and taken too. A backup may consist of a full one and increments.
 //! `snapshot drill` runs a member, and is in [`drill`](super::drill).
@@ -45,6 +45,7 @@ pub(crate) fn run_location(command: &LocationCommand) -> ExitCode {
         LocationAction::Dump(prefix) => dump::run(command, prefix),
         LocationAction::List(output) => location::list(command, *output),
         LocationAction::Restore(arguments) => location::restore(command, arguments),
+        LocationAction::Prune { is_confirmed } => location::prune(command, *is_confirmed),
         LocationAction::Drill => unreachable!("a drill needs a runtime"),
     })
 }

@@ -15,6 +15,10 @@ pub(super) fn restore(_: &LocationCommand, _: &RestoreArguments) -> Result<(), S
     refused()
 }
 
+pub(super) fn prune(_: &LocationCommand, _: bool) -> Result<(), String> {
+    refused()
+}
+
 pub(super) fn source(_: &LocationCommand) -> Result<Source, String> {
     refused()
 }

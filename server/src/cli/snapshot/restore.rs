@@ -1,8 +1,6 @@
 //! `kvorum snapshot restore`: creates the data directory of one member of a new cluster from a backup.
 
-use std::sync::Arc;
-
-use kvorum_consensus::found;
+use kvorum_consensus::Founding;
 use kvorum_disk::RealDisk;
 use kvorum_machine::{BackupChain, BackupCheck, BackupSummary, InitialState};
 
@@ -10,7 +8,8 @@ use super::files::BackupFiles;
 use super::progress::Progress;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data;
-use crate::migration::new_cluster::{Part, bumped_revision, dirs, names, restored};
+use crate::member::restore::last_change_seconds;
+use crate::migration::new_cluster::{self, Restored, dirs, names};
 
 /// Creates the directories of a member from a backup. Everything is durable on return.
 /// After an error the operator must remove the incomplete directories, as with etcdutl.
@@ -29,7 +28,8 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     files.all().iter().for_each(|path| progress.say(&format!("verifying {}", path.display())));
     let backup = BackupChain::verify(&progress, &files.earlier, &files.last, check);
     let backup = backup.map_err(|error| error.to_string())?;
-    let described = install(settings, &backup, &marks(settings, &backup.summary()), &progress)?;
+    let marks = marks(settings, &backup.summary());
+    let described = install(settings, &backup, &marks, last_change_seconds(&backup), &progress)?;
     drop(progress);
     let summary = backup.summary();
     errln!("restored {}", files.last.display());
@@ -43,31 +43,22 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes a state into the empty directories of a new member. `marks` identify it. Returns lines that describe the member.
+/// Restores a state, as [`new_cluster::restore`] does. Returns lines that describe the member.
 pub(crate) fn install(
     settings: &RestoreArguments,
     state: &dyn InitialState,
     marks: &[u64],
+    seconds: Option<u64>,
     progress: &Progress,
 ) -> Result<String, String> {
-    let (data_dir, wal_dir) = dirs(settings)?;
-    let revision = bumped_revision(state.revision(), settings.bump_revision)?;
-    let (bootstrap, part) = (restored(settings, marks), Part::of(state, settings)?);
-    let (cluster, member, name, names) =
-        (bootstrap.cluster, bootstrap.member, &settings.member.name, names(&bootstrap));
-    progress.say(&format!("restoring into {}", data_dir.display()));
-    found(
-        Arc::new(RealDisk::new()),
-        &data_dir.join("member"),
-        &wal_dir,
-        Default::default(),
-        part.state(),
-        bootstrap,
-    )
-    .map_err(|error| error.to_string())?;
+    progress.say(&format!("restoring into {}", settings.member.storage.data_dir.display()));
+    let Restored { bootstrap, revision, state } =
+        new_cluster::restore(settings, state, marks, seconds)?;
+    let Founding { cluster, member, .. } = bootstrap;
     Ok(format!(
-        "  member     {name} {member}\n  cluster    {cluster} of {names}\n  revision   {revision}\n{}",
-        part.describe(settings)
+        "  member     {} {member}\n  cluster    {cluster} of {}\n  revision   {revision}\n{state}",
+        settings.member.name,
+        names(&bootstrap)
     ))
 }
 

@@ -11,6 +11,8 @@ pub(crate) enum When {
     /// A time as it was typed.
     Time(String),
     Revision(i64),
+    /// A log index at which an upload ends.
+    Index(u64),
 }
 
 /// The flags that choose a state, and open it.
@@ -21,14 +23,18 @@ pub(crate) struct StateOptions {
     pub(crate) cluster: Option<String>,
     pub(crate) identity_file: Option<PathBuf>,
     pub(crate) uses_instance_credentials: bool,
+    /// True if the restored cluster replaces the chosen one.
+    pub(crate) is_heir: bool,
 }
 
 impl StateOptions {
     /// Takes a flag with a value. False if it is none of these.
     pub(super) fn take(&mut self, name: &str, value: &str) -> Result<bool, ConfigError> {
         match name {
-            "to-time" | "to-revision" if self.when.is_some() => {
-                return Err(ConfigError::Usage("give --to-time or --to-revision, and only once"));
+            "to-time" | "to-revision" | "to-index" if self.when.is_some() => {
+                return Err(ConfigError::Usage(
+                    "give one of --to-time, --to-revision and --to-index, and only once",
+                ));
             }
             "to-time" => self.when = Some(When::Time(value.to_owned())),
             "to-revision" => {
@@ -36,6 +42,11 @@ impl StateOptions {
                 self.when = Some(When::Revision(
                     revision.ok_or(ConfigError::Usage("--to-revision must be 1 or more"))?,
                 ));
+            }
+            "to-index" => {
+                let index =
+                    value.parse().map_err(|_| ConfigError::Usage("--to-index takes a number"));
+                self.when = Some(When::Index(index?));
             }
             "backup-cluster" => self.cluster = Some(value.to_owned()),
             "backup-identity" => {

@@ -13,16 +13,20 @@ pub(super) const USAGE: &str = "\
 usage: kvorum snapshot status FILE... [-w simple|json|table|fields]
        kvorum snapshot restore FILE...|URL [--name NAME] [--data-dir DIR] [--wal-dir DIR] [--initial-cluster NAME=URL,...]
                                [--initial-cluster-token TOKEN] [--initial-advertise-peer-urls URL,...]
-                               [--skip-hash-check] [--bump-revision N --mark-compacted] [--prefix PREFIX]...
+                               [--skip-hash-check] [--bump-revision N --mark-compacted] [--prefix PREFIX]... [--as-heir]
        kvorum snapshot drill FILE...|URL [--skip-hash-check]
        kvorum snapshot list URL [-w simple|json|table]
+       kvorum snapshot prune URL [--yes]
        kvorum snapshot dump FILE|URL [--prefix PREFIX]
        kvorum snapshot salvage DATA_DIR FILE [--wal-dir DIR]
 
 An increment needs the files that it continues: give them too, or keep them in its directory.
 
-A URL is a location of --backup-url. It takes [--to-time TIME | --to-revision N] [--backup-cluster ID]
-[--backup-identity FILE] [--backup-instance-credentials]. A dump takes a time or a revision for a file too.";
+A URL is a location of --backup-url. It takes [--to-time TIME | --to-revision N | --to-index N]
+[--backup-cluster ID] [--backup-identity FILE] [--backup-instance-credentials]. A dump takes a time or a revision
+for a file too.
+
+--as-heir records in the location that the new cluster replaces the old one, so that later restores take it.";
 
 /// The member flags that a restore accepts, with the same meaning.
 const MEMBER_FLAGS: [&str; 6] = [
@@ -95,6 +99,10 @@ pub(crate) enum LocationAction {
     List(SnapshotOutput),
     Restore(RestoreArguments),
     Drill,
+    /// Remove the folders of earlier clusters. Without `is_confirmed`, only show them.
+    Prune {
+        is_confirmed: bool,
+    },
     /// Print the keys with this prefix.
     Dump(Vec<u8>),
 }
@@ -127,7 +135,10 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotAction, ConfigErro
     let mut arguments = arguments.into_iter().skip(1);
     let command = arguments.next().ok_or(ConfigError::Usage(USAGE))?;
     let taken = Arguments::of(arguments.collect())?;
-    if matches!(&command[..], "list" | "dump")
+    if (taken.is_confirmed && command != "prune") || (taken.state.is_heir && command != "restore") {
+        return Err(ConfigError::Usage(USAGE));
+    }
+    if matches!(&command[..], "list" | "dump" | "prune")
         || taken.files.iter().any(|file| file.contains("://"))
     {
         return location(&command, taken)
@@ -135,7 +146,7 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotAction, ConfigErro
     }
     if taken.state != StateOptions::default() {
         return Err(ConfigError::Usage(
-            "--to-time, --to-revision and --backup-... need the URL of a location, not a file",
+            "--to-time, --to-revision, --as-heir and --backup-... need the URL of a location, not a file",
         ));
     }
     match &command[..] {
@@ -152,10 +163,18 @@ fn location(command: &str, mut taken: Arguments) -> Result<LocationCommand, Conf
         <[String; 1]>::try_from(taken.files.clone()).map_err(|_| ConfigError::Usage(USAGE))?;
     let state = std::mem::take(&mut taken.state);
     let action = match (command, &taken.rest[..]) {
+        ("restore", rest) if state.is_heir && rest.iter().any(|it| it == "--prefix") => {
+            return Err(ConfigError::Usage(
+                "a cluster with only some prefixes is no heir: leave --as-heir out",
+            ));
+        }
         ("restore", _) => LocationAction::Restore(restore(taken)?),
         _ if taken.is_for_restore() => return Err(ConfigError::Usage(USAGE)),
         ("list", []) if state.when.is_none() => {
             LocationAction::List(taken.output.unwrap_or(SnapshotOutput::Table))
+        }
+        ("prune", []) if state.when.is_none() && taken.output.is_none() => {
+            LocationAction::Prune { is_confirmed: taken.is_confirmed }
         }
         ("drill", []) => LocationAction::Drill,
         ("dump", []) => LocationAction::Dump(Vec::new()),
@@ -240,6 +259,7 @@ struct Arguments {
     skip_hash_check: bool,
     bump_revision: Option<u64>,
     mark_compacted: bool,
+    is_confirmed: bool,
     state: StateOptions,
     rest: Vec<String>,
 }
@@ -264,6 +284,8 @@ impl Arguments {
                 "backup-instance-credentials" => {
                     taken.state.uses_instance_credentials = is_on(value)?
                 }
+                "as-heir" => taken.state.is_heir = is_on(value)?,
+                "yes" => taken.is_confirmed = is_on(value)?,
                 "help" | "h" => return Err(ConfigError::Usage(USAGE)),
                 _ => {
                     let value = value.or_else(|| arguments.next());
@@ -392,6 +414,9 @@ mod tests {
             "status s3://b",
             "restore s3://a s3://b",
             "list s3://b --to-revision 1",
+            "prune s3://b --to-revision 1",
+            "drill s3://b --as-heir",
+            "restore s3://b --yes",
         ] {
             assert_eq!(parsed(line).err(), Some(ConfigError::Usage(USAGE)), "{line}");
         }

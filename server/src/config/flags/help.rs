@@ -22,6 +22,9 @@ Usage:
   kvorum snapshot drill FILE
     Prove that a backup can be restored, with a temporary member.
 
+  kvorum snapshot list|restore|drill|prune URL
+    The same for a backup location; list its states, or remove the backups of earlier clusters.
+
   kvorum snapshot salvage DATA_DIR FILE
     Write a backup of what is left of a member that does not start.
 

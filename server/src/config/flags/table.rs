@@ -198,10 +198,11 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Backups, Text, "backup-url", "", "Folder or bucket to which the leader uploads backups: file:///PATH, s3://BUCKET/PATH, gs://... or az://...; not in etcd."),
     Flag::new(Backups, Time, "backup-interval", "5s", "Time between two uploads of changes."),
     Flag::new(Backups, Time, "backup-retention", "24h", "Time of which every second can be restored."),
-    Flag::new(Backups, Number, "backup-days", "7", "Number of days of which one backup is kept."),
+    Flag::new(Backups, Number, "backup-days", "7", "Number of days of which one state can be restored."),
     Flag::new(Backups, Text, "backup-recipients", "", "Public keys of age, separated by commas, to which backups are encrypted."),
     Flag::new(Backups, Switch, "backup-instance-credentials", "false", "Ask the cloud's metadata address for credentials if no variable has them."),
     Flag::new(Backups, Text, "restore-from", "", "Location, or absolute path of a backup file, from which --autopilot restores a cluster whose members are all empty."),
+    Flag::new(Backups, Time, "restore-max-age", "0s", "Age above which --restore-from refuses the newest state, and waits; 0s for any age."),
     Flag::new(Backups, Switch, "allow-empty-start", "false", "Start an empty cluster if --restore-from has no backups."),
     Flag::new(Backups, Text, "backup-cluster", "", "Id of the cluster to restore, if --restore-from has several."),
     Flag::new(Backups, Text, "backup-identity", "", "File with the secret keys of age for --restore-from."),
@@ -284,7 +285,7 @@ pub(crate) static FLAGS: &[Flag] = &[
 ];
 
 /// Flags that no etcd has. They count beside a configuration file too: its keys are etcd's.
-const OWN: [&str; 35] = [
+const OWN: [&str; 36] = [
     "allow-empty-start",
     "audit-log",
     "audit-log-hash-keys",
@@ -319,6 +320,7 @@ const OWN: [&str; 35] = [
     "peer-append-compression-bytes",
     PROFILE,
     "restore-from",
+    "restore-max-age",
     "root-password-file",
 ];
 

@@ -14,7 +14,10 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The flags that concern only one of the two locations.
 const FLAGS_OF: [(&str, &[&str]); 2] = [
     ("backup-url", &["backup-interval", "backup-retention", "backup-days", "backup-recipients"]),
-    ("restore-from", &["allow-empty-start", "backup-cluster", "backup-identity"]),
+    (
+        "restore-from",
+        &["allow-empty-start", "backup-cluster", "backup-identity", "restore-max-age"],
+    ),
 ];
 
 /// Settings of the backups. Locations are `file:///PATH`, `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`.
@@ -27,7 +30,7 @@ pub struct BackupOptions {
     pub interval: Duration,
     /// The time of which every second can be restored.
     pub retention: Duration,
-    /// The number of days of which one backup is kept.
+    /// The number of days of which one state can be restored.
     pub days: u64,
     /// The public keys of `age` to which objects are encrypted.
     pub recipients: Vec<String>,
@@ -35,6 +38,8 @@ pub struct BackupOptions {
     pub uses_instance_credentials: bool,
     /// The location, or the absolute path of a backup file, from which the autopilot restores a cluster whose members are all empty.
     pub restore_from: Option<String>,
+    /// The age above which that restore refuses a state.
+    pub restore_age_max: Option<Duration>,
     /// True if the cluster starts empty when that location has no backups.
     pub allows_empty_start: bool,
     /// The cluster to restore, if the location has several.
@@ -53,6 +58,7 @@ impl Default for BackupOptions {
             recipients: Vec::new(),
             uses_instance_credentials: false,
             restore_from: None,
+            restore_age_max: None,
             allows_empty_start: false,
             cluster: None,
             identity_file: None,
@@ -91,6 +97,7 @@ pub(crate) fn read(
             .collect(),
         uses_instance_credentials: settings.switch("backup-instance-credentials")?,
         restore_from: text("restore-from"),
+        restore_age_max: settings.read("restore-max-age", parse_time)?.filter(|it| !it.is_zero()),
         allows_empty_start: settings.switch("allow-empty-start")?,
         cluster: text("backup-cluster"),
         identity_file: text("backup-identity").map(PathBuf::from),

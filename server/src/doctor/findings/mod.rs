@@ -1,5 +1,6 @@
 //! The rules that turn the facts about a cluster into findings.
 
+mod backups;
 mod capacity;
 mod facts;
 mod members;

@@ -1,59 +1,18 @@
-//! Findings about backups, certificates, open ports, and clients.
+//! Findings about certificates, open ports, and clients.
 
 use kvorum_proto::admin::Severity::Warning;
-use kvorum_proto::peer::{BackupState, Report};
+use kvorum_proto::peer::Report;
 
 use super::facts::{Facts, Findings, MemberFacts, critical_if};
-use super::words::{DAY, HOUR, MINUTE, counted, time};
+use super::words::counted;
 
 /// Days left at which a certificate is a warning, and critical.
 const WARNING_DAYS: i64 = 30;
 const CRITICAL_DAYS: i64 = 7;
 
-/// Uploads are behind after this time and two intervals.
-const UPLOAD_SECONDS_MAX: u64 = 5 * MINUTE;
-
 pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    check_backups(facts, findings);
     for (member, report) in facts.reports() {
         check_member(facts, (member, report), findings);
-    }
-}
-
-/// The state of the backups, as a sentence.
-pub(super) fn describe_backups(facts: &Facts) -> String {
-    match (uploader(facts), snapshot_age(facts)) {
-        (Some((_, state)), _) => describe_uploads(&state),
-        _ if has_location(facts) => "no member uploads".to_owned(),
-        (None, Some(age)) => format!("no --backup-url; a client took a snapshot {} ago", time(age)),
-        (None, None) => {
-            format!("no --backup-url, and no snapshot in {}", time(facts.uptime_seconds()))
-        }
-    }
-}
-
-fn check_backups(facts: &Facts, findings: &mut Findings) {
-    if let Some((member, state)) = uploader(facts) {
-        let late_seconds =
-            state.age_seconds.saturating_sub(facts.backup_interval.as_secs().saturating_mul(2));
-        if late_seconds > UPLOAD_SECONDS_MAX
-            || (state.saved_revision == 0 && state.failure_count > 0)
-        {
-            let remedy = "its log has the cause; kvorum snapshot list URL tries the location";
-            findings.add(
-                (critical_if(late_seconds > HOUR), "no-backup"),
-                Some(member),
-                describe_uploads(&state),
-                remedy,
-            );
-        }
-        return;
-    }
-    // Members know only of the snapshots since their start.
-    let seconds = snapshot_age(facts).unwrap_or_else(|| facts.uptime_seconds());
-    if facts.has_leader && facts.revision > 1 && seconds > DAY + HOUR {
-        let remedy = "start all members with --backup-url; for now, kvorumctl snapshot save FILE";
-        findings.add((Warning, "no-backup"), None, describe_backups(facts), remedy);
     }
 }
 
@@ -87,33 +46,5 @@ fn check_member(facts: &Facts, (member, report): (&MemberFacts, &Report), findin
         );
         let remedy = "ss -tn on the member shows the client, by its full send queue: restart that";
         findings.add((Warning, "watchers-blocked"), Some(member), evidence, remedy);
-    }
-}
-
-fn states(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, BackupState)> {
-    facts.reports().filter_map(|(member, report)| Some((member, report.backups?)))
-}
-
-fn uploader(facts: &Facts) -> Option<(&MemberFacts, BackupState)> {
-    states(facts).find(|(_, state)| state.is_uploader)
-}
-
-fn has_location(facts: &Facts) -> bool {
-    states(facts).any(|(_, state)| state.has_location)
-}
-
-fn snapshot_age(facts: &Facts) -> Option<u64> {
-    states(facts).filter_map(|(_, state)| state.snapshot_age_seconds).min()
-}
-
-fn describe_uploads(state: &BackupState) -> String {
-    let saved = match state.saved_revision {
-        0 => format!("nothing saved for {}", time(state.age_seconds)),
-        revision => format!("revision {revision} saved {} ago", time(state.age_seconds)),
-    };
-    if state.failure_count == 0 {
-        saved
-    } else {
-        format!("{saved}; {}", counted(state.failure_count, "failure"))
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_machine::Member;
 use kvorum_proto::admin::UserLeases;
-use kvorum_proto::peer::{BackupState, Capacity, Latency, PeerLatency, Report};
+use kvorum_proto::peer::{BackupState, Capacity, Latency, LocationState, PeerLatency, Report};
 use kvorum_types::MemberId;
 
 use super::words::{DAY, HOUR, shell_word};
@@ -142,6 +142,27 @@ fn a_daily_snapshot_counts_as_a_backup() {
         with(|it| it.backups = Some(uploads(2 * HOUR))),
         "Critical no-backup m1: revision 7 saved 2 hours ago"
     );
+}
+
+#[test]
+fn backups_are_judged_by_any_member_that_has_heard_of_them() {
+    let mut facts = healthy(3);
+    for (at, member) in facts.members.iter_mut().enumerate() {
+        let report = member.report.as_mut().unwrap();
+        let age_seconds = [0, 600, 5][at];
+        report.backups =
+            Some(BackupState { has_location: at > 0, age_seconds, ..Default::default() });
+        // The last one has just started.
+        let restorable_revision = (at == 1).then_some(7);
+        report.location =
+            (at > 0).then(|| LocationState { restorable_revision, ..Default::default() });
+    }
+    assert_eq!(
+        found(&facts),
+        "Warning no-backup m1: revision 7 saved 10 minutes ago\n\
+         Warning no-backup m0: leads, and has no --backup-url: no member uploads"
+    );
+    assert_eq!(of(&facts).backups, "no member uploads; revision 7 saved 10 minutes ago");
 }
 
 #[test]

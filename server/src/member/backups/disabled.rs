@@ -1,21 +1,29 @@
 //! A build without the feature `backup`. Its settings are refused, so there are never any uploads.
 
+use std::time::Duration;
+
 use tokio::task::JoinSet;
 
 use super::error::StartError;
 use super::spec::MemberSpec;
 use crate::api::components::Components;
 
-pub(super) enum PendingUploads {}
+pub(super) enum PendingBackups {}
 
-pub(super) struct Uploads(Box<PendingUploads>);
+pub(super) struct Backups(Box<PendingBackups>);
 
-impl PendingUploads {
-    pub(super) fn of(_: &MemberSpec) -> Result<Option<PendingUploads>, StartError> {
+impl PendingBackups {
+    pub(super) fn of(_: &MemberSpec) -> Result<Option<PendingBackups>, StartError> {
         Ok(None)
     }
 
-    pub(super) fn start(self, _: &Components, _: &mut JoinSet<()>) -> std::io::Result<Uploads> {
+    pub(super) fn start(self, _: &Components, _: &mut JoinSet<()>) -> std::io::Result<Backups> {
         match self {}
+    }
+}
+
+impl Backups {
+    pub(super) async fn upload_rest(&mut self, _was_leader: bool, _: Duration) {
+        match *self.0 {}
     }
 }

@@ -1,20 +1,23 @@
 //! Creates the first member of a new cluster from `--restore-from`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_backup::{Choice, Error, Executor, Selection, Target, fetch, utc};
-use kvorum_consensus::{Founding, Identity, found};
+use kvorum_backup::{AutomaticRestore, Error, Executor, Fetched, Location, utc};
+use kvorum_consensus::{Founding, Identity, WallClock};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::EtcdData;
 use kvorum_machine::{
     BackupChain, BackupCheck, CheckpointError, InitialBlocks, InitialLease, InitialState,
 };
 use tokio::task::spawn_blocking;
-use tracing::info;
+use tracing::{info, warn};
 
+use super::locations;
+use crate::config::BackupOptions;
 use crate::member::dirs::Dirs;
 use crate::member::etcd_data;
+use crate::member::restore::{NewMember, last_change_seconds};
 use crate::member::spec::MemberSpec;
 
 /// More revisions than the old cluster can have made after its last backup. Kubernetes' caches depend on that.
@@ -28,71 +31,137 @@ impl Drop for CancelOnDrop {
     }
 }
 
+/// A restore, on the thread that may block.
+struct Restore {
+    options: BackupOptions,
+    settings: AutomaticRestore,
+    needs_backup: bool,
+    wall_clock: WallClock,
+    show_wait: Box<dyn Fn(&str) + Send>,
+    disk: Arc<dyn Disk>,
+    member_dir: PathBuf,
+    wal_dir: PathBuf,
+    wal: kvorum_wal::Options,
+    identity: Identity,
+}
+
 pub(in crate::member) async fn run(
     spec: &MemberSpec,
     (disk, dirs): (&Arc<dyn Disk>, &Dirs),
     identity: &Identity,
     needs_backup: bool,
 ) -> Result<(), String> {
-    let options = &spec.config.backup;
-    let url = options.restore_from.clone().unwrap_or_default();
-    let Identity { cluster, member, initial_members: members, .. } = identity.clone();
-    let bootstrap = Founding { cluster, member, members, bump_revision: 0, mark_compacted: false };
-    let (disk, wal) = (disk.clone(), spec.wal.clone());
-    let (member_dir, wal_dir) = (dirs.member.clone(), dirs.wal.clone());
-    let create = move |state: &dyn InitialState, is_restored: bool| {
-        let bump_revision = if is_restored { BUMP_REVISION } else { 0 };
-        let bootstrap = Founding { bump_revision, mark_compacted: is_restored, ..bootstrap };
-        found(disk, &member_dir, &wal_dir, wal, state, bootstrap).map_err(|error| error.to_string())
-    };
-    let (progress, may_be_empty) = (spec.progress.clone(), options.allows_empty_start);
-    if is_file(&url) {
-        let restoring = spawn_blocking(move || {
-            progress.set_wait(Some(&format!("restoring {url}")));
-            let state = read_file(Path::new(&url))?;
-            create(&*state, true)?;
-            let revision = state.revision();
-            info!(%cluster, file = url, revision, "autopilot: restored a new cluster: all initial members are empty");
-            Ok(())
-        });
-        return restoring.await.map_err(|error| error.to_string())?;
-    }
+    let options = spec.config.backup.clone();
+    let mut settings = locations::automatic_restore(&options).map_err(|error| error.to_string())?;
+    settings.may_start_empty &= !needs_backup;
     let executor = Executor::new().map_err(|error| error.to_string())?;
-    let location = super::open(&url, options, &executor).map_err(|error| error.to_string())?;
-    let selection = Selection {
-        cluster: options.cluster.clone().map_or(Choice::Only, Choice::HeirOf),
-        target: Target::Newest,
-        identities: super::identities(options).map_err(|error| error.to_string())?,
-    };
-    // The next start cleans this directory. The disk of an embedded member may be in memory.
-    let temporary =
-        Some(dirs.member.clone()).filter(|dir| dir.is_dir()).unwrap_or_else(std::env::temp_dir);
+    let location =
+        locations::restore_url(&options).map(|it| locations::open(it, &options, &executor));
+    let location = location.transpose().map_err(|error| error.to_string())?;
     let _cancel = CancelOnDrop(executor);
-    let restoring = spawn_blocking(move || {
-        let show = |done: u64, all: u64| {
-            progress.set_wait(Some(&format!(
-                "restoring {url}: {} of {} MiB",
-                done >> 20,
-                all >> 20
-            )))
-        };
-        match fetch(&location, &selection, &temporary, &show) {
-            Ok(state) => {
-                create(&state, true)?;
-                let (from, revision, time) =
-                    (state.line(), state.revision(), utc(state.unix_seconds()));
-                info!(%cluster, url, %from, revision, time, "autopilot: restored a new cluster: all initial members are empty");
-            }
-            Err(Error::Empty) if may_be_empty && !needs_backup => {
-                create(&EmptyState, false)?;
-                info!(%cluster, url, "autopilot: bootstrapping a new cluster: all initial members are empty, and there are no backups");
-            }
-            Err(Error::Empty) => return Err(no_backups(&url, needs_backup)),
-            Err(error) => return Err(format!("{url}: {error}")),
-        }
-        Ok(())
+    let progress = spec.progress.clone();
+    let restore = Restore {
+        options,
+        settings,
+        needs_backup,
+        wall_clock: spec.wall_clock.clone(),
+        show_wait: Box::new(move |text| progress.set_wait(Some(text))),
+        disk: disk.clone(),
+        member_dir: dirs.member.clone(),
+        wal_dir: dirs.wal.clone(),
+        wal: spec.wal.clone(),
+        identity: identity.clone(),
+    };
+    let restoring = spawn_blocking(move || match location {
+        Some(location) => restore.restore_location(&location),
+        None => restore.restore_file(),
     });
     restoring.await.map_err(|error| error.to_string())?
+}
+
+impl Restore {
+    fn restore_file(&self) -> Result<(), String> {
+        let file = self.options.restore_from.as_deref().unwrap_or_default();
+        (self.show_wait)(&format!("restoring {file}"));
+        let state = read_file(Path::new(file))?;
+        let seconds = last_change_seconds(&*state);
+        let checked = self.settings.check_age(seconds, self.wall_clock.unix_seconds());
+        checked.map_err(|error| format!("{file}: {error}"))?;
+        self.create(&*state, BUMP_REVISION)?;
+        self.log_restored(&*state, seconds, None);
+        Ok(())
+    }
+
+    fn restore_location(&self, location: &Location) -> Result<(), String> {
+        let url = location.url();
+        // The next start cleans this directory. The disk of an embedded member may be in memory.
+        let dir = Some(self.member_dir.clone()).filter(|dir| dir.is_dir());
+        let dir = dir.unwrap_or_else(std::env::temp_dir);
+        let show = |done: u64, all: u64| {
+            (self.show_wait)(&format!("restoring {url}: {} of {} MiB", done >> 20, all >> 20));
+        };
+        match self.settings.run(location, &dir, self.wall_clock.unix_seconds(), &show) {
+            Ok(Some(state)) => {
+                self.prepare(location, &state);
+                self.create(&state, BUMP_REVISION)?;
+                self.log_restored(
+                    &state,
+                    Some(state.unix_seconds()),
+                    Some(state.line().to_string()),
+                );
+                Ok(())
+            }
+            Ok(None) => {
+                self.create(&EmptyState, 0)?;
+                let cluster = self.identity.cluster;
+                info!(%cluster, url, "autopilot: bootstrapping a new cluster: all initial members are empty, and there are no backups");
+                Ok(())
+            }
+            Err(Error::Empty) => Err(no_backups(url, self.needs_backup)),
+            Err(error) => Err(format!("{url}: {error}")),
+        }
+    }
+
+    /// Records the heir first: nothing repeats that after a crash, and it counts only once the heir uploads.
+    fn prepare(&self, location: &Location, state: &Fetched) {
+        for error in state.detours() {
+            warn!(%error, "autopilot: the restore has gone around an object, and lacks nothing; check the storage of the backups");
+        }
+        // A cluster that uploads elsewhere is a copy.
+        if locations::restores_own(&self.options)
+            && let Err(error) = state.record_heir(location, self.identity.cluster)
+        {
+            warn!(%error, "autopilot: cannot record this cluster as the heir of the restored one; set --backup-cluster to its id");
+        }
+    }
+
+    fn create(&self, state: &dyn InitialState, bump_revision: u64) -> Result<(), String> {
+        let Identity { cluster, member, initial_members: members, .. } = self.identity.clone();
+        let mark_compacted = bump_revision > 0;
+        let member = NewMember {
+            disk: self.disk.clone(),
+            member_dir: &self.member_dir,
+            wal_dir: &self.wal_dir,
+            wal: self.wal.clone(),
+            bootstrap: Founding { cluster, member, members, bump_revision, mark_compacted },
+        };
+        member.create(state).map_err(|error| error.to_string())
+    }
+
+    /// `from` is the folder in a location, and None for a file.
+    fn log_restored(&self, state: &dyn InitialState, seconds: Option<u64>, from: Option<String>) {
+        let source = self.options.restore_from.as_deref();
+        info!(
+            cluster = %self.identity.cluster,
+            url = source.filter(|_| from.is_some()),
+            file = source.filter(|_| from.is_none()),
+            from,
+            revision = state.revision(),
+            time = seconds.map(utc),
+            age_seconds = seconds.map(|it| self.wall_clock.unix_seconds().saturating_sub(it)),
+            "autopilot: restored a new cluster: all initial members are empty"
+        );
+    }
 }
 
 /// The error for a location without backups, with the next step.
@@ -104,11 +173,6 @@ fn no_backups(url: &str, needs_backup: bool) -> String {
         ),
         false => format!("{url} has no backups: correct it, or add --allow-empty-start"),
     }
-}
-
-/// True if `--restore-from` names a backup file, and no location.
-pub(super) fn is_file(source: &str) -> bool {
-    source.starts_with('/')
 }
 
 /// Verifies a full backup in kvorum's format or in etcd's.

@@ -4,30 +4,32 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{Event, Executor, Location, Source};
+use kvorum_backup::{Event, Executor, Source};
 use kvorum_consensus::{Backup, BackupRules, MinRate, WallClock};
 use kvorum_machine::Pin;
 use kvorum_types::ClusterId;
-use tracing::warn;
+use tokio::time::timeout;
 
-use super::lag::Lag;
+use super::monitor::Monitor;
 use crate::api::components::Components;
 
-/// A full backup is read in bursts, with a whole request and its retries in between.
-const RATE_WINDOW: Duration = Duration::from_secs(5 * 60);
+/// The number of election timeouts for which a confirmation is awaited.
+const CONFIRM_ELECTIONS_MAX: u32 = 2;
+
+/// A full backup is read in bursts, with a whole request and its retries in between. Requests have their own time limits.
+const RATE: MinRate = MinRate { bytes_per_second: 1, window: Duration::from_secs(60 * 60) };
 
 /// The size of one read of a full backup.
 const READ_BYTES: usize = 1 << 20;
 
-pub(super) struct MemberSource<'a> {
-    pub(super) components: &'a Components,
-    pub(super) location: &'a Location,
-    pub(super) executor: &'a Executor,
+pub(super) struct MemberSource {
+    pub(super) components: Components,
+    pub(super) executor: Executor,
     pub(super) wall_clock: WallClock,
-    pub(super) lag: Arc<Lag>,
+    pub(super) monitor: Arc<Monitor>,
 }
 
-impl Source for MemberSource<'_> {
+impl Source for MemberSource {
     fn cluster(&self) -> ClusterId {
         self.components.member.status().cluster
     }
@@ -40,8 +42,12 @@ impl Source for MemberSource<'_> {
     }
 
     fn confirm(&self, generation: u64) -> bool {
-        let confirmed = self.executor.block_on(self.components.member.read_barrier());
-        matches!(confirmed, Ok(Ok(()))) && self.generation() == Some(generation)
+        let Components { member, config, .. } = &self.components;
+        let leads = || self.generation() == Some(generation);
+        let time_max = CONFIRM_ELECTIONS_MAX * config.raft.election_timeout;
+        let barrier =
+            async { matches!(timeout(time_max, member.read_barrier()).await, Ok(Ok(()))) };
+        leads() && self.executor.block_on(barrier).unwrap_or(false) && leads()
     }
 
     fn pin(&self) -> io::Result<Pin> {
@@ -49,13 +55,10 @@ impl Source for MemberSource<'_> {
     }
 
     fn backup(&self, pin: Pin) -> io::Result<Box<dyn Read + '_>> {
-        let rules = BackupRules {
-            rate: MinRate { window: RATE_WINDOW, ..MinRate::default() },
-            ..BackupRules::default()
-        };
+        let rules = BackupRules { rate: RATE, ..BackupRules::default() };
         let backup = self.executor.block_on(self.components.member.backup_of(Some(pin), rules))?;
         let reader = BackupReader {
-            executor: self.executor,
+            executor: &self.executor,
             backup: backup.map_err(io::Error::other)?,
             offset: 0,
         };
@@ -71,33 +74,7 @@ impl Source for MemberSource<'_> {
     }
 
     fn report(&self, event: Event<'_>) {
-        self.lag.note(&event);
-        let (metrics, url) = (&self.components.metrics.backups, self.location.url());
-        match event {
-            Event::Needs(_) => {}
-            Event::Leads(leads) => metrics.is_uploader.set(leads),
-            Event::Sent(bytes) => metrics.sent_bytes.add(bytes),
-            Event::SavedFull => metrics.fulls.increment(),
-            Event::Saved(revision) => {
-                metrics.saved_revision.set(revision);
-                self.components.metrics.operations.backed_up.set(self.unix_seconds());
-            }
-            Event::Gap(revision) => {
-                metrics.gaps.increment();
-                warn!(
-                    url,
-                    revision,
-                    "the chain of backups is broken: uploading a full backup; see what is left with `kvorum snapshot list`"
-                );
-            }
-            Event::Failed(_) if self.components.member.is_stopped() => {}
-            Event::Failed(error) => {
-                metrics.failures.increment();
-                if let Some(suppressed) = self.components.warnings.pass("backup location") {
-                    warn!(url, %error, suppressed, "cannot save backups, retrying; check the location and its credentials");
-                }
-            }
-        }
+        self.monitor.note(&event);
     }
 }
 

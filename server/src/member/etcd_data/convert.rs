@@ -4,13 +4,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{FoundError, Founding, found, remove_log_files, remove_member_files};
+use kvorum_consensus::{FoundError, Founding, remove_log_files, remove_member_files};
 use kvorum_disk::{Disk, is_out_of_space};
 use kvorum_etcd_data::{DataError, EtcdData, ReadOptions, database_in};
 use kvorum_machine::InitialState;
 
 use super::NEW;
 use super::lock::DatabaseLock;
+use crate::member::restore::NewMember;
 
 /// Opens the data of an etcd, and keeps that etcd from being started meanwhile.
 pub(crate) fn open(
@@ -58,7 +59,9 @@ pub(crate) fn convert_with_log(
     remove_log_files(&**disk, &new_log)?;
     remove_member_files(&**disk, &new)?;
     disk.create_dir_all(&new)?;
-    found(disk.clone(), &new, &new_log, Default::default(), source, bootstrap)
+    let wal = Default::default();
+    NewMember { disk: disk.clone(), member_dir: &new, wal_dir: &new_log, wal, bootstrap }
+        .create(source)
 }
 
 /// The text of a failed conversion. A full disk is named as such.

@@ -12,7 +12,7 @@
 //!
 //! Client load never delays a heartbeat, and after the start nothing on the core thread waits for the disk. However the
 //! member ends, its components are shut down in the same order: leadership, client listeners, watches, open requests,
-//! consensus, peer connections, client runtime, catalog, workers, the lock on the data directory. Every step has a time
+//! the last upload, consensus, peer connections, client runtime, catalog, workers, the lock on the data directory. Every step has a time
 //! limit: a thread that hangs in a disk call is left behind with the lock, and the member ends with an error.
 
 mod peer_service;
@@ -30,6 +30,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+pub(crate) use self::stop::LAST_UPLOAD_TIME_MAX;
 use super::dirs::Dirs;
 use super::error::{FatalError, StartError};
 use super::open_ports::OpenPorts;
@@ -94,7 +95,7 @@ struct Running {
     _memory_monitor: Option<MemoryMonitor>,
     #[cfg(feature = "traces")]
     exporter: Option<Exporter>,
-    uploads: Option<super::backups::Uploads>,
+    backups: Option<super::backups::Backups>,
     metrics: MetricsThread,
     pending_writes: Gauge,
     /// The factor for the time limits of a shutdown: the election timeout in seconds, at least 1.

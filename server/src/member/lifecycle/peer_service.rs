@@ -21,7 +21,8 @@ impl Host for PeerService {
     async fn serve(&self, lane: Lane, from: MemberId, tx: PeerTx, rx: PeerRx) {
         match lane {
             Lane::Hash => {
-                corruption::answer(&self.member, from, (tx, rx), || self.doctor.report()).await
+                let report = |request| self.doctor.answer(request);
+                corruption::answer(&self.member, from, (tx, rx), report).await
             }
             _ => peer::serve(&self.member, lane, from, tx, rx).await,
         }

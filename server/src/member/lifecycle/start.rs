@@ -21,7 +21,7 @@ use crate::api::relay::Phase;
 use crate::limits::descriptors::Descriptors;
 use crate::limits::memory::{Memory, MemoryLimit, MemoryMonitor};
 use crate::limits::space;
-use crate::member::backups::PendingUploads;
+use crate::member::backups::PendingBackups;
 use crate::member::build::{Built, build};
 use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
@@ -49,7 +49,7 @@ impl Running {
         spec.config.check_features()?;
         spec.config.check_role()?;
         spec.config.check_backup()?;
-        let uploads = PendingUploads::of(&spec)?;
+        let backups = PendingBackups::of(&spec)?;
         let root_password = RootPassword::read(&spec.config.auth)?;
         let (metrics, registry) = Metrics::new();
         metrics.features.show(&spec.config.maintenance.corruption_checks);
@@ -91,7 +91,7 @@ impl Running {
                 let (built, metrics) =
                     ((components, watches, memory_monitor), (metrics_thread, registry));
                 let (mut running, started) =
-                    Running::start_serving(built, threads, (sockets, ports), metrics, uploads)
+                    Running::start_serving(built, threads, (sockets, ports), metrics, backups)
                         .await?;
                 if let Some(password) = root_password {
                     running.tasks.spawn(password.keep_enabled(member, authenticator));
@@ -111,7 +111,7 @@ impl Running {
         (workers, all_started): (WorkerThreads, io::Result<()>),
         (sockets, ports): (Sockets, OpenPorts),
         (metrics, registry): (MetricsThread, Registry),
-        uploads: Option<PendingUploads>,
+        backups: Option<PendingBackups>,
     ) -> Result<(Running, Started), StartError> {
         let (ready_sender, ready) = watch::channel(false);
         let mut running = Running {
@@ -130,14 +130,14 @@ impl Running {
             _memory_monitor: memory_monitor,
             #[cfg(feature = "traces")]
             exporter: None,
-            uploads: None,
+            backups: None,
             metrics,
             pending_writes: components.metrics.events.proposals_pending.clone(),
             time_scale: components.config.raft.election_timeout.as_secs_f64().max(1.0),
         };
         let all_started = all_started.and_then(|()| {
-            running.uploads =
-                uploads.map(|it| it.start(&components, &mut running.tasks)).transpose()?;
+            running.backups =
+                backups.map(|it| it.start(&components, &mut running.tasks)).transpose()?;
             Ok(())
         });
         let opened = match all_started {

@@ -31,6 +31,9 @@ const WRITES_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for requests still pending after that to receive their answer, `server stopped`.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
 
+/// Time limit for the last upload to a backup location.
+pub(crate) const LAST_UPLOAD_TIME_MAX: Duration = Duration::from_secs(10);
+
 impl Running {
     /// Waits until the member fails or is asked to stop, then shuts it down; only threads are left to join.
     pub(super) async fn run_until_stopped(&mut self, mut stop: watch::Receiver<Stop>) {
@@ -39,7 +42,7 @@ impl Running {
             _ = self.member.fatal() => {}
             () = stop_requested(&mut stop, Stop::Gracefully) => {
                 tokio::select! {
-                    () = self.transfer_and_drain(), if *stop.borrow() == Stop::Gracefully => {}
+                    () = self.stop_gracefully(), if *stop.borrow() == Stop::Gracefully => {}
                     () = stop_requested(&mut stop, Stop::Now) => {}
                 }
             }
@@ -67,7 +70,7 @@ impl Running {
 
     /// Joins the threads. The result is known only now: the last sync may fail, and a thread may hang.
     pub(super) fn join_threads(self) -> Result<(), FatalError> {
-        drop(self.uploads);
+        drop(self.backups);
         let Running { tasks, ports, member, timeline, workers, metrics, .. } = self;
         drop(tasks);
         metrics.shut_down(END_TIME_MAX);
@@ -80,6 +83,14 @@ impl Running {
         match member.fatal().now_or_never() {
             Some(failure) => Err(failure.into()),
             None => Ok(()),
+        }
+    }
+
+    async fn stop_gracefully(&mut self) {
+        let was_leader = self.member.status().is_leader;
+        self.transfer_and_drain().await;
+        if let Some(backups) = &mut self.backups {
+            backups.upload_rest(was_leader, LAST_UPLOAD_TIME_MAX).await;
         }
     }
 

@@ -7,6 +7,7 @@ pub(crate) struct BackupMetrics {
     pub(crate) is_configured: Gauge,
     pub(crate) is_uploader: Gauge,
     pub(crate) saved_revision: Gauge,
+    pub(crate) restorable_revision: Gauge,
     pub(crate) age_seconds: Gauge,
     pub(crate) sent_bytes: Counter,
     pub(crate) fulls: Counter,
@@ -25,9 +26,13 @@ impl BackupMetrics {
                 "kvorum_backup_saved_revision",
                 "The newest revision that this member has found or made restorable",
             ),
+            restorable_revision: registry.gauge(
+                "kvorum_backup_restorable_revision",
+                "The newest revision that was seen to be restorable, by whichever member uploads; 0 if none was",
+            ),
             age_seconds: registry.gauge(
                 "kvorum_backup_age_seconds",
-                "Time since the location last held the current state; 0 except on the uploader",
+                "Time since the location was last seen to hold the current state, or since the start",
             ),
             sent_bytes: registry.counter(
                 "kvorum_backup_sent_bytes_total",

@@ -65,6 +65,7 @@ fn lines(answer: &BackupStatusResponse, zone: &impl TimeZone) -> String {
     line("cluster", if answer.folder.is_empty() { "unknown" } else { &answer.folder });
     line("uploader", if answer.uploader.is_empty() { "none" } else { &answer.uploader });
     let restorable = match answer.restorable_revision {
+        ..=0 if answer.folder.is_empty() => format!("unknown, for {}", age(answer.age_seconds)),
         ..=0 => format!("nothing, for {}", age(answer.age_seconds)),
         revision => format!("revision {revision}, seen {} ago", age(answer.age_seconds)),
     };
@@ -194,12 +195,14 @@ span        revision 4 to 18230, 2026-12-26T10:05:00+01:00 to 2026-12-26T11:05:0
 location    file:///backups
 cluster     unknown
 uploader    none
-restorable  nothing, for 3 minutes
+restorable  unknown, for 3 minutes
 damaged     2 objects
 deletes     refused
 last error  denied\\n\\x1b[2J (5 minutes ago)
 ";
         assert_eq!(text(&answer), expected);
+        let listed = BackupStatusResponse { folder: "cdf8".to_owned(), ..answer };
+        assert!(text(&listed).contains("restorable  nothing, for 3 minutes"));
     }
 
     #[test]

@@ -8,17 +8,14 @@ use std::time::{Duration, SystemTime};
 use kvorum_server::config::BackupOptions;
 use kvorum_testkit::{Cluster, eventually};
 
-use super::{Folder, wait_for_metric};
+use super::{DAY, Folder, wait_for_metric};
 use crate::backup::increments::content;
 use crate::backup::saved::restore;
-
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// While this exists, the folder is away, as a missing mount is.
 pub(super) struct Blocked(PathBuf);
 
 impl Folder {
-    /// No upload may be in progress: it would make the folder anew.
     pub(super) fn block(&self) -> Blocked {
         fs::rename(self.path(), self.path().with_extension("away")).unwrap();
         Blocked(self.path())
@@ -151,6 +148,34 @@ async fn a_cluster_on_an_older_copy_of_its_disk_overwrites_nothing() {
         "{:?}",
         folder.spans()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_disk_and_its_original_keep_their_histories_apart() {
+    let folder = Folder::new();
+    let flags = ["--backup-url", &folder.url(), "--backup-interval=50ms"];
+    let mut cluster = Cluster::of(1).as_processes().flags(flags).start().await;
+    folder.save(&cluster).await;
+    cluster.stop(0).await;
+    let dir = cluster.data_dir(0).to_owned();
+    let [other, spare] = ["other", "spare"].map(|name| folder.0.path().join(name));
+    assert!(Command::new("cp").arg("-r").args([&dir, &other]).status().unwrap().success());
+    let mut folders = Vec::new();
+    // The original comes back with more entries than the copy has.
+    for (owner, put_count) in [("original", 20), ("copy", 2), ("original", 1)] {
+        cluster.restart(0).await;
+        for at in 0..put_count {
+            cluster.endpoint(0).put(format!("{owner}/{at}"), "").await.unwrap();
+        }
+        cluster.client().save_backup().await.unwrap();
+        folders.push(cluster.client().backup_status().await.unwrap().folder);
+        cluster.stop(0).await;
+        for (from, to) in [(&dir, &spare), (&other, &dir), (&spare, &other)] {
+            fs::rename(from, to).unwrap();
+        }
+    }
+    assert!(folders[0] != folders[1] && folders[0] == folders[2], "{folders:?}");
+    assert!(folder.refusal(&[]).contains("--backup-cluster"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,10 @@
 //! Backups that a cluster uploads to a folder, and restores from there. `tests/backups/run` does the same with S3.
 
 mod autopilot;
+mod coverage;
 mod faults;
+mod health;
+mod heirs;
 mod restores;
 
 use std::path::{Path, PathBuf};
@@ -19,6 +22,8 @@ use crate::operators::run;
 const SECRET_KEY: &str =
     "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 const PUBLIC_KEY: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(super) struct Folder(TempDir);
 
@@ -115,13 +120,16 @@ impl Folder {
     }
 }
 
+/// A metric of the backups on an embedded member.
+async fn metric(cluster: &Cluster, member: usize, name: &str) -> Option<f64> {
+    let page = cluster.server(member).metrics().await.unwrap();
+    page.lines().find_map(|line| line.strip_prefix(&format!("kvorum_backup_{name} "))?.parse().ok())
+}
+
 /// Waits until a metric of the backups on the leader is at least `least`.
 async fn wait_for_metric(cluster: &Cluster, name: &str, least: f64) {
     eventually(name, async || {
-        let page = cluster.server(cluster.wait_leader().await).metrics().await.unwrap();
-        let value = page.lines().find_map(|line| {
-            line.strip_prefix(&format!("kvorum_backup_{name} "))?.parse::<f64>().ok()
-        });
+        let value = metric(cluster, cluster.wait_leader().await, name).await;
         value.filter(|value| *value >= least).ok_or(value)
     })
     .await;

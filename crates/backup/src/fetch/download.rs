@@ -1,0 +1,141 @@
+//! Downloads a full backup and the changes after it, and goes around objects that cannot be used.
+
+use std::cell::Cell;
+use std::io::{self, BufWriter};
+use std::path::Path;
+
+use kvorum_disk::RealDisk;
+use kvorum_machine::{BackupCheck, BackupFile};
+
+use super::replay::Replay;
+use crate::error::Error;
+use crate::keys::Identities;
+use crate::line::{Line, Span};
+use crate::location::Location;
+use crate::name::Object;
+use crate::part::Parts;
+use crate::plan::Plan;
+
+pub(super) struct Download<'a> {
+    location: &'a Location,
+    identities: &'a Identities,
+    dir: &'a Path,
+    progress: &'a dyn Fn(u64, u64),
+    arrived_bytes: Cell<u64>,
+    total_bytes: u64,
+    /// The objects that could not be used, in the order in which they were tried.
+    failures: Vec<(Object, Error)>,
+}
+
+impl<'a> Download<'a> {
+    pub(super) fn new(
+        location: &'a Location,
+        identities: &'a Identities,
+        dir: &'a Path,
+        progress: &'a dyn Fn(u64, u64),
+    ) -> Download<'a> {
+        Download {
+            location,
+            identities,
+            dir,
+            progress,
+            arrived_bytes: Cell::new(0),
+            total_bytes: 0,
+            failures: Vec::new(),
+        }
+    }
+
+    /// Reads every object of a span, and fails with the first error.
+    pub(super) fn whole_span(&mut self, span: &Span) -> Result<Replay, Error> {
+        self.total_bytes = span.bytes();
+        let mut replay = self.full(&span.first)?;
+        span.changes.iter().try_for_each(|object| self.changes(&mut replay, object))?;
+        Ok(replay)
+    }
+
+    /// Reads as far as a plan says, by the first path that works. Otherwise it fails with what has blocked the last one.
+    pub(super) fn any_path(&mut self, line: &Line, plan: &Plan) -> Result<Replay, Error> {
+        for full in &plan.fulls {
+            let span = line.span_from(full);
+            let planned = span.changes.iter().take_while(|it| it.from.index < plan.last_index);
+            let planned_bytes: u64 = planned.map(|it| it.bytes).sum();
+            self.total_bytes = self.arrived_bytes.get() + full.bytes + planned_bytes;
+            match self.full(full) {
+                Ok(replay) => return self.follow(replay, line.clone(), plan),
+                // Older objects lead to changes that are encrypted as this one is.
+                Err(error @ Error::WrongKey(_)) => return Err(error),
+                Err(error) if self.concerns_only(full, &error) => {
+                    self.failures.push((*full, error))
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Err(self.failures.swap_remove(0).1)
+    }
+
+    /// The errors of the objects that were gone around. One that a merge has replaced meanwhile is no fault.
+    pub(super) fn into_detours(self) -> Vec<Error> {
+        let errors = self.failures.into_iter().map(|(_, error)| error);
+        errors.filter(|error| !matches!(error, Error::Gone(_))).collect()
+    }
+
+    fn follow(&mut self, mut replay: Replay, mut line: Line, plan: &Plan) -> Result<Replay, Error> {
+        let earlier_count = self.failures.len();
+        let mut chain = line.chain_after(replay.end().point.index).into_iter();
+        while let Some(object) = chain.next().filter(|_| replay.end().point.index < plan.last_index)
+        {
+            let Err(error) = self.changes(&mut replay, &object) else { continue };
+            if !self.concerns_only(&object, &error) {
+                return Err(error);
+            }
+            if matches!(error, Error::Gone(_)) {
+                line = Line::read(self.location, line.id)?.with_damaged();
+            }
+            self.failures.push((object, error));
+            let failed: Vec<Object> = self.failures.iter().map(|(object, _)| *object).collect();
+            chain = line.changed(&[], &failed).chain_after(replay.end().point.index).into_iter();
+        }
+        if replay.reaches(plan) {
+            return Ok(replay);
+        }
+        let missing = Error::Missing { line: line.id, end: replay.end() };
+        Err(self.failures.drain(earlier_count..).next_back().map_or(missing, |(_, error)| error))
+    }
+
+    /// True if other objects may still be read. A media error looks like any failed request, but the location answers.
+    fn concerns_only(&self, object: &Object, error: &Error) -> bool {
+        match error {
+            Error::Request(_) => self.location.store().size(&object.to_string()).is_ok(),
+            error => error.concerns_one_object(),
+        }
+    }
+
+    fn full(&self, object: &Object) -> Result<Replay, Error> {
+        let file = tempfile::Builder::new().prefix(".kvorum-fetch-").tempfile_in(self.dir)?;
+        let count = |bytes| self.count(bytes);
+        let mut parts = Parts::new(object, self.location.reader(object, &count));
+        while let Some(header) = parts.next()? {
+            parts.read_body(&header, self.identities, |body| {
+                let mut output = BufWriter::with_capacity(1 << 20, file.as_file());
+                io::copy(body, &mut output)?;
+                Ok(output.into_inner().map_err(io::IntoInnerError::into_error)?)
+            })?;
+        }
+        // The digest of the part has covered it.
+        let full = BackupFile::verify(&RealDisk::new(), file.path(), BackupCheck::NoDigest);
+        let damaged = |what| Error::Damaged { name: object.to_string(), what };
+        let full = full.map_err(|error| damaged(error.to_string()))?;
+        Ok(Replay::after(object, full, tempfile::tempfile_in(self.dir)?))
+    }
+
+    fn changes(&self, replay: &mut Replay, object: &Object) -> Result<(), Error> {
+        let count = |bytes| self.count(bytes);
+        let parts = Parts::new(object, self.location.reader(object, &count));
+        replay.read(object, parts, self.identities)
+    }
+
+    fn count(&self, bytes: u64) {
+        self.arrived_bytes.update(|before| before + bytes);
+        (self.progress)(self.arrived_bytes.get(), self.total_bytes.max(self.arrived_bytes.get()));
+    }
+}

@@ -1,0 +1,118 @@
+//! A state that was read from a location.
+
+use std::io::{BufReader, Read, Seek};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kvorum_auth::Rules;
+use kvorum_machine::quota::Quotas;
+use kvorum_machine::{CheckpointError, InitialBlocks, InitialLease, InitialState, RestoredFrom};
+use kvorum_mvcc::TimeMark;
+use kvorum_types::{ClusterId, LeaseId};
+
+use super::replay::State;
+use crate::error::Error;
+use crate::line::Line;
+use crate::location::Location;
+use crate::name::{LineId, Point};
+use crate::note::Note;
+use crate::part::read_frame;
+use crate::plan::Target;
+
+/// A verified state. Its files are gone when it is dropped, also after a crash.
+pub struct Fetched {
+    url: PathBuf,
+    state: State,
+    pub(super) seconds: u64,
+    pub(super) detours: Vec<Error>,
+    /// The lines that an heir replaces, as they were listed before the state was read.
+    pub(super) replaced: Vec<Line>,
+}
+
+impl Fetched {
+    pub(super) fn of(location: &Location, state: State) -> Fetched {
+        let url = location.url().into();
+        Fetched { url, seconds: state.seconds, state, detours: Vec::new(), replaced: Vec::new() }
+    }
+
+    /// The cluster that had this state.
+    pub fn line(&self) -> LineId {
+        self.state.line
+    }
+
+    /// The revision, and the last index of which the state has everything.
+    pub fn point(&self) -> Point {
+        self.state.at
+    }
+
+    /// The target that gives exactly this state at any later time, if an upload has ended with it.
+    pub fn fixed_target(&self) -> Option<Target> {
+        (!self.state.is_cut).then_some(Target::Index(self.state.at.index))
+    }
+
+    /// The time of the state, in seconds since the Unix epoch.
+    pub fn unix_seconds(&self) -> u64 {
+        self.seconds
+    }
+
+    /// The errors of the objects that could not be used, and were not needed.
+    pub fn detours(&self) -> &[Error] {
+        &self.detours
+    }
+
+    /// Records that the cluster which is made from this state replaces the chosen one.
+    pub fn record_heir(&self, location: &Location, heir: ClusterId) -> Result<(), Error> {
+        // The first members of the heir may be running already.
+        let mut replaced = self.replaced.iter().filter(|line| line.id.cluster != heir);
+        replaced.try_for_each(|line| Note::Heir(line.succession(heir)).write(location, line.id))
+    }
+}
+
+impl InitialState for Fetched {
+    fn path(&self) -> &Path {
+        &self.url
+    }
+
+    fn revision(&self) -> i64 {
+        self.state.at.revision
+    }
+
+    fn compact_revision(&self) -> i64 {
+        self.state.compact_revision
+    }
+
+    fn leases(&self) -> Vec<InitialLease> {
+        let ttls = self.state.ttls.iter();
+        ttls.map(|(id, ttl)| InitialLease { id: LeaseId(*id), ttl: *ttl, remaining: 0 }).collect()
+    }
+
+    fn auth(&self) -> Arc<Rules> {
+        self.state.auth.clone()
+    }
+
+    fn quotas(&self) -> Quotas {
+        self.state.quotas.clone()
+    }
+
+    fn restored_from(&self) -> Option<RestoredFrom> {
+        Some(self.state.line.at(self.state.at.index))
+    }
+
+    fn time_marks(&self) -> Vec<TimeMark> {
+        self.state.time_marks.clone()
+    }
+
+    /// All iterators share one offset in the file, so only the last one may be used.
+    fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
+        let State { full, spool, spool_bytes, last_blocks, .. } = &self.state;
+        let failed = |source| CheckpointError::Io { path: self.url.clone(), source };
+        let mut spool = BufReader::new(spool);
+        spool.rewind().map_err(failed)?;
+        let mut spool = spool.take(*spool_bytes);
+        let spooled = std::iter::from_fn(move || {
+            let block = (spool.limit() > 0).then(|| read_frame(&mut spool))?;
+            Some(block.inspect_err(|_| spool.set_limit(0)).map_err(failed))
+        });
+        Ok(Box::new(full.blocks()?.chain(spooled).chain(last_blocks.iter().cloned().map(Ok))))
+    }
+}

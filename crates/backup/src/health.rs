@@ -1,0 +1,91 @@
+//! The one figure that says whether a cluster is backed up: the newest revision that was seen to be restorable, and when.
+//!
+//! The uploader has it from its own work, and every other member from the uploader. It ages on all of them unless it is
+//! renewed, so it stays true without a leader, across a change of leader, and if the leader has no location.
+
+use std::time::Duration;
+
+use crate::upload::Event;
+
+/// A member's figure.
+#[derive(Clone, Copy, Debug)]
+pub struct Health {
+    /// None until the member has heard of the location's content; 0 if that can restore nothing.
+    revision: Option<i64>,
+    /// The age at a time of the monotonic clock.
+    age: Duration,
+    at: Duration,
+}
+
+impl Health {
+    /// The figure of a member that has just started.
+    pub fn new(now: Duration) -> Health {
+        Health { revision: None, age: Duration::ZERO, at: now }
+    }
+
+    /// The newest revision that was seen to be restorable; 0 for none, and None if that is unknown.
+    pub fn revision(&self) -> Option<i64> {
+        self.revision
+    }
+
+    /// The time since the location was last seen to hold the current state. If it never was: since the member's start.
+    pub fn age(&self, now: Duration) -> Duration {
+        self.age + now.saturating_sub(self.at)
+    }
+
+    /// Follows this member's own uploader.
+    pub fn note(&mut self, event: &Event<'_>, now: Duration, unix_seconds: u64) {
+        match event {
+            Event::Saved(saved) => self.adopt(saved.state.point.revision, Duration::ZERO, saved.at),
+            Event::Lost => self.revision = Some(0),
+            Event::Listed(line) => {
+                let end = line.newest_span().map(|span| span.end);
+                let revision = end.map_or(0, |end| end.point.revision);
+                if self.revision.is_none_or(|known| known == 0 || revision < known) {
+                    let seconds =
+                        end.map_or(0, |end| unix_seconds.saturating_sub(end.stamp.seconds));
+                    self.adopt(revision, self.age(now).max(Duration::from_secs(seconds)), now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes over the figure of the uploader.
+    pub fn adopt(&mut self, revision: i64, age: Duration, now: Duration) {
+        *self = Health { revision: Some(revision), age, at: now };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::line::tests::line;
+    use crate::name::tests::{changes, full};
+    use crate::upload::Saved;
+
+    #[test]
+    fn the_figure_ages_through_a_change_of_leader_and_drops_with_a_lost_object() {
+        let seconds = Duration::from_secs;
+        let mut health = Health::new(seconds(0));
+        health.note(&Event::Listed(&line(&[full(10), changes(10, 20)])), seconds(1), 500);
+        assert_eq!((health.revision(), health.age(seconds(1))), (Some(20), seconds(480)));
+        health.adopt(30, seconds(2), seconds(10));
+        health.note(&Event::Leads(true), seconds(20), 520);
+        assert_eq!((health.revision(), health.age(seconds(20))), (Some(30), seconds(12)));
+        health.note(&Event::Listed(&line(&[full(10), changes(20, 30)])), seconds(30), 530);
+        assert_eq!((health.revision(), health.age(seconds(30))), (Some(10), seconds(520)));
+        health.note(&Event::Lost, seconds(31), 531);
+        assert_eq!(health.revision(), Some(0));
+    }
+
+    #[test]
+    fn the_time_of_a_slow_upload_counts_as_age() {
+        let seconds = Duration::from_secs;
+        let mut health = Health::new(seconds(0));
+        let saved =
+            Saved { state: full(5).end(), at: seconds(10), covered_seconds: 5, full: full(5) };
+        health.note(&Event::Saved(saved), seconds(70), 70);
+        assert_eq!(health.age(seconds(70)), seconds(60));
+    }
+}

@@ -1,0 +1,150 @@
+//! Notes: empty objects whose names state a fact about a line.
+//!
+//! A note is never overwritten, so notes work in an append-only bucket. Versions that do not know one ignore it.
+
+use std::fmt;
+
+use bytes::Bytes;
+use kvorum_machine::RestoredFrom;
+use kvorum_types::ClusterId;
+
+use crate::error::Error;
+use crate::location::Location;
+use crate::name::{Dated, LineId, Object, Point, Stamp, numbers};
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Note {
+    /// The state from which this line was restored.
+    Origin(RestoredFrom),
+    /// That line was restored from this one, and has run beside it.
+    Copy(LineId),
+    /// A restore has replaced this line.
+    Heir(Succession),
+    /// This line has replaced that one, which was pruned.
+    Pruned(LineId),
+    /// The cluster had the leader with this id in this term.
+    Leader { term: u64, id: u64 },
+    /// The cluster still had this state at this time.
+    Seen(Dated),
+    /// Uploaders from this generation on encrypt to the keys with this fingerprint.
+    Recipients { generation: u64, fingerprint: u64 },
+    /// Objects were read back up to this uptime.
+    Scrubbed(u64),
+    /// This object does not match its digest, or cannot be read.
+    Damaged(Object),
+}
+
+/// The record that a cluster replaces a line. It is void once that line has gone on.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Succession {
+    pub(crate) heir: ClusterId,
+    /// The highest index and uptime in the line when it was replaced.
+    pub(crate) index: u64,
+    pub(crate) uptime: u64,
+}
+
+impl Note {
+    pub(crate) fn damaged(object: &Object) -> Note {
+        Note::Damaged(Object { bytes: 0, ..*object })
+    }
+
+    /// None for a name that this crate would not write.
+    pub(crate) fn parse(line: LineId, file: &str) -> Option<Note> {
+        let hexadecimal = |text| u64::from_str_radix(text, 16).ok();
+        let note = match file.split_once('-')? {
+            ("from", rest) => {
+                let (parent, index) = rest.rsplit_once('-')?;
+                Note::Origin(LineId::parse(parent)?.at(index.parse().ok()?))
+            }
+            ("copy", rest) => Note::Copy(LineId::parse(rest)?),
+            ("pruned", rest) => Note::Pruned(LineId::parse(rest)?),
+            ("leader", rest) => {
+                let (term, id) = rest.split_once('-')?;
+                Note::Leader { term: term.parse().ok()?, id: hexadecimal(id)? }
+            }
+            ("heir", rest) => {
+                let (heir, rest) = rest.split_once('-')?;
+                let [index, uptime] = numbers(rest)?;
+                Note::Heir(Succession { heir: ClusterId(hexadecimal(heir)?), index, uptime })
+            }
+            ("seen", rest) => {
+                let [index, revision, seconds, uptime] = numbers(rest)?;
+                let point = Point { index, revision: revision.try_into().ok()? };
+                Note::Seen(Dated { point, stamp: Stamp { seconds, uptime } })
+            }
+            ("recipients", rest) => {
+                let (generation, fingerprint) = rest.split_once('-')?;
+                let generation = generation.parse().ok()?;
+                Note::Recipients { generation, fingerprint: hexadecimal(fingerprint)? }
+            }
+            ("scrubbed", rest) => Note::Scrubbed(rest.parse().ok()?),
+            ("damaged", rest) => Note::Damaged(Object::parse(line, rest, 0)?),
+            _ => return None,
+        };
+        (note.to_string() == file).then_some(note)
+    }
+
+    /// Its name in the location.
+    pub(crate) fn name(&self, line: LineId) -> String {
+        format!("{line}/{self}")
+    }
+
+    /// Writes it, unless it exists.
+    pub(crate) fn write(&self, location: &Location, line: LineId) -> Result<(), Error> {
+        let name = self.name(line);
+        match location.store().put(&name, Bytes::new()) {
+            // An append-only bucket refuses to overwrite.
+            Err(Error::Refused(_)) if location.store().size(&name)?.is_some() => Ok(()),
+            written => written,
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Note::Origin(from) => write!(f, "from-{}-{}", LineId::of(*from), from.index),
+            Note::Copy(copy) => write!(f, "copy-{copy}"),
+            Note::Pruned(pruned) => write!(f, "pruned-{pruned}"),
+            Note::Leader { term, id } => write!(f, "leader-{term}-{id:x}"),
+            Note::Heir(Succession { heir, index, uptime }) => {
+                write!(f, "heir-{heir}-{index}-{uptime}")
+            }
+            Note::Seen(Dated { point, stamp }) => {
+                let Stamp { seconds, uptime } = stamp;
+                write!(f, "seen-{:012}-{}-{seconds}-{uptime}", point.index, point.revision)
+            }
+            Note::Recipients { generation, fingerprint } => {
+                write!(f, "recipients-{generation}-{fingerprint:x}")
+            }
+            Note::Scrubbed(uptime) => write!(f, "scrubbed-{uptime}"),
+            Note::Damaged(object) => write!(f, "damaged-{}", object.file()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_of_version_1_are_read_and_others_are_passed_over() {
+        let parse = |file: &str| Note::parse(LineId::default(), file);
+        for file in [
+            "from-c-d-17",
+            "copy-c-d",
+            "pruned-c-d",
+            "leader-4-9d0e",
+            "heir-c1-9-60",
+            "seen-000000000009-5-1798279500-60",
+            "recipients-4-e3b0c44298fc1c14",
+            "scrubbed-3600",
+            "damaged-full-000000000009-000000000009-5-5-1798279500-60-4",
+        ] {
+            assert_eq!(parse(file).map(|note| note.to_string()).as_deref(), Some(file));
+            assert_eq!(parse(&format!("{file}~")), None, "{file}");
+        }
+        let succession = Succession { heir: ClusterId(0xc1), index: 9, uptime: 60 };
+        assert_eq!(parse("heir-c1-9-60"), Some(Note::Heir(succession)));
+    }
+}

@@ -1,0 +1,170 @@
+//! Finds the folder that a cluster continues.
+//!
+//! Disks that go back to an older copy, or are cloned, use indexes and terms again for other entries. Such a cluster must not
+//! continue the original's chain, so it begins a **branch**: a folder whose history is one higher. Each leader draws a random
+//! id and notes it in its folder, by which the next one knows whether that folder is its own past.
+
+use kvorum_machine::{Leadership, Pin, RestoredFrom};
+use kvorum_mvcc::Read as _;
+
+use super::source::UploadOptions;
+use crate::error::Error;
+use crate::line::Line;
+use crate::name::{LineId, Point};
+use crate::plan::is_past;
+
+/// A folder of this cluster whose history is higher by more is no branch: histories are random.
+const BRANCHES_MAX: u64 = 1 << 16;
+
+/// The folders of one cluster and its branches, as they were listed.
+pub(super) struct Branches {
+    first: LineId,
+    restored_from: Option<RestoredFrom>,
+    /// Those in use, the newest first.
+    lines: Vec<Line>,
+}
+
+/// The relation of a line to a cluster. It is the same history if the cluster has been through all that the line holds.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Relation {
+    Same,
+    /// The line's last uploader has left no id, or the cluster has had too many leaders since.
+    Unknown,
+    Diverged,
+}
+
+impl Branches {
+    pub(super) fn read(options: &UploadOptions) -> Result<Branches, Error> {
+        let UploadOptions { source, location, .. } = options;
+        let pin = source.pin()?;
+        let first = LineId { cluster: source.cluster(), history: pin.history() };
+        let restored_from = pin.restored_from();
+        drop(pin);
+        let number = |id: &LineId| id.history.wrapping_sub(first.history);
+        let folders = location.store().folders()?;
+        let mut ids: Vec<LineId> = folders.iter().filter_map(|it| LineId::parse(it)).collect();
+        ids.retain(|id| id.cluster == first.cluster && number(id) < BRANCHES_MAX);
+        ids.sort_by_key(number);
+        let lines = ids.into_iter().rev().map(|id| Line::read(location, id));
+        let mut lines: Vec<Line> = lines.collect::<Result<_, _>>()?;
+        lines.retain(|line| line.end().is_some() || line.leaders().next().is_some());
+        Ok(Branches { first, restored_from, lines })
+    }
+
+    /// The line that a state continues. None if it has diverged from all. `now` is in seconds since the Unix epoch.
+    pub(super) fn own(&self, pin: &Pin, now: u64) -> Option<Line> {
+        if self.lines.is_empty() {
+            return Some(Line::new(self.first, Vec::new(), Vec::new()));
+        }
+        let with = |wanted| self.lines.iter().filter(move |line| relation(pin, line) == wanted);
+        let mut unknown = with(Relation::Unknown).filter(|line| !is_rewritten(pin, line, now));
+        with(Relation::Same).next().or_else(|| unknown.next()).cloned()
+    }
+
+    /// True if a line has got as far as an index.
+    pub(super) fn reach(&self, index: u64) -> bool {
+        self.lines.iter().filter_map(Line::end).any(|end| end.point.index >= index)
+    }
+
+    /// A folder for a cluster that has diverged from all. It is nobody's heir: the original may run, or come back.
+    pub(super) fn begin(&self) -> Line {
+        let last = self.lines.first().map_or(self.first, |line| line.id);
+        tracing::warn!(
+            folder = %last,
+            "the backups hold changes that this cluster lacks, as after a return to an older copy of its disks: \
+             continuing in a new folder; set --backup-cluster to the one that counts"
+        );
+        Line::new(LineId { history: last.history.wrapping_add(1), ..last }, Vec::new(), Vec::new())
+    }
+
+    /// The state from which a line was restored. For a branch, that is the beginning of the one before it.
+    pub(super) fn origin_of(&self, id: LineId) -> Option<RestoredFrom> {
+        match id == self.first {
+            true => self.restored_from,
+            false => Some(LineId { history: id.history.wrapping_sub(1), ..id }.at(0)),
+        }
+    }
+}
+
+/// The line must have been listed before the state was pinned.
+pub(super) fn relation(pin: &Pin, line: &Line) -> Relation {
+    let state = Point { index: pin.position().index, revision: pin.view().revision() };
+    relation_of(state, &pin.leaderships(), line)
+}
+
+fn relation_of(state: Point, leaderships: &[Leadership], line: &Line) -> Relation {
+    let end = line.end().unwrap_or_default().point;
+    if end.index > state.index || end.revision > state.revision {
+        return Relation::Diverged;
+    }
+    let Some((term, _)) = line.leaders().max() else { return Relation::Unknown };
+    let Some(at) = leaderships.iter().rposition(|it| it.first.term <= term) else {
+        return Relation::Unknown;
+    };
+    let own = leaderships[at];
+    let is_rival = |(noted, id)| noted == term && own.id != 0 && id != own.id;
+    // A copy that was made during that term has ended it earlier.
+    let next_index = leaderships.get(at + 1).map_or(u64::MAX, |next| next.first.index);
+    let (led, others): (Vec<&_>, Vec<&_>) =
+        line.objects().iter().partition(|it| (1..=term).contains(&it.generation));
+    let led_index = led.iter().map(|it| it.to.index).max().unwrap_or(0);
+    if own.first.term != term || line.leaders().any(is_rival) || led_index >= next_index {
+        return Relation::Diverged;
+    }
+    match own.id != 0 && others.iter().all(|it| it.to.index <= led_index) {
+        true => Relation::Same,
+        false => Relation::Unknown,
+    }
+}
+
+/// True if the cluster has written a line's last revision after that was saved, unless a clock that was ahead has dated it.
+fn is_rewritten(pin: &Pin, line: &Line, now: u64) -> bool {
+    let Some(end) = line.end().map(|end| end.point) else { return false };
+    let same = line.history().into_iter().filter(|it| it.point.revision == end.revision);
+    let saved = same.map(|it| it.stamp.seconds).max().unwrap_or(0);
+    let written = pin.view().time_of(end.revision);
+    written.is_some_and(|written| written > saved + 1 && is_past(written, now))
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_types::Position;
+
+    use super::*;
+    use crate::name::Object;
+    use crate::name::tests::{changes, full};
+    use crate::note::Note;
+
+    /// The relation to a line that the leader with id 7 has continued up to index 20, in term 2.
+    fn relation_at(index: u64, leaderships: &[[u64; 3]], more: &[Object]) -> Relation {
+        let objects = [&[full(10), Object { generation: 2, ..changes(10, 20) }], more].concat();
+        let line = Line::new(LineId::default(), objects, vec![Note::Leader { term: 2, id: 7 }]);
+        let of =
+            |&[term, first, id]: &[u64; 3]| Leadership { first: Position::new(term, first), id };
+        relation_of(full(index).to, &leaderships.iter().map(of).collect::<Vec<_>>(), &line)
+    }
+
+    #[test]
+    fn a_cluster_that_has_used_a_term_or_an_index_again_has_diverged() {
+        for leaderships in [
+            [[1, 1, 5], [2, 15, 8]],
+            [[1, 1, 5], [3, 15, 8]],
+            [[2, 15, 7], [3, 20, 8]],
+            [[0, 0, 4], [1, 1, 5]],
+        ] {
+            assert_eq!(relation_at(99, &leaderships, &[]), Relation::Diverged, "{leaderships:?}");
+        }
+        assert_eq!(relation_at(19, &[[2, 15, 7]], &[]), Relation::Diverged);
+    }
+
+    #[test]
+    fn a_line_is_the_same_only_as_far_as_its_last_noted_leader_has_uploaded() {
+        let leaderships = [[2, 15, 7], [3, 21, 8]];
+        assert_eq!(relation_at(99, &leaderships, &[]), Relation::Same);
+        assert_eq!(relation_at(99, &leaderships[1..], &[]), Relation::Unknown);
+        for generation in [0, 3] {
+            let later = Object { generation, ..changes(20, 30) };
+            assert_eq!(relation_at(99, &leaderships, &[later]), Relation::Unknown);
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Reads objects back, merges small ones, and deletes those that nothing needs.
+//!
+//! Only the uploader's own line is touched. Each deletion rests on an object that was read back and verified, and on a
+//! generation that a quorum has just confirmed. Damage ends a round, since the listing is outdated then.
+
+use std::io::{Read, Write};
+use std::sync::Arc;
+
+use super::notes;
+use super::read_back::Suspects;
+use super::source::{Event, UploadOptions};
+use crate::error::Error;
+use crate::line::Line;
+use crate::lineage::Lines;
+use crate::name::{Dated, Kind, Object};
+use crate::note::Note;
+use crate::part::Parts;
+use crate::retention::DAY_SECONDS;
+use crate::scrub;
+
+/// The number of objects that are merged into one: five minutes by default.
+pub(super) const MERGED_COUNT: usize = 60;
+
+/// A larger object is not merged.
+const SMALL_BYTES_MAX: u64 = 512 << 10;
+
+/// The number of deletions after which the leadership is confirmed again. As many refusals end the deletions of one kind.
+const DELETE_BATCH: usize = 60;
+
+/// The number of rounds without deletions after the location has refused one.
+const REFUSAL_ROUNDS: u32 = 12;
+
+/// The uptime after which the progress of the scrub is noted again.
+const SCRUB_NOTE_SECONDS: u64 = 60 * 60;
+
+/// One round.
+pub(super) struct Maintenance {
+    pub(super) options: Arc<UploadOptions>,
+    pub(super) generation: u64,
+    pub(super) line: Line,
+    /// The end of the uploader's chain, and the present time.
+    pub(super) saved: Dated,
+    pub(super) progress: Progress,
+}
+
+/// The state that one round passes on to the next.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The uptime up to which objects were read back.
+    scrubbed: Option<u64>,
+    /// The full backups that were verified within a day, each with the uptime of that.
+    verified: Vec<(Object, u64)>,
+    suspects: Suspects,
+    rounds_without_deletions: u32,
+}
+
+/// The outcome of the work that went on after a failure.
+#[derive(Default)]
+struct Failures {
+    first: Option<Error>,
+    refused_count: usize,
+    deleted_count: usize,
+}
+
+impl Maintenance {
+    pub(super) fn run(&mut self) -> Result<(), Error> {
+        let mut failures = Failures::default();
+        self.scrub(&mut failures)?;
+        self.merge_small_objects(&mut failures)?;
+        match self.progress.rounds_without_deletions.checked_sub(1) {
+            Some(rounds) => self.progress.rounds_without_deletions = rounds,
+            None => self.clean_up(&mut failures)?,
+        }
+        self.mark_copies()?;
+        failures.first.map_or(Ok(()), Err)
+    }
+
+    /// True if an object is intact. One that cannot be read stops no work on the others.
+    fn verify(&mut self, object: &Object, failures: &mut Failures) -> Result<bool, Error> {
+        let result = self.progress.suspects.read_back(&self.options, &self.line, object)?;
+        Ok(result.map_err(|error| _ = failures.first.get_or_insert(error)).is_ok())
+    }
+
+    fn scrub(&mut self, failures: &mut Failures) -> Result<(), Error> {
+        let uptime = self.saved.stamp.uptime;
+        let noted = notes::scrubbed(&self.line);
+        let done = self.progress.scrubbed.or(noted).unwrap_or(uptime).min(uptime);
+        let round = scrub::round(&self.line, done, uptime);
+        for suspect in self.progress.suspects.begin_round(&self.line) {
+            self.verify(&suspect, failures)?;
+        }
+        for object in &round.objects {
+            self.verify(object, failures)?;
+        }
+        self.progress.scrubbed = Some(round.uptime);
+        if noted.is_none_or(|noted| round.uptime >= noted.saturating_add(SCRUB_NOTE_SECONDS)) {
+            Note::Scrubbed(round.uptime).write(&self.options.location, self.line.id)?;
+        }
+        Ok(())
+    }
+
+    fn merge_small_objects(&mut self, failures: &mut Failures) -> Result<(), Error> {
+        // An object beyond the uploader's chain is a stopping member's, which the chain will pass by.
+        let end_index = self.saved.point.index;
+        let stays = |it: &Object| {
+            it.kind == Kind::Merged || it.bytes > SMALL_BYTES_MAX || it.to.index > end_index
+        };
+        for span in self.line.spans() {
+            for sources in span.changes.split(stays).flat_map(|run| run.chunks_exact(MERGED_COUNT))
+            {
+                match self.merge(sources, failures) {
+                    Err(error @ Error::Refused(_)) => _ = failures.first.get_or_insert(error),
+                    merged => merged?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn merge(&mut self, sources: &[Object], failures: &mut Failures) -> Result<(), Error> {
+        let location = self.options.location.clone();
+        let generation = sources.iter().map(|it| it.generation).max().unwrap_or(0);
+        let last = sources[sources.len() - 1];
+        let merged = Object { kind: Kind::Merged, from: sources[0].from, generation, ..last };
+        if self.line.damaged().iter().any(|it| it.is(&merged)) {
+            return Ok(());
+        }
+        let mut writer = location.writer(&merged.to_string(), &|_| {});
+        for source in sources {
+            let mut bytes = Vec::new();
+            let read = location.reader(source, &|_| {}).read_to_end(&mut bytes);
+            let read =
+                read.map_err(Error::from).and_then(|_| Parts::new(source, &bytes[..]).verify());
+            if let Err(error) = read {
+                return match self.verify(source, failures)? {
+                    true => Err(Error::Request(format!("{error}, but only in one of two reads"))),
+                    false => Ok(()),
+                };
+            }
+            writer.write_all(&bytes)?;
+        }
+        self.line = self.line.changed(&[Object { bytes: writer.finish()?, ..merged }], &[]);
+        Ok(())
+    }
+
+    fn clean_up(&mut self, failures: &mut Failures) -> Result<(), Error> {
+        self.delete_merged_sources(failures)?;
+        self.delete_expired(failures)?;
+        let obsolete = notes::obsolete(&self.line);
+        self.delete(obsolete.iter().map(|note| note.name(self.line.id)), failures)?;
+        if failures.refused_count > 0 {
+            self.progress.rounds_without_deletions = REFUSAL_ROUNDS;
+        }
+        if failures.refused_count + failures.deleted_count > 0 {
+            self.options.source.report(Event::RefusesDeletes(failures.refused_count > 0));
+        }
+        Ok(())
+    }
+
+    fn delete_merged_sources(&mut self, failures: &mut Failures) -> Result<(), Error> {
+        let chains = self.line.spans().into_iter().flat_map(|span| span.changes);
+        for merged in chains.filter(|it| it.kind == Kind::Merged) {
+            let is_source = |it: &&Object| {
+                it.kind == Kind::Changes
+                    && merged.from.index <= it.from.index
+                    && it.to.index <= merged.to.index
+            };
+            let all = self.line.objects().iter().chain(self.line.damaged());
+            let sources: Vec<Object> = all.filter(is_source).copied().collect();
+            if failures.refused_count >= DELETE_BATCH {
+                break;
+            }
+            if !sources.is_empty() && self.verify(&merged, failures)? {
+                self.delete_objects(&sources, failures)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn delete_expired(&mut self, failures: &mut Failures) -> Result<(), Error> {
+        let now = self.saved.stamp;
+        let expiry = self.options.retention.expired(&self.line, now);
+        if expiry.objects.is_empty() {
+            return Ok(());
+        }
+        self.progress.verified.retain(|(_, uptime)| now.uptime < uptime + DAY_SECONDS);
+        for full in expiry.replacements {
+            if self.progress.verified.iter().all(|(verified, _)| *verified != full) {
+                if !self.verify(&full, failures)? {
+                    return Ok(());
+                }
+                self.progress.verified.push((full, now.uptime));
+            }
+        }
+        self.delete_objects(&expiry.objects, failures)
+    }
+
+    fn delete_objects(&mut self, objects: &[Object], failures: &mut Failures) -> Result<(), Error> {
+        let gone = self.delete(objects.iter().map(Object::to_string), failures)?;
+        let gone: Vec<Object> = gone.into_iter().map(|at| objects[at]).collect();
+        self.line = self.line.changed(&[], &gone);
+        Ok(())
+    }
+
+    /// Returns the positions of the names that are gone. A locked object does not keep the others.
+    fn delete(
+        &self,
+        names: impl Iterator<Item = String>,
+        failures: &mut Failures,
+    ) -> Result<Vec<usize>, Error> {
+        let mut gone = Vec::new();
+        for (at, name) in names.enumerate() {
+            if at - gone.len() == DELETE_BATCH {
+                break;
+            }
+            if at % DELETE_BATCH == 0 && !self.options.source.confirm(self.generation) {
+                return Err(Error::Cancelled);
+            }
+            match self.options.location.store().delete(&name) {
+                Ok(()) => gone.push(at),
+                Err(Error::Refused(_)) => failures.refused_count += 1,
+                Err(error) => return Err(error),
+            }
+        }
+        failures.deleted_count += gone.len();
+        Ok(gone)
+    }
+
+    /// Marks the clusters that were restored from this one: it still runs, so they are no heirs.
+    fn mark_copies(&self) -> Result<(), Error> {
+        let UploadOptions { source, location, .. } = &*self.options;
+        let lines = Lines::read_except(location, &self.line)?;
+        for copy in lines.children(&self.line).filter(|_| source.confirm(self.generation)) {
+            Note::Copy(copy.id).write(location, self.line.id)?;
+            tracing::warn!(
+                copy = %copy.id,
+                "a cluster that was restored from this one uses the same backup location: a restore now needs \
+                 --backup-cluster; give a copy a location of its own, and delete its folder here"
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,140 @@
+//! The member that an uploader works for: its settings, its state, and the events that it is told.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_machine::Pin;
+use kvorum_types::ClusterId;
+
+use crate::error::Error;
+use crate::keys::Recipients;
+use crate::line::Line;
+use crate::location::Location;
+use crate::name::{Dated, Object};
+use crate::part;
+use crate::retention::Retention;
+
+/// The number of intervals between two notes that the cluster has its state, and the time to which that is cut.
+const HEARTBEAT_INTERVALS: u32 = 12;
+const HEARTBEAT_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The number of intervals between two listings, and the time to which that is cut.
+const LISTING_INTERVALS: u32 = 60;
+const LISTING_TIME_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// The member whose state is uploaded.
+pub trait Source: Send + Sync {
+    /// The id of its cluster.
+    fn cluster(&self) -> ClusterId;
+
+    /// The term in which it leads, as far as it knows.
+    fn generation(&self) -> Option<u64>;
+
+    /// True if a quorum confirms that it still leads in this term. Its state then has every acknowledged write.
+    fn confirm(&self, generation: u64) -> bool;
+
+    /// Its current state.
+    fn pin(&self) -> io::Result<Pin>;
+
+    /// The backup file of a state.
+    fn backup(&self, pin: Pin) -> io::Result<Box<dyn Read + '_>>;
+
+    /// Its wall clock, in seconds since the Unix epoch.
+    fn unix_seconds(&self) -> u64;
+
+    /// Its monotonic clock.
+    fn now(&self) -> Duration;
+
+    /// Is told what the uploader does.
+    fn report(&self, event: Event<'_>);
+}
+
+/// A step of the uploader.
+#[derive(Debug)]
+pub enum Event<'a> {
+    /// This member has become the uploader, or is that no longer.
+    Leads(bool),
+    /// The folder of the cluster holds this.
+    Listed(&'a Line),
+    /// The changes after this revision are still to be uploaded.
+    Needs(i64),
+    /// The location can restore the current state.
+    Saved(Saved),
+    /// A full backup is complete.
+    SavedFull,
+    /// So many more bytes have arrived.
+    Sent(u64),
+    /// The chain cannot be continued after this revision. A full backup begins the next one.
+    Gap(i64),
+    /// The full backup of the chain is gone. Only a listing shows what is left.
+    Lost,
+    /// The location has refused deletions, or has permitted them.
+    RefusesDeletes(bool),
+    /// The full backup for the request with this number was read back, or has failed.
+    Answered(u64, Result<&'a Object, &'a Error>),
+    /// A step has failed, and is repeated later.
+    Failed(&'a Error),
+}
+
+/// A state that can be restored.
+#[derive(Clone, Copy, Debug)]
+pub struct Saved {
+    /// The state, and the time at which it was the current one.
+    pub state: Dated,
+    /// That time by the monotonic clock. The upload may have taken long.
+    pub at: Duration,
+    /// The last second that a restore by time can reach.
+    pub covered_seconds: u64,
+    /// The full backup that its chain begins with.
+    pub full: Object,
+}
+
+/// The settings of an uploader.
+#[derive(Clone)]
+pub struct UploadOptions {
+    /// The member.
+    pub source: Arc<dyn Source>,
+    /// The place of the objects.
+    pub location: Arc<Location>,
+    /// The keys to which they are encrypted.
+    pub recipients: Recipients,
+    /// The time between two uploads of changes.
+    pub interval: Duration,
+    /// The states that are kept.
+    pub retention: Retention,
+}
+
+impl UploadOptions {
+    /// The time between two notes that the cluster still has its state.
+    pub fn heartbeat_interval(&self) -> Duration {
+        self.intervals(HEARTBEAT_INTERVALS, HEARTBEAT_TIME_MAX)
+    }
+
+    /// The time between two listings.
+    pub fn listing_interval(&self) -> Duration {
+        self.intervals(LISTING_INTERVALS, LISTING_TIME_MAX)
+    }
+
+    fn intervals(&self, count: u32, time_max: Duration) -> Duration {
+        self.interval.saturating_mul(count).min(time_max).max(self.interval)
+    }
+
+    pub(super) fn report_failure(&self, error: &Error) {
+        if !matches!(error, Error::Cancelled) {
+            self.source.report(Event::Failed(error));
+        }
+    }
+
+    /// Uploads an object of one part. Returns it with its size.
+    pub(super) fn upload(
+        &self,
+        object: &Object,
+        body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<Object, Error> {
+        let count = |bytes| self.source.report(Event::Sent(bytes));
+        let mut writer = self.location.writer(&object.to_string(), &count);
+        part::write(&mut writer, object, &self.recipients, body)?;
+        Ok(Object { bytes: writer.finish()?, ..*object })
+    }
+}

@@ -1,0 +1,142 @@
+//! Findings about backups, and about the restore that would need them.
+
+use kvorum_proto::admin::Severity::Warning;
+use kvorum_proto::peer::{BackupState, LocationState, Report};
+
+use super::facts::{Facts, Findings, MemberFacts, critical_if};
+use super::words::{DAY, HOUR, MINUTE, counted, time};
+
+/// Uploads are behind after this time and two intervals.
+const UPLOAD_SECONDS_MAX: u64 = 5 * MINUTE;
+
+/// The newest revision that a member has seen to be restorable.
+#[derive(Clone, Copy)]
+struct Restorable<'a> {
+    member: &'a MemberFacts,
+    /// None if the member does not know; 0 if there is none.
+    revision: Option<i64>,
+    state: BackupState,
+}
+
+pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+    match restorable(facts) {
+        Some(restorable) => check_uploads(facts, restorable, findings),
+        None => check_snapshots(facts, findings),
+    }
+    for (member, report) in facts.reports() {
+        if let Some(location) = &report.location {
+            check_location(member, location, findings);
+        }
+    }
+}
+
+/// The state of the backups, as a sentence.
+pub(super) fn describe(facts: &Facts) -> String {
+    match (restorable(facts), snapshot_age(facts)) {
+        (Some(it), _) if states(facts).any(|(_, state)| state.is_uploader) => it.describe(),
+        (Some(it), _) => format!("no member uploads; {}", it.describe()),
+        (None, Some(age)) => format!("no --backup-url; a client took a snapshot {} ago", time(age)),
+        (None, None) => {
+            format!("no --backup-url, and no snapshot in {}", time(facts.uptime_seconds()))
+        }
+    }
+}
+
+fn check_uploads(facts: &Facts, restorable: Restorable<'_>, findings: &mut Findings) {
+    let Restorable { member, revision, state } = restorable;
+    let due_seconds = facts.backup_interval.as_secs().saturating_mul(2);
+    let late_seconds = state.age_seconds.saturating_sub(due_seconds);
+    let has_nothing = revision.unwrap_or(0) == 0 && state.failure_count > 0;
+    // Without a leader nothing changes, and the backups are not what needs attention.
+    if facts.has_leader && (late_seconds > UPLOAD_SECONDS_MAX || has_nothing) {
+        let severity = critical_if(late_seconds > HOUR);
+        let remedy = "kvorumctl backup status shows the last error";
+        findings.add((severity, "no-backup"), Some(member), restorable.describe(), remedy);
+    }
+    for (member, report) in facts.reports().filter(|(it, _)| !it.member.is_learner) {
+        if report.backups.is_some_and(|state| !has_location(state)) {
+            let evidence = match report.is_leader {
+                true => "leads, and has no --backup-url: no member uploads",
+                false => "has no --backup-url: no member uploads while it leads",
+            };
+            let remedy = "restart it with the --backup-url of the others";
+            findings.add((Warning, "no-backup"), Some(member), evidence, remedy);
+        }
+    }
+    let location = member.report.as_ref().and_then(|report| report.location.as_ref());
+    if let Some(count) = location.map(|it| it.damaged_count).filter(|count| *count > 0) {
+        let evidence = format!("the location has {}", counted(count, "damaged object"));
+        let remedy = "kvorum snapshot list URL names it, and the states that are left; check the storage, then delete it";
+        findings.add((Warning, "backup-damaged"), None, evidence, remedy);
+    }
+}
+
+fn check_snapshots(facts: &Facts, findings: &mut Findings) {
+    // Members know only of the snapshots since their start.
+    let seconds = snapshot_age(facts).unwrap_or_else(|| facts.uptime_seconds());
+    if facts.has_leader && facts.revision > 1 && seconds > DAY + HOUR {
+        let remedy = "start all members with --backup-url; for now, kvorumctl snapshot save FILE";
+        findings.add((Warning, "no-backup"), None, describe(facts), remedy);
+    }
+}
+
+fn check_location(member: &MemberFacts, location: &LocationState, findings: &mut Findings) {
+    if location.is_unshared {
+        let evidence = format!("does not see the leader's backups in {}", location.url);
+        let remedy = "give all members one location, and the credentials for it; a folder must be a shared mount";
+        findings.add((Warning, "backup-not-shared"), Some(member), evidence, remedy);
+    }
+    if !location.restore_obstacle.is_empty() {
+        let evidence = format!("--restore-from would fail: {}", location.restore_obstacle);
+        let remedy = "correct the flags; kvorum snapshot list URL shows the clusters, and kvorum snapshot prune URL removes \
+                      earlier ones";
+        findings.add((Warning, "restore-stuck"), Some(member), evidence, remedy);
+    }
+    if location.lacks_identity {
+        let evidence = "no key of --backup-identity matches --backup-recipients, so --restore-from cannot read the backups";
+        let remedy = "put the secret key of a recipient into the file of --backup-identity";
+        findings.add((Warning, "restore-no-identity"), Some(member), evidence, remedy);
+    }
+}
+
+/// The uploader's figure, or else the freshest of another member. None if no member has a location.
+fn restorable(facts: &Facts) -> Option<Restorable<'_>> {
+    let all = facts.reports().filter_map(|(member, report)| Restorable::of(member, report));
+    all.min_by_key(|it| (it.revision.is_none(), !it.state.is_uploader, it.state.age_seconds))
+}
+
+fn states(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, BackupState)> {
+    facts.reports().filter_map(|(member, report)| Some((member, report.backups?)))
+}
+
+fn has_location(state: BackupState) -> bool {
+    state.has_location || state.is_uploader
+}
+
+fn snapshot_age(facts: &Facts) -> Option<u64> {
+    states(facts).filter_map(|(_, state)| state.snapshot_age_seconds).min()
+}
+
+impl<'a> Restorable<'a> {
+    fn of(member: &'a MemberFacts, report: &Report) -> Option<Restorable<'a>> {
+        let state = report.backups.filter(|state| has_location(*state))?;
+        let revision = match &report.location {
+            Some(location) => location.restorable_revision,
+            // In version 0.3.0 only the uploader knows.
+            None => state.is_uploader.then_some(state.saved_revision),
+        };
+        Some(Restorable { member, revision, state })
+    }
+
+    fn describe(&self) -> String {
+        let age = time(self.state.age_seconds);
+        let saved = match self.revision.unwrap_or(0) {
+            0 => format!("nothing saved for {age}"),
+            revision => format!("revision {revision} saved {age} ago"),
+        };
+        match self.state.failure_count {
+            0 => saved,
+            count => format!("{saved}; {}", counted(count, "failure")),
+        }
+    }
+}

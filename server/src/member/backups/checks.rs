@@ -1,0 +1,95 @@
+//! The checks that every member makes, whether it leads or not: does it see the uploader's location, and would its
+//! `--restore-from` work?
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_backup::{Error, Event, Executor, LineId, Location, Sharing, UploadOptions};
+use kvorum_consensus::WallClock;
+use tracing::warn;
+
+use super::locations;
+use super::monitor::Monitor;
+use crate::api::components::Components;
+
+/// The longest time between two rounds.
+const ROUND_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The restore is checked in one of so many rounds, since that lists the whole location.
+const RESTORE_ROUNDS: u32 = 5;
+
+pub(super) struct Checks {
+    pub(super) components: Components,
+    pub(super) executor: Executor,
+    pub(super) wall_clock: WallClock,
+    /// None without `--backup-url`.
+    pub(super) uploading: Option<(Arc<Monitor>, Arc<UploadOptions>)>,
+    pub(super) restore_from: Option<Location>,
+}
+
+impl Checks {
+    /// Runs until the member stops.
+    pub(super) fn run(self) {
+        let heartbeat = self.uploading.as_ref().map(|(_, options)| options.heartbeat_interval());
+        let mut sharing = Sharing::default();
+        let mut rounds_left = 0;
+        loop {
+            self.check_sharing(&mut sharing);
+            if rounds_left > 0 {
+                rounds_left -= 1;
+            } else if self.check_restore() {
+                rounds_left = RESTORE_ROUNDS - 1;
+            }
+            if self.executor.sleep(heartbeat.unwrap_or(ROUND_INTERVAL).min(ROUND_INTERVAL)).is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    fn check_sharing(&self, sharing: &mut Sharing) {
+        let Some((monitor, options)) = &self.uploading else { return };
+        let was_unshared = sharing.is_unshared();
+        if self.components.member.status().is_leader {
+            *sharing = Sharing::default();
+        } else if let Some(landmark) = monitor.take_landmark() {
+            match sharing.check(&options.location, &landmark) {
+                Ok(()) | Err(Error::Cancelled) => {}
+                Err(error) => monitor.note(&Event::Failed(&error)),
+            }
+        }
+        self.components.backups.update(|state| state.is_unshared = sharing.is_unshared());
+        if sharing.is_unshared() && !was_unshared {
+            warn!(
+                url = options.location.url(),
+                "this member does not see the leader's backups: give all members one location; a folder must be a shared mount"
+            );
+        }
+    }
+
+    /// False if the next round has to repeat it: the cluster has no backups of its own yet, or a request has failed.
+    fn check_restore(&self) -> bool {
+        let Some(location) = &self.restore_from else { return true };
+        let Components { config, backups: status, clock, .. } = &self.components;
+        let restore = locations::automatic_restore(&config.backup);
+        let own_uploads =
+            self.uploading.as_ref().filter(|_| locations::restores_own(&config.backup));
+        let state = status.state(clock.now()).unwrap_or_default();
+        let own = own_uploads.and(LineId::parse(&state.folder));
+        if let (Some((_, options)), Ok(restore)) = (own_uploads, &restore) {
+            status
+                .update(|it| it.lacks_identity = !restore.identities.can_read(&options.recipients));
+        }
+        if own_uploads.is_some() && (own.is_none() || state.restorable_revision.unwrap_or(0) == 0) {
+            return false;
+        }
+        let now = self.wall_clock.unix_seconds();
+        let checked = restore.and_then(|restore| match restore.check(location, own, now) {
+            Err(Error::Empty) if restore.may_start_empty => Ok(()),
+            checked => checked,
+        });
+        let obstacle = checked.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        status.update(|state| state.restore_obstacle = obstacle);
+        !matches!(checked, Err(Error::Request(_)))
+    }
+}

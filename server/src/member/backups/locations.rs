@@ -1,0 +1,35 @@
+//! Opens the locations that a member's settings name.
+
+use kvorum_backup::{Access, AutomaticRestore, Error, Executor, Identities, Location};
+
+use crate::config::BackupOptions;
+
+pub(super) fn open(
+    url: &str,
+    options: &BackupOptions,
+    executor: &Executor,
+) -> Result<Location, Error> {
+    Location::open(url, &Access::of_process(options.uses_instance_credentials), executor.clone())
+}
+
+/// The location of `--restore-from`. None without the flag, or if it names a file.
+pub(super) fn restore_url(options: &BackupOptions) -> Option<&str> {
+    options.restore_from.as_deref().filter(|source| !source.starts_with('/'))
+}
+
+/// True if the cluster is restored from the location to which it uploads.
+pub(super) fn restores_own(options: &BackupOptions) -> bool {
+    let [from, to] = [restore_url(options), options.url.as_deref()];
+    from.zip(to).is_some_and(|(from, to)| from.trim_end_matches('/') == to.trim_end_matches('/'))
+}
+
+/// The settings of the restore, with the keys that their file has now.
+pub(super) fn automatic_restore(options: &BackupOptions) -> Result<AutomaticRestore, Error> {
+    let identities = options.identity_file.as_deref().map(Identities::read).transpose()?;
+    Ok(AutomaticRestore {
+        cluster: options.cluster.clone(),
+        identities: identities.unwrap_or_default(),
+        may_start_empty: options.allows_empty_start,
+        age_max: options.restore_age_max,
+    })
+}

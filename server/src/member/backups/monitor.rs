@@ -1,0 +1,224 @@
+//! Follows the uploader, on this member or on the leader: publishes what can be restored, and holds what is not saved yet.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_backup::{Event, Executor, FreeSpace, Health, Hold, Landmark, Line, Saved, Span};
+use kvorum_consensus::WallClock;
+use kvorum_proto::peer::{BackupAnswer, LocationState, ReportRequest, SavedSpan};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use crate::api::components::Components;
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The longest time between two questions to the leader.
+const ASK_INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// The most spans in a report. The newest ones count.
+const SPANS_MAX: usize = 100;
+
+pub(super) struct Monitor {
+    components: Components,
+    url: String,
+    wall_clock: WallClock,
+    health: Mutex<Health>,
+    hold: Mutex<Hold>,
+    /// The last one of another member's uploader, until it is checked.
+    landmark: Mutex<Option<Landmark>>,
+}
+
+impl Monitor {
+    pub(super) fn new(components: &Components, url: &str, wall_clock: WallClock) -> Monitor {
+        let store = components.member.reader().store();
+        store.hold_changes_after(Some(store.revision()));
+        components.metrics.backups.is_configured.set(1);
+        components.backups.update(|state| url.clone_into(&mut state.url));
+        Monitor {
+            components: components.clone(),
+            url: url.to_owned(),
+            wall_clock,
+            health: Mutex::new(Health::new(components.clock.now())),
+            hold: Mutex::new(Hold::new(components.config.backup.interval)),
+            landmark: Mutex::default(),
+        }
+    }
+
+    /// Runs until the member stops.
+    pub(super) async fn run(self: Arc<Monitor>, executor: Executor) {
+        tokio::join!(self.hold_changes(&executor), self.follow_leader());
+    }
+
+    /// Takes an event of this member's uploader.
+    pub(super) fn note(&self, event: &Event<'_>) {
+        let Components { backups: status, metrics, clock, .. } = &self.components;
+        self.hold.lock().note(event, clock.now());
+        self.health.lock().note(event, clock.now(), self.wall_clock.unix_seconds());
+        self.publish_health();
+        match event {
+            Event::Needs(_) => {}
+            Event::Leads(leads) => {
+                status.forget_requests();
+                status.update(forget_landmark);
+                metrics.backups.is_uploader.set(*leads);
+            }
+            Event::Listed(line) => status.update(|state| show_listing(state, line)),
+            Event::Sent(bytes) => metrics.backups.sent_bytes.add(*bytes),
+            Event::SavedFull => metrics.backups.fulls.increment(),
+            Event::Saved(saved) => {
+                status.update(|state| show_saved(state, saved));
+                metrics.backups.saved_revision.set(saved.state.point.revision);
+                metrics.operations.backed_up.set(self.wall_clock.unix_seconds());
+            }
+            Event::Gap(revision) => self.note_gap(*revision),
+            Event::Lost => status.update(|state| state.spans.clear()),
+            Event::RefusesDeletes(refuses) => status.update(|it| it.refuses_deletes = *refuses),
+            Event::Answered(request, result) => status.answer(BackupAnswer {
+                request: *request,
+                error: result.err().map(ToString::to_string).unwrap_or_default(),
+                revision: result.map_or(0, |full| full.to.revision),
+                bytes: result.map_or(0, |full| full.bytes),
+            }),
+            Event::Failed(error) => self.note_failure(error),
+        }
+    }
+
+    /// The landmark that the uploader has named since the last call.
+    pub(super) fn take_landmark(&self) -> Option<Landmark> {
+        self.landmark.lock().take()
+    }
+
+    /// True if a follower that stops has nothing to upload, or a leader with a quorum stays behind.
+    pub(super) async fn can_leave_the_rest(&self) -> bool {
+        let Components { member, config, .. } = &self.components;
+        let is_saved = self.health.lock().revision() >= Some(member.reader().store().revision());
+        let has_leader = async {
+            let confirmed = timeout(config.raft.election_timeout, member.read_barrier()).await;
+            matches!(confirmed, Ok(Ok(()))) && !member.status().is_leader
+        };
+        is_saved || has_leader.await
+    }
+
+    async fn hold_changes(&self, executor: &Executor) {
+        let Components { member, space, clock, .. } = &self.components;
+        let store = member.reader().store();
+        loop {
+            let is_full = member.full_disks().contains(&member.status().id);
+            let space = space.last_check().map(|check| FreeSpace {
+                available_bytes: if is_full { 0 } else { check.available_bytes },
+                reserve_bytes: check.needed_bytes,
+            });
+            let holding = self.hold.lock().decide(
+                store.compact_revision()..=store.revision(),
+                space,
+                clock.now(),
+            );
+            store.hold_changes_after(holding.after);
+            if holding.aborts_requests {
+                executor.interrupt();
+            }
+            self.publish_health();
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    async fn follow_leader(&self) {
+        let Components { member, doctor, config, clock, backups: status, .. } = &self.components;
+        let interval = config.backup.interval.clamp(LOOK_INTERVAL, ASK_INTERVAL_MAX);
+        loop {
+            sleep(interval).await;
+            if member.status().is_leader {
+                continue;
+            }
+            let Some((_, report)) = doctor.leader_report(ReportRequest::default()).await else {
+                continue;
+            };
+            let Some(uploader) = report.backups.filter(|it| it.is_uploader) else { continue };
+            // A leader of version 0.3.0 reports only what it has saved itself.
+            let location = report.location.unwrap_or_else(|| LocationState {
+                restorable_revision: Some(uploader.saved_revision).filter(|it| *it > 0),
+                ..LocationState::default()
+            });
+            let Some(revision) = location.restorable_revision else { continue };
+            let age = Duration::from_secs(uploader.age_seconds);
+            self.health.lock().adopt(revision, age, clock.now());
+            self.publish_health();
+            // An uploader that fails proves nothing about the location.
+            let is_fresh = age <= config.backup.interval.saturating_mul(2) + LOOK_INTERVAL;
+            let landmark =
+                Landmark { full_name: location.full_name, seen_name: location.seen_name };
+            *self.landmark.lock() = is_fresh.then_some(landmark);
+            status.update(|state| {
+                state.folder = location.folder;
+                state.spans = location.spans;
+                state.damaged_count = location.damaged_count;
+            });
+        }
+    }
+
+    fn publish_health(&self) {
+        let Components { backups: status, metrics, clock, .. } = &self.components;
+        let health = self.health.lock();
+        status.update(|state| state.restorable_revision = health.revision());
+        metrics.backups.restorable_revision.set(health.revision().unwrap_or(0));
+        metrics.backups.age_seconds.set(health.age(clock.now()).as_secs());
+    }
+
+    fn note_gap(&self, revision: i64) {
+        self.components.backups.update(forget_landmark);
+        self.components.metrics.backups.gaps.increment();
+        warn!(
+            url = self.url,
+            revision,
+            "the chain of backups is broken: uploading a full backup; see what is left with `kvorum snapshot list`"
+        );
+    }
+
+    fn note_failure(&self, error: &kvorum_backup::Error) {
+        let Components { member, backups: status, metrics, clock, warnings, .. } = &self.components;
+        if member.is_stopped() {
+            return;
+        }
+        status.note_error(error.to_string(), clock.now());
+        metrics.backups.failures.increment();
+        if let Some(suppressed) = warnings.pass("backup location") {
+            warn!(
+                url = self.url,
+                %error,
+                suppressed,
+                "cannot save backups, retrying; check the location and its credentials"
+            );
+        }
+    }
+}
+
+fn forget_landmark(state: &mut LocationState) {
+    state.full_name.clear();
+    state.seen_name.clear();
+}
+
+fn show_listing(state: &mut LocationState, line: &Line) {
+    let spans = line.spans();
+    let saved = |span: &Span| SavedSpan {
+        from_revision: span.first.to.revision,
+        to_revision: span.end.point.revision,
+        from_unix_seconds: span.first.stamp.seconds,
+        to_unix_seconds: span.end.stamp.seconds,
+        bytes: span.bytes(),
+    };
+    state.folder = line.id.to_string();
+    state.spans = spans[spans.len().saturating_sub(SPANS_MAX)..].iter().map(saved).collect();
+    state.damaged_count = line.damaged().len() as u64;
+}
+
+fn show_saved(state: &mut LocationState, saved: &Saved) {
+    let landmark = Landmark::of(saved);
+    state.full_name = landmark.full_name;
+    state.seen_name = landmark.seen_name;
+    if let Some(span) = state.spans.last_mut() {
+        span.to_revision = saved.state.point.revision;
+        span.to_unix_seconds = saved.covered_seconds;
+    }
+}

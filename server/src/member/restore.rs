@@ -1,0 +1,29 @@
+//! Creates a member of a new cluster from a state. Every restore and every conversion ends here.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kvorum_consensus::{FoundError, Founding, found};
+use kvorum_disk::Disk;
+use kvorum_machine::InitialState;
+
+/// A member whose directories are empty.
+pub(crate) struct NewMember<'a> {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) member_dir: &'a Path,
+    pub(crate) wal_dir: &'a Path,
+    pub(crate) wal: kvorum_wal::Options,
+    pub(crate) bootstrap: Founding,
+}
+
+impl NewMember<'_> {
+    /// Writes its files. They are durable on return; after an error the member does not start.
+    pub(crate) fn create(self, state: &dyn InitialState) -> Result<(), FoundError> {
+        found(self.disk, self.member_dir, self.wal_dir, self.wal, state, self.bootstrap)
+    }
+}
+
+/// The time of the last change in a backup file, in seconds since the Unix epoch. A file does not say when it was saved.
+pub(crate) fn last_change_seconds(state: &dyn InitialState) -> Option<u64> {
+    state.time_marks().last().map(|mark| mark.seconds).filter(|seconds| *seconds > 0)
+}

@@ -1,0 +1,134 @@
+//! The choice among the clusters in a location: heirs, copies, members that are restored late, and `snapshot prune`.
+
+use std::path::Path;
+
+use kvorum_testkit::{Cluster, eventually};
+
+use super::Folder;
+use crate::backup::saved::{restore, restore_member, token};
+use crate::cluster::autopilot::{wait_for_page, wait_for_readyz};
+
+/// Members that upload to the folder once they are started.
+fn prepare(folder: &Folder, member_count: usize) -> Cluster {
+    let flags = ["--backup-url", &folder.url(), "--backup-interval=50ms"];
+    Cluster::of(member_count).as_processes().flags(flags).prepare()
+}
+
+/// Lets a cluster write its name and upload that, and kills it. It is restored with `flags`, or else new. Returns its id.
+async fn run(folder: &Folder, name: &str, flags: Option<&[&str]>) -> String {
+    let mut cluster = prepare(folder, 1);
+    if let Some(flags) = flags {
+        tokio::task::block_in_place(|| restore(&cluster, Path::new(&folder.url()), flags));
+    }
+    cluster.restart(0).await;
+    let id =
+        cluster.endpoint(0).put("owner", name.to_owned()).await.unwrap().header.unwrap().cluster_id;
+    cluster.client().save_backup().await.unwrap();
+    cluster.kill(0);
+    format!("{id:x}")
+}
+
+/// Lets a new cluster upload two days ago, and kills it. Returns its id.
+async fn run_long_ago(folder: &Folder) -> String {
+    let mut old = folder.cluster(1, |_| {}).prepare();
+    old.set_wall_clock(0, std::time::SystemTime::now() - 2 * super::DAY);
+    old.restart(0).await;
+    let id = old.endpoint(0).put("owner", "old").await.unwrap().header.unwrap().cluster_id;
+    folder.save(&old).await;
+    old.kill(0);
+    format!("{id:x}")
+}
+
+async fn owner(folder: &Folder, flags: &[&str]) -> String {
+    folder.restored(flags).await.endpoint(0).get("owner").await.unwrap().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recorded_heir_is_followed_a_copy_is_not_and_a_prune_leaves_the_heir() {
+    let folder = Folder::new();
+    let first = run_long_ago(&folder).await;
+    let production = run(&folder, "production", Some(&["--as-heir"])).await;
+    assert_eq!(owner(&folder, &[]).await, "production");
+    let copy = run(&folder, "copy", Some(&["--backup-cluster", &first])).await;
+    let refusal = folder.refusal(&[]);
+    assert!(refusal.contains(&production) && refusal.contains(&copy), "{refusal}");
+    assert!(folder.tool("prune", &["--yes"]).unwrap_err().contains("--backup-cluster"));
+
+    let named = ["--backup-cluster", &production];
+    let objects = folder.objects("");
+    let preview = folder.tool("prune", &named).unwrap();
+    let verdict = |id: &str| preview.lines().find(|line| line.starts_with(id)).unwrap().to_owned();
+    assert!(verdict(&first).contains("to remove") && verdict(&copy).contains("may still run"));
+    assert_eq!(folder.objects(""), objects);
+    folder.tool("prune", &[&named[..], &["--yes"]].concat()).unwrap();
+    assert_eq!(folder.path().read_dir().unwrap().count(), 2);
+    assert_eq!(owner(&folder, &named).await, "production");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_restored_after_the_others_have_uploaded_is_told_how_to_join_them() {
+    let folder = Folder::new();
+    let old = run(&folder, "old", None).await;
+    let mut cluster = prepare(&folder, 3);
+    let url = folder.url();
+    let restore_one = |cluster: &Cluster, member, flags: &[&str]| {
+        tokio::task::block_in_place(|| restore_member(cluster, member, Path::new(&url), flags));
+    };
+    for member in 0..2 {
+        restore_one(&cluster, member, &["--as-heir"]);
+        cluster.launch(member).await;
+    }
+    eventually("a backup", async || cluster.client_of(0).save_backup().await).await;
+
+    let members: Vec<String> = (0..3).map(|it| format!("m{it}={}", cluster.peer_url(it))).collect();
+    let refusal = folder.refusal(&[
+        "--as-heir",
+        "--name=m2",
+        &format!("--initial-cluster={}", members.join(",")),
+        &format!("--initial-cluster-token={}", token(&cluster)),
+        &format!("--initial-advertise-peer-urls={}", cluster.peer_url(2)),
+    ]);
+    assert!(refusal.contains(&format!("add --backup-cluster {old}-")), "{refusal}");
+    restore_one(&cluster, 2, &["--as-heir", "--backup-cluster", &old]);
+    cluster.restart(2).await;
+    cluster.endpoint(2).put("owner", "new").await.unwrap();
+    folder.save(&cluster).await;
+    assert_eq!(owner(&folder, &[]).await, "new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_automatic_restore_waits_while_the_newest_state_is_too_old() {
+    let folder = Folder::new();
+    run_long_ago(&folder).await;
+    let flags = ["--restore-from", &folder.url()];
+    let mut cluster = Cluster::of(1).as_processes().autopilot().flags(flags).prepare();
+    cluster.launch_with(0, &["--restore-max-age=24h"]);
+    wait_for_page(&cluster, 0, "/readyz", "--restore-max-age allows 86400 s").await;
+    cluster.kill(0);
+    cluster.launch_with(0, &["--restore-max-age=72h"]);
+    wait_for_readyz(&cluster, 0).await;
+    assert_eq!(cluster.endpoint(0).get("last").await.unwrap().as_deref(), Some("write"));
+    assert!(cluster.process(0).log().contains("age_seconds"));
+    assert!(folder.objects("heir").is_empty(), "it uploads elsewhere, so it is a copy");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_flags_give_the_same_cluster_while_the_old_one_goes_on() {
+    let folder = Folder::new();
+    let old = folder.cluster(1, |_| {}).start().await;
+    folder.save(&old).await;
+    let restore = |flags: &[&str]| {
+        let dir = tempfile::tempdir().unwrap();
+        let command =
+            ["snapshot", "restore", &folder.url(), "--data-dir", dir.path().to_str().unwrap()];
+        let (code, _, said) = crate::operators::run("kvorum", &[&command, flags].concat(), &[]);
+        assert_eq!(code, 0, "{said}");
+        let row = |label| said.lines().find_map(|it| it.strip_prefix(label)).unwrap().to_owned();
+        [row("  cluster    "), row("  others     restore them with ")]
+    };
+    let first = restore(&[]);
+    old.endpoint(0).grant(1, 3600).await.unwrap();
+    old.client().save_backup().await.unwrap();
+    folder.save(&old).await;
+    assert_eq!(restore(&first[1].split(' ').collect::<Vec<_>>()), first);
+}
