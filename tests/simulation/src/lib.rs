@@ -2,6 +2,7 @@
 //! that record their requests and responses.
 //! This crate must never judge a history: the judges do that, and they know no cluster.
 
+pub mod backups;
 mod cut;
 mod fault_kind;
 pub mod faults;

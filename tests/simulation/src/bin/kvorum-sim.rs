@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use kvorum_simulation::run::{Outcome, Plan};
 use kvorum_simulation::shrink::{self, Numbers};
-use kvorum_simulation::{jobs, logs};
+use kvorum_simulation::{backups, jobs, logs};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -31,6 +31,9 @@ struct Options {
     /// Skip the seeds without autopilot. They count for --seeds.
     #[arg(long)]
     only_autopilot: bool,
+    /// Simulate weeks of continuous backups and restores, in place of seconds of a cluster's Raft.
+    #[arg(long, conflicts_with_all = ["only_autopilot", "shrink", "faults", "millis", "clients", "history"])]
+    backups: bool,
     /// End after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
@@ -88,21 +91,19 @@ fn main() -> ExitCode {
     let is_over = |minutes: u64| begun.elapsed() >= Duration::from_secs(60 * minutes);
     let mut figures = Figures::default();
     let cores = || thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-    let run = |seed| options.run_seed(seed);
+    let run =
+        |seed| if options.backups { options.run_backups(seed) } else { options.run_seed(seed) };
     jobs::run(options.seeds(), options.jobs.unwrap_or_else(cores), run, |ran| {
         if options.minutes.is_some_and(is_over) {
             return ControlFlow::Break(());
         }
-        let Some((outcome, report)) = ran else { return ControlFlow::Continue(()) };
+        let Some((of_seed, report)) = ran else { return ControlFlow::Continue(()) };
         print!("{report}");
-        figures.add(&outcome);
-        if options.has_failed(&outcome) {
-            figures.failed.push(outcome.seed);
-            if options.until_found {
-                return ControlFlow::Break(());
-            }
+        figures.add(of_seed);
+        match options.until_found && !figures.failed.is_empty() {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
         }
-        ControlFlow::Continue(())
     });
     figures.print(begun.elapsed());
     let is_found = !figures.failed.is_empty();
@@ -133,8 +134,8 @@ impl Options {
         plan
     }
 
-    /// Runs a seed, and returns its outcome with the text to print. None if the seed is skipped.
-    fn run_seed(&self, seed: u64) -> Option<(Outcome, String)> {
+    /// Runs a seed, and returns its figures with the text to print. None if the seed is skipped.
+    fn run_seed(&self, seed: u64) -> Option<(Figures, String)> {
         let plan = self.plan(seed);
         if self.only_autopilot && plan.profile.switches.autopilot.is_none() {
             return None;
@@ -151,7 +152,34 @@ impl Options {
         } else {
             String::new()
         };
-        Some((outcome, report))
+        let figures = Figures {
+            seeds: 1,
+            undecided: outcome.is_undecided.into(),
+            time: outcome.time,
+            requests: outcome.requests,
+            events: outcome.events,
+            failed: Vec::from_iter(self.has_failed(&outcome).then_some(seed)),
+            faults: outcome.faults,
+        };
+        Some((figures, report))
+    }
+
+    fn run_backups(&self, seed: u64) -> Option<(Figures, String)> {
+        let mut outcome = backups::run(seed);
+        if self.twice && backups::run(seed) != outcome {
+            outcome.wrong.get_or_insert_with(|| "Repeatable: two runs differ".to_owned());
+        }
+        let is_shown = self.verbose || outcome.wrong.is_some();
+        let report = if is_shown { outcome.to_string() } else { String::new() };
+        let failed = Vec::from_iter(outcome.wrong.map(|_| seed));
+        let figures = Figures {
+            seeds: 1,
+            time: outcome.time,
+            faults: outcome.counts,
+            failed,
+            ..Figures::default()
+        };
+        Some((figures, report))
     }
 
     fn run(&self, plan: &Plan) -> Outcome {
@@ -176,13 +204,14 @@ struct Figures {
 }
 
 impl Figures {
-    fn add(&mut self, outcome: &Outcome) {
-        self.seeds += 1;
-        self.undecided += u64::from(outcome.is_undecided);
-        self.time += outcome.time;
-        self.requests += outcome.requests;
-        self.events += outcome.events;
-        for (kind, count) in &outcome.faults {
+    fn add(&mut self, other: Figures) {
+        self.seeds += other.seeds;
+        self.undecided += other.undecided;
+        self.time += other.time;
+        self.requests += other.requests;
+        self.events += other.events;
+        self.failed.extend(other.failed);
+        for (kind, count) in other.faults {
             *self.faults.entry(kind).or_default() += count;
         }
     }

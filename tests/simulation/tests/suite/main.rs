@@ -1,5 +1,6 @@
 //! One binary for all integration tests of this crate: each links the whole crate.
 
+mod backups;
 mod calm;
 mod faults;
 mod patches;

@@ -1,0 +1,286 @@
+//! The rules for backups. The judge reads the bucket as an operator would, and compares with the model.
+
+use std::collections::BTreeSet;
+
+use kvorum_backup::{Choice, Error, Fetched, LineId, Lines, Selection, Source, Target, fetch};
+use kvorum_machine::InitialState;
+
+use super::episodes::DELAY_SECONDS_MAX;
+use super::log::Log;
+use super::model::{Model, SKEW_SECONDS_MAX};
+use super::time::{DAY, HOUR};
+use super::world::{End, Verdict, World, require};
+
+/// More requests than an uploader makes between its last write and the claim that follows.
+const STEP_REQUESTS_MAX: u64 = 60;
+
+impl World {
+    /// The rules that hold at any moment.
+    pub(super) fn judge(&mut self) -> Verdict {
+        let now = self.time.now();
+        for reach in [HOUR, 6 * HOUR, 2 * DAY, now - self.began + HOUR] {
+            let seconds = now + HOUR / 6 - self.random.below(reach);
+            self.judge_time(seconds)?;
+        }
+        self.judge_revision()?;
+        self.judge_window()?;
+        self.judge_days()?;
+        self.judge_paths()?;
+        self.judge_ages()
+    }
+
+    /// The rules for a cluster that has had the time to recover.
+    pub(super) fn judge_settled(&mut self) -> Verdict {
+        let revision = self.production.replicated().model.revision();
+        let leader = self.production.leader();
+        for (number, member) in self.production.members.iter().enumerate() {
+            let known = member.source.health.lock().revision();
+            require(known == Some(revision), "CatchesUp", || format!("{known:?} of {revision}"))?;
+            let is_shared = leader == Some(number) || !member.sharing.is_unshared();
+            require(is_shared, "OneLocation", || format!("member {number} doubts it"))?;
+        }
+        self.require_newest("SavedIsRestorable")
+    }
+
+    /// The newest state in the bucket must be the cluster's, unless damage that is not found yet is in the way.
+    pub(super) fn require_newest(&mut self, rule: &str) -> Verdict {
+        let revision = self.production.replicated().model.revision();
+        match self.restore(self.own_folder(), Target::Newest) {
+            Ok(state) => {
+                let found = state.revision();
+                require(found == revision, rule, || format!("revision {found} of {revision}"))?;
+                self.judge_keys(&state)
+            }
+            Err(Error::Damaged { .. } | Error::Request(_))
+                if !self.bucket().content().rotten.is_empty() =>
+            {
+                Ok(())
+            }
+            Err(error) => require(false, rule, || error.to_string()),
+        }
+    }
+
+    pub(super) fn own_folder(&self) -> Choice {
+        Choice::Named(self.production.line().to_string())
+    }
+
+    /// The choice that `undo` makes.
+    pub(super) fn own_cluster(&self) -> Choice {
+        Choice::Named(self.production.line().cluster.to_string())
+    }
+
+    pub(super) fn restore(&self, cluster: Choice, target: Target) -> Result<Fetched, Error> {
+        let identities = self.identities.clone();
+        let selection = Selection { cluster, target, identities, now: self.time.now() };
+        fetch(&self.bucket().calm(), &selection, &std::env::temp_dir(), &|_, _| {})
+    }
+
+    /// A state is one that production has had, with a lease for each key that names one.
+    pub(super) fn judge_keys(&mut self, state: &Fetched) -> Verdict {
+        self.count("checked state");
+        let keys = Log::open(Some((state, 0))).keys();
+        let expected =
+            self.with_model(state.line(), |it| it.states.get(&state.revision()).cloned())?;
+        let is_exact = expected.is_some_and(|(expected, _)| expected == keys);
+        require(is_exact, "ExactKeys", || format!("{} at {:?}", state.line(), state.point()))?;
+        let leases: BTreeSet<i64> = state.leases().iter().map(|it| it.id.0).chain([0]).collect();
+        let has_leases = keys.values().all(|(_, lease)| leases.contains(lease));
+        require(has_leases, "ExactKeys", || format!("a lease is missing at {:?}", state.point()))
+    }
+
+    fn with_model<T>(&self, line: LineId, read: impl FnOnce(&Model) -> T) -> Result<T, End> {
+        let replicated = self.production.replicated();
+        let model = self.earlier.iter().chain([&replicated.model]).find(|it| it.line == line);
+        model.map(read).ok_or_else(|| End::Wrong(format!("TakesProduction: {line} is a test copy")))
+    }
+
+    /// A time gives the revision of `get --at`, the true one if a wrong clock has misled that, or an error.
+    ///
+    /// Where a clock has passed the time twice, only what the location should still hold can tell the passes apart. And the
+    /// last second that a location knows may have had more writes.
+    fn judge_time(&mut self, seconds: u64) -> Verdict {
+        let Ok(state) = self.restore(self.own_cluster(), Target::Time(seconds)) else {
+            self.count("refused time");
+            return Ok(());
+        };
+        self.count(if state.line() == self.production.line() {
+            "restored time"
+        } else {
+            "time of an ancestor"
+        });
+        self.judge_keys(&state)?;
+        let now = self.time.now();
+        let oldest = now - self.production.flags.retention.window.as_secs();
+        let revision = state.revision();
+        let (is_right, expected) = self.with_model(state.line(), |model| {
+            let expected = model.revision_at(seconds, now);
+            let near = model.revisions_near(seconds, SKEW_SECONDS_MAX);
+            let is_held =
+                |it| model.claims.revisions.contains(&it) && it >= model.true_revision(oldest);
+            let is_same_second = model.revisions_near(seconds, 0).contains(&revision)
+                && model.has_steady_clock(seconds..=seconds);
+            let is_right = match expected {
+                Ok(expected) if expected == revision => !near.is_empty(),
+                Ok(expected) if is_held(expected) && !model.is_dated_ahead(expected + 1, now) => {
+                    is_same_second
+                }
+                Ok(_) | Err(_) => near.contains(&revision),
+            };
+            let is_true = model.true_revision(seconds) == revision && !near.is_empty();
+            (is_right || is_true, expected)
+        })?;
+        require(is_right, "ExactTime", || {
+            format!(
+                "{seconds} gives revision {revision} of {}, and there it is {expected:?}",
+                state.line()
+            )
+        })
+    }
+
+    fn judge_revision(&mut self) -> Verdict {
+        let newest = self.production.replicated().model.revision();
+        let revision = (newest + 1 - self.random.in_range(0..60)).max(1);
+        let Ok(state) = self.restore(self.own_cluster(), Target::Revision(revision)) else {
+            return Ok(());
+        };
+        let is_own = self.production.replicated().model.states.first_key_value().map(|it| *it.0)
+            < Some(revision);
+        let is_right =
+            state.revision() == revision && (!is_own || state.line() == self.production.line());
+        require(is_right, "ExactRevision", || format!("{revision}: {:?}", state.point()))?;
+        if let Some(target) = state.fixed_target() {
+            let again = self.restore(Choice::Named(state.line().to_string()), target);
+            let is_same = again.ok().is_none_or(|it| it.point() == state.point());
+            require(is_same, "ExactRevision", || format!("{target:?} is not {:?}", state.point()))?;
+        }
+        self.judge_keys(&state)
+    }
+
+    /// Every second of the window that was called saved can be restored.
+    fn judge_window(&mut self) -> Verdict {
+        let now = self.time.now();
+        let seconds = now
+            - self
+                .random
+                .below(self.production.flags.retention.window.as_secs() - SKEW_SECONDS_MAX);
+        let replicated = self.production.replicated();
+        let model = &replicated.model;
+        let revision = model.true_revision(seconds);
+        let is_saved = |revision| model.claims.revisions.contains(&revision);
+        if !is_saved(revision) {
+            return Ok(());
+        }
+        let has_claim =
+            |range: std::ops::Range<u64>| model.claims.times.iter().any(|it| range.contains(it));
+        let margin = 2 * self.interval_seconds() + 2 * SKEW_SECONDS_MAX;
+        let is_covered = has_claim(0..seconds - margin)
+            && has_claim(seconds + margin..u64::MAX)
+            && (revision - 3..=model.true_revision(now)).all(is_saved)
+            && model.has_steady_clock(seconds - 2 * DAY..=now)
+            && model.revision_at(seconds, now).is_ok_and(|it| it >= revision - 3);
+        let is_first = model.states.first_key_value().is_some_and(|it| *it.0 == revision);
+        drop(replicated);
+        let by_time =
+            (is_covered && !is_first && self.jumped == 0).then_some(Target::Time(seconds));
+        for target in by_time.into_iter().chain([Target::Revision(revision)]) {
+            self.count(if by_time == Some(target) { "promised time" } else { "promised revision" });
+            let restored = self.restore(self.own_folder(), target).map(drop);
+            require(restored.is_ok(), "WindowIsKept", || format!("{target:?}: {restored:?}"))?;
+        }
+        Ok(())
+    }
+
+    /// Each of the days on which something was called saved has a state that can be restored.
+    fn judge_days(&mut self) -> Verdict {
+        let days = self.production.flags.retention.days;
+        if days == 0 {
+            return Ok(());
+        }
+        let begin = (self.time.now() / DAY - self.random.below(days)) * DAY;
+        let replicated = self.production.replicated();
+        let model = &replicated.model;
+        let times = &model.claims.times;
+        let was_saved = times.first().is_some_and(|first| *first < begin)
+            && times.iter().any(|it| (begin + HOUR..begin + DAY - HOUR).contains(it));
+        let first = model.true_revision(begin - SKEW_SECONDS_MAX);
+        let last = model.true_revision(begin + DAY);
+        let has_steady_clock = model.jumps.iter().filter(|(at, _)| *at < begin).count() % 2 == 0
+            && model.has_steady_clock(begin - DAY..=begin + 2 * DAY);
+        drop(replicated);
+        if !was_saved || !has_steady_clock {
+            return Ok(());
+        }
+        self.count("promised day");
+        let lines = Lines::read(&self.bucket().calm());
+        let spans = lines.and_then(|lines| Ok(lines.choose(&self.own_folder())?.spans()));
+        let revisions = spans.iter().flatten().map(|span| span.first.to.revision.max(first));
+        let mut revisions = revisions.filter(|revision| *revision <= last);
+        let is_kept =
+            revisions.any(|it| self.restore(self.own_folder(), Target::Revision(it)).is_ok());
+        require(is_kept, "DaysAreKept", || {
+            format!("none of revisions {first} to {last}, of day {begin}")
+        })
+    }
+
+    /// The newest state can be restored if intact objects lead to it.
+    fn judge_paths(&mut self) -> Verdict {
+        let folder = self.production.line().to_string();
+        let content = self.bucket().content();
+        let mut newest = None;
+        let mut links = Vec::new();
+        for (file, _) in content.files(&folder) {
+            let words: Vec<&str> = file.split('-').collect();
+            let index = |at: usize| words[at].parse::<u64>().expect("an index");
+            let link = match words[0] {
+                "full" | "changes" | "merged" => (index(1), index(2), words[0]),
+                "seen" => (index(1), index(1), words[0]),
+                _ => continue,
+            };
+            newest = newest.max(Some(link.1));
+            links.extend(
+                Some(link).filter(|_| !content.rotten.contains(&format!("{folder}/{file}"))),
+            );
+        }
+        links.sort_unstable();
+        let fulls = links.iter().filter(|(.., kind)| *kind == "full");
+        let mut reached: BTreeSet<u64> = fulls.map(|(index, ..)| *index).collect();
+        for (from, to, kind) in links.into_iter().filter(|(from, to, _)| from < to) {
+            let last = if kind == "merged" { to } else { from };
+            reached.extend(reached.range(from..=last).next().map(|_| to));
+        }
+        drop(content);
+        if !newest.is_some_and(|newest| reached.contains(&newest)) {
+            return Ok(());
+        }
+        let restored = self.restore(self.own_folder(), Target::Newest);
+        let state = restored.map_err(|error| End::Wrong(format!("AnyPath: {error}")))?;
+        if !state.detours().is_empty() {
+            self.count("way around");
+        }
+        self.judge_keys(&state)
+    }
+
+    /// No member calls the backups fresher than the last write that has arrived.
+    fn judge_ages(&mut self) -> Verdict {
+        let folder = self.production.line().to_string();
+        let Some(written_at) = self.bucket().content().written_at.get(&folder).copied() else {
+            return Ok(());
+        };
+        let now = self.time.now();
+        let has_jumped = !self.production.replicated().model.jumps.is_empty();
+        let margin = self.interval_seconds() + STEP_REQUESTS_MAX * DELAY_SECONDS_MAX;
+        for number in self.production.uploading().filter(|_| !has_jumped) {
+            let source = &self.production.members[number].source;
+            let health = *source.health.lock();
+            let age = health.age(source.now()).as_secs();
+            let is_true = health.revision().unwrap_or(0) == 0 || written_at + age + margin >= now;
+            require(is_true, "AgeIsTrue", || {
+                format!(
+                    "member {number} says {age} s, and the last write was {} s ago",
+                    now - written_at
+                )
+            })?;
+        }
+        Ok(())
+    }
+}

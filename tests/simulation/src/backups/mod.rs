@@ -1,0 +1,26 @@
+//! Simulates weeks of continuous backups from one seed: uploads, retention, lineage and restores.
+//!
+//! Uploader, restore and state machine are the real ones. Weeks of Raft's heartbeats would take hours, so a cluster here is
+//! one log with three members, of which one leads, and a deposed one may not know that yet.
+//!
+//! | module | job |
+//! |---|---|
+//! | `time`, `bucket` | the true time; a store that is slow, fails, loses objects and refuses deletes |
+//! | `log`, `model` | the state machine of a cluster; what it has been through, and what its uploaders have called saved |
+//! | `member`, `cluster`, `world` | who uploads, and the passing of time |
+//! | `episodes`, `disasters` | faults, and restores |
+//! | `judge` | a restore gives exactly the model's state or an error, and what is promised can be restored |
+
+mod bucket;
+mod cluster;
+mod disasters;
+mod episodes;
+mod judge;
+mod log;
+mod member;
+mod model;
+mod outcome;
+mod time;
+mod world;
+
+pub use self::outcome::{Outcome, run};
