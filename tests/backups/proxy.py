@@ -12,7 +12,7 @@ from enum import Enum
 SLOW_SECONDS = 0.3
 TIMEOUT_SECONDS = 60
 # S3 takes these keys, and SeaweedFS does not. So the proxy adds them to listings.
-ODD_KEYS = ["a//b", ".", "..", "bell&#x7;", "line&#10;feed"]
+ODD_KEYS = ["a//b", ".", "..", "control&#x7;", "line&#10;feed"]
 
 
 class Fault(Enum):
