@@ -7,7 +7,7 @@ use kvorum_machine::RestoredFrom;
 
 use crate::error::Error;
 use crate::location::Location;
-use crate::name::{Dated, Kind, LineId, Object};
+use crate::name::{Dated, Kind, LineId, Object, Point};
 use crate::note::Note;
 
 /// The folder of one cluster, as it was listed.
@@ -168,7 +168,7 @@ impl Line {
     }
 
     pub(crate) fn span_from(&self, full: &Object) -> Span {
-        let changes = self.chain_after(full.to.index);
+        let changes = self.chain_after(full.to, full.generation);
         let last = changes.last().unwrap_or(full).end();
         let later = self.fulls().map(Object::end).chain(self.seen());
         let end = later.filter(|it| it.point == last.point).fold(last, |end, it| {
@@ -177,17 +177,20 @@ impl Line {
         Span { first: *full, end, changes }
     }
 
-    /// The objects that continue the state at an index, up to the first gap.
-    pub(crate) fn chain_after(&self, mut index: u64) -> Vec<Object> {
+    /// The objects that continue a state, up to the first gap. `generation` is that of its object, or 0.
+    ///
+    /// An object of an earlier generation, or with other revisions at the same indexes, is from a copy of the cluster.
+    pub(crate) fn chain_after(&self, mut end: Point, mut generation: u64) -> Vec<Object> {
         let mut rest = self.objects.iter().filter(|it| it.kind != Kind::Full).peekable();
         let mut begun: Vec<&Object> = Vec::new();
         let mut chain = Vec::new();
         loop {
-            begun.extend(std::iter::from_fn(|| rest.next_if(|it| it.from.index <= index)));
-            begun.retain(|it| it.to.index > index);
+            begun.extend(std::iter::from_fn(|| rest.next_if(|it| it.from.index <= end.index)));
+            begun.retain(|it| it.continues(end) && !(1..generation).contains(&it.generation));
             let rank = |it: &&&Object| (it.generation, it.to.index, it.kind == Kind::Merged);
             let Some(next) = begun.iter().max_by_key(rank) else { return chain };
-            index = next.to.index;
+            end = next.to;
+            generation = generation.max(next.generation);
             chain.push(**next);
         }
     }
@@ -228,6 +231,16 @@ pub(crate) mod tests {
         assert_eq!(line(&all).spans().iter().map(indexes).collect::<Vec<_>>(), [[10, 30, 40, 50]]);
         assert_eq!(indexes(&line(&all).span_from(&full(20))), [20, 30, 40, 50]);
         assert_eq!(indexes(&line(&all).span_from(&full(35))), [35, 40, 50]);
+    }
+
+    #[test]
+    fn a_chain_does_not_go_on_with_the_objects_of_a_copy() {
+        let later = Object { generation: 2, ..changes(10, 20) };
+        let other =
+            Object { from: Point { index: 20, revision: 22 }, generation: 2, ..changes(20, 30) };
+        for next in [changes(20, 30), other] {
+            assert_eq!(indexes(&line(&[full(10), later, next]).spans()[0]), [10, 20]);
+        }
     }
 
     #[test]

@@ -123,6 +123,13 @@ impl Object {
         *self == Object { bytes: self.bytes, ..*other }
     }
 
+    /// True if a state lies at its beginning, or within it.
+    pub(crate) fn continues(&self, state: Point) -> bool {
+        let is_within = (self.from.index + 1..self.to.index).contains(&state.index)
+            && (self.from.revision..=self.to.revision).contains(&state.revision);
+        is_within || (state == self.from && state.index < self.to.index)
+    }
+
     /// The state at its end.
     pub fn end(&self) -> Dated {
         Dated { point: self.to, stamp: self.stamp }

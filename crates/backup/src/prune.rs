@@ -8,9 +8,13 @@ use crate::name::LineId;
 use crate::note::Note;
 use crate::part::verify;
 use crate::plan::Target;
+use crate::retention::DAY_SECONDS;
 
-/// A cluster counts as running until the kept one has uploaded for this long without it.
-const SILENT_SECONDS_MIN: u64 = 10 * 60;
+/// A cluster that the kept one has replaced counts as running until that has uploaded for this long without it.
+const REPLACED_SILENT_SECONDS_MIN: u64 = 10 * 60;
+
+/// The same for any other relative, whose interval may be long.
+const SILENT_SECONDS_MIN: u64 = DAY_SECONDS;
 
 /// The cluster that stays, and the earlier ones. Unrelated clusters in the same location are in neither.
 #[derive(Debug)]
@@ -26,14 +30,20 @@ pub struct Pruning {
 }
 
 impl Pruning {
-    /// Decides, and changes nothing.
-    pub fn of(lines: &Lines, choice: &Choice) -> Result<Pruning, Error> {
+    /// Decides, and changes nothing. `now` is in seconds since the Unix epoch.
+    pub fn of(lines: &Lines, choice: &Choice, now: u64) -> Result<Pruning, Error> {
         let kept = lines.choose(choice)?;
         let is_related =
             |one: &Line, other: &Line| one.descends_from(other) || other.descends_from(one);
         let relatives = lines.closure(vec![kept], is_related);
         let end = |line: &Line| line.end().unwrap_or_default().stamp.seconds;
-        let is_silent = |line: &&Line| end(line).saturating_add(SILENT_SECONDS_MIN) <= end(kept);
+        let mut predecessors = with_replaced(lines, kept);
+        predecessors.retain(|line| line.id != kept.id);
+        let is_silent = |line: &&Line| {
+            let is_replaced = predecessors.iter().any(|it| it.id == line.id);
+            let least = if is_replaced { REPLACED_SILENT_SECONDS_MIN } else { SILENT_SECONDS_MIN };
+            end(line).saturating_add(least) <= end(kept).min(now)
+        };
         // A line stays as long as one that it has replaced, so that this has its heir.
         let has_ended = |line: &&Line| with_replaced(lines, line).iter().all(is_silent);
         let is_stranger = |line: &&Line| relatives.iter().all(|it| it.id != line.id);
@@ -41,14 +51,13 @@ impl Pruning {
             lines.all().iter().filter(|it| it.id.cluster == kept.id.cluster).filter(is_stranger);
         let others = relatives.iter().copied().filter(|line| line.id != kept.id);
         let (mut removed, spared): (Vec<&Line>, Vec<&Line>) = others.partition(has_ended);
-        let predecessors = with_replaced(lines, kept).into_iter().filter(|line| line.id != kept.id);
         // After an interruption, each line that is left still has its heir.
         removed.sort_by_cached_key(|line| with_replaced(lines, line).len());
         Ok(Pruning {
             kept: kept.clone(),
             removed: removed.into_iter().cloned().collect(),
             spared: spared.into_iter().chain(namesakes).cloned().collect(),
-            replaced: predecessors.flat_map(|line| line.pruned().chain([line.id])).collect(),
+            replaced: predecessors.iter().flat_map(|line| line.pruned().chain([line.id])).collect(),
         })
     }
 
@@ -94,18 +103,21 @@ mod tests {
         let lines = Lines::of(vec![
             cluster(2, [5, 40], &[from(1, 20), heir(3, 40)]),
             cluster(1, [10, 20], &[heir(2, 20)]),
-            cluster(3, [50, 1000], &[from(2, 40)]),
+            cluster(3, [50, 100_000], &[from(2, 40)]),
             cluster(4, [60, 70], &[from(1, 10)]),
-            cluster(5, [60, 990], &[from(1, 10)]),
+            cluster(5, [60, 90_000], &[from(1, 10)]),
             cluster(6, [1, 2], &[]),
         ]);
         let ids = |lines: &[Line]| lines.iter().map(|it| it.id.cluster.0).collect::<Vec<_>>();
-        let of = |name: &str| Pruning::of(&lines, &Choice::Named(name.to_owned())).unwrap();
+        let of =
+            |name: &str| Pruning::of(&lines, &Choice::Named(name.to_owned()), 100_000).unwrap();
         assert_eq!(ids(&of("3").removed), [1, 4, 2]);
         assert_eq!(ids(&of("3").spared), [5]);
         assert_eq!(ids(&of("1").removed), [0; 0]);
         assert_eq!(of("3").replaced, [id(2), id(1)]);
-        assert!(Pruning::of(&lines, &Choice::Only).is_err());
+        assert!(Pruning::of(&lines, &Choice::Only, 100_000).is_err());
+        let with_clock_ahead = Pruning::of(&lines, &Choice::Named("3".to_owned()), 100).unwrap();
+        assert!(with_clock_ahead.removed.is_empty());
     }
 
     #[test]
@@ -116,7 +128,7 @@ mod tests {
             cluster(2, [995, 1000], &[from(1, 990)]),
             Line::new(other, vec![Object { line: other, ..full(1) }], Vec::new()),
         ]);
-        let pruning = Pruning::of(&lines, &Choice::Named(id(2).to_string())).unwrap();
+        let pruning = Pruning::of(&lines, &Choice::Named(id(2).to_string()), 100_000).unwrap();
         assert!(pruning.removed.is_empty());
         assert_eq!(pruning.spared.iter().map(|it| it.id).collect::<Vec<_>>(), [id(1), other]);
     }

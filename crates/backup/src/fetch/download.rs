@@ -81,7 +81,7 @@ impl<'a> Download<'a> {
 
     fn follow(&mut self, mut replay: Replay, mut line: Line, plan: &Plan) -> Result<Replay, Error> {
         let earlier_count = self.failures.len();
-        let mut chain = line.chain_after(replay.end().point.index).into_iter();
+        let mut chain = line.chain_after(replay.end().point, replay.generation()).into_iter();
         while let Some(object) = chain.next().filter(|_| replay.end().point.index < plan.last_index)
         {
             let Err(error) = self.changes(&mut replay, &object) else { continue };
@@ -93,7 +93,10 @@ impl<'a> Download<'a> {
             }
             self.failures.push((object, error));
             let failed: Vec<Object> = self.failures.iter().map(|(object, _)| *object).collect();
-            chain = line.changed(&[], &failed).chain_after(replay.end().point.index).into_iter();
+            chain = line
+                .changed(&[], &failed)
+                .chain_after(replay.end().point, replay.generation())
+                .into_iter();
         }
         if replay.reaches(plan) {
             return Ok(replay);

@@ -77,6 +77,12 @@ impl Replay {
         })
     }
 
+    /// The highest generation that was read. A merged object does not name those of its first parts.
+    pub(super) fn generation(&self) -> u64 {
+        let whole = self.parts.iter().filter(|part| part.header.index == part.object.to.index);
+        whole.map(|part| part.object.generation).fold(self.first.generation, u64::max)
+    }
+
     /// The revision of the full backup.
     pub(super) fn first_revision(&self) -> i64 {
         self.first.to.revision

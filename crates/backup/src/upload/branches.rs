@@ -51,14 +51,19 @@ impl Branches {
         Ok(Branches { first, restored_from, lines })
     }
 
-    /// The line that a state continues. None if it has diverged from all. `now` is in seconds since the Unix epoch.
+    /// The line that a state continues. None if it has diverged from all, or may have. `now` is in seconds since the Unix epoch.
     pub(super) fn own(&self, pin: &Pin, now: u64) -> Option<Line> {
         if self.lines.is_empty() {
             return Some(Line::new(self.first, Vec::new(), Vec::new()));
         }
-        let with = |wanted| self.lines.iter().filter(move |line| relation(pin, line) == wanted);
-        let mut unknown = with(Relation::Unknown).filter(|line| !is_rewritten(pin, line, now));
-        with(Relation::Same).next().or_else(|| unknown.next()).cloned()
+        let same = self.lines.iter().find(|line| relation(pin, line) == Relation::Same);
+        // A branch whose leader cannot be checked may be an abandoned one. Version 0.3.0 always continued the newest.
+        let only_choice = self.lines.first().filter(|line| {
+            (self.lines.len() == 1 || line.leaders().next().is_none())
+                && relation(pin, line) == Relation::Unknown
+                && !is_rewritten(pin, line, now)
+        });
+        same.or(only_choice).cloned()
     }
 
     /// True if a line has got as far as an index.
@@ -97,21 +102,21 @@ fn relation_of(state: Point, leaderships: &[Leadership], line: &Line) -> Relatio
     if end.index > state.index || end.revision > state.revision {
         return Relation::Diverged;
     }
-    let Some((term, _)) = line.leaders().max() else { return Relation::Unknown };
+    let Some((term, last_id)) = line.leaders().max() else { return Relation::Unknown };
     let Some(at) = leaderships.iter().rposition(|it| it.first.term <= term) else {
         return Relation::Unknown;
     };
     let own = leaderships[at];
-    let is_rival = |(noted, id)| noted == term && own.id != 0 && id != own.id;
+    let is_rival = |(noted, id)| noted == term && own.id != 0 && id != 0 && id != own.id;
     // A copy that was made during that term has ended it earlier.
     let next_index = leaderships.get(at + 1).map_or(u64::MAX, |next| next.first.index);
     let (led, others): (Vec<&_>, Vec<&_>) =
-        line.objects().iter().partition(|it| (1..=term).contains(&it.generation));
+        line.objects().iter().partition(|it| it.generation <= term);
     let led_index = led.iter().map(|it| it.to.index).max().unwrap_or(0);
     if own.first.term != term || line.leaders().any(is_rival) || led_index >= next_index {
         return Relation::Diverged;
     }
-    match own.id != 0 && others.iter().all(|it| it.to.index <= led_index) {
+    match own.id != 0 && last_id != 0 && others.iter().all(|it| it.to.index <= led_index) {
         true => Relation::Same,
         false => Relation::Unknown,
     }
@@ -162,9 +167,9 @@ mod tests {
         let leaderships = [[2, 15, 7], [3, 21, 8]];
         assert_eq!(relation_at(99, &leaderships, &[]), Relation::Same);
         assert_eq!(relation_at(99, &leaderships[1..], &[]), Relation::Unknown);
-        for generation in [0, 3] {
-            let later = Object { generation, ..changes(20, 30) };
-            assert_eq!(relation_at(99, &leaderships, &[later]), Relation::Unknown);
-        }
+        let later = |generation| [Object { generation, ..changes(20, 21) }];
+        assert_eq!(relation_at(99, &leaderships, &later(3)), Relation::Unknown);
+        assert_eq!(relation_at(99, &leaderships[..1], &later(0)), Relation::Same);
+        assert_eq!(relation_at(99, &leaderships, &later(0)), Relation::Diverged);
     }
 }

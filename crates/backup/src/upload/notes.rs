@@ -1,6 +1,6 @@
 //! Keeps the notes that describe an uploader's folder.
 
-use kvorum_machine::{Leadership, RestoredFrom};
+use kvorum_machine::{Pin, RestoredFrom};
 
 use super::source::UploadOptions;
 use crate::error::Error;
@@ -19,6 +19,24 @@ pub(super) fn record_older_heir(options: &UploadOptions, line: &Line) -> Result<
     Note::Heir(replaced.succession(line.id.cluster)).write(&options.location, replaced.id)
 }
 
+/// The term of a state, and the id of its leader; 0 if that is unknown.
+pub(super) fn leader_of(pin: &Pin) -> (u64, u64) {
+    let term = pin.position().term;
+    (term, pin.leaderships().last().filter(|it| it.first.term == term).map_or(0, |it| it.id))
+}
+
+/// Notes a leader, before any state of its term is uploaded.
+pub(super) fn write_leader(
+    options: &UploadOptions,
+    line: &Line,
+    (term, id): (u64, u64),
+) -> Result<(), Error> {
+    match line.leaders().any(|(noted, _)| noted >= term) {
+        true => Ok(()),
+        false => Note::Leader { term, id }.write(&options.location, line.id),
+    }
+}
+
 /// Writes the notes that a line lacks. Returns the first generation that has used the present recipients.
 pub(super) fn write_missing(
     options: &UploadOptions,
@@ -26,13 +44,9 @@ pub(super) fn write_missing(
     origin: Option<RestoredFrom>,
     generation: u64,
 ) -> Result<u64, Error> {
-    let leaderships = options.source.pin()?.leaderships();
-    if let Some(&Leadership { first, id }) = leaderships.last()
-        && first.term == generation
-        && id != 0
-        && line.leaders().all(|(term, _)| term < generation)
-    {
-        Note::Leader { term: generation, id }.write(&options.location, line.id)?;
+    let leader = leader_of(&options.source.pin()?);
+    if leader.0 == generation {
+        write_leader(options, line, leader)?;
     }
     let fingerprint = options.recipients.fingerprint();
     let since = match line.recipients() {

@@ -10,9 +10,6 @@ use crate::part::verify;
 /// An object counts as damaged if it cannot be read in so many rounds in a row, while others can.
 const UNREADABLE_ROUNDS_MAX: u32 = 3;
 
-/// The number of other objects that are tried, to tell a bad object from a bad location.
-const CONTROL_COUNT: usize = 3;
-
 /// The objects that could not be read, as after a media error or a change of permissions.
 #[derive(Default)]
 pub(super) struct Suspects {
@@ -70,10 +67,31 @@ pub(super) fn read_back(options: &UploadOptions, object: &Object) -> Result<(), 
     result
 }
 
-/// True also if there is no other.
+/// Tells a bad object from a bad location. True also if there is no other.
 fn can_read_another(options: &UploadOptions, line: &Line, object: &Object) -> bool {
-    let mut others: Vec<&Object> = line.objects().iter().filter(|it| *it != object).collect();
-    others.sort_by_key(|it| it.bytes);
-    let can_read = |it: &&Object| options.location.store().read(&it.to_string(), 0..1).is_ok();
-    others.is_empty() || others.iter().take(CONTROL_COUNT).any(can_read)
+    let controls = controls(line, object);
+    let can_read = |it: &Object| options.location.store().read(&it.to_string(), 0..1).is_ok();
+    controls.is_empty() || controls.iter().any(can_read)
+}
+
+/// Other objects of different ages, since a change of keys or permissions hits all of one time.
+fn controls(line: &Line, object: &Object) -> Vec<Object> {
+    let others = || line.objects().iter().filter(|it| *it != object);
+    let full = line.fulls().rfind(|it| *it != object);
+    [others().next_back(), full, others().next()].into_iter().flatten().copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::line::tests::line;
+    use crate::name::tests::{changes, full};
+
+    #[test]
+    fn the_controls_are_the_newest_object_the_newest_full_backup_and_the_oldest() {
+        let objects =
+            [full(1), changes(1, 2), changes(2, 3), full(3), changes(3, 4), changes(4, 5)];
+        assert_eq!(controls(&line(&objects), &objects[1]), [changes(4, 5), full(3), full(1)]);
+        assert!(controls(&line(&[full(1)]), &full(1)).is_empty());
+    }
 }

@@ -99,6 +99,8 @@ impl Session {
         if session.chain.is_none() || !line.recipients().is_none_or(has_own_keys) {
             return Err(needs_leader());
         }
+        notes::record_older_heir(options, &line)?;
+        notes::write_leader(options, &line, notes::leader_of(&capture.pin))?;
         session.upload_changes(capture, false).map(drop)
     }
 

@@ -157,8 +157,8 @@ pub(super) fn restore(
 
 pub(super) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(), String> {
     let opened = Opened::of(command)?;
-    let pruning =
-        Pruning::of(&opened.lines()?, &opened.selection.cluster).map_err(opened.failed())?;
+    let pruning = Pruning::of(&opened.lines()?, &opened.selection.cluster, opened.selection.now)
+        .map_err(opened.failed())?;
     let show = |verdict: &str, line: &Line| {
         let end = line.end().unwrap_or_default();
         let time = local_time(end.stamp.seconds);

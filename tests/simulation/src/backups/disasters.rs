@@ -55,7 +55,9 @@ impl World {
     pub(super) fn prune(&mut self) -> Verdict {
         let location = self.bucket().calm();
         let lines = Lines::read(&location).expect("the bucket is calm");
-        let Ok(pruning) = Pruning::of(&lines, &self.own_folder()) else { return Ok(()) };
+        let Ok(pruning) = Pruning::of(&lines, &self.own_folder(), self.time.now()) else {
+            return Ok(());
+        };
         let connection = self.bucket().connect(false);
         let requests = self.random.coin().then(|| self.random.below(200));
         *connection.requests_left.lock() = requests;

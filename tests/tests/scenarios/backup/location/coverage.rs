@@ -1,7 +1,7 @@
 //! The states that a location must have, and the times that it must refuse.
 
 use std::fs;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_testkit::{Cluster, eventually};
 
@@ -62,6 +62,25 @@ async fn members_that_stop_in_any_order_upload_what_is_left() {
         let restored = folder.restored(&[]).await;
         assert_eq!(restored.endpoint(0).get("key").await.unwrap().as_deref(), Some("last"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_upload_of_a_follower_whose_clock_is_behind_is_continued() {
+    let folder = Folder::new();
+    let interval = Duration::from_secs(3600);
+    let mut cluster = folder.cluster(3, |options| options.interval = interval).start().await;
+    cluster.client().save_backup().await.unwrap();
+    let leader = cluster.wait_leader().await;
+    let last = (leader + 1) % 3;
+    cluster.set_wall_clock(last, SystemTime::now() - interval);
+    let put = cluster.endpoint(last).put("key", "last").await.unwrap();
+    (0..3).filter(|it| *it != last).for_each(|it| cluster.kill(it));
+    cluster.stop(last).await;
+    for member in 0..3 {
+        cluster.launch(member).await;
+    }
+    eventually("a backup", async || cluster.client().save_backup().await).await;
+    assert!(matches!(folder.spans()[..], [[_, to]] if to == put.header.unwrap().revision));
 }
 
 #[tokio::test(flavor = "multi_thread")]
