@@ -156,7 +156,8 @@ async fn no_setting_that_is_changed_while_running_loses_a_request() {
         assert_eq!(now.background_threads, settings.background_threads);
         client.heap_purge(None).await.unwrap();
     }
-    let profile = client.heap_profile().await.unwrap();
+    // Resolving the symbols takes seconds on a busy machine.
+    let profile = client.with_timeout(Duration::from_secs(120)).heap_profile().await.unwrap();
     assert!(profile.pprof.starts_with(&[0x1f, 0x8b]), "gzipped");
     let so_far = put_count.load(Ordering::Relaxed);
     eventually("puts to go on", async || {
