@@ -13,7 +13,7 @@ use crate::retention::DAY_SECONDS;
 /// A cluster that the kept one has replaced counts as running until that has uploaded for this long without it.
 const REPLACED_SILENT_SECONDS_MIN: u64 = 10 * 60;
 
-/// The same for any other relative, whose interval may be long.
+/// Any other relative counts as running for this long, since its interval may be long.
 const SILENT_SECONDS_MIN: u64 = DAY_SECONDS;
 
 /// The cluster that stays, and the earlier ones. Unrelated clusters in the same location are in neither.
