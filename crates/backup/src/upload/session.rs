@@ -328,6 +328,8 @@ impl Session {
             match line.newest_span() {
                 Some(span) if span.end.point.index >= chain.end.index => {
                     *chain = Chain {
+                        // The listed size may be that after a truncation.
+                        full: if span.first.is(&chain.full) { chain.full } else { span.first },
                         end: chain.end,
                         baseline: chain.baseline.take(),
                         ..Chain::of(&span)
