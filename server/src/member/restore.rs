@@ -17,7 +17,7 @@ pub(crate) struct NewMember<'a> {
 }
 
 impl NewMember<'_> {
-    /// Writes its files. They are durable on return; after an error the member does not start.
+    /// Writes its files. They are durable on return. The caller keeps a member from starting on incomplete ones.
     pub(crate) fn create(self, state: &dyn InitialState) -> Result<(), FoundError> {
         found(self.disk, self.member_dir, self.wal_dir, self.wal, state, self.bootstrap)
     }

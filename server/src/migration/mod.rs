@@ -8,3 +8,4 @@ pub(crate) mod new_cluster;
 pub(crate) mod offline;
 mod prefixes;
 mod progress_bar;
+pub(crate) mod staging;

@@ -1,7 +1,5 @@
-//! The new cluster that is made from a backup or from the data of an etcd: its revision, directories, members and ids.
+//! The new cluster that is made from a backup or from the data of an etcd: its revision, members and ids.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,8 +11,9 @@ use kvorum_disk::RealDisk;
 use kvorum_machine::InitialState;
 
 use super::prefixes::PrefixState;
+use super::staging::Staging;
 use crate::config::{MemberConfig, RestoreArguments, identity};
-use crate::member::etcd_data::{MEMBER, describe};
+use crate::member::etcd_data::describe;
 use crate::member::restore::NewMember;
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
@@ -32,22 +31,25 @@ pub(crate) struct Restored {
 /// Writes a state into the empty directories of a new member. `marks` identify it, and `seconds` is its time if that is known.
 pub(crate) fn restore(
     settings: &RestoreArguments,
+    staging: Staging,
     state: &dyn InitialState,
     marks: &[u64],
     seconds: Option<u64>,
 ) -> Result<Restored, String> {
-    let (data_dir, wal_dir) = dirs(settings)?;
     let revision = bumped_revision(state.revision(), settings.bump_revision)?;
     let bootstrap = restored(settings, marks);
     let part = Part::of(state, settings)?;
     let member = NewMember {
         disk: Arc::new(RealDisk::new()),
-        member_dir: &data_dir.join(MEMBER),
-        wal_dir: &wal_dir,
+        member_dir: &staging.member_dir,
+        wal_dir: &staging.wal_dir,
         wal: Default::default(),
         bootstrap: bootstrap.clone(),
     };
-    member.create(part.state()).map_err(|error| describe(&error, &data_dir))?;
+    member
+        .create(part.state())
+        .map_err(|error| describe(&error, &settings.member.storage.data_dir))?;
+    staging.finish()?;
     let time = seconds.map_or("an unknown time".to_owned(), time_and_age);
     let state = format!(
         "  state      revision {}, of {time}\n{}",
@@ -80,29 +82,6 @@ fn bumped_revision(revision: i64, bump: u64) -> Result<i64, String> {
     revision.checked_add_unsigned(bump).filter(|raised| *raised <= REVISION_MAX).ok_or_else(|| {
         format!("--bump-revision {bump} raises revision {revision} beyond {REVISION_MAX}")
     })
-}
-
-/// Data and log directory of the new member. Neither may exist with content.
-pub(crate) fn dirs(settings: &RestoreArguments) -> Result<(PathBuf, PathBuf), String> {
-    let data_dir = settings.member.storage.data_dir.clone();
-    let is_free = |dir: &Path| match fs::read_dir(dir) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
-    };
-    if !is_free(&data_dir) {
-        return Err(format!(
-            "data-dir {:?} not empty or could not be read",
-            data_dir.display().to_string()
-        ));
-    }
-    let Some(wal_dir) = settings.member.storage.wal_dir.clone() else {
-        let wal_dir = data_dir.join("member").join("wal");
-        return Ok((data_dir, wal_dir));
-    };
-    if wal_dir.exists() {
-        return Err(format!("wal-dir {:?} exists", wal_dir.display().to_string()));
-    }
-    Ok((data_dir, wal_dir))
 }
 
 /// The members of a new cluster, for people.

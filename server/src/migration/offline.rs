@@ -7,8 +7,9 @@ use std::sync::Arc;
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{EtcdData, ReadOptions};
 
-use super::new_cluster::{self, bootstrap, dirs, names};
+use super::new_cluster::{self, bootstrap, names};
 use super::progress_bar::WithProgress;
+use super::staging::{Staging, check_unused};
 use crate::config::{ConvertArguments, RestoreArguments};
 use crate::member::etcd_data::{
     MEMBER, NEW, Source, compare, convert, describe, marks, members_flag, open,
@@ -34,7 +35,7 @@ fn migrate(settings: &ConvertArguments) -> Result<(), String> {
     config.check_bootstrap().map_err(|error| error.to_string())?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let data_dir = &config.storage.data_dir;
-    check_target(&*disk, data_dir)?;
+    check_unused(data_dir)?;
     check_source(from, from_wal_dir.as_deref())?;
     let options =
         ReadOptions { log_dir: from_wal_dir.as_deref(), any_digest: settings.skip_hash_check };
@@ -97,8 +98,7 @@ fn check_alone(data: &EtcdData, from: &Path) -> Result<(), String> {
 }
 
 /// Restores a backup in etcd's format as `kvorum snapshot restore` does with one in kvorum's.
-pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
-    dirs(settings)?;
+pub(crate) fn restore(settings: &RestoreArguments, staging: Staging) -> Result<(), String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let options = ReadOptions { any_digest: settings.skip_hash_check, ..ReadOptions::default() };
     let (data, _guard) = open(disk, &settings.path, &options)?;
@@ -108,7 +108,8 @@ pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
     let bump = [settings.bump_revision, settings.mark_compacted.into()];
     let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();
     let source = Source(data);
-    let restored = new_cluster::restore(settings, &WithProgress::new(&source), &marks, None)?;
+    let restored =
+        new_cluster::restore(settings, staging, &WithProgress::new(&source), &marks, None)?;
     errln!("restored {}, a backup in etcd's format", settings.path.display());
     errln!("  member     {}", settings.member.name);
     errln!("  cluster    {}", names(&restored.bootstrap));
@@ -119,23 +120,6 @@ pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), String> {
     err!("{}", restored.state);
     report_alarm(&source.0);
     Ok(())
-}
-
-/// The new data directory may hold nothing but what an interrupted migration has left.
-fn check_target(disk: &dyn Disk, data_dir: &Path) -> Result<(), String> {
-    let names = match disk.exists(data_dir) {
-        Ok(false) => return Ok(()),
-        Ok(true) => disk.list(data_dir),
-        Err(error) => Err(error),
-    };
-    let is_free = names.is_ok_and(|names| names.iter().all(|name| name == NEW));
-    match is_free {
-        true => Ok(()),
-        false => {
-            let shown = data_dir.display().to_string();
-            Err(format!("data-dir {shown:?} not empty or could not be read"))
-        }
-    }
 }
 
 /// Refuses a part of a data directory: the last writes may stand only in its log.

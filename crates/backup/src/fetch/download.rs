@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::io::{self, BufWriter};
 use std::path::Path;
 
-use kvorum_disk::RealDisk;
+use kvorum_disk::{Disk, OpenMode, RealDisk};
 use kvorum_machine::{BackupCheck, BackupFile};
 
 use super::replay::Replay;
@@ -114,18 +114,21 @@ impl<'a> Download<'a> {
     }
 
     fn full(&self, object: &Object) -> Result<Replay, Error> {
-        let file = tempfile::Builder::new().prefix(".kvorum-fetch-").tempfile_in(self.dir)?;
+        // The file loses its name before it gets any content, so that a kill leaves no copy of the data.
+        let named = tempfile::Builder::new().prefix(".kvorum-fetch-").tempfile_in(self.dir)?;
+        let reader = RealDisk::new().open(named.path(), OpenMode::Read)?;
+        let file = named.into_file();
         let count = |bytes| self.count(bytes);
         let mut parts = Parts::new(object, self.location.reader(object, &count));
         while let Some(header) = parts.next()? {
             parts.read_body(&header, self.identities, |body| {
-                let mut output = BufWriter::with_capacity(1 << 20, file.as_file());
+                let mut output = BufWriter::with_capacity(1 << 20, &file);
                 io::copy(body, &mut output)?;
                 Ok(output.into_inner().map_err(io::IntoInnerError::into_error)?)
             })?;
         }
         // The digest of the part has covered it.
-        let full = BackupFile::verify(&RealDisk::new(), file.path(), BackupCheck::NoDigest);
+        let full = BackupFile::verify_open(reader, object.file().as_ref(), BackupCheck::NoDigest);
         let damaged = |what| Error::Damaged { name: object.to_string(), what };
         let full = full.map_err(|error| damaged(error.to_string()))?;
         Ok(Replay::after(object, full, tempfile::tempfile_in(self.dir)?))

@@ -156,7 +156,17 @@ impl BackupFile {
         path: &Path,
         check: BackupCheck,
     ) -> Result<BackupFile, BackupError> {
-        let file = BackupFile::verify_any(disk, path, check)?;
+        let file = disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
+        BackupFile::verify_open(file, path, check)
+    }
+
+    /// Like [`BackupFile::verify`], for a file that is open. `path` only names it in errors.
+    pub fn verify_open(
+        file: Box<dyn DiskFile>,
+        path: &Path,
+        check: BackupCheck,
+    ) -> Result<BackupFile, BackupError> {
+        let file = BackupFile::scan(file, path, check)?;
         file.check_base(None)?;
         Ok(file)
     }
@@ -168,6 +178,14 @@ impl BackupFile {
         check: BackupCheck,
     ) -> Result<BackupFile, BackupError> {
         let file = disk.open(path, OpenMode::Read).map_err(CheckpointError::io(path))?;
+        BackupFile::scan(file, path, check)
+    }
+
+    fn scan(
+        file: Box<dyn DiskFile>,
+        path: &Path,
+        check: BackupCheck,
+    ) -> Result<BackupFile, BackupError> {
         if check == BackupCheck::Digest {
             check_digest(&*file, path)?;
         }

@@ -31,6 +31,7 @@ use crate::config::{
 };
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
+use crate::migration::staging::Staging;
 
 /// The name of the temporary member.
 const NAME: &str = "drill";
@@ -89,7 +90,8 @@ fn drill_location(command: &LocationCommand, dir: &Path) -> Result<(), String> {
             let Source::Kvorum(state) = source else {
                 unreachable!("a location has kvorum's format")
             };
-            install(&empty, &*state, &[], None, &Progress::of_bytes(0)).map(|_| expected)
+            let staging = Staging::begin(&empty)?;
+            install(&empty, staging, &*state, &[], None, &Progress::of_bytes(0)).map(|_| expected)
         })
     })
 }

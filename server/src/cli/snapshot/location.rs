@@ -1,7 +1,6 @@
 //! The commands on a backup location.
 
 use std::env::temp_dir;
-use std::fs;
 use std::path::Path;
 
 use indicatif::DecimalBytes;
@@ -16,7 +15,8 @@ use super::source::unix_seconds;
 use super::status::table_of;
 use super::{Progress, Source, install};
 use crate::config::{LocationCommand, RestoreArguments, SnapshotOutput, When};
-use crate::migration::new_cluster::{dirs, local_time, restored, unix_now};
+use crate::migration::new_cluster::{local_time, restored, unix_now};
+use crate::migration::staging::Staging;
 
 const HEADINGS: [&str; 7] =
     ["CLUSTER", "FROM", "TO", "FROM REVISION", "TO REVISION", "SIZE", "RESTORED FROM"];
@@ -121,24 +121,23 @@ pub(super) fn restore(
 ) -> Result<(), String> {
     settings.member.check_bootstrap().map_err(|error| error.to_string())?;
     let opened = Opened::of(command)?;
-    let (data_dir, _) = dirs(settings)?;
+    let staging = Staging::begin(settings)?;
     let cluster_of = |line, point| restored(settings, &marks(settings, line, point)).cluster;
     if command.state.cluster.is_none() {
         let checked = opened.lines()?.refuse_second_cluster(opened.selection.target, &cluster_of);
         checked.map_err(opened.failed())?;
     }
-    // The disk of the new member is the one that has space for its data.
-    fs::create_dir_all(&data_dir)
-        .map_err(|error| format!("cannot create {}: {error}", data_dir.display()))?;
     let progress = Progress::of_bytes(0);
-    let state = opened.fetch(&data_dir, &progress)?;
+    // The disk of the new member is the one that has space for its data.
+    let state = opened.fetch(&staging.member_dir, &progress)?;
     // A record counts only once its cluster uploads, so it does no harm if the rest fails.
     if command.state.is_heir {
         let recorded = state.record_heir(&opened.location, cluster_of(state.line(), state.point()));
         recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;
     }
     let marks = marks(settings, state.line(), state.point());
-    let described = install(settings, &state, &marks, Some(state.unix_seconds()), &progress)?;
+    let described =
+        install(settings, staging, &state, &marks, Some(state.unix_seconds()), &progress)?;
     drop(progress);
     err!("restored {}\n  backup     {}\n{described}", command.source, describe(&state));
     errln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });

@@ -9,17 +9,17 @@ use super::progress::Progress;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data;
 use crate::member::restore::last_change_seconds;
-use crate::migration::new_cluster::{self, Restored, dirs, names};
+use crate::migration::new_cluster::{self, Restored, names};
+use crate::migration::staging::Staging;
 
 /// Creates the directories of a member from a backup. Everything is durable on return.
-/// After an error the operator must remove the incomplete directories, as with etcdutl.
 pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     let others = &settings.others[..];
     settings.member.check_bootstrap().map_err(|error| error.to_string())?;
+    let staging = Staging::begin(settings)?;
     if others.is_empty() && etcd_data::is_database(&RealDisk::new(), &settings.path) {
-        return crate::migration::offline::restore(settings);
+        return crate::migration::offline::restore(settings, staging);
     }
-    dirs(settings)?;
     let check = if settings.skip_hash_check { BackupCheck::NoDigest } else { BackupCheck::Digest };
     let disk = RealDisk::new();
     let files = BackupFiles::find(&disk, &[others, std::slice::from_ref(&settings.path)].concat())?;
@@ -29,7 +29,8 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     let backup = BackupChain::verify(&progress, &files.earlier, &files.last, check);
     let backup = backup.map_err(|error| error.to_string())?;
     let marks = marks(settings, &backup.summary());
-    let described = install(settings, &backup, &marks, last_change_seconds(&backup), &progress)?;
+    let described =
+        install(settings, staging, &backup, &marks, last_change_seconds(&backup), &progress)?;
     drop(progress);
     let summary = backup.summary();
     errln!("restored {}", files.last.display());
@@ -46,6 +47,7 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
 /// Restores a state, as [`new_cluster::restore`] does. Returns lines that describe the member.
 pub(crate) fn install(
     settings: &RestoreArguments,
+    staging: Staging,
     state: &dyn InitialState,
     marks: &[u64],
     seconds: Option<u64>,
@@ -53,7 +55,7 @@ pub(crate) fn install(
 ) -> Result<String, String> {
     progress.say(&format!("restoring into {}", settings.member.storage.data_dir.display()));
     let Restored { bootstrap, revision, state } =
-        new_cluster::restore(settings, state, marks, seconds)?;
+        new_cluster::restore(settings, staging, state, marks, seconds)?;
     let Founding { cluster, member, .. } = bootstrap;
     Ok(format!(
         "  member     {} {member}\n  cluster    {cluster} of {}\n  revision   {revision}\n{state}",

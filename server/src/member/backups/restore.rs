@@ -94,7 +94,7 @@ impl Restore {
 
     fn restore_location(&self, location: &Location) -> Result<(), String> {
         let url = location.url();
-        // The next start cleans this directory. The disk of an embedded member may be in memory.
+        // The disk of an embedded member may be in memory.
         let dir = Some(self.member_dir.clone()).filter(|dir| dir.is_dir());
         let dir = dir.unwrap_or_else(std::env::temp_dir);
         let show = |done: u64, all: u64| {

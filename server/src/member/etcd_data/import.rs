@@ -73,6 +73,12 @@ pub(crate) enum ImportError {
          --from-wal-dir {0} --data-dir NEW`"
     )]
     EtcdLog(PathBuf),
+    /// The member's files are incomplete.
+    #[error(
+        "a restore or a migration into this directory has not finished: repeat its command; to start without its data, \
+         remove {0}"
+    )]
+    Unfinished(PathBuf),
     /// The original data could not be kept under its name.
     #[error("{0} exists already: move it away, or remove it if it is no longer needed")]
     KeptExists(PathBuf),
@@ -121,6 +127,16 @@ pub(crate) enum ImportError {
         /// The I/O error.
         source: io::Error,
     },
+}
+
+/// Refuses a data directory whose member is still being written, or whose writer was interrupted.
+pub(crate) fn refuse_unfinished(disk: &dyn Disk, data_dir: &Path) -> Result<(), ImportError> {
+    // The lock of the data directory reports one that cannot be read.
+    let exists = |name: &str| disk.exists(&data_dir.join(name)).unwrap_or(false);
+    match exists(NEW) && !exists(MEMBER) && !exists(KEPT) {
+        true => Err(ImportError::Unfinished(data_dir.join(NEW))),
+        false => Ok(()),
+    }
 }
 
 /// Refuses directories that an etcd has left. Changes nothing in them, not even a lock.

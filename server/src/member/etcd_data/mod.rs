@@ -12,7 +12,7 @@ mod source;
 mod tests;
 
 pub(crate) use convert::{convert, describe, marks, members_flag, open};
-pub(crate) use import::{ImportError, refuse, take_over};
+pub(crate) use import::{ImportError, refuse, refuse_unfinished, take_over};
 pub(crate) use members::compare;
 pub(crate) use source::{Source, is_database};
 

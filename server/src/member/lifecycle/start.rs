@@ -57,6 +57,7 @@ impl Running {
         let descriptors = Descriptors::of_process();
         let disk = spec.open_counted_disk(&descriptors);
         let disk = ObservedDisk::observe(disk, &dirs.wal, metrics.clone(), progress.clone());
+        etcd_data::refuse_unfinished(&*disk, &dirs.data).map_err(etcd_data_error(&dirs))?;
         // The data of an etcd is refused before anything is written beside it, and before the ports are opened, which that
         // etcd may still use. A conversion takes long, so clients wait for it at the ports.
         if !spec.config.bootstrap.import_etcd_data {

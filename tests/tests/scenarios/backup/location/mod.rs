@@ -5,6 +5,7 @@ mod coverage;
 mod faults;
 mod health;
 mod heirs;
+mod interrupted;
 mod restores;
 
 use std::path::{Path, PathBuf};
