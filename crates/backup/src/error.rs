@@ -53,6 +53,12 @@ pub enum Error {
     /// The location has no backups.
     #[error("there are no backups")]
     Empty,
+    /// Several clusters may be meant, which the text lists.
+    #[error(
+        "there are backups of several clusters, and none is recorded as the heir of the others: name one with \
+         --backup-cluster: {0}"
+    )]
+    SeveralClusters(String),
     /// The location has backups, but not the one that was asked for.
     #[error("{0}")]
     NotFound(String),

@@ -44,7 +44,7 @@ mod sharing;
 mod stores;
 mod upload;
 
-pub use automatic::AutomaticRestore;
+pub use automatic::{AutomaticRestore, BUMP_REVISION};
 pub use error::Error;
 pub use fetch::{Fetched, Selection, fetch, fetch_span};
 pub use health::Health;

@@ -15,7 +15,7 @@ use kvorum_types::ClusterId;
 use crate::error::Error;
 use crate::line::Line;
 use crate::location::Location;
-use crate::name::{LineId, Point, utc};
+use crate::name::{LineId, Object, Point, utc};
 use crate::note::{Note, Succession};
 use crate::plan::{Plan, Target};
 
@@ -48,14 +48,18 @@ impl Choice {
     }
 
     fn names(&self, id: LineId) -> bool {
-        self.name().is_none_or(|name| name == id.to_string() || name == id.cluster.to_string())
+        self.name().is_none_or(|name| id.has_name(name))
     }
 }
 
 impl Lines {
     /// Lists a location. Folders with foreign names are not entered.
     pub fn read(location: &Location) -> Result<Lines, Error> {
-        Lines::read_some(location, |_| true)
+        let lines = Lines::read_some(location, |_| true)?;
+        if lines.lines.is_empty() {
+            refuse_folder_of_cluster(location)?;
+        }
+        Ok(lines)
     }
 
     /// Lists all folders but that of a known line.
@@ -83,6 +87,14 @@ impl Lines {
         Lines { lines, unreadable: Vec::new() }
     }
 
+    /// The location as it would be without the clusters that have these names.
+    pub(crate) fn without(mut self, names: &[String]) -> Lines {
+        let stays = |id: LineId| !names.iter().any(|name| id.has_name(name));
+        self.lines.retain(|line| stays(line.id));
+        self.unreadable.retain(|(id, _)| stays(*id));
+        self
+    }
+
     /// The lines, in the order of their oldest objects.
     pub fn all(&self) -> &[Line] {
         &self.lines
@@ -104,11 +116,7 @@ impl Lines {
                 choice.name().unwrap_or_default(),
                 describe(&self.lines.iter().collect::<Vec<_>>())
             ))),
-            ref several => Err(Error::NotFound(format!(
-                "there are backups of several clusters, and none is recorded as the heir of the others: name one with \
-                 --backup-cluster: {}",
-                describe(several)
-            ))),
+            ref several => Err(Error::SeveralClusters(describe(several))),
         }
     }
 
@@ -173,12 +181,8 @@ impl Lines {
 
     /// True if a line has replaced another, which has uploaded nothing since.
     pub(crate) fn is_heir(&self, line: &Line, replaced: &Line) -> bool {
-        let is_valid = |record: Succession| {
-            let now = replaced.succession(record.heir);
-            now.index <= record.index && now.uptime <= record.uptime
-        };
-        !replaced.has_copy(line)
-            && (replaced.records_for(line).any(is_valid) || self.is_older_heir(line, replaced))
+        let is_recorded = replaced.records_for(line).any(|record| replaced.is_valid(record));
+        !replaced.has_copy(line) && (is_recorded || self.is_older_heir(line, replaced))
     }
 
     /// Version 0.3.0 kept no records. Its line is an heir if it is the only child of another, and lacks nothing of it.
@@ -277,6 +281,11 @@ impl Line {
         Succession { heir, index, uptime: self.uptime() }
     }
 
+    /// The clusters that have replaced this line as it is now, whether they have backups or not.
+    pub(crate) fn recorded_heirs(&self) -> impl Iterator<Item = ClusterId> {
+        self.records().filter(|record| self.is_valid(*record)).map(|record| record.heir)
+    }
+
     /// True if it was restored from the other line, or claims to replace it.
     pub(crate) fn descends_from(&self, parent: &Line) -> bool {
         self.origin().map(LineId::of) == Some(parent.id)
@@ -295,7 +304,13 @@ impl Line {
         self.origin().is_some_and(|origin| origin.cluster == self.id.cluster)
     }
 
-    fn has_copy(&self, line: &Line) -> bool {
+    /// True unless this line has gone on since a record.
+    fn is_valid(&self, record: Succession) -> bool {
+        let now = self.succession(record.heir);
+        now.index <= record.index && now.uptime <= record.uptime
+    }
+
+    pub(crate) fn has_copy(&self, line: &Line) -> bool {
         self.notes().contains(&Note::Copy(line.id))
     }
 
@@ -310,6 +325,20 @@ impl Line {
             false => line.id.cluster != self.id.cluster,
         };
         self.records().filter(move |record| may_be_meant && record.heir == line.id.cluster)
+    }
+}
+
+/// Fails if the URL leads into the folder of one cluster, which would pass for an empty location.
+fn refuse_folder_of_cluster(location: &Location) -> Result<(), Error> {
+    let url = location.url().trim_end_matches('/');
+    let Some((parent, folder)) = url.rsplit_once('/') else { return Ok(()) };
+    let Some(id) = LineId::parse(folder) else { return Ok(()) };
+    let files = location.store().list("")?;
+    match files.iter().any(|(file, bytes)| Object::parse(id, file, *bytes).is_some()) {
+        true => Err(Error::Setting(format!(
+            "this is the folder of one cluster: use {parent}, with --backup-cluster {id}"
+        ))),
+        false => Ok(()),
     }
 }
 

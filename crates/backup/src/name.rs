@@ -82,6 +82,11 @@ impl LineId {
         (id.to_string() == text).then_some(id)
     }
 
+    /// True for the name of its folder, and for the id of its cluster.
+    pub(crate) fn has_name(self, name: &str) -> bool {
+        name == self.to_string() || name == self.cluster.to_string()
+    }
+
     pub(crate) fn at(self, index: u64) -> RestoredFrom {
         RestoredFrom { cluster: self.cluster, history: self.history, index }
     }

@@ -24,6 +24,8 @@ pub(crate) enum Note {
     Pruned(LineId),
     /// The cluster had the leader with this id in this term.
     Leader { term: u64, id: u64 },
+    /// A member has uploaded here whose initial members and token have this fingerprint.
+    Members(u64),
     /// The cluster still had this state at this time.
     Seen(Dated),
     /// Uploaders from this generation on encrypt to the keys with this fingerprint.
@@ -77,6 +79,7 @@ impl Note {
                 let generation = generation.parse().ok()?;
                 Note::Recipients { generation, fingerprint: hexadecimal(fingerprint)? }
             }
+            ("members", rest) => Note::Members(hexadecimal(rest)?),
             ("scrubbed", rest) => Note::Scrubbed(rest.parse().ok()?),
             ("damaged", rest) => Note::Damaged(Object::parse(line, rest, 0)?),
             _ => return None,
@@ -117,6 +120,7 @@ impl fmt::Display for Note {
             Note::Recipients { generation, fingerprint } => {
                 write!(f, "recipients-{generation}-{fingerprint:x}")
             }
+            Note::Members(fingerprint) => write!(f, "members-{fingerprint:x}"),
             Note::Scrubbed(uptime) => write!(f, "scrubbed-{uptime}"),
             Note::Damaged(object) => write!(f, "damaged-{}", object.file()),
         }

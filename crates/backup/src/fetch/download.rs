@@ -101,8 +101,14 @@ impl<'a> Download<'a> {
         if replay.reaches(plan) {
             return Ok(replay);
         }
-        let missing = Error::Missing { line: line.id, end: replay.end() };
-        Err(self.failures.drain(earlier_count..).next_back().map_or(missing, |(_, error)| error))
+        let end = replay.end();
+        Err(match self.failures.drain(earlier_count..).next_back() {
+            Some((_, Error::Damaged { name, what })) => {
+                Error::Damaged { name, what: format!("{what}; the last state before it is {end}") }
+            }
+            Some((_, error)) => error,
+            None => Error::Missing { line: line.id, end },
+        })
     }
 
     /// True if other objects may still be read. A media error looks like any failed request, but the location answers.

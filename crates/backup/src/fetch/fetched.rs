@@ -26,7 +26,7 @@ pub struct Fetched {
     pub(super) seconds: u64,
     pub(super) detours: Vec<Error>,
     /// The lines that an heir replaces, as they were listed before the state was read.
-    pub(super) replaced: Vec<Line>,
+    pub(crate) replaced: Vec<Line>,
 }
 
 impl Fetched {

@@ -235,7 +235,7 @@ impl Maintenance {
             tracing::warn!(
                 copy = %copy.id,
                 "a cluster that was restored from this one uses the same backup location: a restore now needs \
-                 --backup-cluster; give a copy a location of its own, and delete its folder here"
+                 --backup-cluster; if that one has replaced this cluster, stop this one, and else give it a location of its own"
             );
         }
         Ok(())

@@ -58,6 +58,10 @@ pub(super) fn write_missing(
             generation
         }
     };
+    let members = Note::Members(options.members_fingerprint);
+    if !line.notes().contains(&members) {
+        members.write(&options.location, line.id)?;
+    }
     if let Some(origin) = origin.filter(|_| line.origin().is_none()) {
         Note::Origin(origin).write(&options.location, line.id)?;
     }
@@ -90,7 +94,9 @@ pub(super) fn obsolete(line: &Line) -> Vec<Note> {
         Note::Scrubbed(uptime) => Some(uptime) != scrubbed,
         Note::Damaged(object) => line.damaged().iter().all(|it| !it.is(&object)),
         Note::Leader { term, .. } => Some(term) != last_term,
-        Note::Origin(_) | Note::Copy(_) | Note::Heir(_) | Note::Pruned(_) => false,
+        Note::Origin(_) | Note::Copy(_) | Note::Heir(_) | Note::Pruned(_) | Note::Members(_) => {
+            false
+        }
     };
     line.notes().iter().filter(is_obsolete).copied().collect()
 }

@@ -130,7 +130,7 @@ pub(super) fn restore(
     let progress = Progress::of_bytes(0);
     // The disk of the new member is the one that has space for its data.
     let state = opened.fetch(&staging.member_dir, &progress)?;
-    // A record counts only once its cluster uploads, so it does no harm if the rest fails.
+    // No member may start without its record. If the rest fails, the record only makes an automatic restore ask.
     if command.state.is_heir {
         let recorded = state.record_heir(&opened.location, cluster_of(state.line(), state.point()));
         recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;

@@ -202,6 +202,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Backups, Text, "backup-recipients", "", "Public keys of age, separated by commas, to which backups are encrypted."),
     Flag::new(Backups, Switch, "backup-instance-credentials", "false", "Ask the cloud's metadata address for credentials if no variable has them."),
     Flag::new(Backups, Text, "restore-from", "", "Location, or absolute path of a backup file, from which --autopilot restores a cluster whose members are all empty."),
+    Flag::new(Backups, Text, "restore-ignore", "", "Ids of clusters, separated by commas, that --restore-from does not consider, such as test copies."),
     Flag::new(Backups, Time, "restore-max-age", "0s", "Age above which --restore-from refuses the newest state, and waits; 0s for any age."),
     Flag::new(Backups, Switch, "allow-empty-start", "false", "Start an empty cluster if --restore-from has no backups."),
     Flag::new(Backups, Text, "backup-cluster", "", "Id of the cluster to restore, if --restore-from has several."),
@@ -285,7 +286,7 @@ pub(crate) static FLAGS: &[Flag] = &[
 ];
 
 /// Flags that no etcd has. They count beside a configuration file too: its keys are etcd's.
-const OWN: [&str; 36] = [
+const OWN: [&str; 37] = [
     "allow-empty-start",
     "audit-log",
     "audit-log-hash-keys",
@@ -320,6 +321,7 @@ const OWN: [&str; 36] = [
     "peer-append-compression-bytes",
     PROFILE,
     "restore-from",
+    "restore-ignore",
     "restore-max-age",
     "root-password-file",
 ];

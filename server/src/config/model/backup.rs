@@ -16,7 +16,13 @@ const FLAGS_OF: [(&str, &[&str]); 2] = [
     ("backup-url", &["backup-interval", "backup-retention", "backup-days", "backup-recipients"]),
     (
         "restore-from",
-        &["allow-empty-start", "backup-cluster", "backup-identity", "restore-max-age"],
+        &[
+            "allow-empty-start",
+            "backup-cluster",
+            "backup-identity",
+            "restore-ignore",
+            "restore-max-age",
+        ],
     ),
 ];
 
@@ -44,6 +50,8 @@ pub struct BackupOptions {
     pub allows_empty_start: bool,
     /// The cluster to restore, if the location has several.
     pub cluster: Option<String>,
+    /// The clusters in that location that the restore does not consider.
+    pub ignored_clusters: Vec<String>,
     /// The file with the secret keys for the restore.
     pub identity_file: Option<PathBuf>,
 }
@@ -61,6 +69,7 @@ impl Default for BackupOptions {
             restore_age_max: None,
             allows_empty_start: false,
             cluster: None,
+            ignored_clusters: Vec::new(),
             identity_file: None,
         }
     }
@@ -79,6 +88,10 @@ pub(crate) fn read(
         });
     }
     let (text, unset) = (|flag| settings.text(flag).map(str::to_owned), BackupOptions::default());
+    let list = |flag| {
+        let items = settings.text(flag).into_iter().flat_map(|it| it.split(','));
+        items.map(|item| item.trim().to_owned()).collect()
+    };
     let interval = settings.read("backup-interval", |text| {
         Some(parse_time(text)?)
             .filter(|time| *time >= INTERVAL_MIN)
@@ -89,17 +102,13 @@ pub(crate) fn read(
         interval: interval.unwrap_or(unset.interval),
         retention: settings.read("backup-retention", parse_time)?.unwrap_or(unset.retention),
         days: settings.number("backup-days")?.unwrap_or(unset.days),
-        recipients: settings
-            .text("backup-recipients")
-            .iter()
-            .flat_map(|it| it.split(','))
-            .map(str::to_owned)
-            .collect(),
+        recipients: list("backup-recipients"),
         uses_instance_credentials: settings.switch("backup-instance-credentials")?,
         restore_from: text("restore-from"),
         restore_age_max: settings.read("restore-max-age", parse_time)?.filter(|it| !it.is_zero()),
         allows_empty_start: settings.switch("allow-empty-start")?,
         cluster: text("backup-cluster"),
+        ignored_clusters: list("restore-ignore"),
         identity_file: text("backup-identity").map(PathBuf::from),
     })
 }

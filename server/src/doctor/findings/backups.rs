@@ -87,9 +87,18 @@ fn check_location(member: &MemberFacts, location: &LocationState, findings: &mut
         findings.add((Warning, "backup-not-shared"), Some(member), evidence, remedy);
     }
     if !location.restore_obstacle.is_empty() {
-        let evidence = format!("--restore-from would fail: {}", location.restore_obstacle);
-        let remedy = "correct the flags; kvorum snapshot list URL shows the clusters, and kvorum snapshot prune URL removes \
-                      earlier ones";
+        let evidence = format!(
+            "--restore-from would not bring this cluster back: {}",
+            location.restore_obstacle
+        );
+        let LocationState { url, folder, .. } = location;
+        let remedy = match folder.is_empty() {
+            true => "correct the flags; kvorum snapshot list URL shows the clusters".to_owned(),
+            false => format!(
+                "its backups are at --restore-from {url} --backup-cluster {folder}; kvorum snapshot prune {url} \
+                 --backup-cluster {folder} removes earlier clusters"
+            ),
+        };
         findings.add((Warning, "restore-stuck"), Some(member), evidence, remedy);
     }
     if location.lacks_identity {

@@ -71,23 +71,22 @@ impl Checks {
     fn check_restore(&self) -> bool {
         let Some(location) = &self.restore_from else { return true };
         let Components { config, backups: status, clock, .. } = &self.components;
-        let restore = locations::automatic_restore(&config.backup);
+        let restore = locations::automatic_restore(config);
         let own_uploads =
             self.uploading.as_ref().filter(|_| locations::restores_own(&config.backup));
         let state = status.state(clock.now()).unwrap_or_default();
-        let own = own_uploads.and(LineId::parse(&state.folder));
+        let own = LineId::parse(&state.folder);
         if let (Some((_, options)), Ok(restore)) = (own_uploads, &restore) {
             status
                 .update(|it| it.lacks_identity = !restore.identities.can_read(&options.recipients));
         }
-        if own_uploads.is_some() && (own.is_none() || state.restorable_revision.unwrap_or(0) == 0) {
+        if self.uploading.is_some()
+            && (own.is_none() || state.restorable_revision.unwrap_or(0) == 0)
+        {
             return false;
         }
         let now = self.wall_clock.unix_seconds();
-        let checked = restore.and_then(|restore| match restore.check(location, own, now) {
-            Err(Error::Empty) if restore.may_start_empty => Ok(()),
-            checked => checked,
-        });
+        let checked = restore.and_then(|restore| restore.check(location, own, now));
         let obstacle = checked.as_ref().err().map(ToString::to_string).unwrap_or_default();
         status.update(|state| state.restore_obstacle = obstacle);
         !matches!(checked, Err(Error::Request(_)))

@@ -2,7 +2,7 @@
 
 use kvorum_backup::{Access, AutomaticRestore, Error, Executor, Identities, Location};
 
-use crate::config::BackupOptions;
+use crate::config::{BackupOptions, MemberConfig};
 
 pub(super) fn open(
     url: &str,
@@ -23,12 +23,20 @@ pub(super) fn restores_own(options: &BackupOptions) -> bool {
     from.zip(to).is_some_and(|(from, to)| from.trim_end_matches('/') == to.trim_end_matches('/'))
 }
 
+/// A number that is the same for all clusters that are bootstrapped with these flags.
+pub(super) fn members_fingerprint(config: &MemberConfig) -> u64 {
+    config.bootstrap.identity(&config.name).cluster.0
+}
+
 /// The settings of the restore, with the keys that their file has now.
-pub(super) fn automatic_restore(options: &BackupOptions) -> Result<AutomaticRestore, Error> {
+pub(super) fn automatic_restore(config: &MemberConfig) -> Result<AutomaticRestore, Error> {
+    let options = &config.backup;
     let identities = options.identity_file.as_deref().map(Identities::read).transpose()?;
     Ok(AutomaticRestore {
         cluster: options.cluster.clone(),
         identities: identities.unwrap_or_default(),
+        ignored: options.ignored_clusters.clone(),
+        members_fingerprint: members_fingerprint(config),
         may_start_empty: options.allows_empty_start,
         age_max: options.restore_age_max,
     })

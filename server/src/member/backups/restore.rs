@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_backup::{AutomaticRestore, Error, Executor, Fetched, Location, utc};
+use kvorum_backup::{AutomaticRestore, BUMP_REVISION, Error, Executor, Fetched, Location, utc};
 use kvorum_consensus::{Founding, Identity, WallClock};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::EtcdData;
@@ -19,9 +19,6 @@ use crate::member::dirs::Dirs;
 use crate::member::etcd_data;
 use crate::member::restore::{NewMember, last_change_seconds};
 use crate::member::spec::MemberSpec;
-
-/// More revisions than the old cluster can have made after its last backup. Kubernetes' caches depend on that.
-const BUMP_REVISION: u64 = 1_000_000_000;
 
 struct CancelOnDrop(Executor);
 
@@ -52,8 +49,11 @@ pub(in crate::member) async fn run(
     needs_backup: bool,
 ) -> Result<(), String> {
     let options = spec.config.backup.clone();
-    let mut settings = locations::automatic_restore(&options).map_err(|error| error.to_string())?;
+    let mut settings =
+        locations::automatic_restore(&spec.config).map_err(|error| error.to_string())?;
     settings.may_start_empty &= !needs_backup;
+    // An interrupted attempt may have recorded this cluster as the heir already.
+    settings.ignored.push(identity.cluster.to_string());
     let executor = Executor::new().map_err(|error| error.to_string())?;
     let location =
         locations::restore_url(&options).map(|it| locations::open(it, &options, &executor));
@@ -101,9 +101,9 @@ impl Restore {
             (self.show_wait)(&format!("restoring {url}: {} of {} MiB", done >> 20, all >> 20));
         };
         match self.settings.run(location, &dir, self.wall_clock.unix_seconds(), &show) {
-            Ok(Some(state)) => {
-                self.prepare(location, &state);
-                self.create(&state, BUMP_REVISION)?;
+            Ok(Some((state, bump))) => {
+                self.create(&state, bump)?;
+                self.record(location, &state);
                 self.log_restored(
                     &state,
                     Some(state.unix_seconds()),
@@ -122,8 +122,8 @@ impl Restore {
         }
     }
 
-    /// Records the heir first: nothing repeats that after a crash, and it counts only once the heir uploads.
-    fn prepare(&self, location: &Location, state: &Fetched) {
+    /// Records the heir. After a crash before this, the next start discards the member and restores again.
+    fn record(&self, location: &Location, state: &Fetched) {
         for error in state.detours() {
             warn!(%error, "autopilot: the restore has gone around an object, and lacks nothing; check the storage of the backups");
         }

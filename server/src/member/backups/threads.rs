@@ -53,7 +53,7 @@ impl PendingBackups {
         let open = |url| locations::open(url, options, &executor);
         // A mistake must not wait for the disaster.
         let restore_from =
-            restore_url.map(|url| locations::automatic_restore(options).and(open(url)));
+            restore_url.map(|url| locations::automatic_restore(&spec.config).and(open(url)));
         let recipients = Recipients::parse(&options.recipients);
         Ok(Some(PendingBackups {
             restore_from: restore_from.transpose().map_err(refused("--restore-from"))?,
@@ -118,6 +118,7 @@ impl PendingBackups {
         };
         let options = UploadOptions {
             source: Arc::new(source),
+            members_fingerprint: locations::members_fingerprint(&components.config),
             location: Arc::new(location),
             recipients: self.recipients.clone(),
             interval: settings.interval,

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use kvorum_backup::{AutomaticRestore, Choice, Fetched, LineId, Lines, Point, Pruning, Target};
+use kvorum_backup::{
+    AutomaticRestore, BUMP_REVISION, Choice, Fetched, LineId, Lines, Point, Pruning, Target,
+};
 use kvorum_types::ClusterId;
 
 use super::cluster::Cluster;
 use super::model::{Model, SKEW_SECONDS_MAX};
 use super::time::{DAY, HOUR};
 use super::world::{End, Verdict, World, require};
-
-const BUMP_REVISION: u64 = 1_000_000_000;
 
 impl World {
     /// Starts a copy of an earlier or the newest state, with the flags of production. An earlier copy ends.
@@ -21,7 +21,12 @@ impl World {
         let Ok(state) = self.restore(self.own_cluster(), target) else { return Ok(()) };
         self.tell("test copy", format!("{target:?}"));
         let id = ClusterId(self.random.number());
-        let mut copy = self.start(id, &state, 0);
+        // One that is restored automatically takes itself for the heir.
+        if target == Target::Newest && self.random.coin() {
+            self.tell("copy claims to be the heir", "");
+            state.record_heir(&self.bucket().calm(), id).expect("the bucket is calm");
+        }
+        let mut copy = self.start_copy(id, &state);
         copy.put(8);
         self.copy = Some(copy);
         self.is_unclear = true;
@@ -39,14 +44,20 @@ impl World {
         }
         let seconds = self.random.below(2 * DAY);
         self.pass(seconds);
-        match self.restore_automatically(lost_at)? {
-            Some(state) => {
+        let mut restored = self.restore_automatically(lost_at, &[])?;
+        if restored.is_none() && self.random.coin() {
+            restored = self.restore_automatically(lost_at, &self.copies.clone())?;
+            self.tell("copies are ignored", restored.is_some());
+        }
+        match restored {
+            Some((state, bump)) => {
                 let id = ClusterId(self.random.number());
                 let location = self.bucket().connect(true).location();
-                self.is_unclear |= state.record_heir(&location, id).is_err();
-                let heir = self.start(id, &state, BUMP_REVISION);
+                let is_recorded = state.record_heir(&location, id).is_ok();
+                self.is_unclear |= !is_recorded;
+                let heir = self.start(id, &state, bump);
                 self.replace_production(heir);
-                Ok(())
+                if is_recorded { self.judge_second_loss(id) } else { Ok(()) }
             }
             None => self.restore_by_hand(),
         }
@@ -66,21 +77,53 @@ impl World {
         Ok(())
     }
 
-    /// None if the restore waits for a person.
-    fn restore_automatically(&mut self, lost_at: u64) -> Result<Option<Fetched>, End> {
+    /// If an heir is lost before its first upload, a restore asks, and then uses none of its revisions again.
+    fn judge_second_loss(&mut self, heir: ClusterId) -> Verdict {
+        let run = |ignored: &[ClusterId]| {
+            let location = self.bucket().calm();
+            let restore = self.automatic_restore(ignored);
+            restore.run(&location, &std::env::temp_dir(), self.time.now(), &|_, _| {})
+        };
+        require(run(&self.copies).is_err(), "LostHeirCounts", || format!("{heir} is passed over"))?;
+        let Ok(Some((state, bump))) = run(&[&self.copies[..], &[heir]].concat()) else {
+            return require(self.is_unclear, "LostHeirCounts", || {
+                format!("{heir} cannot be ignored")
+            });
+        };
+        let revision = state.point().revision + bump.cast_signed();
+        let served = self.production.replicated().model.revision();
+        require(revision > served, "LostHeirCounts", || {
+            format!("revision {revision} is used again")
+        })
+    }
+
+    fn automatic_restore(&self, ignored: &[ClusterId]) -> AutomaticRestore {
+        AutomaticRestore {
+            cluster: self.named.map(|line| line.cluster.to_string()),
+            ignored: ignored.iter().map(ToString::to_string).collect(),
+            members_fingerprint: self.production.flags.members_fingerprint,
+            identities: self.identities.clone(),
+            ..AutomaticRestore::default()
+        }
+    }
+
+    /// The state, and the number by which its revision is raised. None if the restore waits for a person.
+    fn restore_automatically(
+        &mut self,
+        lost_at: u64,
+        ignored: &[ClusterId],
+    ) -> Result<Option<(Fetched, u64)>, End> {
         let age_max = self.random.coin().then_some(DAY);
         let restore = AutomaticRestore {
-            cluster: self.named.map(|line| line.cluster.to_string()),
-            identities: self.identities.clone(),
-            may_start_empty: false,
             age_max: age_max.map(Duration::from_secs),
+            ..self.automatic_restore(ignored)
         };
         let now = self.time.now();
         let restored = restore.run(&self.bucket().calm(), &std::env::temp_dir(), now, &|_, _| {});
         let replicated = self.production.replicated();
         let Model { line, claims, jumps, .. } = &replicated.model;
         let saved = claims.revisions.last().copied();
-        let state = match restored {
+        let (state, bump) = match restored {
             Ok(state) => state.expect("it may not start empty"),
             Err(error) => {
                 let is_stale = claims.times.last().is_none_or(|it| now - it > DAY - HOUR);
@@ -99,7 +142,7 @@ impl World {
         drop(replicated);
         self.judge_keys(&state)?;
         self.count("automatic restore");
-        Ok(Some(state))
+        Ok(Some((state, bump)))
     }
 
     /// Restores two members and starts them, and then the third one.

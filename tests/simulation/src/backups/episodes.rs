@@ -247,7 +247,7 @@ impl World {
             let restored =
                 restore.run(&bucket.calm(), &std::env::temp_dir(), self.time.now(), &|_, _| {});
             let Ok(state) = restored else { continue };
-            let revision = state.map(|state| state.point().revision);
+            let revision = state.map(|(state, _)| state.point().revision);
             require(revision == Some(newest), "OneLocation", || {
                 format!("{revision:?} of {newest}")
             })?;

@@ -53,6 +53,8 @@ pub(super) struct World {
     pub(super) earlier: Vec<Model>,
     /// True once a cluster uploads that is nobody's heir.
     pub(super) is_unclear: bool,
+    /// The ids of all test copies.
+    pub(super) copies: Vec<ClusterId>,
     /// The value of `--backup-cluster`.
     pub(super) named: Option<LineId>,
     /// The index in [`KEYS`] of the recipient, and all secret keys.
@@ -79,6 +81,7 @@ impl World {
         let recipient = random.one_in(6).then_some(0);
         let window = Duration::from_secs([2 * HOUR, DAY, DAY][random.in_range(0..3)]);
         let flags = Flags {
+            members_fingerprint: 1,
             interval: Duration::from_secs(random.in_range(5..=30) * MINUTE),
             retention: Retention { window, days: [0, 3, 7, 7][random.in_range(0..4)] },
             recipients: recipients(recipient),
@@ -100,6 +103,7 @@ impl World {
             copy: None,
             earlier: Vec::new(),
             is_unclear: false,
+            copies: Vec::new(),
             named: None,
             recipient,
             identities: Identities::parse(&KEYS.map(|(_, secret)| secret).join("\n"))
@@ -170,6 +174,14 @@ impl World {
         let clients = Random::new(self.random.number());
         let flags = &self.production.flags;
         Cluster::start(id, Some((state, bump)), flags, &self.buckets, &self.time, clients)
+    }
+
+    /// Starts a cluster on other machines, with production's flags for the backups.
+    pub(super) fn start_copy(&mut self, id: ClusterId, state: &dyn InitialState) -> Cluster {
+        let clients = Random::new(self.random.number());
+        let flags = Flags { members_fingerprint: 2, ..self.production.flags.clone() };
+        self.copies.push(id);
+        Cluster::start(id, Some((state, 0)), &flags, &self.buckets, &self.time, clients)
     }
 
     fn clusters(&mut self) -> impl Iterator<Item = &mut Cluster> {

@@ -158,6 +158,15 @@ async fn a_restore_that_would_be_stuck_or_lacks_its_key_is_a_finding() {
     fs::write(&identity, SECRET_KEY).unwrap();
     let unrelated = folder.cluster(1, |_| {}).start().await;
     folder.save(&unrelated).await;
-    wait_for_doctor(&cluster, "--restore-from would fail: there are backups of several").await;
+    wait_for_doctor(&cluster, "bring this cluster back: there are backups of several").await;
     assert!(!control(&cluster, 0, "doctor").1.contains("restore-no-identity"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_from_a_location_that_the_cluster_has_left_is_a_finding() {
+    let [old, new] = [(); 2].map(|()| Folder::new());
+    old.save(&old.cluster(1, |_| {}).start().await).await;
+    let mut cluster = Cluster::of(1).as_processes().autopilot().prepare();
+    launch(&mut cluster, 0, Some(&new), &["--restore-from", &old.url()]);
+    wait_for_doctor(&cluster, &format!("its backups are at --restore-from {}", new.url())).await;
 }

@@ -132,3 +132,58 @@ async fn the_printed_flags_give_the_same_cluster_while_the_old_one_goes_on() {
     folder.save(&old).await;
     assert_eq!(restore(&first[1].split(' ').collect::<Vec<_>>()), first);
 }
+
+/// A member that restores itself from the folder, and uploads there.
+fn prepare_automatic(folder: &Folder) -> Cluster {
+    let url = folder.url();
+    let flags = ["--backup-url", &url, "--restore-from", &url, "--backup-interval=50ms"];
+    Cluster::of(1).as_processes().autopilot().flags(flags).prepare()
+}
+
+/// Starts an empty member, which has to wait, and then again with the flag that it advises.
+async fn start_ignoring(cluster: &mut Cluster, id: &str) {
+    cluster.launch(0).await;
+    wait_for_page(cluster, 0, "/readyz", &format!("--restore-ignore {id}")).await;
+    cluster.kill(0);
+    cluster.launch_with(0, &["--restore-ignore", id]);
+    wait_for_readyz(cluster, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_heir_that_is_lost_before_its_first_backup_makes_the_restore_ask() {
+    let folder = Folder::new();
+    run(&folder, "old", None).await;
+    let heir =
+        folder.restored(&["--as-heir", "--bump-revision=1000000000", "--mark-compacted"]).await;
+    let lost = heir.endpoint(0).put("owner", "heir").await.unwrap().header.unwrap();
+    let mut cluster = prepare_automatic(&folder);
+    start_ignoring(&mut cluster, &format!("{:x}", lost.cluster_id)).await;
+    assert!(folder.save(&cluster).await > lost.revision);
+    assert_eq!(owner(&folder, &[]).await, "old");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_has_restored_itself_does_not_come_back_on_the_machines_of_production() {
+    let folder = Folder::new();
+    let mut clusters = [(); 2].map(|()| prepare_automatic(&folder));
+    let mut ids = Vec::new();
+    for (cluster, name) in clusters.iter_mut().zip(["production", "copy"]) {
+        cluster.launch_with(0, &["--allow-empty-start"]);
+        wait_for_readyz(cluster, 0).await;
+        ids.push(cluster.endpoint(0).put("owner", name).await.unwrap().header.unwrap().cluster_id);
+        folder.save(cluster).await;
+        cluster.wipe(0);
+    }
+    start_ignoring(&mut clusters[0], &format!("{:x}", ids[1])).await;
+    assert_eq!(clusters[0].endpoint(0).get("owner").await.unwrap().as_deref(), Some("production"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_folder_of_a_cluster_does_not_pass_for_an_empty_location() {
+    let folder = Folder::new();
+    run(&folder, "old", None).await;
+    let url = format!("file://{}", folder.objects("full")[0].parent().unwrap().display());
+    let mut cluster = Cluster::of(1).as_processes().autopilot().prepare();
+    cluster.launch_with(0, &["--restore-from", &url, "--allow-empty-start"]);
+    wait_for_page(&cluster, 0, "/readyz", &format!("use {}, with", folder.url())).await;
+}
