@@ -168,15 +168,32 @@ impl Lines {
             };
             let point = revision.map(|revision| Point { index: origin.index, revision });
             if point.is_some_and(|point| cluster_of(parent.id, point) == line.id.cluster) {
-                return Err(Error::NotFound(format!(
-                    "cluster {0} was restored with these flags, and has begun to upload: add --backup-cluster {1} to restore \
-                     one more of its members, or --backup-cluster {0} to make a new cluster from its backups; to begin again \
-                     from {1}, name that and use a new --initial-cluster-token",
-                    line.id, parent.id
-                )));
+                return Err(same_flags(line.id, parent.id));
             }
         }
         Ok(())
+    }
+
+    /// The line that has the id of a cluster which is being restored from `parent`. The new member can only be one of its own,
+    /// so this fails unless the choice names that parent.
+    pub fn cluster_to_join(
+        &self,
+        choice: &Choice,
+        parent: LineId,
+        cluster: ClusterId,
+    ) -> Result<Option<LineId>, Error> {
+        match self.lines.iter().map(|line| line.id).find(|id| id.cluster == cluster) {
+            Some(id) if !choice.name().is_some_and(|name| parent.has_name(name)) => {
+                Err(same_flags(id, parent))
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// The newest heirs of the chosen cluster.
+    pub fn heirs(&self, choice: &Choice) -> Result<Vec<&Line>, Error> {
+        let all = self.closure(vec![self.choose(choice)?], |line, heir| self.is_heir(heir, line));
+        Ok(self.without_replaced(&all[1..]))
     }
 
     /// True if a line has replaced another, which has uploaded nothing since.
@@ -340,6 +357,13 @@ fn refuse_folder_of_cluster(location: &Location) -> Result<(), Error> {
         ))),
         false => Ok(()),
     }
+}
+
+fn same_flags(line: LineId, parent: LineId) -> Error {
+    Error::NotFound(format!(
+        "cluster {line} was restored with these flags, and has begun to upload: add --backup-cluster {parent} to restore one \
+         more of its members; a new cluster needs a new --initial-cluster-token"
+    ))
 }
 
 fn too_old(line: &Line, more: &str) -> Error {

@@ -62,9 +62,18 @@ impl Fetched {
 
     /// Records that the cluster which is made from this state replaces the chosen one.
     pub fn record_heir(&self, location: &Location, heir: ClusterId) -> Result<(), Error> {
+        self.replaced_by(heir)
+            .try_for_each(|line| Note::Heir(line.succession(heir)).write(location, line.id))
+    }
+
+    /// The highest revision in the backups of the clusters that an heir would replace.
+    pub fn replaced_revision(&self, heir: ClusterId) -> Option<i64> {
+        self.replaced_by(heir).filter_map(Line::end).map(|end| end.point.revision).max()
+    }
+
+    fn replaced_by(&self, heir: ClusterId) -> impl Iterator<Item = &Line> {
         // The first members of the heir may be running already.
-        let mut replaced = self.replaced.iter().filter(|line| line.id.cluster != heir);
-        replaced.try_for_each(|line| Note::Heir(line.succession(heir)).write(location, line.id))
+        self.replaced.iter().filter(move |line| line.id.cluster != heir)
     }
 }
 

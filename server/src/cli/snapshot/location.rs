@@ -9,6 +9,7 @@ use kvorum_backup::{
     Pruning, Selection, Span, Target, fetch, fetch_span,
 };
 use kvorum_machine::InitialState;
+use kvorum_types::ClusterId;
 use serde_json::json;
 
 use super::source::unix_seconds;
@@ -61,6 +62,18 @@ impl Opened {
 
     fn lines(&self) -> Result<Lines, String> {
         Lines::read(&self.location).map_err(self.failed())
+    }
+
+    /// `--restore-from` takes the heir of a named cluster, and the commands do not. So they say that there is one.
+    fn warn_of_heirs(&self, lines: &Lines) -> Result<(), String> {
+        for heir in lines.heirs(&self.selection.cluster).map_err(self.failed())? {
+            let end = heir.end().unwrap_or_default();
+            errln!(
+                "Warning: cluster {} has replaced the named one, and has backups until {end}",
+                heir.id
+            );
+        }
+        Ok(())
     }
 
     fn failed(&self) -> impl Fn(Error) -> String {
@@ -123,16 +136,31 @@ pub(super) fn restore(
     let opened = Opened::of(command)?;
     let staging = Staging::begin(settings)?;
     let cluster_of = |line, point| restored(settings, &marks(settings, line, point)).cluster;
+    let lines = opened.lines()?;
     if command.state.cluster.is_none() {
-        let checked = opened.lines()?.refuse_second_cluster(opened.selection.target, &cluster_of);
+        let checked = lines.refuse_second_cluster(opened.selection.target, &cluster_of);
         checked.map_err(opened.failed())?;
     }
+    opened.warn_of_heirs(&lines)?;
     let progress = Progress::of_bytes(0);
     // The disk of the new member is the one that has space for its data.
     let state = opened.fetch(&staging.member_dir, &progress)?;
+    let cluster = cluster_of(state.line(), state.point());
+    let joined = lines.cluster_to_join(&opened.selection.cluster, state.line(), cluster);
+    let joined = joined.map_err(opened.failed())?;
+    if let Some(line) = joined {
+        progress.say(&format!(
+            "Warning: this is one more member of cluster {line}; a new cluster needs a new --initial-cluster-token"
+        ));
+    } else if let Err(error) = check_bump(&state, cluster, settings.bump_revision) {
+        match command.state.is_heir {
+            true => return Err(error),
+            false => progress.say(&format!("Warning: {error}")),
+        }
+    }
     // No member may start without its record. If the rest fails, the record only makes an automatic restore ask.
     if command.state.is_heir {
-        let recorded = state.record_heir(&opened.location, cluster_of(state.line(), state.point()));
+        let recorded = state.record_heir(&opened.location, cluster);
         recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;
     }
     let marks = marks(settings, state.line(), state.point());
@@ -142,9 +170,10 @@ pub(super) fn restore(
     err!("restored {}\n  backup     {}\n{described}", command.source, describe(&state));
     errln!("  auth       {}", if state.auth().is_enabled() { "enabled" } else { "disabled" });
     errln!(
-        "  others     restore them with --backup-cluster {}{}",
+        "  others     restore them with --backup-cluster {}{}{}",
         state.line(),
-        target_flag(state.fixed_target().unwrap_or(opened.selection.target))
+        target_flag(state.fixed_target().unwrap_or(opened.selection.target)),
+        if command.state.is_heir { " --as-heir" } else { "" }
     );
     if !command.state.is_heir && settings.prefixes.is_empty() {
         errln!(
@@ -182,7 +211,9 @@ pub(super) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(),
 }
 
 pub(super) fn source(command: &LocationCommand) -> Result<Source, String> {
-    let state = Opened::of(command)?.fetch(&temp_dir(), &Progress::of_bytes(0))?;
+    let opened = Opened::of(command)?;
+    opened.warn_of_heirs(&opened.lines()?)?;
+    let state = opened.fetch(&temp_dir(), &Progress::of_bytes(0))?;
     errln!("reading {}", describe(&state));
     Ok(Source::Kvorum(Box::new(state)))
 }
@@ -193,6 +224,7 @@ pub(in crate::cli) fn each_state(
     take: &mut dyn FnMut(String, Source) -> Result<(), String>,
 ) -> Result<(), String> {
     let opened = Opened::of(command)?;
+    opened.warn_of_heirs(&opened.lines()?)?;
     let mut take = |state: Fetched| take(describe(&state), Source::Kvorum(Box::new(state)));
     if opened.selection.target != Target::Newest {
         return take(opened.fetch(&temp_dir(), &Progress::of_bytes(0))?);
@@ -212,6 +244,18 @@ pub(in crate::cli) fn each_state(
         take(state.map_err(opened.failed())?)?;
     }
     Ok(())
+}
+
+/// Fails if a bump is too small for its purpose: clients of the replaced cluster have seen higher revisions.
+fn check_bump(state: &Fetched, cluster: ClusterId, bump: u64) -> Result<(), String> {
+    let raised = state.revision().saturating_add_unsigned(bump);
+    match state.replaced_revision(cluster) {
+        Some(used) if bump > 0 && raised <= used => Err(format!(
+            "--bump-revision {bump} gives revision {raised}, but revisions up to {used} have been used: take --bump-revision {}",
+            used.abs_diff(state.revision()).saturating_add(bump)
+        )),
+        Some(_) | None => Ok(()),
+    }
 }
 
 fn describe(state: &Fetched) -> String {

@@ -226,3 +226,19 @@ async fn a_preview_of_a_time_in_a_backup_advises_that_time() {
     assert_eq!(undo(&cluster, &format!("{advice} {from}")).0, 0);
     assert_eq!(keys(&endpoint).await, "p/key=old ");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_reads_the_present_folder_of_a_cluster_whose_id_has_several() {
+    let folder = Folder::new();
+    let flags = ["--backup-url", &folder.url(), "--backup-interval=50ms"];
+    let mut cluster = Cluster::of(1).as_processes().flags(flags).start().await;
+    folder.save(&cluster).await;
+    cluster.wipe(0);
+    cluster.restart(0).await;
+    cluster.endpoint(0).put("p/key", "old").await.unwrap();
+    let saved = folder.save(&cluster).await;
+    cluster.endpoint(0).put("p/key", "new").await.unwrap();
+    let (code, _, error) = undo(&cluster, &format!("--to {saved} --from {} --yes", folder.url()));
+    assert_eq!(code, 0, "{error}");
+    assert_eq!(count_old(&cluster.endpoint(0)).await, 1);
+}

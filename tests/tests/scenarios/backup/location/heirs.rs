@@ -187,3 +187,31 @@ async fn the_folder_of_a_cluster_does_not_pass_for_an_empty_location() {
     cluster.launch_with(0, &["--restore-from", &url, "--allow-empty-start"]);
     wait_for_page(&cluster, 0, "/readyz", &format!("use {}, with", folder.url())).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_restore_of_a_state_reuses_neither_the_id_nor_the_revisions_of_the_first() {
+    let folder = Folder::new();
+    let old = run(&folder, "old", None).await;
+    let flags = ["--as-heir", "--to-revision=2", "--mark-compacted", "--bump-revision=1000"];
+    let mut heir = prepare(&folder, 1);
+    tokio::task::block_in_place(|| restore(&heir, Path::new(&folder.url()), &flags));
+    heir.restart(0).await;
+    folder.save(&heir).await;
+    let id = heir.endpoint(0).status().await.unwrap().header.unwrap().cluster_id;
+    heir.kill(0);
+
+    let same_member = [
+        "--name=m0",
+        &format!("--initial-cluster=m0={}", heir.peer_url(0)),
+        &format!("--initial-cluster-token={}", token(&heir)),
+        &format!("--initial-advertise-peer-urls={}", heir.peer_url(0)),
+        &format!("--backup-cluster={id:x}"),
+    ];
+    let refusal = folder.refusal(&[&flags[..], &same_member].concat());
+    assert!(refusal.contains("a new cluster needs a new --initial-cluster-token"), "{refusal}");
+    let refusal = folder.refusal(&[&flags[..], &["--backup-cluster", &old]].concat());
+    assert!(refusal.contains("has replaced the named one"), "{refusal}");
+    assert!(refusal.contains("take --bump-revision 2001"), "{refusal}");
+    run(&folder, "second", Some(&[&flags[..3], &["--bump-revision=2001"]].concat())).await;
+    assert_eq!(owner(&folder, &[]).await, "second");
+}

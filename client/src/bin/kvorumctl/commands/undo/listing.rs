@@ -88,7 +88,8 @@ impl Listing {
     }
 
     pub fn of_backup(
-        (source, own_cluster): (&str, u64),
+        source: &str,
+        own_cluster: &str,
         prefix: &OsStr,
         when: When,
         matches: &ArgMatches,
@@ -100,7 +101,7 @@ impl Listing {
             When::Time(time) => command.arg(format!("--to-time={}", times::format(&time))),
         };
         // A later one overrides this.
-        command.arg(format!("--backup-cluster={own_cluster:x}"));
+        command.arg(format!("--backup-cluster={own_cluster}"));
         let given = ["backup-identity", "backup-cluster"]
             .into_iter()
             .filter(|flag| !matches.text(flag).is_empty());

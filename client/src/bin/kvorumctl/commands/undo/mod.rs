@@ -74,8 +74,8 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let earlier = match matches.text("from") {
         "" => Listing::of_history(&client, bytes(prefix.clone()), when).await?,
         source => {
-            let cluster = client.status().await?.header.unwrap_or_default().cluster_id;
-            Listing::of_backup((source, cluster), &prefix, when, matches)?
+            let cluster = own_cluster(&client, source).await?;
+            Listing::of_backup(source, &cluster, &prefix, when, matches)?
         }
     };
     if let When::Time(time) = when {
@@ -116,6 +116,15 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         writeln!(output(), "{advice} That is not atomic: each key gets a revision of its own.")?;
     }
     Ok(())
+}
+
+/// The name of the cluster in a location. After `--force-new-cluster` its id has several folders, and only root is told which
+/// is the present one.
+async fn own_cluster(client: &Client, location: &str) -> Result<String, Failure> {
+    let id = client.status().await?.header.unwrap_or_default().cluster_id;
+    let backups = client.backup_status().await.unwrap_or_default();
+    let is_own = backups.url.trim_end_matches('/') == location.trim_end_matches('/');
+    Ok(if is_own && !backups.folder.is_empty() { backups.folder } else { format!("{id:x}") })
 }
 
 /// Fails if the keys cannot be read at the revision of `--unchanged-since`. A step would notice that only after others
