@@ -41,12 +41,13 @@ impl Recipients {
         recipients.encryptor().transpose().map(|_| recipients)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// True if objects are stored in clear.
+    pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
     /// A number that is the same for the same keys in any order.
-    pub(crate) fn fingerprint(&self) -> u64 {
+    pub fn fingerprint(&self) -> u64 {
         let digest = self.texts.iter().fold(Sha256::new(), Sha256::chain_update).finalize();
         digest.iter().take(size_of::<u64>()).fold(0, |number, byte| number << 8 | u64::from(*byte))
     }

@@ -7,6 +7,7 @@ use kvorum_proto::peer::{BackupAnswer, Report, ReportRequest, SavedSpan};
 use tokio::time::{Instant, sleep};
 
 use super::examination::Doctor;
+use super::findings::are_uploads_late;
 
 /// The time between two questions for the result of a full backup.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -35,12 +36,14 @@ impl Doctor {
         let (uploader, report) = uploader.unwrap_or_else(|| (String::new(), self.report()));
         let state = report.location.filter(|it| !it.url.is_empty());
         let state = state.ok_or(LocationError::NoLocation)?;
+        let age_seconds = report.backups.unwrap_or_default().age_seconds;
         Ok(BackupStatusResponse {
             url: state.url,
             folder: state.folder,
             uploader,
             restorable_revision: state.restorable_revision.unwrap_or(0),
-            age_seconds: report.backups.unwrap_or_default().age_seconds,
+            age_seconds,
+            is_late: are_uploads_late(age_seconds, self.backup_interval()),
             spans: state.spans.into_iter().map(span).collect(),
             last_error: state.last_error,
             last_error_age_seconds: state.last_error_age_seconds,

@@ -87,6 +87,10 @@ impl Doctor {
         Some((leader.name.clone(), self.ask(leader, request).await?))
     }
 
+    pub(super) fn backup_interval(&self) -> Duration {
+        self.sources.config.backup.interval
+    }
+
     pub(super) fn election_timeout(&self) -> Duration {
         self.sources.config.raft.election_timeout
     }

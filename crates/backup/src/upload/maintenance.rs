@@ -40,6 +40,8 @@ pub(super) struct Maintenance {
     pub(super) line: Line,
     /// The end of the uploader's chain, and the present time.
     pub(super) saved: Dated,
+    /// The full backup of that chain, if the uploader cannot read it.
+    pub(super) unreadable: Option<Object>,
     pub(super) progress: Progress,
 }
 
@@ -88,6 +90,11 @@ impl Maintenance {
         let round = scrub::round(&self.line, done, uptime);
         for suspect in self.progress.suspects.begin_round(&self.line) {
             self.verify(&suspect, failures)?;
+        }
+        // If a replacement is all there is and fails too, the fault is the location's, and another would not help.
+        let is_lone_replacement = self.line.objects().len() == 1 && !self.line.damaged().is_empty();
+        if let Some(full) = self.unreadable.filter(|_| !is_lone_replacement) {
+            self.verify(&full, failures)?;
         }
         for object in &round.objects {
             self.verify(object, failures)?;

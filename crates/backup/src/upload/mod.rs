@@ -6,7 +6,7 @@
 //!
 //! | when | a step also |
 //! |---|---|
-//! | every 12 intervals | notes that the cluster still has its state, and looks for the newest full backup |
+//! | every 12 intervals | notes that the cluster still has its state, and reads a byte of the newest full backup |
 //! | every 60 intervals | lists the folder, and begins the maintenance |
 
 mod branches;

@@ -43,6 +43,8 @@ pub(super) struct Session {
     listed: Option<Line>,
     progress: Progress,
     has_failed: bool,
+    /// The full backup that the last probe could not read.
+    unreadable: Option<Object>,
     /// The uptime at which the last full backup has begun.
     full_uptime: Option<u64>,
     /// Times of the monotonic clock from which these are due.
@@ -118,6 +120,7 @@ impl Session {
             listed: None,
             progress: Progress::default(),
             has_failed: false,
+            unreadable: None,
             full_uptime: None,
             listing_from: Duration::ZERO,
             heartbeat_from: Duration::ZERO,
@@ -231,15 +234,21 @@ impl Session {
             !requests.is_empty() || chain.needs_full(state.stamp, self.recipients_since);
         let is_full_due = is_needed && may_begin_full && !self.has_failed;
         let pin = self.upload_changes(capture, is_full_due)?;
-        if is_current && now >= self.heartbeat_from {
+        let is_heartbeat_due = is_current && now >= self.heartbeat_from;
+        if is_heartbeat_due {
             self.write_heartbeat(state.stamp)?;
         }
         listed?;
+        if is_heartbeat_due || self.unreadable.is_some() {
+            self.probe_full();
+        }
         let Some(chain) = self.chain.as_ref().filter(|_| is_current) else { return Ok(None) };
         let saved = Dated { point: chain.end, stamp: state.stamp };
         let report =
             Saved { state: saved, at, covered_seconds: self.saved_seconds, full: chain.full };
-        self.options.source.report(Event::Saved(report));
+        if self.unreadable.is_none() {
+            self.options.source.report(Event::Saved(report));
+        }
         Ok(match pin {
             Some(pin) => Some(self.full_job(state, pin, requests)),
             None if running.is_none() => self.maintenance_job(saved),
@@ -306,6 +315,15 @@ impl Session {
         self.saved_seconds = stamp.seconds;
         self.heartbeat_from = self.options.source.now() + self.options.heartbeat_interval();
         Ok(())
+    }
+
+    /// Reads a byte of the full backup. A location may list and take objects, and return none: without the permission to
+    /// decrypt, or from an archive tier. Uploads go on then, but nothing counts as restorable.
+    fn probe_full(&mut self) {
+        self.unreadable = self.chain.as_ref().map(|chain| chain.full).filter(|full| {
+            let read = self.options.location.store().read(&full.to_string(), 0..1);
+            read.inspect_err(|error| self.options.report_failure(error)).is_err()
+        });
     }
 
     fn list(&mut self) -> Result<(), Error> {
@@ -393,6 +411,7 @@ impl Session {
             generation: self.generation,
             line: self.listed.take()?,
             saved,
+            unreadable: self.unreadable,
             progress: std::mem::take(&mut self.progress),
         };
         Some(Job { generation: self.generation, work: Work::Maintenance(Box::new(maintenance)) })

@@ -3195,6 +3195,9 @@ pub struct BackupStatusResponse {
     /// True if the location has refused the last deletion, as an append-only bucket does.
     #[prost(bool, tag = "10")]
     pub refuses_deletes: bool,
+    /// True if the age is above five minutes and two intervals.
+    #[prost(bool, tag = "11")]
+    pub is_late: bool,
 }
 /// States that can all be restored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1165,6 +1165,9 @@ pub struct LocationState {
     /// True if its --backup-identity matches none of its --backup-recipients.
     #[prost(bool, tag = "14")]
     pub lacks_identity: bool,
+    /// The fingerprint of its --backup-recipients. Absent if it uploads in clear.
+    #[prost(fixed64, optional, tag = "15")]
+    pub recipients_fingerprint: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedSpan {

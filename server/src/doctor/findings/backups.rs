@@ -1,5 +1,7 @@
 //! Findings about backups, and about the restore that would need them.
 
+use std::time::Duration;
+
 use kvorum_proto::admin::Severity::Warning;
 use kvorum_proto::peer::{BackupState, LocationState, Report};
 
@@ -23,6 +25,7 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
         Some(restorable) => check_uploads(facts, restorable, findings),
         None => check_snapshots(facts, findings),
     }
+    check_recipients(facts, findings);
     for (member, report) in facts.reports() {
         if let Some(location) = &report.location {
             check_location(member, location, findings);
@@ -42,14 +45,22 @@ pub(super) fn describe(facts: &Facts) -> String {
     }
 }
 
+/// True if the backups have an age that needs attention.
+pub(crate) fn are_uploads_late(age_seconds: u64, interval: Duration) -> bool {
+    late_seconds(age_seconds, interval) > UPLOAD_SECONDS_MAX
+}
+
+fn late_seconds(age_seconds: u64, interval: Duration) -> u64 {
+    age_seconds.saturating_sub(interval.as_secs().saturating_mul(2))
+}
+
 fn check_uploads(facts: &Facts, restorable: Restorable<'_>, findings: &mut Findings) {
     let Restorable { member, revision, state } = restorable;
-    let due_seconds = facts.backup_interval.as_secs().saturating_mul(2);
-    let late_seconds = state.age_seconds.saturating_sub(due_seconds);
+    let is_late = are_uploads_late(state.age_seconds, facts.backup_interval);
     let has_nothing = revision.unwrap_or(0) == 0 && state.failure_count > 0;
     // Without a leader nothing changes, and the backups are not what needs attention.
-    if facts.has_leader && (late_seconds > UPLOAD_SECONDS_MAX || has_nothing) {
-        let severity = critical_if(late_seconds > HOUR);
+    if facts.has_leader && (is_late || has_nothing) {
+        let severity = critical_if(late_seconds(state.age_seconds, facts.backup_interval) > HOUR);
         let remedy = "kvorumctl backup status shows the last error";
         findings.add((severity, "no-backup"), Some(member), restorable.describe(), remedy);
     }
@@ -68,6 +79,25 @@ fn check_uploads(facts: &Facts, restorable: Restorable<'_>, findings: &mut Findi
         let evidence = format!("the location has {}", counted(count, "damaged object"));
         let remedy = "kvorum snapshot list URL names it, and the states that are left; check the storage, then delete it";
         findings.add((Warning, "backup-damaged"), None, evidence, remedy);
+    }
+}
+
+/// Each new leader whose recipients differ uploads the whole store for them.
+fn check_recipients(facts: &Facts, findings: &mut Findings) {
+    let fingerprints = || {
+        facts.reports().filter_map(|(member, report)| {
+            let location = report.location.as_ref().filter(|it| !it.url.is_empty())?;
+            Some((member, location.recipients_fingerprint))
+        })
+    };
+    let Some((first, expected)) = fingerprints().find(|(_, it)| it.is_some()) else { return };
+    for (member, fingerprint) in fingerprints().filter(|(_, it)| *it != expected) {
+        let evidence = match fingerprint {
+            None => "has no --backup-recipients: it uploads in clear while it leads".to_owned(),
+            Some(_) => format!("has other --backup-recipients than {}", first.member.name),
+        };
+        let remedy = "restart the members with one list of --backup-recipients";
+        findings.add((Warning, "backup-recipients"), Some(member), evidence, remedy);
     }
 }
 

@@ -8,6 +8,7 @@ mod precautions;
 mod verdict;
 mod words;
 
+pub(super) use backups::are_uploads_late;
 pub(super) use facts::{Facts, MemberFacts};
 pub(super) use verdict::of;
 

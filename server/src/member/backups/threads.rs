@@ -110,6 +110,8 @@ impl PendingBackups {
     ) -> (Arc<Monitor>, Arc<UploadOptions>) {
         let settings = &components.config.backup;
         let monitor = Arc::new(Monitor::new(components, location.url(), self.wall_clock.clone()));
+        let fingerprint = (!self.recipients.is_empty()).then(|| self.recipients.fingerprint());
+        components.backups.update(|state| state.recipients_fingerprint = fingerprint);
         let source = MemberSource {
             components: components.clone(),
             executor: self.executor.clone(),

@@ -39,6 +39,8 @@ pub(super) struct Faults {
     pub(super) failure_percent: u64,
     /// The longest time that a request takes.
     pub(super) delay_seconds_max: u64,
+    /// True if objects are listed and written, and none can be read.
+    pub(super) refuses_reads: bool,
 }
 
 /// One process's way to the bucket.
@@ -150,6 +152,9 @@ impl Store for Connection {
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error> {
         self.request(|content| {
             let bytes = content.objects.get(name).ok_or_else(|| Error::Gone(name.to_owned()))?;
+            if self.has_faults && content.faults.refuses_reads {
+                return Err(refused());
+            }
             if content.unreadable.contains(name) && content.rotten.contains(name) {
                 return Err(Error::Request("input/output error".to_owned()));
             }

@@ -1,7 +1,7 @@
 //! The faults of a running cluster. Most only begin here, and last while later ones come.
 
 use bytes::Bytes;
-use kvorum_backup::{AutomaticRestore, Identities};
+use kvorum_backup::{AutomaticRestore, Identities, Source};
 
 use super::bucket::Faults;
 use super::cluster::RESERVE_BYTES;
@@ -30,7 +30,7 @@ impl World {
     }
 
     fn episode(&mut self) -> Verdict {
-        match self.random.below(34) {
+        match self.random.below(35) {
             0..=4 => self.change_load(),
             5..=8 => self.change_bucket(),
             9 => self.toggle_append_only(),
@@ -46,6 +46,7 @@ impl World {
             30 => return self.make_copy(),
             31 => return self.lose_all_disks(),
             32 => return self.prune(),
+            33 => return self.refuse_reads(),
             _ => {
                 self.tell("repair", "");
                 self.settle();
@@ -64,8 +65,20 @@ impl World {
     fn change_bucket(&mut self) {
         let failure_percent = [0, 0, 10, 40, 100, 100][self.random.in_range(0..6)];
         let delay_seconds_max = if self.random.one_in(3) { DELAY_SECONDS_MAX } else { 0 };
-        self.bucket().content().faults = Faults { failure_percent, delay_seconds_max };
+        self.bucket().content().faults =
+            Faults { failure_percent, delay_seconds_max, ..Faults::default() };
         self.tell("bucket", format!("fails {failure_percent} %, takes {delay_seconds_max} s"));
+    }
+
+    fn refuse_reads(&mut self) -> Verdict {
+        self.settle();
+        self.tell("reads are refused", "");
+        self.bucket().content().faults.refuses_reads = true;
+        self.pass(3 * HOUR);
+        self.production.members.iter().try_for_each(|member| {
+            let age = member.source.health.lock().age(member.source.now()).as_secs();
+            require(age > HOUR, "AgeIsTrue", || format!("{age} s, and nothing can be read"))
+        })
     }
 
     fn toggle_append_only(&mut self) {

@@ -19,7 +19,7 @@ pub fn command() -> Command {
         .about("Shows what can be restored from the backup location")
         .long_about(
             "Shows the location, the member that uploads, the states that can be restored, and the last error.\n\n\
-             Exits with 1 if nothing can be restored.",
+             Exits with 1 if nothing can be restored, or if the uploads are five minutes late.",
         )
         .arg(flags::arguments());
     let now = Command::new("now")
@@ -52,7 +52,11 @@ async fn status(matches: &ArgMatches) -> Result<(), Failure> {
     let session = Session::open(matches).await?;
     let answer = session.client.backup_status().await.map_err(explained)?;
     session.printer.backup_status(&mut output(), &answer)?;
-    if answer.restorable_revision > 0 { Ok(()) } else { Err(Failure::silent(ERROR)) }
+    if answer.restorable_revision > 0 && !answer.is_late {
+        Ok(())
+    } else {
+        Err(Failure::silent(ERROR))
+    }
 }
 
 async fn now(matches: &ArgMatches) -> Result<(), Failure> {

@@ -76,6 +76,9 @@ fn lines(answer: &BackupStatusResponse, zone: &impl TimeZone) -> String {
     if answer.damaged_count > 0 {
         line("damaged", &counted(answer.damaged_count, "object"));
     }
+    if answer.is_late {
+        line("uploads", "late");
+    }
     if answer.refuses_deletes {
         line("deletes", "refused");
     }
@@ -127,6 +130,7 @@ fn object(answer: &BackupStatusResponse) -> Object {
         .number("last_error_age_seconds", answer.last_error_age_seconds)
         .number("damaged_count", answer.damaged_count)
         .flag("refuses_deletes", answer.refuses_deletes)
+        .flag("is_late", answer.is_late)
 }
 
 fn span_object(span: &BackupSpan) -> String {

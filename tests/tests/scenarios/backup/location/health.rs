@@ -81,6 +81,7 @@ async fn the_age_of_an_idle_cluster_without_its_location_grows_on_every_member_a
         .await;
     }
     wait_for_doctor(&cluster, &format!("revision {revision} saved 10 minutes ago")).await;
+    assert_eq!(control(&cluster, 0, "backup status").0, 1);
     drop(blocked);
     wait_for_doctor(&cluster, &format!("backups: revision {revision} saved 0 seconds ago")).await;
 }
@@ -169,4 +170,13 @@ async fn a_restore_from_a_location_that_the_cluster_has_left_is_a_finding() {
     let mut cluster = Cluster::of(1).as_processes().autopilot().prepare();
     launch(&mut cluster, 0, Some(&new), &["--restore-from", &old.url()]);
     wait_for_doctor(&cluster, &format!("its backups are at --restore-from {}", new.url())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_would_upload_in_clear_is_a_finding() {
+    let folder = Folder::new();
+    let mut cluster = Cluster::of(2).as_processes().prepare();
+    launch(&mut cluster, 0, Some(&folder), &["--backup-recipients", PUBLIC_KEY]);
+    launch(&mut cluster, 1, Some(&folder), &[]);
+    wait_for_doctor(&cluster, "backup-recipients on m1: has no --backup-recipients").await;
 }
