@@ -37,6 +37,11 @@ pub trait Store: Send + Sync {
     /// Deletes an object. Succeeds if it is gone already.
     fn delete(&self, name: &str) -> Result<(), Error>;
 
+    /// Removes what killed uploaders have left in a folder that is still in use. A bucket has a lifecycle rule for that.
+    fn remove_abandoned_uploads(&self, _folder: &str) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Removes the leftovers of unfinished uploads, and then the folder if it is empty. Foreign files stay, and are no
     /// error. Does nothing in a bucket.
     fn remove_folder(&self, folder: &str) -> Result<(), Error>;

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_disk::{Disk, RealDisk};
@@ -23,6 +24,9 @@ const NUMBER_DIGITS: usize = 20;
 
 /// The names of the objects that hold data begin with one of these.
 const DATA_PREFIXES: [&str; 3] = ["full-", "changes-", "merged-"];
+
+/// An unfinished object that was not written to for this long has lost its uploader.
+const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(super) struct Folder {
     root: PathBuf,
@@ -108,6 +112,19 @@ impl Store for Folder {
 
     fn delete(&self, name: &str) -> Result<(), Error> {
         self.request(name, |path| unless_missing(fs::remove_file(path)).map(drop))
+    }
+
+    fn remove_abandoned_uploads(&self, folder: &str) -> Result<(), Error> {
+        self.request(folder, |path| {
+            for (name, entry) in unless_missing(entries(path))?.unwrap_or_default() {
+                let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+                if is_unfinished(&name) && age() > Some(ABANDONED_AFTER) {
+                    // One that may not be removed blocks no cleanup.
+                    drop(fs::remove_file(entry.path()));
+                }
+            }
+            Ok(())
+        })
     }
 
     fn remove_folder(&self, folder: &str) -> Result<(), Error> {
@@ -375,5 +392,19 @@ mod tests {
         assert!(matches!(failed(ErrorKind::PermissionDenied), Error::Refused(_)));
         assert!(matches!(failed(ErrorKind::ReadOnlyFilesystem), Error::Refused(_)));
         assert!(matches!(failed(ErrorKind::StorageFull), Error::Request(_)));
+    }
+
+    #[test]
+    fn only_old_unfinished_objects_count_as_abandoned() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = folder_in(&dir);
+        let upload = store.begin_upload("a/full-3").unwrap();
+        for name in ["a/full-1", "a/full-2#1", "a/notes#1"] {
+            let file = File::create(store.root.join(name)).unwrap();
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        store.remove_abandoned_uploads("a").unwrap();
+        upload.complete().unwrap();
+        assert_eq!(names(&store.root.join("a")), ["full-1", "full-3", "notes#1"]);
     }
 }

@@ -30,6 +30,8 @@ pub struct Done {
 pub(super) enum Work {
     Full(Box<FullBackup>),
     Maintenance(Box<Maintenance>),
+    /// The part of the maintenance that runs while uploads fail.
+    FreeSpace(Arc<UploadOptions>),
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -44,6 +46,9 @@ pub(super) enum Outcome {
     Maintenance {
         progress: Progress,
         has_found_damage: bool,
+    },
+    FreeSpace {
+        is_done: bool,
     },
 }
 
@@ -60,6 +65,10 @@ impl Job {
     pub fn run(self) -> Done {
         let outcome = match self.work {
             Work::Full(backup) => Outcome::Full(backup.run()),
+            // The error of the upload is the one to show.
+            Work::FreeSpace(options) => Outcome::FreeSpace {
+                is_done: Maintenance::free_space(options, self.generation).is_ok(),
+            },
             Work::Maintenance(mut maintenance) => {
                 let result = maintenance.run();
                 let result = result.inspect_err(|it| maintenance.options.report_failure(it));
@@ -73,7 +82,7 @@ impl Job {
     pub(super) fn kind(&self) -> JobKind {
         match self.work {
             Work::Full(_) => JobKind::Full,
-            Work::Maintenance(_) => JobKind::Maintenance,
+            Work::Maintenance(_) | Work::FreeSpace(_) => JobKind::Maintenance,
         }
     }
 }

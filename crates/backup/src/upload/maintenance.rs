@@ -6,6 +6,7 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use super::branches::Branches;
 use super::notes;
 use super::read_back::Suspects;
 use super::source::{Event, UploadOptions};
@@ -74,6 +75,24 @@ impl Maintenance {
             None => self.clean_up(&mut failures)?,
         }
         self.mark_copies()?;
+        failures.first.map_or(Ok(()), Err)
+    }
+
+    /// Deletes what had expired at the last upload, and writes nothing, so a lower retention frees a full location. The time
+    /// since does not count: old backups must not go while new ones fail.
+    pub(super) fn free_space(options: Arc<UploadOptions>, generation: u64) -> Result<(), Error> {
+        let branches = Branches::read(&options)?;
+        if !options.source.confirm(generation) {
+            return Err(Error::Cancelled);
+        }
+        let own = branches.own(&options.source.pin()?, options.source.unix_seconds());
+        let Some(line) = own else { return Ok(()) };
+        let Some(saved) = line.newest_span().map(|span| span.end) else { return Ok(()) };
+        let progress = Progress::default();
+        let mut round =
+            Maintenance { options, generation, line, saved, unreadable: None, progress };
+        let mut failures = Failures::default();
+        round.delete_expired(&mut failures)?;
         failures.first.map_or(Ok(()), Err)
     }
 
@@ -199,7 +218,8 @@ impl Maintenance {
                 self.progress.verified.push((full, now.uptime));
             }
         }
-        self.delete_objects(&expiry.objects, failures)
+        self.delete_objects(&expiry.objects, failures)?;
+        self.options.location.store().remove_abandoned_uploads(&self.line.id.to_string())
     }
 
     fn delete_objects(&mut self, objects: &[Object], failures: &mut Failures) -> Result<(), Error> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::job::{Done, Job, JobKind};
+use super::job::{Done, Job, JobKind, Outcome, Work};
 use super::session::Session;
 use super::source::{Event, UploadOptions};
 use crate::error::Error;
@@ -27,6 +27,10 @@ pub struct Uploader {
     /// The time of the monotonic clock from which a step is due.
     step_from: Duration,
     retry_wait: Duration,
+    /// True if the last step or full backup has failed.
+    has_failed: bool,
+    /// The time from which a failure starts a job that frees space. None once that has succeeded in this term.
+    free_space_from: Option<Duration>,
 }
 
 impl Uploader {
@@ -40,6 +44,8 @@ impl Uploader {
             requests: Vec::new(),
             step_from: Duration::ZERO,
             retry_wait: RETRY_WAIT_MIN,
+            has_failed: false,
+            free_space_from: None,
         }
     }
 
@@ -55,7 +61,12 @@ impl Uploader {
         if began_at < self.step_from {
             return None;
         }
-        match self.try_step(generation) {
+        if let Some(job) = self.free_space_job(generation, began_at) {
+            return Some(job);
+        }
+        let stepped = self.try_step(generation);
+        self.has_failed = stepped.is_err();
+        match stepped {
             Ok(job) => {
                 self.running = job.as_ref().map(Job::kind).or(self.running);
                 let is_urgent = self.running.is_none() && self.is_urgent();
@@ -83,8 +94,15 @@ impl Uploader {
     pub fn finish(&mut self, Done { generation, outcome }: Done) {
         self.running = None;
         self.step_from = Duration::ZERO;
-        if let Some(session) = self.session.as_mut().filter(|_| self.generation == Some(generation))
-        {
+        if self.generation != Some(generation) {
+            return;
+        }
+        match outcome {
+            Outcome::Full(None) => self.has_failed = true,
+            Outcome::FreeSpace { is_done: true } => self.free_space_from = None,
+            _ => {}
+        }
+        if let Some(session) = &mut self.session {
             session.finish(outcome);
         }
     }
@@ -113,10 +131,23 @@ impl Uploader {
         if std::mem::replace(&mut self.generation, generation) != generation {
             self.session = None;
             self.requests.clear();
+            self.has_failed = false;
+            self.free_space_from = Some(Duration::ZERO);
             self.step_from = Duration::ZERO;
             self.options.source.report(Event::Leads(generation.is_some()));
         }
         generation
+    }
+
+    /// The maintenance follows only an upload, and a full location takes none.
+    fn free_space_job(&mut self, generation: u64, now: Duration) -> Option<Job> {
+        if !self.has_failed || self.running.is_some() || now < self.free_space_from? {
+            return None;
+        }
+        self.free_space_from = Some(now + self.options.listing_interval());
+        let job = Job { generation, work: Work::FreeSpace(self.options.clone()) };
+        self.running = Some(job.kind());
+        Some(job)
     }
 
     fn try_step(&mut self, generation: u64) -> Result<Option<Job>, Error> {

@@ -41,6 +41,8 @@ pub(super) struct Faults {
     pub(super) delay_seconds_max: u64,
     /// True if objects are listed and written, and none can be read.
     pub(super) refuses_reads: bool,
+    /// True if all writes fail, until an object is deleted.
+    pub(super) is_full: bool,
 }
 
 /// One process's way to the bucket.
@@ -168,6 +170,9 @@ impl Store for Connection {
             if content.is_append_only && content.objects.contains_key(name) {
                 return Err(refused());
             }
+            if self.has_faults && content.faults.is_full {
+                return Err(Error::Request("the quota is exceeded".to_owned()));
+            }
             let folder = name.split('/').next().unwrap_or_default();
             content.written_at.insert(folder.to_owned(), self.bucket.time.now());
             content.rotten.remove(name);
@@ -187,7 +192,9 @@ impl Store for Connection {
                 return Err(refused());
             }
             content.rotten.remove(name);
-            content.objects.remove(name);
+            if content.objects.remove(name).is_some_and(|bytes| !bytes.is_empty()) {
+                content.faults.is_full = false;
+            }
             Ok(())
         })
     }

@@ -1,5 +1,7 @@
 //! The faults of a running cluster. Most only begin here, and last while later ones come.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kvorum_backup::{AutomaticRestore, Identities, Source};
 
@@ -30,7 +32,7 @@ impl World {
     }
 
     fn episode(&mut self) -> Verdict {
-        match self.random.below(35) {
+        match self.random.below(36) {
             0..=4 => self.change_load(),
             5..=8 => self.change_bucket(),
             9 => self.toggle_append_only(),
@@ -47,6 +49,7 @@ impl World {
             31 => return self.lose_all_disks(),
             32 => return self.prune(),
             33 => return self.refuse_reads(),
+            34 => return self.fill_bucket(),
             _ => {
                 self.tell("repair", "");
                 self.settle();
@@ -78,6 +81,29 @@ impl World {
         self.production.members.iter().try_for_each(|member| {
             let age = member.source.health.lock().age(member.source.now()).as_secs();
             require(age > HOUR, "AgeIsTrue", || format!("{age} s, and nothing can be read"))
+        })
+    }
+
+    /// Fills the bucket with a longer retention, and returns to the usual one.
+    fn fill_bucket(&mut self) -> Verdict {
+        if self.has_losses || self.jumped != 0 || self.bucket().content().is_append_only {
+            return Ok(());
+        }
+        self.settle();
+        let usual = self.production.flags.retention;
+        self.production.flags.retention.window = Duration::from_secs(100 * DAY);
+        (0..3).for_each(|number| self.production.restart(number));
+        for _ in 0..4 {
+            self.production.put(8);
+            self.pass(DAY);
+        }
+        self.tell("full bucket", "");
+        self.bucket().content().faults.is_full = true;
+        self.production.flags.retention = usual;
+        (0..3).for_each(|number| self.production.restart(number));
+        self.pass(3 * HOUR);
+        require(!self.bucket().content().faults.is_full, "FullBucketIsFreed", || {
+            "nothing has expired".to_owned()
         })
     }
 
