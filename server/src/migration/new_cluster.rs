@@ -1,20 +1,16 @@
 //! The new cluster that is made from a backup or from the data of an etcd: its revision, members and ids.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{Local, TimeZone};
 use indicatif::HumanDuration;
 use kvorum_client::times;
 use kvorum_consensus::Founding;
-use kvorum_disk::RealDisk;
 use kvorum_machine::InitialState;
 
 use super::prefixes::PrefixState;
 use super::staging::Staging;
 use crate::config::{MemberConfig, RestoreArguments, identity};
-use crate::member::etcd_data::describe;
-use crate::member::restore::NewMember;
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
 const REVISION_MAX: i64 = i64::MAX / 2;
@@ -39,17 +35,7 @@ pub(crate) fn restore(
     let revision = bumped_revision(state.revision(), settings.bump_revision)?;
     let bootstrap = restored(settings, marks);
     let part = Part::of(state, settings)?;
-    let member = NewMember {
-        disk: Arc::new(RealDisk::new()),
-        member_dir: &staging.member_dir,
-        wal_dir: &staging.wal_dir,
-        wal: Default::default(),
-        bootstrap: bootstrap.clone(),
-    };
-    member
-        .create(part.state())
-        .map_err(|error| describe(&error, &settings.member.storage.data_dir))?;
-    staging.finish()?;
+    staging.finish(part.state(), bootstrap.clone())?;
     let time = seconds.map_or("an unknown time".to_owned(), time_and_age);
     let state = format!(
         "  state      revision {}, of {time}\n{}",

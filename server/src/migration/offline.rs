@@ -9,11 +9,9 @@ use kvorum_etcd_data::{EtcdData, ReadOptions};
 
 use super::new_cluster::{self, bootstrap, names};
 use super::progress_bar::WithProgress;
-use super::staging::{Staging, check_unused};
+use super::staging::Staging;
 use crate::config::{ConvertArguments, RestoreArguments};
-use crate::member::etcd_data::{
-    MEMBER, NEW, Source, compare, convert, describe, marks, members_flag, open,
-};
+use crate::member::etcd_data::{Source, compare, marks, members_flag, open};
 
 /// The consequence of an alarm CORRUPT in the data of an etcd.
 const IS_CORRUPT: &str = "the etcd took no writes, and neither does this cluster. Another one may have taken over from that etcd; if \
@@ -35,11 +33,11 @@ fn migrate(settings: &ConvertArguments) -> Result<(), String> {
     config.check_bootstrap().map_err(|error| error.to_string())?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let data_dir = &config.storage.data_dir;
-    check_unused(data_dir)?;
+    let staging = Staging::begin_in(data_dir, None)?;
     check_source(from, from_wal_dir.as_deref())?;
     let options =
         ReadOptions { log_dir: from_wal_dir.as_deref(), any_digest: settings.skip_hash_check };
-    let (data, _guard) = open(disk.clone(), from, &options)?;
+    let (data, _guard) = open(disk, from, &options)?;
     if !settings.names_members {
         check_alone(&data, from)?;
     }
@@ -47,10 +45,7 @@ fn migrate(settings: &ConvertArguments) -> Result<(), String> {
     let bootstrap = bootstrap(config, &marks(&data)?);
     let members = names(&bootstrap);
     let source = Source(data);
-    convert(&disk, &WithProgress::new(&source), data_dir, bootstrap)
-        .map_err(|error| describe(&error, data_dir))?;
-    disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
-        .map_err(|error| format!("{}: {error}", data_dir.display()))?;
+    staging.finish(&WithProgress::new(&source), bootstrap)?;
     errln!("migrated {}", from.display());
     errln!("  into       {}", data_dir.display());
     errln!("  member     {}", config.name);

@@ -1,22 +1,26 @@
-//! The directory in which a restore writes its member.
+//! The directory in which a restore or an offline migration writes its member.
 //!
 //! It is `member.new` from the first step on, and becomes `member` with the last. No member starts beside it, so an
 //! interrupted restore never serves an empty store, and the same command can be repeated.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf, absolute};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use kvorum_consensus::remove_member_files;
+use kvorum_consensus::{Founding, remove_member_files};
 use kvorum_disk::{Disk, RealDisk};
+use kvorum_machine::InitialState;
 
 use crate::config::RestoreArguments;
-use crate::member::etcd_data::{MEMBER, NEW};
+use crate::member::etcd_data::{MEMBER, NEW, describe};
+use crate::member::restore::NewMember;
 
 /// The directories of an unfinished restore.
 pub(crate) struct Staging {
     pub(crate) member_dir: PathBuf,
-    pub(crate) wal_dir: PathBuf,
+    data_dir: PathBuf,
+    wal_dir: PathBuf,
     /// The directories that this restore has created, the innermost first. A refused restore leaves none behind.
     created: Vec<PathBuf>,
     /// Keeps a second restore out of the data directory.
@@ -27,20 +31,37 @@ impl Staging {
     /// Fails unless the data directory is empty, or holds only an interrupted restore. That is deleted.
     pub(crate) fn begin(settings: &RestoreArguments) -> Result<Staging, String> {
         let storage = &settings.member.storage;
-        let data_dir = &storage.data_dir;
-        check_unused(data_dir)?;
-        if let Some(wal_dir) = storage.wal_dir.as_ref().filter(|dir| dir.exists()) {
-            return Err(format!("wal-dir {:?} exists", wal_dir.display().to_string()));
-        }
-        Staging::create(data_dir, storage.wal_dir.as_deref())
-            .map_err(|error| format!("cannot restore into {}: {error}", data_dir.display()))
+        Staging::begin_in(&storage.data_dir, storage.wal_dir.as_deref())
     }
 
-    /// Lets the member start. Durable on return.
-    pub(crate) fn finish(self) -> Result<(), String> {
-        let renamed =
-            RealDisk::new().rename(&self.member_dir, &self.member_dir.with_file_name(MEMBER));
-        renamed.map_err(|error| format!("{}: {error}", self.member_dir.display()))
+    /// Like [`Staging::begin`]. Without `wal_dir`, the log is in the data directory.
+    pub(crate) fn begin_in(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Staging, String> {
+        check_unused(data_dir)?;
+        if let Some(wal_dir) = wal_dir.filter(|dir| dir.exists()) {
+            return Err(format!("wal-dir {:?} exists", wal_dir.display().to_string()));
+        }
+        Staging::create(data_dir, wal_dir)
+            .map_err(|error| format!("cannot write to {}: {error}", data_dir.display()))
+    }
+
+    /// Writes the member, and lets it start. Durable on return.
+    pub(crate) fn finish(
+        self,
+        state: &dyn InitialState,
+        bootstrap: Founding,
+    ) -> Result<(), String> {
+        let Staging { data_dir, member_dir, wal_dir, .. } = &self;
+        let disk = Arc::new(RealDisk::new());
+        let member = NewMember {
+            disk: disk.clone(),
+            member_dir,
+            wal_dir,
+            wal: Default::default(),
+            bootstrap,
+        };
+        member.create(state).map_err(|error| describe(&error, data_dir))?;
+        let renamed = disk.rename(member_dir, &data_dir.join(MEMBER));
+        renamed.map_err(|error| format!("{}: {error}", data_dir.display()))
     }
 
     fn create(data_dir: &Path, wal_dir: Option<&Path>) -> io::Result<Staging> {
@@ -61,12 +82,11 @@ impl Staging {
         let wal_dir = match wal_dir {
             None => member_dir.join("wal"),
             // A log within the member's directory is renamed with that.
-            Some(dir) => match absolute(dir)?.strip_prefix(absolute(data_dir.join(MEMBER))?) {
-                Ok(within) => member_dir.join(within),
-                Err(_) => dir.to_owned(),
-            },
+            Some(dir) => {
+                within_member(data_dir, dir).map_or(dir.to_owned(), |it| member_dir.join(it))
+            }
         };
-        Ok(Staging { member_dir, wal_dir, created, _lock: lock })
+        Ok(Staging { data_dir: data_dir.to_owned(), member_dir, wal_dir, created, _lock: lock })
     }
 }
 
@@ -79,8 +99,16 @@ impl Drop for Staging {
     }
 }
 
+/// The rest of a path that leads into the member's directory, however it spells the data directory.
+fn within_member<'a>(data_dir: &Path, path: &'a Path) -> Option<&'a Path> {
+    let data_dir = data_dir.canonicalize().ok()?;
+    let is_data_dir =
+        |dir: &&Path| Path::new(".").join(dir).canonicalize().is_ok_and(|it| it == data_dir);
+    path.strip_prefix(path.ancestors().find(is_data_dir)?.join(MEMBER)).ok()
+}
+
 /// Fails unless a data directory is missing, or holds nothing but an interrupted restore or conversion.
-pub(crate) fn check_unused(data_dir: &Path) -> Result<(), String> {
+fn check_unused(data_dir: &Path) -> Result<(), String> {
     match fs::read_dir(data_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Ok(entries) if entries.iter().all(|entry| entry.file_name() == NEW) => Ok(()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -88,5 +116,25 @@ pub(crate) fn check_unused(data_dir: &Path) -> Result<(), String> {
             "data-dir {:?} not empty or could not be read",
             data_dir.display().to_string()
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_within_the_member_is_staged_with_it_and_a_second_restore_is_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let [real, link] = ["real", "link"].map(|name| root.path().join(name));
+        fs::create_dir(&real).unwrap();
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+        let staging = Staging::begin_in(&link, Some(&real.join("member/log"))).unwrap();
+        assert_eq!(staging.wal_dir, link.join("member.new/log"));
+        assert_eq!(within_member(&link, &real.join("log")), None);
+        assert!(Staging::begin_in(&real, None).is_err_and(|it| it.contains("another restore")));
+        assert!(staging.member_dir.exists());
+        drop(staging);
+        assert_eq!(real.read_dir().unwrap().count(), 0);
     }
 }
