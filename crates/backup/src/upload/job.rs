@@ -47,9 +47,7 @@ pub(super) enum Outcome {
         progress: Progress,
         has_found_damage: bool,
     },
-    FreeSpace {
-        is_done: bool,
-    },
+    FreeSpace(Result<(), Error>),
 }
 
 pub(super) struct FullBackup {
@@ -66,9 +64,9 @@ impl Job {
         let outcome = match self.work {
             Work::Full(backup) => Outcome::Full(backup.run()),
             // The error of the upload is the one to show.
-            Work::FreeSpace(options) => Outcome::FreeSpace {
-                is_done: Maintenance::free_space(options, self.generation).is_ok(),
-            },
+            Work::FreeSpace(options) => {
+                Outcome::FreeSpace(Maintenance::free_space(options, self.generation))
+            }
             Work::Maintenance(mut maintenance) => {
                 let result = maintenance.run();
                 let result = result.inspect_err(|it| maintenance.options.report_failure(it));

@@ -29,7 +29,7 @@ const SMALL_BYTES_MAX: u64 = 512 << 10;
 const DELETE_BATCH: usize = 60;
 
 /// The number of rounds without deletions after the location has refused one.
-const REFUSAL_ROUNDS: u32 = 12;
+pub(super) const REFUSAL_ROUNDS: u32 = 12;
 
 /// The uptime after which the progress of the scrub is noted again.
 const SCRUB_NOTE_SECONDS: u64 = 60 * 60;
@@ -93,6 +93,10 @@ impl Maintenance {
             Maintenance { options, generation, line, saved, unreadable: None, progress };
         let mut failures = Failures::default();
         round.delete_expired(&mut failures)?;
+        if failures.refused_count > 0 {
+            round.options.source.report(Event::RefusesDeletes(true));
+            return Err(Error::Refused("the location refuses deletes".to_owned()));
+        }
         failures.first.map_or(Ok(()), Err)
     }
 
@@ -110,9 +114,8 @@ impl Maintenance {
         for suspect in self.progress.suspects.begin_round(&self.line) {
             self.verify(&suspect, failures)?;
         }
-        // If a replacement is all there is and fails too, the fault is the location's, and another would not help.
-        let is_lone_replacement = self.line.objects().len() == 1 && !self.line.damaged().is_empty();
-        if let Some(full) = self.unreadable.filter(|_| !is_lone_replacement) {
+        // Only another object can tell a bad one from a location that returns none.
+        if let Some(full) = self.unreadable.filter(|_| self.line.objects().len() > 1) {
             self.verify(&full, failures)?;
         }
         for object in &round.objects {

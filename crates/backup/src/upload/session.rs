@@ -181,7 +181,7 @@ impl Session {
                 let intervals = if self.chain.is_some() { FULL_RETRY_INTERVALS } else { 1 };
                 self.full_from = self.options.source.now() + self.options.interval * intervals;
             }
-            Outcome::FreeSpace { .. } => self.listed = None,
+            Outcome::FreeSpace(_) => self.listed = None,
             Outcome::Maintenance { progress, has_found_damage } => {
                 self.progress = progress;
                 if has_found_damage {

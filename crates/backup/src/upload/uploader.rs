@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::job::{Done, Job, JobKind, Outcome, Work};
+use super::maintenance::REFUSAL_ROUNDS;
 use super::session::Session;
 use super::source::{Event, UploadOptions};
 use crate::error::Error;
@@ -99,7 +100,11 @@ impl Uploader {
         }
         match outcome {
             Outcome::Full(None) => self.has_failed = true,
-            Outcome::FreeSpace { is_done: true } => self.free_space_from = None,
+            Outcome::FreeSpace(Ok(())) => self.free_space_from = None,
+            Outcome::FreeSpace(Err(Error::Refused(_))) => {
+                let pause = self.options.listing_interval().saturating_mul(REFUSAL_ROUNDS);
+                self.free_space_from = Some(self.options.source.now().saturating_add(pause));
+            }
             _ => {}
         }
         if let Some(session) = &mut self.session {

@@ -86,25 +86,32 @@ impl World {
 
     /// Fills the bucket with a longer retention, and returns to the usual one.
     fn fill_bucket(&mut self) -> Verdict {
-        if self.has_losses || self.jumped != 0 || self.bucket().content().is_append_only {
+        if self.has_losses || self.jumped != 0 {
             return Ok(());
         }
         self.settle();
         let usual = self.production.flags.retention;
         self.production.flags.retention.window = Duration::from_secs(100 * DAY);
         (0..3).for_each(|number| self.production.restart(number));
-        for _ in 0..4 {
+        // Of four full backups within hours, one is neither the first of its day nor the last of all.
+        for request in 0..4 {
             self.production.put(8);
-            self.pass(DAY);
+            self.pass(HOUR);
+            let leader = self.production.leader().expect("the cluster has settled");
+            self.production.members[leader].uploader.request_full(request);
+            self.pass(HOUR);
         }
+        self.pass(2 * DAY);
         self.tell("full bucket", "");
         self.bucket().content().faults.is_full = true;
         self.production.flags.retention = usual;
         (0..3).for_each(|number| self.production.restart(number));
         self.pass(3 * HOUR);
-        require(!self.bucket().content().faults.is_full, "FullBucketIsFreed", || {
-            "nothing has expired".to_owned()
-        })
+        if std::mem::take(&mut self.bucket().content().is_append_only) {
+            self.pass(13 * HOUR);
+        }
+        let is_full = self.bucket().content().faults.is_full;
+        require(!is_full, "FullBucketIsFreed", || "nothing has expired".to_owned())
     }
 
     fn toggle_append_only(&mut self) {
