@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kvorum_types::ClusterId;
+
 use crate::error::Error;
 use crate::fetch::{Fetched, Selection, fetch};
 use crate::keys::Identities;
@@ -21,9 +23,11 @@ pub const BUMP_REVISION: u64 = 1_000_000_000;
 pub struct AutomaticRestore {
     /// The cluster whose newest heir is restored. None for the only one.
     pub cluster: Option<String>,
+    /// The id of the new cluster. An interrupted attempt may have recorded it as the heir already.
+    pub new_cluster: Option<ClusterId>,
     /// The clusters that do not count, by their ids or folders.
     pub ignored: Vec<String>,
-    /// The fingerprint of the initial members and the token, as their uploader notes it.
+    /// The fingerprint of the first initial member and the token, as an uploader notes it.
     pub members_fingerprint: u64,
     /// The keys for encrypted objects.
     pub identities: Identities,
@@ -44,7 +48,8 @@ impl AutomaticRestore {
         progress: &dyn Fn(u64, u64),
     ) -> Result<Option<(Fetched, u64)>, Error> {
         // Names are enough for most refusals, and the caller asks again every few seconds.
-        let line = match self.choose(Lines::read(location)?, now) {
+        let lines = Lines::read(location)?;
+        let line = match self.choose(&lines, now) {
             Err(Error::Empty) if self.may_start_empty => return Ok(None),
             chosen => chosen.map_err(with_advice)?,
         };
@@ -55,18 +60,20 @@ impl AutomaticRestore {
             now,
         };
         let mut state = fetch(location, &selection, dir, progress).map_err(with_advice)?;
-        // An heir that is ignored may have served, with revisions that were raised already.
-        let bump = BUMP_REVISION * (1 + line.recorded_heirs().count() as u64);
+        let lead = self.highest_revision(&lines, &line) - state.point().revision;
+        let bump = BUMP_REVISION + lead.max(0).unsigned_abs();
         state.replaced = vec![line];
         Ok(Some((state, bump)))
     }
 
     /// Fails if the names in the location show that a restore would fail now, or would not bring back the cluster `own`.
     pub fn check(&self, location: &Location, own: Option<LineId>, now: u64) -> Result<(), Error> {
-        let outcome = match self.choose(Lines::read(location)?, now) {
+        let outcome = match self.choose(&Lines::read(location)?, now) {
             Ok(line) if own == Some(line.id) => return Ok(()),
             Ok(line) => format!("restore cluster {}", line.id),
             Err(Error::Empty) if self.may_start_empty => "start an empty cluster".to_owned(),
+            // A running cluster is the answer, so it needs no advice that leaves it out.
+            Err(Error::Doubt { fact, .. }) if own.is_some() => return Err(Error::NotFound(fact)),
             Err(error) => return Err(error),
         };
         own.map_or(Ok(()), |own| {
@@ -89,80 +96,112 @@ impl AutomaticRestore {
     }
 
     /// The line to restore, if nothing in the location puts it in doubt.
-    fn choose(&self, lines: Lines, now: u64) -> Result<Line, Error> {
-        let has_backups = !lines.all().is_empty();
-        let lines = lines.without(&self.ignored);
+    fn choose(&self, all: &Lines, now: u64) -> Result<Line, Error> {
+        let lines = all.clone().without(&self.ignored);
         let choice = self.cluster.clone().map_or(Choice::Only, Choice::HeirOf);
         let (line, _) = lines.find(&choice, Target::Newest, now).map_err(|error| match error {
-            Error::Empty if has_backups => {
+            Error::Empty if !all.all().is_empty() => {
                 Error::NotFound("--restore-ignore names all clusters here".to_owned())
             }
-            Error::SeveralClusters(clusters) if self.cluster.is_some() => Error::NotFound(format!(
-                "it is unknown which of these clusters continues that of --backup-cluster: {clusters}; name the others with \
-                 --restore-ignore"
-            )),
+            Error::SeveralClusters(clusters) if self.cluster.is_some() => Error::Doubt {
+                fact: format!("any of {clusters} may continue the named cluster"),
+                advice: "name all but one with --restore-ignore".to_owned(),
+            },
             error => error,
         })?;
         let doubt = self
-            .lost_heir(&line)
+            .heir_of_ignored(all, &line)
+            .or_else(|| self.lost_heir(all, &line))
             .or_else(|| self.heir_of_other_members(&lines, &line))
-            .or_else(|| later_namesake(&lines, &line));
+            .or_else(|| self.later_namesake(&lines, &line));
         if let Some(doubt) = doubt {
-            return Err(Error::NotFound(doubt));
+            return Err(doubt);
         }
         let mut times = line.history().into_iter().map(|it| it.stamp.seconds);
         self.check_age(times.rfind(|seconds| is_past(*seconds, now)), now)?;
         Ok(line)
     }
 
+    /// Ignoring a cluster says nothing about those that have replaced it.
+    fn heir_of_ignored(&self, all: &Lines, line: &Line) -> Option<Error> {
+        let mut heirs = all.with_heirs(line).into_iter().skip(1);
+        let heir = heirs.rfind(|heir| !self.ignored.iter().any(|name| heir.id.has_name(name)))?;
+        Some(self.doubt(heir.id, "has replaced one that is ignored"))
+    }
+
     /// An heir without backups may have been restored to get rid of exactly this state.
-    fn lost_heir(&self, line: &Line) -> Option<String> {
-        let is_ignored =
-            |heir: &String| self.ignored.iter().any(|name| name.split('-').next() == Some(heir));
-        let heir = line.recorded_heirs().map(|it| it.to_string()).find(|it| !is_ignored(it))?;
-        Some(format!(
-            "cluster {heir} has replaced {0}, and has no backups here: restore by hand, or take the last state of {0} with \
-             --restore-ignore {heir}",
-            line.id
-        ))
+    fn lost_heir(&self, all: &Lines, line: &Line) -> Option<Error> {
+        let is_settled = |heir: &ClusterId| {
+            self.new_cluster == Some(*heir)
+                || self.ignored.iter().any(|name| name.split('-').next() == Some(&heir.to_string()))
+        };
+        let mut heirs = all.with_heirs(line).into_iter().flat_map(Line::recorded_heirs);
+        let heir = heirs.find(|it| !is_settled(it))?;
+        Some(Error::Doubt {
+            fact: format!("cluster {heir} has replaced {}, and has no backups here", line.id),
+            advice: format!(
+                "if it was restored to an earlier time, do that again by hand, with a new --initial-cluster-token; \
+                 otherwise set {}",
+                self.ignore_flag(heir.to_string())
+            ),
+        })
     }
 
     /// A test cluster with production's backup flags records itself as the heir. Only its members tell it from a real one.
-    fn heir_of_other_members(&self, lines: &Lines, line: &Line) -> Option<String> {
+    fn heir_of_other_members(&self, lines: &Lines, line: &Line) -> Option<Error> {
         let is_own = |line: &Line| line.notes().contains(&Note::Members(self.members_fingerprint));
         if is_own(line) || self.cluster.as_ref().is_some_and(|name| line.id.has_name(name)) {
             return None;
         }
-        let own = lines.all().iter().rfind(|other| is_own(other))?;
-        Some(format!(
-            "cluster {0} was started with another --initial-cluster or token, and {1} with this one: take it with \
-             --backup-cluster {0}, or if it is a test copy, add --restore-ignore {0}",
-            line.id, own.id
-        ))
+        let own = lines.all().iter().rfind(|other| is_own(other))?.id;
+        let fact = format!(
+            "may be a test copy, since its first member or token is not that of {own} and of this member"
+        );
+        Some(self.doubt(line.id, &fact))
     }
-}
 
-/// A cluster goes on in a new folder after `--force-new-cluster`, and no note links the two.
-fn later_namesake(lines: &Lines, line: &Line) -> Option<String> {
-    let end = |line: &Line| line.end().unwrap_or_default().stamp.seconds;
-    let is_later = |other: &&Line| {
-        end(other) > end(line) && is_past(end(line), other.history()[0].stamp.seconds)
-    };
-    let mut namesakes =
-        lines.all().iter().filter(|it| it.id.cluster == line.id.cluster && !line.has_copy(it));
-    Some(format!(
-        "cluster {0} has the id of {1} and later backups, as after --force-new-cluster: take it with --backup-cluster {0}, or \
-         add --restore-ignore {0}",
-        namesakes.rfind(is_later)?.id,
-        line.id
-    ))
+    /// A cluster goes on in a new folder after `--force-new-cluster`, and no note links the two.
+    fn later_namesake(&self, lines: &Lines, line: &Line) -> Option<Error> {
+        let end = |line: &Line| line.end().unwrap_or_default().stamp.seconds;
+        let is_later = |other: &&Line| {
+            end(other) > end(line) && is_past(end(line), other.history()[0].stamp.seconds)
+        };
+        let mut namesakes =
+            lines.all().iter().filter(|it| it.id.cluster == line.id.cluster && !line.has_copy(it));
+        let fact = format!("has later backups than {}, as after --force-new-cluster", line.id);
+        Some(self.doubt(namesakes.rfind(is_later)?.id, &fact))
+    }
+
+    fn doubt(&self, line: LineId, fact: &str) -> Error {
+        let ignore = self.ignore_flag(line.to_string());
+        Error::Doubt {
+            fact: format!("cluster {line} {fact}"),
+            advice: format!("take it with --backup-cluster {line}, or leave it out with {ignore}"),
+        }
+    }
+
+    /// The flag that ignores one more cluster.
+    fn ignore_flag(&self, name: String) -> String {
+        format!("--restore-ignore {}", [&self.ignored[..], &[name]].concat().join(","))
+    }
+
+    /// The highest revision that a line or its ignored heirs are known to have had.
+    fn highest_revision(&self, all: &Lines, line: &Line) -> i64 {
+        let highest = |line: &Line| {
+            line.end()
+                .map(|end| end.point.revision)
+                .max(line.heirs_first_revision(self.new_cluster))
+        };
+        all.with_heirs(line).into_iter().filter_map(highest).max().unwrap_or(0)
+    }
 }
 
 /// Adds the next step to an error that no retry ends.
 fn with_advice(error: Error) -> Error {
     match error {
         Error::Damaged { .. } | Error::Missing { .. } | Error::Gone(_) => Error::NotFound(format!(
-            "{error}; `kvorum snapshot restore --to-revision N --as-heir` takes an earlier state"
+            "{error}; for an earlier state, stop the members, and run `kvorum snapshot restore` into new data directories, with \
+             --to-revision N --as-heir --bump-revision {BUMP_REVISION} --mark-compacted"
         )),
         error => error,
     }
@@ -185,7 +224,7 @@ mod tests {
             members_fingerprint: 1,
             ..AutomaticRestore::default()
         };
-        let line = restore.choose(Lines::of(lines.to_vec()), 1000);
+        let line = restore.choose(&Lines::of(lines.to_vec()), 1000);
         line.map_or_else(|error| error.to_string(), |line| line.id.to_string())
     }
 
@@ -203,8 +242,8 @@ mod tests {
     fn an_heir_with_other_members_has_to_be_named_or_ignored() {
         let other = cluster(2, [30, 40], &[from(1, 20), Note::Members(2)]);
         let lines = [cluster(1, [10, 20], &[OWN, heir(2, 20)]), other.clone()];
-        assert!(chosen(&lines, None, &[]).contains("if it is a test copy"));
-        assert!(chosen(&lines, Some("1"), &[]).contains("if it is a test copy"));
+        assert!(chosen(&lines, None, &[]).contains("may be a test copy"));
+        assert!(chosen(&lines, Some("1"), &[]).contains("may be a test copy"));
         assert_eq!(chosen(&lines, Some("2-7"), &[]), "2-7");
         assert_eq!(chosen(&lines, None, &["2-7"]), "1-7");
         let on_new_machines = [cluster(1, [10, 20], &[heir(2, 20)]), other];
@@ -232,5 +271,30 @@ mod tests {
             .map(|seconds| limited.check_age(seconds, 1000).is_ok());
         assert_eq!(accepted, [true, true, false, false, false]);
         assert!(AutomaticRestore::default().check_age(None, 1000).is_ok());
+    }
+
+    #[test]
+    fn the_heir_of_an_ignored_cluster_counts_and_so_do_the_revisions_of_all() {
+        let lines = [
+            cluster(1, [10, 20], &[heir(2, 20)]),
+            cluster(2, [30, 40], &[from(1, 20), heir(3, 40)]),
+            cluster(3, [50, 900], &[from(2, 40)]),
+        ];
+        assert!(chosen(&lines, Some("1"), &["2"]).ends_with("--restore-ignore 2,3-7"));
+        assert_eq!(chosen(&lines, Some("1"), &["2", "3-7"]), "1-7");
+        let highest = |count: usize| {
+            AutomaticRestore::default()
+                .highest_revision(&Lines::of(lines[..count].to_vec()), &lines[0])
+        };
+        assert_eq!([highest(1), highest(3)], [500, 900]);
+    }
+
+    #[test]
+    fn the_record_of_an_interrupted_attempt_is_passed_over_and_backups_with_its_id_are_not() {
+        let restore = AutomaticRestore { new_cluster: Some(ClusterId(2)), ..Default::default() };
+        let lines = [cluster(1, [10, 20], &[heir(2, 20)]), cluster(2, [30, 40], &[from(1, 20)])];
+        let chosen =
+            |count: usize| restore.choose(&Lines::of(lines[..count].to_vec()), 1000).unwrap().id;
+        assert_eq!([chosen(1), chosen(2)], [id(1), id(2)]);
     }
 }

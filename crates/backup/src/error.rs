@@ -59,6 +59,14 @@ pub enum Error {
          --backup-cluster: {0}"
     )]
     SeveralClusters(String),
+    /// An automatic restore needs a person's decision.
+    #[error("{fact}: {advice}")]
+    Doubt {
+        /// The fact that puts its choice in doubt.
+        fact: String,
+        /// The flags that decide.
+        advice: String,
+    },
     /// The location has backups, but not the one that was asked for.
     #[error("{0}")]
     NotFound(String),

@@ -20,7 +20,7 @@ use crate::note::{Note, Succession};
 use crate::plan::{Plan, Target};
 
 /// All clusters that have backups in a location.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Lines {
     lines: Vec<Line>,
     /// Folders that are named as a cluster's and may not be listed, with the error.
@@ -192,8 +192,12 @@ impl Lines {
 
     /// The newest heirs of the chosen cluster.
     pub fn heirs(&self, choice: &Choice) -> Result<Vec<&Line>, Error> {
-        let all = self.closure(vec![self.choose(choice)?], |line, heir| self.is_heir(heir, line));
-        Ok(self.without_replaced(&all[1..]))
+        Ok(self.without_replaced(&self.with_heirs(self.choose(choice)?)[1..]))
+    }
+
+    /// A line, and then all that have replaced it, directly or not.
+    pub(crate) fn with_heirs<'a>(&'a self, line: &'a Line) -> Vec<&'a Line> {
+        self.closure(vec![line], |line, heir| self.is_heir(heir, line))
     }
 
     /// True if a line has replaced another, which has uploaded nothing since.
@@ -293,14 +297,20 @@ impl Lines {
 
 impl Line {
     /// The record that a cluster replaces this line as it is now.
-    pub(crate) fn succession(&self, heir: ClusterId) -> Succession {
+    pub(crate) fn succession(&self, heir: ClusterId, revision: i64) -> Succession {
         let index = self.end().map_or(0, |end| end.point.index);
-        Succession { heir, index, uptime: self.uptime() }
+        Succession { heir, index, uptime: self.uptime(), revision }
     }
 
     /// The clusters that have replaced this line as it is now, whether they have backups or not.
-    pub(crate) fn recorded_heirs(&self) -> impl Iterator<Item = ClusterId> {
+    pub fn recorded_heirs(&self) -> impl Iterator<Item = ClusterId> {
         self.records().filter(|record| self.is_valid(*record)).map(|record| record.heir)
+    }
+
+    /// The highest revision with which one of those heirs has begun, other than this one.
+    pub(crate) fn heirs_first_revision(&self, except: Option<ClusterId>) -> Option<i64> {
+        let others = self.records().filter(|it| self.is_valid(*it) && Some(it.heir) != except);
+        others.map(|record| record.revision).max()
     }
 
     /// True if it was restored from the other line, or claims to replace it.
@@ -323,7 +333,7 @@ impl Line {
 
     /// True unless this line has gone on since a record.
     fn is_valid(&self, record: Succession) -> bool {
-        let now = self.succession(record.heir);
+        let now = self.succession(record.heir, record.revision);
         now.index <= record.index && now.uptime <= record.uptime
     }
 
@@ -399,7 +409,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn heir(cluster: u64, at: u64) -> Note {
-        Note::Heir(Succession { heir: ClusterId(cluster), index: at, uptime: at })
+        Note::Heir(Succession { heir: ClusterId(cluster), index: at, uptime: at, revision: 500 })
     }
 
     fn of_version_0_3(cluster: u64, [begin, end]: [u64; 2], notes: &[Note]) -> Line {

@@ -24,7 +24,7 @@ pub(crate) enum Note {
     Pruned(LineId),
     /// The cluster had the leader with this id in this term.
     Leader { term: u64, id: u64 },
-    /// A member has uploaded here whose initial members and token have this fingerprint.
+    /// A member has uploaded here whose first initial member and token have this fingerprint.
     Members(u64),
     /// The cluster still had this state at this time.
     Seen(Dated),
@@ -43,6 +43,8 @@ pub(crate) struct Succession {
     /// The highest index and uptime in the line when it was replaced.
     pub(crate) index: u64,
     pub(crate) uptime: u64,
+    /// The revision with which the heir begins.
+    pub(crate) revision: i64,
 }
 
 impl Note {
@@ -66,8 +68,14 @@ impl Note {
             }
             ("heir", rest) => {
                 let (heir, rest) = rest.split_once('-')?;
-                let [index, uptime] = numbers(rest)?;
-                Note::Heir(Succession { heir: ClusterId(hexadecimal(heir)?), index, uptime })
+                let [index, uptime, revision] = numbers(rest)?;
+                let revision = revision.try_into().ok()?;
+                Note::Heir(Succession {
+                    heir: ClusterId(hexadecimal(heir)?),
+                    index,
+                    uptime,
+                    revision,
+                })
             }
             ("seen", rest) => {
                 let [index, revision, seconds, uptime] = numbers(rest)?;
@@ -110,8 +118,8 @@ impl fmt::Display for Note {
             Note::Copy(copy) => write!(f, "copy-{copy}"),
             Note::Pruned(pruned) => write!(f, "pruned-{pruned}"),
             Note::Leader { term, id } => write!(f, "leader-{term}-{id:x}"),
-            Note::Heir(Succession { heir, index, uptime }) => {
-                write!(f, "heir-{heir}-{index}-{uptime}")
+            Note::Heir(Succession { heir, index, uptime, revision }) => {
+                write!(f, "heir-{heir}-{index}-{uptime}-{revision}")
             }
             Note::Seen(Dated { point, stamp }) => {
                 let Stamp { seconds, uptime } = stamp;
@@ -139,7 +147,7 @@ mod tests {
             "copy-c-d",
             "pruned-c-d",
             "leader-4-9d0e",
-            "heir-c1-9-60",
+            "heir-c1-9-60-7",
             "seen-000000000009-5-1798279500-60",
             "recipients-4-e3b0c44298fc1c14",
             "scrubbed-3600",
@@ -148,7 +156,7 @@ mod tests {
             assert_eq!(parse(file).map(|note| note.to_string()).as_deref(), Some(file));
             assert_eq!(parse(&format!("{file}~")), None, "{file}");
         }
-        let succession = Succession { heir: ClusterId(0xc1), index: 9, uptime: 60 };
-        assert_eq!(parse("heir-c1-9-60"), Some(Note::Heir(succession)));
+        let succession = Succession { heir: ClusterId(0xc1), index: 9, uptime: 60, revision: 7 };
+        assert_eq!(parse("heir-c1-9-60-7"), Some(Note::Heir(succession)));
     }
 }

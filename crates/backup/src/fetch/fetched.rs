@@ -19,6 +19,9 @@ use crate::note::Note;
 use crate::part::read_frame;
 use crate::plan::Target;
 
+/// The number of revisions that an heir without backups is taken to have made.
+const LOST_HEIR_REVISIONS: i64 = 100_000_000;
+
 /// A verified state. Its files are gone when it is dropped, also after a crash.
 pub struct Fetched {
     url: PathBuf,
@@ -60,15 +63,24 @@ impl Fetched {
         &self.detours
     }
 
-    /// Records that the cluster which is made from this state replaces the chosen one.
-    pub fn record_heir(&self, location: &Location, heir: ClusterId) -> Result<(), Error> {
-        self.replaced_by(heir)
-            .try_for_each(|line| Note::Heir(line.succession(heir)).write(location, line.id))
+    /// Records that the cluster which is made from this state, with its revision raised by `bump`, replaces the chosen one.
+    pub fn record_heir(
+        &self,
+        location: &Location,
+        heir: ClusterId,
+        bump: u64,
+    ) -> Result<(), Error> {
+        let revision = self.revision().saturating_add_unsigned(bump);
+        self.replaced_by(heir).try_for_each(|line| {
+            Note::Heir(line.succession(heir, revision)).write(location, line.id)
+        })
     }
 
-    /// The highest revision in the backups of the clusters that an heir would replace.
+    /// The highest revision that the clusters which an heir would replace may have used.
     pub fn replaced_revision(&self, heir: ClusterId) -> Option<i64> {
-        self.replaced_by(heir).filter_map(Line::end).map(|end| end.point.revision).max()
+        let saved = self.replaced_by(heir).filter_map(Line::end).map(|end| end.point.revision);
+        let lost = self.replaced_by(heir).filter_map(|line| line.heirs_first_revision(Some(heir)));
+        saved.chain(lost.map(|first| first.saturating_add(LOST_HEIR_REVISIONS))).max()
     }
 
     fn replaced_by(&self, heir: ClusterId) -> impl Iterator<Item = &Line> {

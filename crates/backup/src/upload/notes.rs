@@ -16,7 +16,8 @@ pub(super) fn record_older_heir(options: &UploadOptions, line: &Line) -> Result<
     }
     let lines = Lines::read(&options.location)?;
     let Some(replaced) = lines.predecessor(line) else { return Ok(()) };
-    Note::Heir(replaced.succession(line.id.cluster)).write(&options.location, replaced.id)
+    let revision = line.history().first().map_or(0, |first| first.point.revision);
+    Note::Heir(replaced.succession(line.id.cluster, revision)).write(&options.location, replaced.id)
 }
 
 /// The term of a state, and the id of its leader; 0 if that is unknown.

@@ -95,7 +95,7 @@ pub struct Saved {
 pub struct UploadOptions {
     /// The member.
     pub source: Arc<dyn Source>,
-    /// The fingerprint of its initial members and token, which outlast the loss of all disks.
+    /// The fingerprint of its first initial member and token, which outlast the loss of all disks.
     pub members_fingerprint: u64,
     /// The place of the objects.
     pub location: Arc<Location>,

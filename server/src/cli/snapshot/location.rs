@@ -158,9 +158,16 @@ pub(super) fn restore(
             false => progress.say(&format!("Warning: {error}")),
         }
     }
+    let chosen = lines.choose(&opened.selection.cluster).map_err(opened.failed())?;
+    let has_backups = |heir| lines.all().iter().any(|line| line.id.cluster == heir);
+    for heir in chosen.recorded_heirs().filter(|heir| *heir != cluster && !has_backups(*heir)) {
+        progress.say(&format!(
+            "Warning: cluster {heir} has replaced {}, perhaps with an earlier state, and has no backups here", chosen.id
+        ));
+    }
     // No member may start without its record. If the rest fails, the record only makes an automatic restore ask.
     if command.state.is_heir {
-        let recorded = state.record_heir(&opened.location, cluster);
+        let recorded = state.record_heir(&opened.location, cluster, settings.bump_revision);
         recorded.map_err(|error| format!("--as-heir cannot write its record: {error}"))?;
     }
     let marks = marks(settings, state.line(), state.point());
@@ -251,7 +258,7 @@ fn check_bump(state: &Fetched, cluster: ClusterId, bump: u64) -> Result<(), Stri
     let raised = state.revision().saturating_add_unsigned(bump);
     match state.replaced_revision(cluster) {
         Some(used) if bump > 0 && raised <= used => Err(format!(
-            "--bump-revision {bump} gives revision {raised}, but revisions up to {used} have been used: take --bump-revision {}",
+            "--bump-revision {bump} gives revision {raised}, but revisions up to {used} may have been used: take --bump-revision {}",
             used.abs_diff(state.revision()).saturating_add(bump)
         )),
         Some(_) | None => Ok(()),

@@ -125,8 +125,8 @@ fn check_location(member: &MemberFacts, location: &LocationState, findings: &mut
         let remedy = match folder.is_empty() {
             true => "correct the flags; kvorum snapshot list URL shows the clusters".to_owned(),
             false => format!(
-                "its backups are at --restore-from {url} --backup-cluster {folder}; kvorum snapshot prune {url} \
-                 --backup-cluster {folder} removes earlier clusters"
+                "its backups are at --restore-from {url} --backup-cluster {folder}; --restore-ignore leaves out a copy, and \
+                 kvorum snapshot prune {url} --backup-cluster {folder} removes earlier clusters"
             ),
         };
         findings.add((Warning, "restore-stuck"), Some(member), evidence, remedy);

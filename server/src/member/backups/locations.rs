@@ -23,9 +23,9 @@ pub(super) fn restores_own(options: &BackupOptions) -> bool {
     from.zip(to).is_some_and(|(from, to)| from.trim_end_matches('/') == to.trim_end_matches('/'))
 }
 
-/// A number that is the same for all clusters that are bootstrapped with these flags.
+/// A hash of the token and the peer URLs of the first initial member. The other members change when a cluster is scaled.
 pub(super) fn members_fingerprint(config: &MemberConfig) -> u64 {
-    config.bootstrap.identity(&config.name).cluster.0
+    config.bootstrap.identity(&config.name).initial_members.first().map_or(0, |first| first.id.0)
 }
 
 /// The settings of the restore, with the keys that their file has now.
@@ -35,9 +35,26 @@ pub(super) fn automatic_restore(config: &MemberConfig) -> Result<AutomaticRestor
     Ok(AutomaticRestore {
         cluster: options.cluster.clone(),
         identities: identities.unwrap_or_default(),
+        new_cluster: None,
         ignored: options.ignored_clusters.clone(),
         members_fingerprint: members_fingerprint(config),
         may_start_empty: options.allows_empty_start,
         age_max: options.restore_age_max,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fingerprint_stays_when_a_cluster_grows() {
+        let of = |members: &str| {
+            let mut config = MemberConfig::default();
+            config.bootstrap.initial_cluster = members.parse().unwrap();
+            members_fingerprint(&config)
+        };
+        assert_eq!(of("a=http://a:2380"), of("b=http://b:2380,a=http://a:2380"));
+        assert_ne!(of("a=http://a:2380"), of("a=http://test:2380"));
+    }
 }

@@ -52,8 +52,7 @@ pub(in crate::member) async fn run(
     let mut settings =
         locations::automatic_restore(&spec.config).map_err(|error| error.to_string())?;
     settings.may_start_empty &= !needs_backup;
-    // An interrupted attempt may have recorded this cluster as the heir already.
-    settings.ignored.push(identity.cluster.to_string());
+    settings.new_cluster = Some(identity.cluster);
     let executor = Executor::new().map_err(|error| error.to_string())?;
     let location =
         locations::restore_url(&options).map(|it| locations::open(it, &options, &executor));
@@ -103,7 +102,7 @@ impl Restore {
         match self.settings.run(location, &dir, self.wall_clock.unix_seconds(), &show) {
             Ok(Some((state, bump))) => {
                 self.create(&state, bump)?;
-                self.record(location, &state);
+                self.record(location, &state, bump);
                 self.log_restored(
                     &state,
                     Some(state.unix_seconds()),
@@ -123,13 +122,13 @@ impl Restore {
     }
 
     /// Records the heir. After a crash before this, the next start discards the member and restores again.
-    fn record(&self, location: &Location, state: &Fetched) {
+    fn record(&self, location: &Location, state: &Fetched, bump: u64) {
         for error in state.detours() {
             warn!(%error, "autopilot: the restore has gone around an object, and lacks nothing; check the storage of the backups");
         }
         // A cluster that uploads elsewhere is a copy.
         if locations::restores_own(&self.options)
-            && let Err(error) = state.record_heir(location, self.identity.cluster)
+            && let Err(error) = state.record_heir(location, self.identity.cluster, bump)
         {
             warn!(%error, "autopilot: cannot record this cluster as the heir of the restored one; set --backup-cluster to its id");
         }

@@ -24,7 +24,7 @@ impl World {
         // One that is restored automatically takes itself for the heir.
         if target == Target::Newest && self.random.coin() {
             self.tell("copy claims to be the heir", "");
-            state.record_heir(&self.bucket().calm(), id).expect("the bucket is calm");
+            state.record_heir(&self.bucket().calm(), id, 0).expect("the bucket is calm");
         }
         let mut copy = self.start_copy(id, &state);
         copy.put(8);
@@ -53,7 +53,7 @@ impl World {
             Some((state, bump)) => {
                 let id = ClusterId(self.random.number());
                 let location = self.bucket().connect(true).location();
-                let is_recorded = state.record_heir(&location, id).is_ok();
+                let is_recorded = state.record_heir(&location, id, bump).is_ok();
                 self.is_unclear |= !is_recorded;
                 let heir = self.start(id, &state, bump);
                 self.replace_production(heir);
@@ -156,10 +156,10 @@ impl World {
         let is_heir = !self.random.one_in(4);
         self.tell("restore by hand", format!("as heir: {is_heir}"));
         let location = self.bucket().calm();
-        if is_heir {
-            state.record_heir(&location, id).expect("the bucket is calm");
-        }
         let bump = if self.random.coin() { BUMP_REVISION } else { 0 };
+        if is_heir {
+            state.record_heir(&location, id, bump).expect("the bucket is calm");
+        }
         let cluster = self.start(id, &state, bump);
         self.replace_production(cluster);
         self.is_unclear |= !is_heir;

@@ -156,6 +156,8 @@ async fn an_heir_that_is_lost_before_its_first_backup_makes_the_restore_ask() {
     let heir =
         folder.restored(&["--as-heir", "--bump-revision=1000000000", "--mark-compacted"]).await;
     let lost = heir.endpoint(0).put("owner", "heir").await.unwrap().header.unwrap();
+    let refusal = folder.refusal(&["--as-heir", "--bump-revision=1000000001", "--mark-compacted"]);
+    assert!(refusal.contains("may have been used"), "{refusal}");
     let mut cluster = prepare_automatic(&folder);
     start_ignoring(&mut cluster, &format!("{:x}", lost.cluster_id)).await;
     assert!(folder.save(&cluster).await > lost.revision);
