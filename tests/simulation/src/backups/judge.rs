@@ -175,6 +175,7 @@ impl World {
         let margin = 2 * self.interval_seconds() + 2 * SKEW_SECONDS_MAX;
         let is_covered = has_claim(0..seconds - margin)
             && has_claim(seconds + margin..u64::MAX)
+            && !model.claims.gaps.iter().any(|gap| gap.contains(&seconds))
             && (revision - 3..=model.true_revision(now)).all(is_saved)
             && model.has_steady_clock(seconds - 2 * DAY..=now)
             && model.revision_at(seconds, now).is_ok_and(|it| it >= revision - 3);

@@ -34,6 +34,8 @@ pub(super) struct Claims {
     pub(super) revisions: BTreeSet<i64>,
     /// The true times of the claims.
     pub(super) times: Vec<u64>,
+    /// The true times between the claims before and after a gap that the uploader has reported.
+    pub(super) gaps: Vec<RangeInclusive<u64>>,
     /// The last revision of an unbroken chain.
     last: Option<i64>,
     /// The index at which the bucket has last lost something. Only later full backups are known to be whole.
@@ -119,6 +121,9 @@ impl Claims {
         match event {
             Event::Saved(saved) if self.loss_index.is_none_or(|it| saved.full.to.index > it) => {
                 let revision = saved.state.point.revision;
+                if let Some(before) = self.times.last().filter(|_| self.last.is_none()) {
+                    self.gaps.push(*before..=now);
+                }
                 let first = self.last.replace(revision).unwrap_or(revision);
                 self.revisions.extend(first..=revision);
                 self.times.push(now);
