@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, pipe};
 use std::process::{Command, Stdio};
+use std::time::{Duration, UNIX_EPOCH};
 
 use kvorum_client::prefix_request;
 use kvorum_testkit::{Cluster, Endpoint, executable};
@@ -213,13 +214,16 @@ async fn the_advice_after_a_compaction_during_an_undo_works() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_preview_of_a_time_in_a_backup_advises_that_time() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::of(1).in_memory().start().await;
+    let mut cluster = Cluster::of(1).in_memory().prepare();
+    // A file covers no time after its last change.
+    cluster.set_wall_clock(0, UNIX_EPOCH + Duration::from_secs(600));
+    cluster.restart(0).await;
     let endpoint = cluster.endpoint(0);
     endpoint.put("p/key", "old").await.unwrap();
     let file = write(dir.path(), &save(&endpoint).await.bytes);
     endpoint.put("p/key", "new").await.unwrap();
     let from = format!("--from {}", file.display());
-    let (_, said, error) = undo(&cluster, &format!("--to 0sago {from}"));
+    let (_, said, error) = undo(&cluster, &format!("--to 1970-01-01T00:10:00Z {from}"));
     let time = error.split_once("At ").and_then(|(_, rest)| rest.split_once(": ")).expect(&error).0;
     let advice = format!("--to {time} --unchanged-since 3 --yes");
     assert!(said.contains(&advice), "{said}");
