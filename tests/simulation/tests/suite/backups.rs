@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use kvorum_simulation::{backups, jobs};
 
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 32;
 
 /// Signs that the episodes happen, and that the judge has something to judge. Each must show in some seed.
 const SIGNS: [&str; 12] = [
