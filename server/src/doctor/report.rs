@@ -121,7 +121,7 @@ impl Sources {
             has_location: metrics.is_configured.value() == 1,
             is_uploader: metrics.is_uploader.value() == 1,
             saved_revision: metrics.saved_revision.value(),
-            age_seconds: metrics.age_seconds.value().unsigned_abs(),
+            age_seconds: self.backups.age(self.clock.now()).as_secs(),
             failure_count: metrics.failures.total(),
             snapshot_age_seconds: (taken_at > 0).then(|| now.saturating_sub(taken_at)),
         }

@@ -19,6 +19,8 @@ struct Inner {
     /// None without any location.
     state: Option<LocationState>,
     failed_at: Duration,
+    /// The age of the backups, and the time at which they had it. None without `--backup-url`.
+    age: Option<(Duration, Duration)>,
     /// The requests without an answer, and those of them that the uploader has not taken yet.
     open: Vec<u64>,
     new: Vec<u64>,
@@ -34,6 +36,15 @@ impl BackupStatus {
             answers: inner.answers.iter().cloned().collect(),
             ..inner.state.clone()?
         })
+    }
+
+    /// The age of the backups. Unlike the gauge, it is right at once after a pause of the process.
+    pub(crate) fn age(&self, now: Duration) -> Duration {
+        self.0.lock().age.map_or(Duration::ZERO, |(age, at)| age + now.saturating_sub(at))
+    }
+
+    pub(crate) fn set_age(&self, age: Duration, now: Duration) {
+        self.0.lock().age = Some((age, now));
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut LocationState)) {

@@ -17,6 +17,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest time between two questions to the leader.
 const ASK_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
+/// An answer of the leader that took longer is dropped: the age in it may be too low by that time.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// The most spans in a report. The newest ones count.
 const SPANS_MAX: usize = 100;
 
@@ -132,9 +135,14 @@ impl Monitor {
             if member.status().is_leader {
                 continue;
             }
+            let asked_at = clock.now();
             let Some((_, report)) = doctor.leader_report(ReportRequest::default()).await else {
                 continue;
             };
+            let answered_at = clock.now();
+            if answered_at > asked_at + ANSWER_TIME_MAX {
+                continue;
+            }
             let Some(uploader) = report.backups.filter(|it| it.is_uploader) else { continue };
             // A leader of version 0.3.0 reports only what it has saved itself.
             let location = report.location.unwrap_or_else(|| LocationState {
@@ -143,7 +151,7 @@ impl Monitor {
             });
             let Some(revision) = location.restorable_revision else { continue };
             let age = Duration::from_secs(uploader.age_seconds);
-            self.health.lock().adopt(revision, age, clock.now());
+            self.health.lock().adopt(revision, age, answered_at);
             self.publish_health();
             // An uploader that fails proves nothing about the location.
             let is_fresh = age <= config.backup.interval.saturating_mul(2) + LOOK_INTERVAL;
@@ -163,7 +171,9 @@ impl Monitor {
         let health = self.health.lock();
         status.update(|state| state.restorable_revision = health.revision());
         metrics.backups.restorable_revision.set(health.revision().unwrap_or(0));
-        metrics.backups.age_seconds.set(health.age(clock.now()).as_secs());
+        let now = clock.now();
+        status.set_age(health.age(now), now);
+        metrics.backups.age_seconds.set(health.age(now).as_secs());
     }
 
     fn note_gap(&self, revision: i64) {
