@@ -130,7 +130,7 @@
 //! below it here:
 //!
 //! ```text
-//! disk_watch              reports a full disk, and frees space on it
+//! disk_watch report       reports a full disk, and frees space on it; facts for the doctor
 //! member                  the interface for the server
 //! lifecycle               start, bootstrap, recovery, and the tasks that connect all modules
 //! offers     serve        connections for peers that cannot connect to this member; requests from peers
@@ -155,6 +155,7 @@ mod compat;
 mod disk_watch;
 mod errors;
 mod member;
+mod report;
 mod settings;
 mod status;
 
@@ -207,6 +208,7 @@ pub use self::member::Member;
 pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::messages::SnapshotTraffic;
 pub use self::observe::{Decision, Direction, Observation};
+pub use self::report::{PROGRESS_CHECK_TIME_MAX, prefix_limit};
 pub use self::settings::{
     Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, Settings, Start,
 };

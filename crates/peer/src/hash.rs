@@ -11,7 +11,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, PipeRx, PipeTx, Transport};
+use kvorum_consensus::{Lane, PROGRESS_CHECK_TIME_MAX, PipeRx, PipeTx, Transport};
 use kvorum_machine::Member;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{HashReply, HashRequest, Message, Report, ReportRequest};
@@ -27,6 +27,10 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for a report, with the connection.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// Time limit for a report with a check of the member's progress.
+const CHECKED_REPORT_TIME_MAX: Duration =
+    PROGRESS_CHECK_TIME_MAX.saturating_add(Duration::from_secs(1));
+
 /// Asks a member for a report. One before version 0.3.0 closes the connection.
 pub async fn ask_report(
     transport: &PeerTransport,
@@ -40,7 +44,8 @@ pub async fn ask_report(
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "expected a report")),
         }
     };
-    timeout(REPORT_TIME_MAX, asking).await?
+    let time_max = if request.checks_progress { CHECKED_REPORT_TIME_MAX } else { REPORT_TIME_MAX };
+    timeout(time_max, asking).await?
 }
 
 /// Asks a member for the hash of its history up to a revision.
@@ -81,7 +86,7 @@ pub async fn answer_hash(
     mut tx: PeerTx,
     mut rx: PeerRx,
     find: impl AsyncFnOnce(i64) -> HashReply,
-    report: impl FnOnce(ReportRequest) -> Report,
+    report: impl AsyncFnOnce(ReportRequest) -> Report,
 ) -> io::Result<()> {
     let asked = timeout(ANSWER_TIME_MAX, rx.receive()).await;
     let asked = asked.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
@@ -89,7 +94,7 @@ pub async fn answer_hash(
     let Message { id, body } = Message::decode(asked)?;
     let body = match body {
         Some(Body::HashRequest(request)) => Body::HashReply(find(request.revision).await),
-        Some(Body::ReportRequest(request)) => Body::Report(Box::new(report(request))),
+        Some(Body::ReportRequest(request)) => Body::Report(Box::new(report(request).await)),
         _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "expected a hash request")),
     };
     let reply = Message { id, body: Some(body) };

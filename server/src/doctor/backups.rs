@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use kvorum_doctor::are_uploads_late;
 use kvorum_proto::admin::{BackupSpan, BackupStatusResponse, SaveBackupResponse};
 use kvorum_proto::peer::{BackupAnswer, Report, ReportRequest, SavedSpan};
 use tokio::time::{Instant, sleep};
 
 use super::examination::Doctor;
-use super::findings::are_uploads_late;
 
 /// The time between two questions for the result of a full backup.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -54,7 +54,8 @@ impl Doctor {
 
     /// Waits until a leader has uploaded a full backup and read it back. A new leader is asked again.
     pub(crate) async fn save_backup(&self) -> Result<SaveBackupResponse, LocationError> {
-        let request = ReportRequest { backup_request: rand::random::<u64>().max(1) };
+        let request =
+            ReportRequest { backup_request: rand::random::<u64>().max(1), checks_progress: false };
         let patience = UPLOADER_ELECTIONS_MAX * self.election_timeout();
         let mut deadline = Instant::now() + patience;
         while Instant::now() < deadline {

@@ -4,24 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kvorum_consensus::prefix_limit;
+use kvorum_machine::quota::Excess;
 use kvorum_machine::{Alarm, Member};
 use kvorum_metrics::Histogram;
-use kvorum_mvcc::Read;
 use kvorum_peer::ask_report;
-use kvorum_proto::admin::{ActivityResponse, ClientActivity, DiagnoseResponse};
-use kvorum_proto::peer::{Report, ReportRequest};
+use kvorum_proto::admin::{ActivityResponse, ClientActivity};
+use kvorum_proto::peer::{ClusterView, LeaseCount, Report, ReportRequest};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{error, info};
 
 use super::comparison::Comparison;
-use super::findings::{self, Facts, MemberFacts};
 use super::report::Sources;
 use super::samples::{self, Samples};
 use crate::limits::fairness::ClientLoad;
 use crate::limits::leases;
-use crate::tasks::usage;
 
 /// The interval between two looks at the member's clock, which may jump.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,8 +61,20 @@ impl Doctor {
         tokio::join!(self.sample(), self.compare());
     }
 
+    /// Records that the quota of a prefix has refused a write.
+    pub(crate) fn observe_excess(&self, excess: &Excess) {
+        let limit = prefix_limit(excess.resource, excess.limit, excess.needed);
+        self.samples.lock().add_excess(excess.prefix.clone(), limit, self.sources.clock.now());
+    }
+
     pub(crate) fn report(&self) -> Report {
-        let report = self.sources.report(&self.samples.lock(), &self.sources.totals(&self.calls));
+        self.complete(self.sources.member.report())
+    }
+
+    /// Adds the server's fields to a report of the consensus member.
+    fn complete(&self, report: Report) -> Report {
+        let totals = self.sources.totals(&self.calls);
+        let report = self.sources.report(report, &self.samples.lock(), &totals);
         Report {
             uptime_seconds: self.sources.clock.now().saturating_sub(self.started_at).as_secs(),
             differs_at: self.comparison.lock().differs_at.unwrap_or(0),
@@ -72,11 +83,15 @@ impl Doctor {
     }
 
     /// The report for a member that asks. The uploader takes its request for a full backup.
-    pub(crate) fn answer(&self, ReportRequest { backup_request }: ReportRequest) -> Report {
+    pub(crate) async fn answer(&self, request: ReportRequest) -> Report {
+        let ReportRequest { backup_request, checks_progress } = request;
         if backup_request != 0 && self.sources.metrics.backups.is_uploader.value() == 1 {
             self.sources.backups.request(backup_request);
         }
-        self.report()
+        match checks_progress {
+            true => self.complete(self.sources.member.checked_report().await),
+            false => self.report(),
+        }
     }
 
     /// The name and the report of the leader, which may be this member. None if there is none, or it does not answer.
@@ -105,40 +120,29 @@ impl Doctor {
         ActivityResponse { samples: self.samples.lock().activity(), clients: clients.collect() }
     }
 
-    /// Asks all members for their reports, and judges them. `alarms` are those that report a fault.
-    pub(crate) async fn diagnose(&self, alarms: Vec<Alarm>) -> DiagnoseResponse {
-        let Sources { member, config, .. } = &self.sources;
-        let (reader, listed) = (member.reader(), member.reader().members());
-        let reports = join_all(listed.iter().map(|member| self.report_of(member))).await;
-        let reachable = member.reachable();
-        let members = listed.iter().zip(reports).map(|(member, report)| MemberFacts {
-            is_up: report.is_some() || reachable.contains(&member.id),
-            member: member.clone(),
-            report,
-        });
-        let (view, quotas) = (reader.store().view(), reader.quotas());
-        let (revision, compact_revision) = (view.revision(), view.compact_revision());
+    /// Asks all members for their reports. `alarms` are those that report a fault. None if the member stops.
+    pub(crate) async fn view(&self, alarms: Vec<Alarm>) -> Option<ClusterView> {
+        let Sources { member, config, wall_clock, .. } = &self.sources;
+        let known = member.known_members();
+        let request = ReportRequest { checks_progress: true, ..ReportRequest::default() };
+        let reports = join_all(known.iter().map(|member| self.ask(member, request))).await;
+        let reports = known.into_iter().zip(reports).collect();
+        let measuring = member.clone();
+        let view = spawn_blocking(move || measuring.cluster_view(reports, &alarms)).await.ok()?;
         // Revision 1 is the empty store, and has no time.
-        let oldest_second = view.time_of(compact_revision.max(1) + 1);
-        let measuring = spawn_blocking(move || {
-            quotas
-                .iter()
-                .map(|(prefix, limits)| (prefix.clone(), *limits, usage::total(&view, prefix)))
-                .collect()
+        let oldest_second =
+            member.reader().store().view().time_of(view.compact_revision.max(1) + 1);
+        let leases = leases::by_user(config, member.reader()).into_iter().map(|it| LeaseCount {
+            user: it.user,
+            lease_count: it.lease_count,
+            bytes: it.bytes,
+            lease_count_max: it.lease_count_max,
         });
-        findings::of(&Facts {
-            members: members.collect(),
-            has_leader: member.status().leader.is_some(),
-            alarms,
-            quotas: measuring.await.unwrap_or_default(),
-            leases: leases::by_user(config, reader),
-            revision,
-            compact_revision,
-            history_seconds: oldest_second
-                .map(|it| self.sources.wall_clock.unix_seconds().saturating_sub(it)),
-            has_users: reader.auth().is_enabled(),
-            heartbeat_interval: config.raft.heartbeat_interval,
-            backup_interval: config.backup.interval,
+        Some(ClusterView {
+            leases: leases.collect(),
+            history_seconds: oldest_second.map(|it| wall_clock.unix_seconds().saturating_sub(it)),
+            backup_interval_seconds: config.backup.interval.as_secs(),
+            ..view
         })
     }
 
@@ -148,7 +152,7 @@ impl Doctor {
 
     async fn ask(&self, member: &Member, request: ReportRequest) -> Option<Report> {
         if member.id == self.sources.member.status().id {
-            return Some(self.answer(request));
+            return Some(self.answer(request).await);
         }
         ask_report(&self.sources.transport, member, request).await.ok()
     }

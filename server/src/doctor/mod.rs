@@ -1,11 +1,11 @@
-//! Finds the faults of a cluster, and says how to mend them.
+//! Gathers the facts about a cluster, which [`kvorum_doctor`] judges.
 //!
 //! ```text
-//!  metrics, store, certificates --every 10 s--> samples --> report --peer port--> the member that is asked --> findings
+//!  metrics, store, certificates --every 10 s--> samples --> report --peer port--> the member that is asked --> view
 //!                                                             \--> comparison: each member, after each compaction
 //! ```
 //!
-//! A report holds figures and no verdict, so the member that is asked judges all alike. Nothing here needs a leader or changes
+//! A report holds figures and no verdict, so all members are judged alike. Nothing here needs a leader or changes
 //! the cluster. `docs/doctor.md` lists the findings.
 //!
 //! It may use `net`, `telemetry`, `tasks`, `limits` and `config`.
@@ -13,10 +13,11 @@
 mod backups;
 mod comparison;
 mod examination;
-mod findings;
 mod report;
 mod samples;
+mod settings;
 
 pub(crate) use backups::LocationError;
 pub(crate) use examination::Doctor;
 pub(crate) use report::Sources;
+pub(crate) use settings::describe_settings;

@@ -55,12 +55,14 @@ impl Sources {
             calls: Buckets(calls.buckets()),
             syncs: Buckets(self.metrics.events.wal_sync.buckets()),
             round_trips: round_trips.collect(),
+            refusals: self.metrics.limits.refusals(),
         }
     }
 
     /// The report, without its uptime and the result of the comparison.
-    pub(super) fn report(&self, samples: &Samples, totals: &Totals) -> Report {
-        let (config, status, now) = (&self.config, self.member.status(), self.gauges());
+    pub(super) fn report(&self, base: Report, samples: &Samples, totals: &Totals) -> Report {
+        let config = &self.config;
+        let now = self.gauges();
         let (baseline, none) = (samples.baseline(), Buckets::default());
         let round_trips = totals.round_trips.iter().map(|(id, buckets)| PeerLatency {
             member_id: id.0,
@@ -78,10 +80,6 @@ impl Sources {
         Report {
             version: VERSIONS.kvorum.to_owned(),
             unix_seconds: now.unix_seconds,
-            is_leader: status.is_leader,
-            committed_index: status.committed_index.unwrap_or(0),
-            applied_index: status.applied_index.unwrap_or(0),
-            durable_index: self.member.durable_index().unwrap_or(0),
             syncs: Some(totals.syncs.since(&baseline.syncs)),
             round_trips: round_trips.collect(),
             quota,
@@ -96,9 +94,10 @@ impl Sources {
             plain_urls,
             open_client_urls,
             blocked_watchers: samples.blocked_watchers(&now),
-            unmended_records: self.member.reader().store().damage_counts().unmended,
+            refusals: samples.recent_refusals(totals),
+            exceeded_quotas: samples.exceeded_quotas(),
             hashes: self.hashes(),
-            ..Report::default()
+            ..base
         }
     }
 

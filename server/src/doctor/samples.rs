@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kvorum_proto::admin::ActivitySample;
-use kvorum_proto::peer::{Capacity, Latency};
+use kvorum_proto::peer::{Capacity, Latency, LimitRefusals, PrefixLimit, PrefixQuota};
 use kvorum_types::MemberId;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
@@ -14,6 +15,9 @@ const SAMPLES_MAX: usize = 360;
 /// The number of samples over which syncs and round trips are judged.
 const RECENT_COUNT: usize = 30;
 
+/// The number of samples for which a refusal is reported.
+const REFUSAL_COUNT: u32 = 6;
+
 /// A watcher counts as blocked if as many were in this number of samples.
 const BLOCKED_COUNT: usize = 3;
 
@@ -21,12 +25,13 @@ const BLOCKED_COUNT: usize = 3;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Buckets(pub(super) Vec<(f64, u64)>);
 
-/// The histograms of a member since its start.
+/// The histograms and counters of a member since its start.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Totals {
     pub(super) calls: Buckets,
     pub(super) syncs: Buckets,
     pub(super) round_trips: BTreeMap<MemberId, Buckets>,
+    pub(super) refusals: Vec<LimitRefusals>,
 }
 
 /// The gauges of a member at a time of its monotonic clock.
@@ -45,6 +50,8 @@ pub(super) struct Samples {
     hour: VecDeque<(Gauges, ActivitySample)>,
     /// The totals at the end of the recent samples, and at the start of the first of them.
     recent: VecDeque<Totals>,
+    /// The last write that the quota of each prefix has lately refused, and its time.
+    excesses: BTreeMap<Bytes, (PrefixLimit, Duration)>,
     pub(super) last_at: Duration,
 }
 
@@ -76,7 +83,12 @@ impl Buckets {
 
 impl Samples {
     pub(super) fn new(now: Duration) -> Samples {
-        Samples { hour: VecDeque::new(), recent: [Totals::default()].into(), last_at: now }
+        Samples {
+            hour: VecDeque::new(),
+            recent: [Totals::default()].into(),
+            excesses: BTreeMap::new(),
+            last_at: now,
+        }
     }
 
     pub(super) fn add(&mut self, gauges: Gauges, totals: Totals) {
@@ -94,6 +106,33 @@ impl Samples {
         self.hour.drain(..self.hour.len().saturating_sub(SAMPLES_MAX));
         self.recent.push_back(totals);
         self.recent.drain(..self.recent.len().saturating_sub(RECENT_COUNT + 1));
+        self.excesses.retain(|_, (_, at)| gauges.at < *at + REFUSAL_COUNT * INTERVAL);
+    }
+
+    pub(super) fn add_excess(&mut self, prefix: Bytes, limit: PrefixLimit, now: Duration) {
+        self.excesses.insert(prefix, (limit, now));
+    }
+
+    pub(super) fn exceeded_quotas(&self) -> Vec<PrefixQuota> {
+        let excesses = self.excesses.iter();
+        excesses
+            .map(|(prefix, (limit, _))| PrefixQuota {
+                prefix: prefix.clone(),
+                limits: vec![*limit],
+            })
+            .collect()
+    }
+
+    /// The limits that have refused something in the last minute.
+    pub(super) fn recent_refusals(&self, totals: &Totals) -> Vec<LimitRefusals> {
+        let earlier =
+            self.recent.iter().nth_back(REFUSAL_COUNT as usize).unwrap_or(self.baseline());
+        let mut refusals = totals.refusals.clone();
+        for (now, before) in refusals.iter_mut().zip(&earlier.refusals) {
+            now.count = now.count.saturating_sub(before.count);
+        }
+        refusals.retain(|it| it.count > 0);
+        refusals
     }
 
     pub(super) fn activity(&self) -> Vec<ActivitySample> {

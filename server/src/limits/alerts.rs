@@ -7,9 +7,10 @@ use std::fmt::{self, Display};
 use kvorum_consensus::RepeatLimit;
 use kvorum_metrics::{Counter, Registry};
 use kvorum_peer::clock;
+use kvorum_proto::peer::LimitRefusals;
 use tracing::warn;
 
-/// A limit that many requests reach together, unlike the size of one.
+/// A limit that refuses requests or connections.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Limit {
     /// A connection's share of the free memory.
@@ -28,10 +29,14 @@ pub(crate) enum Limit {
     Proposals,
     /// The leases of one user.
     Leases,
+    /// The reads, calls about leases and backups that wait.
+    Queues,
+    /// The size of one request, or the operations of one transaction.
+    Request,
 }
 
 impl Limit {
-    const ALL: [Limit; 8] = [
+    const ALL: [Limit; 10] = [
         Limit::Memory,
         Limit::Size,
         Limit::Streams,
@@ -40,6 +45,8 @@ impl Limit {
         Limit::Handshakes,
         Limit::Proposals,
         Limit::Leases,
+        Limit::Queues,
+        Limit::Request,
     ];
 
     /// The name in the log, in the metric and in the docs.
@@ -53,7 +60,14 @@ impl Limit {
             Limit::Handshakes => "handshakes",
             Limit::Proposals => "proposals",
             Limit::Leases => "leases",
+            Limit::Queues => "queues",
+            Limit::Request => "request",
         }
+    }
+
+    /// True if it also refuses clients that have not caused it.
+    fn is_shared(self) -> bool {
+        matches!(self, Limit::Memory | Limit::Connections | Limit::Proposals)
     }
 
     fn advice(self) -> &'static str {
@@ -70,7 +84,12 @@ impl Limit {
                 "check that clients close their connections, or raise ulimit -n and --memory-hard-limit"
             }
             Limit::Handshakes => "look for clients that connect and send nothing",
-            Limit::Proposals => "reduce the load, or check the disks and the quorum",
+            Limit::Request => {
+                "send smaller requests, or raise --max-request-bytes or --max-txn-ops"
+            }
+            Limit::Proposals | Limit::Queues => {
+                "reduce the load, or check the disks and the quorum"
+            }
             Limit::Leases => {
                 "fix the client that does not revoke its leases, or raise --max-leases-per-user"
             }
@@ -106,7 +125,7 @@ impl LimitAlerts {
 
     /// Reports one refusal. `client` names the cause, and is called only for a warning.
     pub(crate) fn reached<C: Display>(&self, limit: Limit, client: impl FnOnce() -> C) {
-        self.counts[limit as usize].increment();
+        self.count(limit);
         if let Some(suppressed) = self.warnings.pass(limit.name()) {
             warn!(
                 limit = limit.name(),
@@ -116,6 +135,25 @@ impl LimitAlerts {
                 "a limit on clients is reached, refusing requests or connections"
             );
         }
+    }
+
+    /// Counts one refusal, without a warning.
+    pub(crate) fn count(&self, limit: Limit) {
+        self.counts[limit as usize].increment();
+    }
+
+    /// The refusals of every limit since the start, always in one order.
+    pub(crate) fn refusals(&self) -> Vec<LimitRefusals> {
+        let refusals = Limit::ALL.map(|limit| {
+            let evicted_count = if limit == Limit::Memory { self.closed_count.total() } else { 0 };
+            LimitRefusals {
+                limit: limit.name().to_owned(),
+                count: self.counts[limit as usize].total() + evicted_count,
+                is_shared: limit.is_shared(),
+                advice: limit.advice().to_owned(),
+            }
+        });
+        refusals.into()
     }
 
     /// Reports that a connection is closed to free its memory.

@@ -72,7 +72,7 @@ impl OpenPorts {
         };
         let mut ports_opened = OpenPorts {
             clients: Vec::new(),
-            scrapes: StartGate::new(progress.clone()),
+            scrapes: StartGate::new(spec.config.name.clone(), progress.clone()),
             client_port: JoinSet::new(),
             metrics_port: JoinSet::new(),
             gateway: Arc::new(config.gateway.clone()),
@@ -83,7 +83,7 @@ impl OpenPorts {
         };
         let runtime = ports_opened.threads.insert(runtime);
         for (protocols, listeners) in ports {
-            let gate = StartGate::new(progress.clone());
+            let gate = StartGate::new(spec.config.name.clone(), progress.clone());
             let port =
                 ClientPort::new(gate.clone(), (limits.clone(), memory_limit), is_closing.clone());
             ports_opened.clients.push((gate, protocols));

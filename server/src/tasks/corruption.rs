@@ -387,7 +387,7 @@ pub(crate) async fn answer(
     member: &CoreMember,
     from: MemberId,
     (tx, rx): (PeerTx, PeerRx),
-    report: impl FnOnce(ReportRequest) -> Report,
+    report: impl AsyncFnOnce(ReportRequest) -> Report,
 ) {
     let find = async |revision: i64| {
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;

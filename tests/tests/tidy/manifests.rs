@@ -104,7 +104,7 @@ const TESTING: &[&str] = &[
 ];
 
 /// Every package of the workspace, lowest first.
-const PACKAGES: [Package; 28] = [
+const PACKAGES: [Package; 29] = [
     Package { folder: "crates/types", workspace: &[], layers: &[CORE] },
     Package { folder: "crates/random", workspace: &[], layers: &[] },
     Package {
@@ -113,6 +113,7 @@ const PACKAGES: [Package; 28] = [
         layers: &[&["backtrace", "flate2", "prost"]],
     },
     Package { folder: "crates/proto", workspace: &["types"], layers: &[CORE, PROTOBUF] },
+    Package { folder: "crates/doctor", workspace: &["proto"], layers: &[CORE] },
     Package { folder: "crates/pool", workspace: &[], layers: &[CORE, &["object-pool"]] },
     Package {
         folder: "crates/metrics",
@@ -184,6 +185,7 @@ const PACKAGES: [Package; 28] = [
             "client",
             "consensus",
             "disk",
+            "doctor",
             "etcd-data",
             "heap",
             "http2",
@@ -204,7 +206,7 @@ const PACKAGES: [Package; 28] = [
     },
     Package {
         folder: "client",
-        workspace: &["proto", "random", "tls", "types"],
+        workspace: &["doctor", "proto", "random", "tls", "types"],
         layers: &[CORE, RUNTIME, PROTOBUF, CLIENT],
     },
     Package {
@@ -245,6 +247,7 @@ const PACKAGES: [Package; 28] = [
             "catalog",
             "consensus",
             "disk",
+            "doctor",
             "judges",
             "lease",
             "machine",

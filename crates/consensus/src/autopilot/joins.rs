@@ -32,8 +32,8 @@ const MEMBERS_MAX: usize = 32;
 /// The number of election timeouts for which a predecessor must be silent, unless the newcomer has taken its address.
 const SILENT_ELECTIONS: u32 = 3;
 
-const NO_LEADER: &str = "it has data, but no leader: start the other members. If a majority has lost its data, start the \
-                         member with the newest data once with --force-new-cluster, or restore a backup";
+const NO_LEADER: &str = "it has data, but no leader: start the other members. If a majority has lost its data, \
+                         see Disaster recovery in docs/backups.md";
 
 /// A reply that tells a newcomer to ask again. Without a reason, it is only a matter of moments.
 pub(crate) fn deferral(reason: impl Into<String>) -> JoinDeferral {

@@ -47,7 +47,7 @@ pub(crate) fn admit<'a, E: Environment>(
     kind: CommandKind,
     request: &Bytes,
 ) -> Result<Option<Admitted<'a>>, ProposeError> {
-    if (refuses_data(shared) || cannot_follow(shared)) && adds_data(kind, request) {
+    if refuses_puts(shared) && adds_data(kind, request) {
         return Err(ProposeError::NoSpace);
     }
     let budget = &shared.budget;
@@ -70,6 +70,11 @@ pub(crate) fn admit<'a, E: Environment>(
         );
     }
     admitted.map(Some).ok_or(ProposeError::NoSpace)
+}
+
+/// True while this member refuses its clients' requests that add data.
+pub(crate) fn refuses_puts<E: Environment>(shared: &HealthContext<E>) -> bool {
+    refuses_data(shared) || cannot_follow(shared)
 }
 
 /// True while no majority of the voters has space, or while changes pile up in this member's memory for lack of it.

@@ -28,7 +28,7 @@ const GENERATED_DIR: &str = "src/generated";
 const PROTO_DIR: &str = "proto";
 
 /// All `.proto` files, in no particular order.
-const PROTO_FILES: [&str; 16] = [
+const PROTO_FILES: [&str; 17] = [
     "authpb/auth.proto",
     "etcdserverpb/rpc.proto",
     "kvorum/admin/v1/backup.proto",
@@ -42,6 +42,7 @@ const PROTO_FILES: [&str; 16] = [
     "kvorum/admin/v1/space.proto",
     "kvorum/entry.proto",
     "kvorum/peer.proto",
+    "kvorum/report.proto",
     "mvccpb/kv.proto",
     "v3electionpb/election.proto",
     "v3lockpb/lock.proto",

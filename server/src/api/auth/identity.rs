@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD_NO_PAD;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kvorum_auth::{Claim, Rules};
@@ -10,6 +12,10 @@ use super::Name;
 use crate::net::caller::Caller;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// The headers of a request that carries a password. gRPC encodes such values in base64, with or without padding.
+const USER: HeaderName = HeaderName::from_static("kvorum-user-bin");
+const PASSWORD: HeaderName = HeaderName::from_static("kvorum-password-bin");
 
 /// A proxy that turns JSON into gRPC sends this header. The certificate is the proxy's then, and not the client's.
 const GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
@@ -40,6 +46,22 @@ impl Credentials {
 
     pub(super) fn common_name(&self) -> Option<Name> {
         self.common_name.clone()
+    }
+}
+
+/// A password that a client has sent, with the name of its user.
+pub(crate) struct Password {
+    pub(crate) user: String,
+    pub(crate) secret: String,
+}
+
+impl Password {
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Password> {
+        let text = |name: HeaderName| {
+            let encoded = headers.get(name)?.to_str().ok()?.trim_end_matches('=');
+            String::from_utf8(BASE64_STANDARD_NO_PAD.decode(encoded).ok()?).ok()
+        };
+        Some(Password { user: text(USER)?, secret: text(PASSWORD)? })
     }
 }
 

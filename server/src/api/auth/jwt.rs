@@ -130,6 +130,11 @@ impl JwtTokens {
         Ok(JwtTokens { method: name, ttl: options.ttl, key, known: RwLock::default() })
     }
 
+    /// False if there is only a public key.
+    pub(super) fn can_issue(&self) -> bool {
+        !matches!(self.key, Key::Pair { private: None, .. })
+    }
+
     /// Makes a token. `now` is the time since 1970.
     pub(super) fn issue(
         &self,

@@ -12,6 +12,7 @@
 //! | simple token | at every member, until its user gets a new password or is deleted, or it is not used for a while |
 //! | JWT | until it expires, or users, roles or permissions change |
 //! | certificate | as long as the connection, with `--client-cert-auth`; a token in the request counts more |
+//! | root's password in the request | for that request, if disaster recovery needs its method |
 
 mod guesses;
 mod identity;
@@ -19,17 +20,21 @@ mod jwt;
 mod passwords;
 mod simple;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvorum_auth::Rules;
 use kvorum_consensus::Clock;
+use tracing::info;
 
+use self::identity::Proof;
 use self::jwt::{JwtTokens, VerifyOnly};
 use self::simple::SimpleTokens;
 use crate::config::{AuthOptions, TokenOptions};
+use crate::telemetry::printable;
 
-pub(crate) use self::identity::{Credentials, Identity, InvalidToken};
+pub(crate) use self::identity::{Credentials, Identity, InvalidToken, Password};
 pub(crate) use self::jwt::KeyError;
 pub(crate) use self::passwords::{PASSWORD_BYTES_MAX, PasswordTooLong, Passwords};
 
@@ -108,6 +113,33 @@ impl Authenticator {
             Tokens::Simple(tokens) => tokens.find(token, rules, now()),
             Tokens::Jwt(tokens) => tokens.find(token, now()),
             Tokens::Off => None,
+        }
+    }
+
+    /// The user of a password that was sent from this address. None if it is wrong.
+    pub(crate) async fn verify(
+        &self,
+        from: Option<IpAddr>,
+        password: &Password,
+        rules: &Rules,
+    ) -> Option<Identity> {
+        let name = password.user.as_str();
+        let user = rules.user(name);
+        let hash = user.and_then(|user| user.password()).map(|hash| hash.reveal().as_ref());
+        if !self.passwords.verify((from, name), &password.secret, hash).await {
+            let from = from.map_or("unix".to_owned(), |from| from.to_string());
+            info!(user = printable::name(name), from, "wrong user name or password");
+            return None;
+        }
+        Some(Identity { name: name.into(), proof: Proof::Token { since: user?.since() } })
+    }
+
+    /// True if users can sign in with a password here.
+    pub(crate) fn takes_passwords(&self) -> bool {
+        match &self.tokens {
+            Tokens::Simple(_) => true,
+            Tokens::Jwt(tokens) => tokens.can_issue(),
+            Tokens::Off => false,
         }
     }
 

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_machine::validate;
+use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::RangeRequest;
 
-use super::context::{Access, Context, Keys, Permit, Requester};
+use super::context::{Access, Context, Keys, Permit, Relayed, Requester};
 use super::decode::decode;
 use super::method::Method;
-use crate::api::errors::CallError;
+use crate::api::auth::Password;
+use crate::api::errors::{CallError, MessageError};
+use crate::limits::alerts::Limit;
 use crate::net::caller::Caller;
 
 /// Checks that the client may send a request, while authentication is on.
@@ -21,6 +24,15 @@ pub(super) async fn admit(
     encoded: &Bytes,
 ) -> Result<Permit, CallError> {
     let requester = Requester::new((method.path, method.access), headers, caller);
+    // While the cluster follows an etcd, the users of that one count.
+    if method.takes_password
+        && !context.phase().is_following
+        && let Some(password) = Password::of(headers)
+    {
+        let permit = requester.check_password(context, &password, encoded).await?;
+        caller.account.sign_in();
+        return Ok(permit);
+    }
     let denied = match requester.check(context, encoded).await {
         Ok(permit) => return Ok(permit),
         Err(denied) => denied,
@@ -55,4 +67,17 @@ fn check_request(
         _ => {}
     }
     Ok(())
+}
+
+/// The limit that an error stands for, unless it is counted where it is checked.
+pub(super) fn uncounted_limit(method: &Method, error: &CallError) -> Option<Limit> {
+    match error {
+        CallError::Etcd(EtcdError::RequestTooLarge | EtcdError::TooManyOps)
+        | CallError::Message(MessageError::ReceivedTooLarge { .. }) => Some(Limit::Request),
+        CallError::Etcd(EtcdError::RequestTooManyRequests) if method.relayed != Relayed::Write => {
+            Some(Limit::Queues)
+        }
+        CallError::TooManyWatchStreams => Some(Limit::Streams),
+        _ => None,
+    }
 }

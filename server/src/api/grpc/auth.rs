@@ -30,13 +30,11 @@ use kvorum_proto::entry::{
 use kvorum_proto::errors::EtcdError;
 use prost::Message;
 use tokio::task::spawn_blocking;
-use tracing::info;
 
 use super::call::Call;
 use super::reply::frame;
-use crate::api::auth::{NotIssued, PasswordTooLong, new_token_key};
+use crate::api::auth::{NotIssued, Password, PasswordTooLong, new_token_key};
 use crate::api::errors::CallError;
-use crate::telemetry::printable;
 
 /// Number of times that a password is checked whose user changes meanwhile.
 const CHECKS_MAX: usize = 8;
@@ -70,7 +68,8 @@ pub(super) async fn disable(call: Call<'_>) -> Result<Bytes, CallError> {
 
 /// Checks a name and a password, and returns a token.
 pub(super) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
-    let AuthenticateRequest { name, password } = call.accept()?;
+    let AuthenticateRequest { name: user, password: secret } = call.accept()?;
+    let password = Password { user, secret };
     let context = call.context;
     let authenticator = &context.components.authenticator;
     for _ in 0..CHECKS_MAX {
@@ -78,26 +77,19 @@ pub(super) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
         if !rules.is_enabled() {
             return Err(EtcdError::AuthNotEnabled.into());
         }
-        let user = rules.user(&name);
-        let hash = match user.map(|user| user.password()) {
-            Some(None) => return Err(CallError::NoPasswordUser),
-            Some(Some(hash)) => Some(hash.reveal().as_ref()),
-            None => None,
-        };
-        let from = (call.caller.address, name.as_str());
-        if !authenticator.passwords.verify(from, &password, hash).await {
-            let from = call.caller.address.map_or("unix".to_owned(), |from| from.to_string());
-            info!(user = printable::name(&name), from, "wrong user name or password");
-            return Err(EtcdError::AuthFailed.into());
+        if rules.user(&password.user).is_some_and(|user| user.password().is_none()) {
+            return Err(CallError::NoPasswordUser);
         }
+        let identity = authenticator.verify(call.caller.address, &password, &rules).await;
+        let identity = identity.ok_or(EtcdError::AuthFailed)?;
         let newest = token_rules(&call).await?;
         // The password may have been changed while it was checked.
-        if newest.user(&name).map(|user| user.since()) != user.map(|user| user.since()) {
+        if identity.check(&newest).is_err() {
             continue;
         }
         // Signatures take time, and the first random numbers of a process as much as a password.
-        let (authenticator, user) = (authenticator.clone(), name.clone());
-        let issuing = spawn_blocking(move || authenticator.issue(&user, &newest));
+        let authenticator = authenticator.clone();
+        let issuing = spawn_blocking(move || authenticator.issue(identity.name(), &newest));
         let issued = issuing.await.map_err(|_| EtcdError::Stopped)?;
         let token = issued.map_err(|error| match error {
             NotIssued::VerifyOnly => CallError::VerifyOnlyKey,

@@ -67,8 +67,10 @@ mod written;
 pub(crate) mod fuzz;
 
 pub(crate) use context::Context;
+pub(crate) use doctor::early_view;
 pub(crate) use framing::broken_off;
 pub(crate) use reply::ReplyBody;
 pub(crate) use service::GrpcService;
 pub(crate) use starting::{JOIN_WAIT, still_joining};
+pub(crate) use table::VIEW;
 pub(crate) use watch::Watches;

@@ -256,6 +256,9 @@ impl Shared {
                 Ok(reply::with_messages(Box::pin(open.messages(messages, CallError::code))))
             }
             Err(error) => {
+                if let Some(limit) = admission::uncounted_limit(counted.method, &error) {
+                    self.context.components.metrics.limits.count(limit);
+                }
                 open.failed(error.code());
                 Err(error)
             }
@@ -278,7 +281,7 @@ impl Shared {
             Box::pin(starting::wait(context)).await?;
         }
         if context.awaits_auth() {
-            return Err(Box::pin(starting::refuse_later()).await);
+            return Box::pin(starting::answer_before_auth(context, method.path)).await;
         }
         let requester = || Requester::new((method.path, method.access), headers, caller);
         let account = &caller.account;

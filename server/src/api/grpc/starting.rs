@@ -12,7 +12,8 @@ use kvorum_consensus::ReadBarrierError;
 use kvorum_proto::errors::EtcdError;
 
 use super::context::{Context, requires_leader};
-use super::reply::{self, ReplyBody};
+use super::reply::{self, Answered, ReplyBody};
+use super::{doctor, table};
 use crate::api::errors::CallError;
 
 /// The longest wait of a call without a deadline. Clients repeat a call that has timed out.
@@ -48,10 +49,18 @@ pub(crate) fn still_joining() -> Response<ReplyBody> {
     reply::with_error(CallError::Joining)
 }
 
-/// The error that sends a client on to another member, after a pause.
-pub(super) async fn refuse_later() -> CallError {
+/// Answers a call while authentication has yet to be enabled. Clients are sent on to another member, after a pause.
+pub(super) async fn answer_before_auth(
+    context: &Context,
+    path: &str,
+) -> Result<Answered, CallError> {
+    if path == table::VIEW {
+        let reason = "the member waits for a quorum that enables authentication, as --root-password-file asks";
+        return doctor::waiting(&context.components.config.name, reason.to_owned())
+            .map(Answered::One);
+    }
     tokio::time::sleep(JOIN_WAIT).await;
-    CallError::Joining
+    Err(CallError::Joining)
 }
 
 fn election_time_left(context: &Context) -> Option<Duration> {

@@ -16,6 +16,7 @@ use super::{
 use crate::api::errors::MethodError;
 
 pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+pub(crate) const VIEW: &str = "/kvorum.admin.v1.Examination/View";
 
 /// All methods. A request looks for its path from the top, so frequent methods come first.
 #[rustfmt::skip]
@@ -50,12 +51,12 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/etcdserverpb.Cluster/MemberList", AnyUser, |call| cluster::list(call).boxed()).listing(),
     unary("/etcdserverpb.Cluster/MemberPromote", Root, |call| cluster::promote(call).boxed()),
 
-    unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners(),
+    unary(STATUS, AnyUser, |call| maintenance::status(call).boxed()).for_learners().with_password(),
     unary("/etcdserverpb.Maintenance/Alarm", RootToChange, |call| alarm::alarm(call).boxed()),
     unary("/etcdserverpb.Maintenance/Defragment", Root, |call| defragment::defragment(call).boxed()),
     unary("/etcdserverpb.Maintenance/Hash", Root, |call| maintenance::hash(call).boxed()),
     unary("/etcdserverpb.Maintenance/HashKV", Root, |call| maintenance::hash_kv(call).boxed()),
-    response_stream("/etcdserverpb.Maintenance/Snapshot", Root, |call| snapshot::snapshot(call).boxed()).for_learners(),
+    response_stream("/etcdserverpb.Maintenance/Snapshot", Root, |call| snapshot::snapshot(call).boxed()).for_learners().with_password(),
     unary("/etcdserverpb.Maintenance/MoveLeader", Root, |call| maintenance::move_leader(call).boxed()),
     unary("/etcdserverpb.Maintenance/Downgrade", Root, |call| downgrade::downgrade(call).boxed()),
 
@@ -90,8 +91,10 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.Space/ListQuotas", Root, |call| space::list_quotas(call).boxed()),
     unary("/kvorum.admin.v1.Leases/Count", AnyUser, |call| space::count_leases(call).boxed()),
 
-    unary("/kvorum.admin.v1.Doctor/Diagnose", Root, |call| doctor::diagnose(call).boxed()).for_learners().listing(),
+    unary("/kvorum.admin.v1.Doctor/Diagnose", Root, |call| doctor::diagnose(call).boxed()).for_learners().with_password().listing(),
     unary("/kvorum.admin.v1.Doctor/Activity", Root, |call| doctor::activity(call).boxed()).for_learners().listing(),
+    unary(VIEW, Root, |call| doctor::view(call).boxed()).for_learners().with_password().listing(),
+    unary("/kvorum.admin.v1.Examination/Details", Root, |call| doctor::details(call).boxed()).for_learners().with_password().listing(),
 
     unary("/kvorum.admin.v1.Heap/Stats", Root, |call| heap::stats(call).boxed()).for_learners().listing(),
     unary("/kvorum.admin.v1.Heap/GetPolicy", Root, |call| heap::get_policy(call).boxed()).for_learners(),
@@ -100,7 +103,7 @@ pub(crate) static METHODS: &[Method] = &[
     unary("/kvorum.admin.v1.Heap/Purge", Root, |call| heap::purge(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Heap/Profile", Root, |call| heap::profile(call).boxed()).for_learners().listing(),
 
-    response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners(),
+    response_stream("/kvorum.admin.v1.Backup/Increment", Root, |call| snapshot::increment(call).boxed()).for_learners().with_password(),
     unary("/kvorum.admin.v1.Location/Status", Root, |call| location::status(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Location/Save", Root, |call| location::save(call).boxed()).for_learners(),
     unary("/kvorum.admin.v1.Data/Compare", Root, |call| maintenance::compare(call).boxed()),
@@ -116,6 +119,7 @@ const fn method(path: &'static str, access: Access, handler: Handler) -> Method 
         access,
         serves_learner: false,
         is_listing: false,
+        takes_password: false,
         relayed: Relayed::Never,
         handler,
     }
@@ -137,6 +141,11 @@ impl Method {
     /// Lets learners answer it too.
     const fn for_learners(self) -> Method {
         Method { serves_learner: true, ..self }
+    }
+
+    /// Lets root send its password in place of a token.
+    const fn with_password(self) -> Method {
+        Method { takes_password: true, ..self }
     }
 
     /// Passes its requests on to the etcd that the cluster follows.
@@ -191,6 +200,14 @@ mod tests {
             }
         }
         rpcs
+    }
+
+    #[test]
+    fn only_the_reads_of_a_disaster_recovery_take_a_password() {
+        let methods = METHODS.iter().filter(|method| method.takes_password);
+        let names: Vec<&str> =
+            methods.filter_map(|method| method.path.rsplit('/').next()).collect();
+        assert_eq!(names, ["Status", "Snapshot", "Diagnose", "View", "Details", "Increment"]);
     }
 
     #[test]

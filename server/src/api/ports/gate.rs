@@ -6,7 +6,7 @@ use http::{Request, Response};
 use tokio::sync::{Semaphore, SetOnce};
 
 use super::service::is_grpc;
-use crate::api::grpc::{JOIN_WAIT, ReplyBody, still_joining};
+use crate::api::grpc::{JOIN_WAIT, ReplyBody, VIEW, early_view, still_joining};
 use crate::api::http as plain;
 use crate::net::caller::Caller;
 use crate::net::listen::{Answer, Incoming};
@@ -25,6 +25,7 @@ pub(crate) struct StartGate<S> {
 
 struct Shared<S> {
     service: SetOnce<S>,
+    member_name: String,
     progress: Arc<StartProgress>,
     permits: Semaphore,
 }
@@ -40,9 +41,9 @@ impl<S: Clone> Clone for StartGate<S> {
 }
 
 impl<S> StartGate<S> {
-    pub(crate) fn new(progress: Arc<StartProgress>) -> StartGate<S> {
+    pub(crate) fn new(member_name: String, progress: Arc<StartProgress>) -> StartGate<S> {
         let permits = Semaphore::new(WAITING_REQUESTS_MAX);
-        let shared = Arc::new(Shared { service: SetOnce::new(), progress, permits });
+        let shared = Arc::new(Shared { service: SetOnce::new(), member_name, progress, permits });
         StartGate { shared, caller: Caller::default(), service: None }
     }
 
@@ -55,12 +56,15 @@ impl<S> StartGate<S> {
 impl<S: Answer<Body = ReplyBody>> StartGate<S> {
     /// Answers a request on a connection that began before the member was open.
     async fn answer_early(&self, request: Request<Incoming>) -> Response<ReplyBody> {
-        let Shared { service, progress, permits } = &*self.shared;
+        let Shared { service, member_name, progress, permits } = &*self.shared;
         if let Some(service) = service.get() {
             return service.on_connection(&self.caller).answer(request).await;
         }
         if let Some(answer) = plain::answer_early(&request, progress) {
             return answer;
+        }
+        if is_grpc(&request) && request.uri().path() == VIEW {
+            return early_view(member_name, progress.describe());
         }
         let Ok(_permit) = permits.try_acquire() else { return plain::too_early() };
         if progress.is_waiting() && is_grpc(&request) {

@@ -16,11 +16,15 @@ mod journal;
 mod lines;
 #[cfg(feature = "cli")]
 mod outputs;
+#[cfg(feature = "cli")]
+mod recent;
 mod rotation;
 #[cfg(feature = "cli")]
 mod subscriber;
 mod writer;
 
+#[cfg(feature = "cli")]
+pub(crate) use recent::recent_warnings;
 pub(crate) use rotation::LineFile;
 #[cfg(feature = "cli")]
 pub(crate) use subscriber::{dropped_lines, finish, start};

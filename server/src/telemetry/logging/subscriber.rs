@@ -13,6 +13,7 @@ use tracing_subscriber::{Layer, fmt};
 
 use super::lines::{BothFields, EtcdLines};
 use super::outputs::{OutputError, Outputs};
+use super::recent;
 use super::writer::LineWriter;
 use crate::config::{LogConfig, LogFormat};
 
@@ -51,8 +52,9 @@ pub(crate) fn start(config: &LogConfig) -> Result<(), OutputError> {
         LogFormat::Json if config.is_as_etcd => json().map_event_format(|_| EtcdLines).boxed(),
         LogFormat::Json => json().map_event_format(BothFields).boxed(),
     };
+    let subscriber = tracing_subscriber::registry().with(lines.with_filter(filter));
     // An embedding program may have installed its own subscriber, which stays.
-    if tracing_subscriber::registry().with(lines.with_filter(filter)).try_init().is_ok() {
+    if subscriber.with(recent::layer()).try_init().is_ok() {
         OUTPUTS.get_or_init(|| outputs);
         let panics = clock::repeat_limit();
         panic::set_hook(Box::new(move |panic| {

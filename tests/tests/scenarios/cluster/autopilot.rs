@@ -158,7 +158,7 @@ async fn a_wiped_majority_waits_for_an_operator_and_a_wiped_cluster_is_a_new_one
     for member in 1..3 {
         cluster.launch(member).await;
     }
-    wait_for_page(&cluster, 1, "/readyz", "--force-new-cluster").await;
+    wait_for_page(&cluster, 1, "/readyz", "see Disaster recovery").await;
     wait_for_page(&cluster, 0, "/readyz", "--force-new-cluster").await;
     cluster.kill(0);
     cluster.launch_with(0, &["--force-new-cluster"]);

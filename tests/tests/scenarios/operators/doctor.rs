@@ -43,7 +43,7 @@ async fn finding_with(
 }
 
 /// Three members to which a busy machine is neither a slow link nor a reason to elect.
-fn patient() -> ClusterBuilder {
+pub fn patient() -> ClusterBuilder {
     Cluster::of(3).configure(|member| {
         member
             .heartbeat_interval(Duration::from_millis(300))
@@ -82,13 +82,7 @@ async fn a_healthy_cluster_has_no_finding_and_the_exit_code_follows_the_worst() 
     )
     .await;
     cluster.kill(1);
-    exits_with(
-        &cluster,
-        2,
-        "",
-        "CRITICAL no-leader: no leader, so writes fail; voters that answer: 1 of 3",
-    )
-    .await;
+    exits_with(&cluster, 2, "", "the others may have a quorum; voters that answer: 1 of 3").await;
     let arguments = ["doctor", "--command-timeout=100ms", "--endpoints", &cluster.client_urls()[1]];
     assert_eq!(run("kvorumctl", &arguments, &[]).0, 3);
 }
@@ -115,7 +109,7 @@ async fn a_member_with_a_slow_disk_a_full_one_or_a_wrong_clock_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_gets_no_entries_is_behind_and_old_history_without_backups_is_named() {
+async fn a_member_that_gets_no_entries_is_cut_off_and_old_history_without_backups_is_named() {
     let mut cluster = patient().in_memory().with_links().with_clocks().start().await;
     let leader = cluster.leader().await;
     let (other, third, client) = ((leader + 1) % 3, (leader + 2) % 3, cluster.client_of(leader));
@@ -124,7 +118,7 @@ async fn a_member_that_gets_no_entries_is_behind_and_old_history_without_backups
     for _ in 0..1001 {
         eventually("a put", async || client.put("key", "value").await).await;
     }
-    let found = finding(&cluster, third, "member-behind", async || {}).await;
+    let found = finding(&cluster, third, "member-cut-off", async || {}).await;
     assert_eq!(found.member, format!("m{other}"));
     cluster.heal();
     cluster.wait_synced().await;
@@ -192,7 +186,7 @@ async fn a_slow_link_is_named_and_so_is_a_member_that_sends_no_report() {
     cluster.delay_replies(other, Duration::ZERO);
     // It goes on over its own connections, and answers a request for a report as little as an old version does.
     cluster.set_peer_port_closed(other, true);
-    let found = finding(&cluster, leader, "member-version", async || {}).await;
+    let found = finding(&cluster, leader, "member-unchecked", async || {}).await;
     assert!(found.evidence.contains("sends no report"), "{found:?}");
 }
 

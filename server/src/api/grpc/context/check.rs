@@ -1,11 +1,17 @@
 //! The check of requests against the rules that this member has applied.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use tokio::time::timeout;
 
 use super::permit::{Checker, Permit, Requester};
 use super::shared::Context;
-use crate::api::auth::Identity;
+use crate::api::auth::{Identity, Password};
 use crate::api::errors::CallError;
+
+/// The time for which a member with a leader tries to learn of a changed password.
+const PASSWORD_BARRIER_TIME_MAX: Duration = Duration::from_millis(500);
 
 impl Context {
     pub(super) fn checker(&self) -> Checker<'_> {
@@ -37,6 +43,19 @@ impl Requester {
             return Err(denied);
         }
         self.check_here(context, request)
+    }
+
+    /// Checks a request that carries root's password. Without a quorum, this member's own state decides.
+    pub(crate) async fn check_password(
+        &self,
+        context: &Context,
+        password: &Password,
+        request: &Bytes,
+    ) -> Result<Permit, CallError> {
+        if context.leader().is_some() {
+            drop(timeout(PASSWORD_BARRIER_TIME_MAX, context.read_barrier()).await);
+        }
+        context.checker().check_password(self, password, request).await
     }
 
     /// The permit for a request, if it can be given without waiting.

@@ -6,7 +6,7 @@ use std::time::{Instant, SystemTime};
 use bytes::Bytes;
 use kvorum_auth::AuthError;
 use kvorum_consensus::{MilestoneRecorder, ProposeError};
-use kvorum_machine::{PartialReply, Reply};
+use kvorum_machine::{CommandError, PartialReply, Reply};
 use kvorum_mvcc::View;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::errors::EtcdError;
@@ -121,6 +121,9 @@ impl Context {
         }
         if matches!(outcome, Err(ProposeError::TooManyRequests)) {
             self.components.metrics.limits.reached(Limit::Proposals, || "all");
+        }
+        if let Err(ProposeError::Command(CommandError::QuotaExceeded(excess))) = &outcome {
+            self.components.doctor.observe_excess(excess);
         }
         Ok(outcome?)
     }

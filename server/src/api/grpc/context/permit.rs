@@ -12,7 +12,7 @@ use kvorum_proto::errors::EtcdError;
 
 use super::needs::Access;
 use crate::api::audit::{AuditLog, Audited};
-use crate::api::auth::{Authenticator, Credentials, Identity, InvalidToken, Name};
+use crate::api::auth::{Authenticator, Credentials, Identity, InvalidToken, Name, Password};
 use crate::api::errors::CallError;
 use crate::net::caller::Caller;
 
@@ -127,6 +127,29 @@ impl Checker<'_> {
         requester.access.check(user.as_ref(), &rules, request, || self.reader.leases())?;
         let (requester, request) = (requester.clone(), request.clone());
         Ok(Permit(State::Checked(Arc::new(Checked { requester, request, user, rules }))))
+    }
+
+    /// Checks a password, and that its user has the role `root`, under the newest rules that are applied here.
+    pub(super) async fn check_password(
+        self,
+        requester: &Requester,
+        password: &Password,
+        request: &Bytes,
+    ) -> Result<Permit, CallError> {
+        let rules = self.reader.auth().rules();
+        if !rules.is_enabled() || !self.authenticator.takes_passwords() {
+            return self.check(requester, request);
+        }
+        let user = self.authenticator.verify(requester.address, password, &rules).await;
+        let user = user.ok_or(EtcdError::AuthFailed)?;
+        rules.check_root(user.name())?;
+        let checked = Checked {
+            requester: requester.clone(),
+            request: request.clone(),
+            user: Some(user),
+            rules,
+        };
+        Ok(Permit(State::Checked(Arc::new(checked))))
     }
 
     /// Checks a request of `user` again that was permitted before and goes on, such as a stream. How long the user's token

@@ -8,8 +8,8 @@ use kvorum_consensus::{FatalError, Leadership};
 use kvorum_machine::{Alarm, AlarmKind, Member, RangeError};
 use kvorum_mvcc as mvcc;
 use kvorum_mvcc::StoreError;
-use kvorum_proto::admin::DiagnoseResponse;
 use kvorum_proto::errors::EtcdError;
+use kvorum_proto::peer::ClusterView;
 use kvorum_proto::wire::ResponseHeader;
 use kvorum_types::{ClusterId, MemberId};
 use tokio::runtime::Handle;
@@ -52,7 +52,7 @@ pub(crate) struct Context {
     /// Comparisons of all members' data; concurrent calls share one.
     pub(in super::super) comparisons: SharedRuns<Option<Comparison>>,
     /// Examinations of the cluster; concurrent calls share one.
-    pub(in super::super) diagnoses: SharedRuns<Option<DiagnoseResponse>>,
+    pub(in super::super) examinations: SharedRuns<Option<ClusterView>>,
     /// The queue keys of this member's calls that wait for a lock or a leadership.
     pub(in super::super) queue_keys: QueueKeys,
     /// Changes with users, roles and permissions.
@@ -84,7 +84,7 @@ impl Context {
             turns,
             defragmentations: SharedRuns::default(),
             comparisons: SharedRuns::default(),
-            diagnoses: SharedRuns::default(),
+            examinations: SharedRuns::default(),
             queue_keys: QueueKeys::default(),
             rules_changed,
             components,

@@ -3,20 +3,22 @@
 use kvorum_proto::admin::Severity::Warning;
 use kvorum_proto::peer::Report;
 
-use super::facts::{Facts, Findings, MemberFacts, critical_if};
-use super::words::counted;
+use crate::facts::Facts;
+use crate::finding::{Findings, critical_if};
+use crate::member::Member;
+use crate::words::counted;
 
 /// Days left at which a certificate is a warning, and critical.
 const WARNING_DAYS: i64 = 30;
 const CRITICAL_DAYS: i64 = 7;
 
-pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for (member, report) in facts.reports() {
         check_member(facts, (member, report), findings);
     }
 }
 
-fn check_member(facts: &Facts, (member, report): (&MemberFacts, &Report), findings: &mut Findings) {
+fn check_member(facts: &Facts, (member, report): (&Member, &Report), findings: &mut Findings) {
     for certificate in report.certificates.iter().filter(|it| it.days_left < WARNING_DAYS) {
         let evidence = match u64::try_from(certificate.days_left) {
             Ok(days) => {
@@ -33,7 +35,7 @@ fn check_member(facts: &Facts, (member, report): (&MemberFacts, &Report), findin
         let remedy = "use https URLs, with --cert-file and --key-file, and --peer-cert-file and --peer-key-file";
         findings.add((Warning, "no-tls"), Some(member), evidence, remedy);
     }
-    if !facts.has_users && !report.open_client_urls.is_empty() {
+    if !facts.view.has_users && !report.open_client_urls.is_empty() {
         let evidence =
             format!("anybody may read and write at {}", report.open_client_urls.join(", "));
         let remedy = "kvorumctl user add root, then kvorumctl auth enable; or --client-cert-auth with --trusted-ca-file";

@@ -5,8 +5,10 @@ use std::time::Duration;
 use kvorum_proto::admin::Severity::Warning;
 use kvorum_proto::peer::{BackupState, LocationState, Report};
 
-use super::facts::{Facts, Findings, MemberFacts, critical_if};
-use super::words::{DAY, HOUR, MINUTE, counted, time};
+use crate::facts::Facts;
+use crate::finding::{Findings, critical_if};
+use crate::member::Member;
+use crate::words::{DAY, HOUR, MINUTE, counted, time};
 
 /// Uploads are behind after this time and two intervals.
 const UPLOAD_SECONDS_MAX: u64 = 5 * MINUTE;
@@ -14,13 +16,13 @@ const UPLOAD_SECONDS_MAX: u64 = 5 * MINUTE;
 /// The newest revision that a member has seen to be restorable.
 #[derive(Clone, Copy)]
 struct Restorable<'a> {
-    member: &'a MemberFacts,
+    member: &'a Member,
     /// None if the member does not know; 0 if there is none.
     revision: Option<i64>,
     state: BackupState,
 }
 
-pub(super) fn check(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     match restorable(facts) {
         Some(restorable) => check_uploads(facts, restorable, findings),
         None => check_snapshots(facts, findings),
@@ -34,11 +36,12 @@ pub(super) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 /// The state of the backups, as a sentence.
-pub(super) fn describe(facts: &Facts) -> String {
+pub(crate) fn describe(facts: &Facts) -> String {
     match (restorable(facts), snapshot_age(facts)) {
         (Some(it), _) if states(facts).any(|(_, state)| state.is_uploader) => it.describe(),
         (Some(it), _) => format!("no member uploads; {}", it.describe()),
         (None, Some(age)) => format!("no --backup-url; a client took a snapshot {} ago", time(age)),
+        (None, None) if facts.members.is_empty() => "unknown".to_owned(),
         (None, None) => {
             format!("no --backup-url, and no snapshot in {}", time(facts.uptime_seconds()))
         }
@@ -46,7 +49,7 @@ pub(super) fn describe(facts: &Facts) -> String {
 }
 
 /// True if the backups have an age that needs attention.
-pub(crate) fn are_uploads_late(age_seconds: u64, interval: Duration) -> bool {
+pub fn are_uploads_late(age_seconds: u64, interval: Duration) -> bool {
     late_seconds(age_seconds, interval) > UPLOAD_SECONDS_MAX
 }
 
@@ -56,15 +59,16 @@ fn late_seconds(age_seconds: u64, interval: Duration) -> u64 {
 
 fn check_uploads(facts: &Facts, restorable: Restorable<'_>, findings: &mut Findings) {
     let Restorable { member, revision, state } = restorable;
-    let is_late = are_uploads_late(state.age_seconds, facts.backup_interval);
+    let interval = Duration::from_secs(facts.view.backup_interval_seconds);
+    let is_late = are_uploads_late(state.age_seconds, interval);
     let has_nothing = revision.unwrap_or(0) == 0 && state.failure_count > 0;
     // Without a leader nothing changes, and the backups are not what needs attention.
-    if facts.has_leader && (is_late || has_nothing) {
-        let severity = critical_if(late_seconds(state.age_seconds, facts.backup_interval) > HOUR);
+    if facts.has_leader() && (is_late || has_nothing) {
+        let severity = critical_if(late_seconds(state.age_seconds, interval) > HOUR);
         let remedy = "kvorumctl backup status shows the last error";
         findings.add((severity, "no-backup"), Some(member), restorable.describe(), remedy);
     }
-    for (member, report) in facts.reports().filter(|(it, _)| !it.member.is_learner) {
+    for (member, report) in facts.reports().filter(|(it, _)| !it.listed.is_learner) {
         if report.backups.is_some_and(|state| !has_location(state)) {
             let evidence = match report.is_leader {
                 true => "leads, and has no --backup-url: no member uploads",
@@ -74,7 +78,7 @@ fn check_uploads(facts: &Facts, restorable: Restorable<'_>, findings: &mut Findi
             findings.add((Warning, "no-backup"), Some(member), evidence, remedy);
         }
     }
-    let location = member.report.as_ref().and_then(|report| report.location.as_ref());
+    let location = member.report().and_then(|report| report.location.as_ref());
     if let Some(count) = location.map(|it| it.damaged_count).filter(|count| *count > 0) {
         let evidence = format!("the location has {}", counted(count, "damaged object"));
         let remedy = "kvorum snapshot list URL names it, and the states that are left; check the storage, then delete it";
@@ -94,7 +98,7 @@ fn check_recipients(facts: &Facts, findings: &mut Findings) {
     for (member, fingerprint) in fingerprints().filter(|(_, it)| *it != expected) {
         let evidence = match fingerprint {
             None => "has no --backup-recipients: it uploads in clear while it leads".to_owned(),
-            Some(_) => format!("has other --backup-recipients than {}", first.member.name),
+            Some(_) => format!("has other --backup-recipients than {}", first.name()),
         };
         let remedy = "restart the members with one list of --backup-recipients";
         findings.add((Warning, "backup-recipients"), Some(member), evidence, remedy);
@@ -104,13 +108,13 @@ fn check_recipients(facts: &Facts, findings: &mut Findings) {
 fn check_snapshots(facts: &Facts, findings: &mut Findings) {
     // Members know only of the snapshots since their start.
     let seconds = snapshot_age(facts).unwrap_or_else(|| facts.uptime_seconds());
-    if facts.has_leader && facts.revision > 1 && seconds > DAY + HOUR {
+    if facts.has_leader() && facts.view.revision > 1 && seconds > DAY + HOUR {
         let remedy = "start all members with --backup-url; for now, kvorumctl snapshot save FILE";
         findings.add((Warning, "no-backup"), None, describe(facts), remedy);
     }
 }
 
-fn check_location(member: &MemberFacts, location: &LocationState, findings: &mut Findings) {
+fn check_location(member: &Member, location: &LocationState, findings: &mut Findings) {
     if location.is_unshared {
         let evidence = format!("does not see the leader's backups in {}", location.url);
         let remedy = "give all members one location, and the credentials for it; a folder must be a shared mount";
@@ -139,12 +143,12 @@ fn check_location(member: &MemberFacts, location: &LocationState, findings: &mut
 }
 
 /// The uploader's figure, or else the freshest of another member. None if no member has a location.
-fn restorable(facts: &Facts) -> Option<Restorable<'_>> {
+fn restorable<'a>(facts: &'a Facts) -> Option<Restorable<'a>> {
     let all = facts.reports().filter_map(|(member, report)| Restorable::of(member, report));
     all.min_by_key(|it| (it.revision.is_none(), !it.state.is_uploader, it.state.age_seconds))
 }
 
-fn states(facts: &Facts) -> impl Iterator<Item = (&MemberFacts, BackupState)> {
+fn states<'a>(facts: &'a Facts) -> impl Iterator<Item = (&'a Member, BackupState)> {
     facts.reports().filter_map(|(member, report)| Some((member, report.backups?)))
 }
 
@@ -157,7 +161,7 @@ fn snapshot_age(facts: &Facts) -> Option<u64> {
 }
 
 impl<'a> Restorable<'a> {
-    fn of(member: &'a MemberFacts, report: &Report) -> Option<Restorable<'a>> {
+    fn of(member: &'a Member, report: &Report) -> Option<Restorable<'a>> {
         let state = report.backups.filter(|state| has_location(*state))?;
         let revision = match &report.location {
             Some(location) => location.restorable_revision,

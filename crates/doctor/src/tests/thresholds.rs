@@ -1,32 +1,14 @@
-//! The thresholds of the rules. The scenarios bring each finding about in a running cluster.
+//! The thresholds of the rules.
 
-use std::time::Duration;
+use kvorum_proto::peer::{
+    BackupState, Capacity, ClusterView, Latency, LeaseCount, LocationState, PeerLatency, Report,
+};
 
-use kvorum_machine::Member;
-use kvorum_proto::admin::UserLeases;
-use kvorum_proto::peer::{BackupState, Capacity, Latency, LocationState, PeerLatency, Report};
-use kvorum_types::MemberId;
+use super::sample::{healthy, of};
+use crate::words::{DAY, HOUR, shell_word};
 
-use super::words::{DAY, HOUR, shell_word};
-use super::{Facts, MemberFacts, of};
-
-fn healthy(member_count: u64) -> Facts {
-    let member = |id| MemberFacts {
-        member: Member { id: MemberId(id), name: format!("m{id}"), ..Member::default() },
-        is_up: true,
-        report: Some(Report {
-            version: "0.3.0".to_owned(),
-            is_leader: id == 0,
-            ..Report::default()
-        }),
-    };
-    let (members, heartbeat_interval) =
-        ((0..member_count).map(member).collect(), Duration::from_millis(100));
-    Facts { members, has_leader: true, revision: 9, heartbeat_interval, ..Facts::default() }
-}
-
-fn found(facts: &Facts) -> String {
-    let findings = of(facts).findings.into_iter();
+fn found(facts: &ClusterView) -> String {
+    let findings = of(facts).to_proto().findings.into_iter();
     let lines = findings
         .map(|it| format!("{:?} {} {}: {}", it.severity(), it.kind, it.member, it.evidence));
     lines.collect::<Vec<_>>().join("\n")
@@ -40,38 +22,17 @@ fn with(change: impl FnOnce(&mut Report)) -> String {
 }
 
 #[test]
-fn tolerance_counts_the_voters_that_answer_and_the_worst_comes_first() {
-    let without = |member_count, down_count| {
-        let mut facts = healthy(member_count);
-        facts
-            .members
-            .iter_mut()
-            .rev()
-            .take(down_count)
-            .for_each(|it| (it.is_up, it.report) = (false, None));
-        of(&facts)
-            .findings
-            .iter()
-            .map(|it| format!("{:?} {};", it.severity(), it.kind))
-            .collect::<String>()
-    };
-    assert_eq!([without(3, 0), without(4, 0)], ["", ""]);
-    assert_eq!([without(1, 0), without(2, 0)], ["Warning no-tolerance;"; 2]);
-    assert_eq!(without(5, 1), "Warning member-down;");
-    assert_eq!(without(3, 1), "Critical no-tolerance;Warning member-down;");
-}
-
-#[test]
-fn a_member_that_applies_without_syncing_is_behind() {
+fn a_member_of_an_older_version_that_applies_without_syncing_is_behind() {
     let mut facts = healthy(3);
     for (member, durable_index) in facts.members.iter_mut().zip([1500, 500, 501]) {
         let report = member.report.as_mut().unwrap();
         (report.committed_index, report.applied_index) = (1500, 1500);
         report.durable_index = durable_index;
+        report.raft = None;
     }
     assert_eq!(
         found(&facts),
-        "Warning member-behind m1: has yet to sync or apply 1000 committed entries"
+        "Warning member-behind m1: does not keep up; it has yet to sync or apply 1000 committed entries"
     );
 }
 
@@ -114,10 +75,12 @@ fn a_few_slow_syncs_or_round_trips_are_no_finding() {
 
 #[test]
 fn other_versions_are_named_whether_they_report_or_not() {
-    let expected = "Warning member-version : m0 runs 0.3.0, m1 runs 0.2.9, m2 runs 0.3.0";
+    let expected = "Warning member-version : m0 runs 0.4.0, m1 runs 0.2.9, m2 runs 0.4.0";
     assert_eq!(with(|it| it.version = "0.2.9".to_owned()), expected);
     let mut facts = healthy(3);
     facts.members[2].report = None;
+    assert!(found(&facts).starts_with("Warning member-unchecked m2"));
+    facts.members[2].predates_reports = true;
     assert!(
         found(&facts).starts_with("Warning member-version m2: takes part, but sends no report")
     );
@@ -179,7 +142,7 @@ fn leases_are_a_finding_near_their_limit_or_from_a_fifth_of_the_quota() {
         facts.members[0].report.as_mut().unwrap().quota = Some(quota);
         let user = user.to_owned();
         let bytes = lease_count * 64;
-        facts.leases = vec![UserLeases { user, lease_count, bytes, lease_count_max }];
+        facts.leases = vec![LeaseCount { user, lease_count, bytes, lease_count_max }];
         found(&facts)
     };
     assert_eq!([with_leases("ada", 79, Some(100)), with_leases("", 199, None)], ["", ""]);

@@ -1,13 +1,12 @@
-//! Findings about quotas, disks, leases and history.
+//! Findings about limits, quotas, disks, leases and history.
 
-use kvorum_machine::AlarmKind;
-use kvorum_machine::quota::Resource;
 use kvorum_proto::admin::Severity::{Critical, Warning};
-use kvorum_proto::admin::UserLeases;
-use kvorum_proto::peer::Capacity;
+use kvorum_proto::peer::{Capacity, LeaseCount, LimitRefusals, PrefixLimit, PrefixQuota, Resource};
 
-use super::facts::{Facts, Findings, critical_if};
-use super::words::{DAY, HOUR, MINUTE, shell_word, size, time};
+use crate::facts::Facts;
+use crate::finding::{Findings, critical_if};
+use crate::remedy::{Step, manual};
+use crate::words::{DAY, HOUR, MINUTE, counted, shell_word, size, time};
 
 /// Percent of a quota from which its use is a warning, and critical.
 const WARNING_PERCENT: u64 = 80;
@@ -31,14 +30,15 @@ const UNCOMPACTED_REVISIONS_MIN: i64 = 1000;
 
 const SHRINK: &str = "kvorumctl du shows what takes the space: delete keys and compact, or raise --quota-backend-bytes";
 
-pub(super) fn check(facts: &Facts, findings: &mut Findings) {
-    if facts.alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace) {
+pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
+    if facts.view.has_space_alarm {
         let remedy = format!("{SHRINK}; then kvorumctl alarm disarm");
         findings.add((Critical, "alarm-nospace"), None, "the alarm NOSPACE stops all puts", remedy);
     }
     check_quota(facts, findings);
     check_disks(facts, findings);
-    check_prefixes(facts, findings);
+    check_limits(facts, findings);
+    facts.view.quotas.iter().for_each(|quota| check_prefix(facts, quota, findings));
     check_leases(facts, findings);
     check_history(facts, findings);
 }
@@ -78,8 +78,11 @@ fn check_disks(facts: &Facts, findings: &mut Findings) {
             let (free, reserve) = (size(disk.free_bytes), size(disk.scale_bytes));
             let evidence =
                 format!("{free} are free above the reserve of {reserve}{}", forecast(&disk));
-            let remedy = "free or add space on its disk; after a compaction, kvorumctl defrag";
-            findings.add(
+            let remedy = vec![
+                Step::FreeSpace(vec![member.into()]),
+                manual("after a compaction, kvorumctl defrag"),
+            ];
+            findings.add_steps(
                 (critical_if(disk.free_bytes == 0), "disk-nearly-full"),
                 Some(member),
                 evidence,
@@ -89,27 +92,77 @@ fn check_disks(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn check_prefixes(facts: &Facts, findings: &mut Findings) {
-    for (prefix, limits, usage) in &facts.quotas {
-        let mut used = limits.iter().map(|(resource, limit)| (resource, limit, resource.of(usage)));
-        // A limit of 0 closes a prefix on purpose.
-        let near =
-            used.find(|(_, limit, used)| *limit > 0 && percent(*used, *limit) >= WARNING_PERCENT);
-        let Some((resource, limit, used)) = near else { continue };
-        let evidence =
-            format!("prefix \"{}\" uses {used} of {limit} {resource}", prefix.escape_ascii());
-        let step = if resource == Resource::HistoryBytes { "compact" } else { "delete keys" };
-        let remedy = format!(
-            "kvorumctl du {}; {step}, or raise the limit with kvorumctl quota set",
-            shell_word(prefix)
-        );
-        findings.add((Warning, "prefix-quota-nearly-full"), None, evidence, remedy);
+fn check_limits(facts: &Facts, findings: &mut Findings) {
+    for (member, report) in facts.reports() {
+        for LimitRefusals { limit, count, is_shared, advice } in &report.refusals {
+            let evidence = format!(
+                "{} by the limit \"{limit}\" in the last minute",
+                counted(*count, "refusal")
+            );
+            findings.add(
+                (critical_if(*is_shared), "limit-reached"),
+                Some(member),
+                evidence,
+                advice,
+            );
+        }
     }
+}
+
+fn check_prefix(facts: &Facts, quota: &PrefixQuota, findings: &mut Findings) {
+    let mut uses = Vec::new();
+    let mut savings = Vec::new();
+    // `quota set` drops the limits that it does not name.
+    let mut limits = Vec::new();
+    let mut is_refusing = false;
+    for own @ &PrefixLimit { limit, used, .. } in &quota.limits {
+        let needed = refused_need(facts, quota, own);
+        // A limit of 0 closes a prefix on purpose.
+        if limit == 0 || (needed.is_none() && percent(used, limit) < WARNING_PERCENT) {
+            limits.push((own.resource(), limit));
+            continue;
+        }
+        let (unit, saving) = match own.resource() {
+            Resource::Keys => ("keys", "delete keys"),
+            Resource::Bytes => ("bytes", "delete keys"),
+            Resource::HistoryBytes => ("bytes of history", "compact"),
+        };
+        let effect = if needed.is_some() {
+            ", a limit that has refused writes in the last minute"
+        } else {
+            ""
+        };
+        uses.push(format!("{used} of {limit} {unit}{effect}"));
+        savings.push(saving);
+        limits.push((own.resource(), needed.unwrap_or(limit).max(used).saturating_mul(2)));
+        is_refusing |= needed.is_some();
+    }
+    if uses.is_empty() {
+        return;
+    }
+    savings.dedup();
+    let prefix = quota.prefix.clone();
+    let evidence = format!("prefix \"{}\" uses {}", prefix.escape_ascii(), uses.join(", and "));
+    let shrink = manual(format!("kvorumctl du {}; {}", shell_word(&prefix), savings.join(" and ")));
+    let remedy = vec![shrink, Step::SetQuota { prefix, limits }];
+    findings.add_steps(
+        (critical_if(is_refusing), "prefix-quota-nearly-full"),
+        None,
+        evidence,
+        remedy,
+    );
+}
+
+/// The most that a write needed which this limit has lately refused. None also if the limit has changed since.
+fn refused_need(facts: &Facts, quota: &PrefixQuota, own: &PrefixLimit) -> Option<u64> {
+    let exceeded = facts.reports().flat_map(|(_, report)| &report.exceeded_quotas);
+    let limits = exceeded.filter(|it| it.prefix == quota.prefix).flat_map(|it| &it.limits);
+    limits.filter(|it| it.resource == own.resource && it.limit == own.limit).map(|it| it.used).max()
 }
 
 fn check_leases(facts: &Facts, findings: &mut Findings) {
     let quota_bytes = facts.reports().filter_map(|(_, it)| Some(it.quota?.scale_bytes)).min();
-    for UserLeases { user, lease_count, bytes, lease_count_max } in &facts.leases {
+    for LeaseCount { user, lease_count, bytes, lease_count_max } in &facts.view.leases {
         let limit =
             lease_count_max.filter(|limit| percent(*lease_count, *limit) >= WARNING_PERCENT);
         let share =
@@ -131,8 +184,8 @@ fn check_leases(facts: &Facts, findings: &mut Findings) {
 }
 
 fn check_history(facts: &Facts, findings: &mut Findings) {
-    let count = facts.revision - facts.compact_revision.max(1);
-    let seconds = facts.history_seconds.unwrap_or_else(|| facts.uptime_seconds());
+    let count = facts.view.revision - facts.view.compact_revision.max(1);
+    let seconds = facts.view.history_seconds.unwrap_or_else(|| facts.uptime_seconds());
     let compacts =
         facts.reports().any(|(_, report)| report.compacts_by_policy || report.compacts_near_quota);
     if !compacts && count >= UNCOMPACTED_REVISIONS_MIN && seconds > DAY {

@@ -1,0 +1,49 @@
+//! The input of a diagnosis.
+
+use kvorum_proto::peer::{ClusterView, MemberView};
+
+/// The result of asking one endpoint.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    /// The endpoint, as it was given.
+    pub endpoint: String,
+    /// Its reply.
+    pub reply: Reply,
+}
+
+/// The reply of an endpoint.
+#[derive(Clone, Debug)]
+pub enum Reply {
+    /// The member runs, and has asked its peers.
+    View(ClusterView),
+    /// The member serves nobody yet.
+    Waiting {
+        /// Its name.
+        name: String,
+        /// The reason, as `/readyz` has it.
+        reason: String,
+    },
+    /// The call has failed with this error.
+    Failed(String),
+}
+
+impl Answer {
+    /// The view of a member that runs.
+    pub fn view(&self) -> Option<&ClusterView> {
+        if let Reply::View(view) = &self.reply { Some(view) } else { None }
+    }
+
+    /// True if the endpoint is this URL. Endpoints may lack the scheme.
+    pub fn is_at(&self, url: &str) -> bool {
+        address(&self.endpoint) == address(url)
+    }
+}
+
+/// The member whose view this is.
+pub(crate) fn owner(view: &ClusterView) -> Option<&MemberView> {
+    view.members.iter().find(|member| member.id == view.member_id)
+}
+
+fn address(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
+}

@@ -1,0 +1,186 @@
+//! The answers of all endpoints, merged into one cluster.
+
+use kvorum_proto::peer::{ClusterView, MemberView, Progress, RaftState, Report};
+
+use crate::answer::{Answer, Reply, owner};
+use crate::member::{Member, State};
+
+/// The fate of writes in the cluster as a whole. Those sent to one member also depend on its [`State`].
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Writes {
+    /// A quorum commits.
+    Succeed,
+    /// Puts fail through every member.
+    Fail,
+    /// The members that have answered cannot tell.
+    Unknown,
+}
+
+/// The input of the rules.
+pub(crate) struct Facts<'a> {
+    pub(crate) answers: &'a [Answer],
+    /// The best view. It decides which cluster is examined, and gives the replicated state.
+    pub(crate) view: ClusterView,
+    pub(crate) members: Vec<Member>,
+    /// The voters in the newest log. Each set needs a majority; there are two while they change.
+    pub(crate) voters: Vec<Vec<u64>>,
+}
+
+impl<'a> Facts<'a> {
+    pub(crate) fn merge(answers: &'a [Answer]) -> Facts<'a> {
+        let view = best_view(answers).cloned().unwrap_or_default();
+        let views = answers.iter().filter_map(Answer::view);
+        let views = views.filter(|other| other.cluster_id == view.cluster_id);
+        let rows: Vec<&MemberView> = views.flat_map(|view| &view.members).collect();
+        let best_report = |id: u64| {
+            let rows = rows.iter().filter(|row| row.id == id);
+            rows.filter_map(|row| row.report.as_ref()).max_by_key(|report| rank(report)).cloned()
+        };
+        let mut listed = view.members.clone();
+        listed.iter_mut().for_each(|row| row.report = best_report(row.id));
+        let voters = newest_voters(&listed);
+        // A voter counts from when it is in the log, and is listed only once that entry is applied.
+        for &id in voters.iter().flatten() {
+            if !listed.iter().any(|row| row.id == id) {
+                listed.push(MemberView { id, report: best_report(id), ..MemberView::default() });
+            }
+        }
+        let member =
+            |row: &MemberView| Member { listed: row.clone(), state: state(row, &listed, answers) };
+        let mut members: Vec<Member> = listed.iter().map(member).collect();
+        members.sort_by_key(Member::name);
+        Facts { answers, view, members, voters }
+    }
+
+    /// The members that have reported.
+    pub(crate) fn reports(&self) -> impl Iterator<Item = (&Member, &Report)> {
+        self.members.iter().filter_map(|member| Some((member, member.report()?)))
+    }
+
+    pub(crate) fn rafts(&self) -> impl Iterator<Item = (&Member, &RaftState)> {
+        self.members.iter().filter_map(|member| Some((member, member.raft()?)))
+    }
+
+    /// The longest time for which a member has run.
+    pub(crate) fn uptime_seconds(&self) -> u64 {
+        self.reports().map(|(_, report)| report.uptime_seconds).max().unwrap_or(0)
+    }
+
+    pub(crate) fn find(&self, id: u64) -> Option<&Member> {
+        self.members.iter().find(|member| member.id() == id)
+    }
+
+    pub(crate) fn is_voter(&self, member: &Member) -> bool {
+        self.voters.iter().any(|voters| voters.contains(&member.id()))
+    }
+
+    /// The leader, if it has reported.
+    pub(crate) fn leader(&self) -> Option<&Member> {
+        let leaders = self.reports().filter(|(_, report)| report.is_leader);
+        leaders.map(|(member, _)| member).max_by_key(|member| member.raft().map(|raft| raft.term))
+    }
+
+    /// True if any member knows a leader.
+    pub(crate) fn has_leader(&self) -> bool {
+        self.leader().is_some()
+            || self
+                .rafts()
+                .any(|(member, raft)| raft.leader.is_some() || member.state == State::Serving)
+    }
+
+    /// True if the leader has entries, and commits none.
+    pub(crate) fn is_stalled(&self) -> bool {
+        let leader = self.leader().and_then(Member::raft);
+        leader.is_some_and(|raft| raft.progress() == Progress::NotCommitting)
+    }
+
+    /// True if a quorum was seen to work.
+    pub(crate) fn commits(&self) -> bool {
+        let applies = |it: &Member| matches!(it.state, State::Serving | State::NotSyncing);
+        self.members.iter().any(applies) && !self.is_stalled()
+    }
+
+    /// True if the members whose state is not known are a majority of any voters that a member knows.
+    pub(crate) fn may_have_unseen_quorum(&self) -> bool {
+        let is_unseen =
+            |id| self.find(id).is_none_or(|it| matches!(it.state, State::Down | State::Unchecked));
+        let reported = self.rafts().flat_map(|(_, raft)| &raft.voters).map(|voters| &voters.ids);
+        // A member that waits may have an old disk or none, so the voters may have changed without its knowledge.
+        let is_waiting = |id| self.find(id).is_some_and(|it| matches!(it.state, State::Waiting(_)));
+        reported.chain(&self.voters).any(|voters| {
+            voters.is_empty()
+                || (voters.iter().any(|id| is_unseen(*id))
+                    && is_majority(voters, |id| is_unseen(id) || is_waiting(id)))
+        })
+    }
+
+    pub(crate) fn writes(&self) -> Writes {
+        let has_alarm = self.view.has_space_alarm || !self.view.corrupt_members.is_empty();
+        let is_full = self.leader().and_then(Member::raft).is_some_and(|raft| raft.refuses_puts);
+        if self.commits() {
+            if has_alarm || is_full { Writes::Fail } else { Writes::Succeed }
+        } else if self.is_stalled() || !(self.has_leader() || self.may_have_unseen_quorum()) {
+            Writes::Fail
+        } else {
+            Writes::Unknown
+        }
+    }
+
+    /// True if every acknowledged write is known to survive the loss of this member's disk, and a quorum too.
+    pub(crate) fn can_spare(&self, member: &Member) -> bool {
+        let is_sound = |other: &Member| {
+            other.id() != member.id()
+                && other.state == State::Serving
+                && !self.view.corrupt_members.contains(&other.id())
+                && other.report().is_some_and(|it| it.differs_at == 0 && it.unmended_records == 0)
+        };
+        self.commits()
+            && self.rafts().all(|(_, raft)| raft.split_from.is_empty())
+            && self
+                .voters
+                .iter()
+                .all(|voters| is_majority(voters, |id| self.find(id).is_some_and(is_sound)))
+    }
+}
+
+fn is_majority(voters: &[u64], counts: impl Fn(u64) -> bool) -> bool {
+    voters.iter().filter(|id| counts(**id)).count() > voters.len() / 2
+}
+
+/// The newest view of the cluster that most endpoints belong to.
+fn best_view(answers: &[Answer]) -> Option<&ClusterView> {
+    let views = || answers.iter().filter_map(Answer::view);
+    views().max_by_key(|view| {
+        let endpoint_count = views().filter(|other| other.cluster_id == view.cluster_id).count();
+        (endpoint_count, owner(view).and_then(|own| own.report.as_ref()).map(rank))
+    })
+}
+
+/// Orders reports by how current they are. A check that has passed is a fact; one that has failed may have met an election.
+fn rank(report: &Report) -> (bool, u64) {
+    (State::of(report) == State::Serving, report.applied_index)
+}
+
+fn newest_voters(listed: &[MemberView]) -> Vec<Vec<u64>> {
+    let rafts = listed.iter().filter_map(|row| row.report.as_ref()?.raft.as_ref());
+    let configured = rafts.filter(|raft| raft.voters.iter().any(|voters| !voters.ids.is_empty()));
+    match configured.max_by_key(|raft| (raft.last_term, raft.last_index)) {
+        Some(raft) => raft.voters.iter().map(|voters| voters.ids.clone()).collect(),
+        None => vec![listed.iter().filter(|row| !row.is_learner).map(|row| row.id).collect()],
+    }
+}
+
+fn state(row: &MemberView, listed: &[MemberView], answers: &[Answer]) -> State {
+    if let Some(report) = &row.report {
+        return State::of(report);
+    }
+    let mut rafts = listed.iter().filter_map(|other| other.report.as_ref()?.raft.as_ref());
+    if rafts.any(|raft| raft.reachable.contains(&row.id) || raft.leader == Some(row.id)) {
+        return State::Unchecked;
+    }
+    let wait = answers.iter().find_map(|answer| match &answer.reply {
+        Reply::Waiting { name, reason } if *name == row.name => Some(reason.clone()),
+        _ => None,
+    });
+    wait.map_or(State::Down, State::Waiting)
+}

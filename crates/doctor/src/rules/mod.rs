@@ -1,0 +1,11 @@
+//! The rules that turn the facts about a cluster into findings. `docs/doctor.md` lists them.
+
+pub(crate) mod backups;
+pub(crate) mod capacity;
+pub(crate) mod endpoints;
+pub(crate) mod members;
+pub(crate) mod precautions;
+pub(crate) mod quorum;
+pub(crate) mod replication;
+
+pub use backups::are_uploads_late;

@@ -1,0 +1,119 @@
+//! Findings about the cluster as a whole: its leader, its commits, and the failures that it tolerates.
+
+use kvorum_proto::admin::Severity::{Critical, Warning};
+
+use super::replication::{contacts, names, recovery};
+use crate::facts::Facts;
+use crate::finding::Findings;
+use crate::member::{Member, State};
+use crate::remedy::{Step, Target, manual};
+
+pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
+    // No member has opened its data.
+    if facts.members.is_empty() {
+        return;
+    }
+    check_split(facts, findings);
+    if !facts.has_leader() {
+        no_leader(facts, findings);
+    } else if let Some(leader) = facts.leader().filter(|_| facts.is_stalled()) {
+        stalled(facts, leader, findings);
+    } else {
+        check_space(facts, findings);
+        check_tolerance(facts, findings);
+    }
+}
+
+fn no_leader(facts: &Facts, findings: &mut Findings) {
+    let effect = match facts.may_have_unseen_quorum() {
+        true => {
+            "no leader among the members that answer, so their clients cannot write; the others may have a quorum"
+        }
+        false => "no leader, so writes fail",
+    };
+    let answering = count_voters(facts, "answer", |it| it.state != State::Down);
+    let evidence = format!("{effect}; {answering}; {}", contacts(facts));
+    let mut remedy = recovery(facts, &facts.members);
+    let lacks_data = |it: &Member| it.raft().is_none() || matches!(it.state, State::Waiting(_));
+    remedy.push(manual(match voters(facts).any(lacks_data) {
+        true => "delete no data, and only once you have seen that a majority of the disks is destroyed, read Disaster recovery in docs/backups.md",
+        false => "if no election follows, check the disks and the logs",
+    }));
+    findings.add_steps((Critical, "no-leader"), None, evidence, remedy);
+}
+
+fn stalled(facts: &Facts, leader: &Member, findings: &mut Findings) {
+    let committed_index = leader.report().map_or(0, |report| report.committed_index);
+    let lacks_entry =
+        |it: &&Member| it.report().is_none_or(|it| it.durable_index <= committed_index);
+    let mut late: Vec<&Member> = voters(facts).filter(lacks_entry).collect();
+    if late.is_empty() {
+        late.push(leader);
+    }
+    let evidence = format!(
+        "the leader, {}, commits nothing, so writes fail; it waits for {}",
+        leader.name(),
+        names(late.iter().copied())
+    );
+    findings.add_steps((Critical, "writes-stalled"), None, evidence, recovery(facts, late));
+}
+
+fn check_space(facts: &Facts, findings: &mut Findings) {
+    let refusing = facts.rafts().filter(|(_, raft)| raft.refuses_puts);
+    let refusing: Vec<&Member> = refusing.map(|(member, _)| member).collect();
+    if refusing.is_empty() {
+        return;
+    }
+    let evidence = format!(
+        "puts through {} are refused for lack of disk space",
+        names(refusing.iter().copied())
+    );
+    let may_be_full = |it: &&Member| it.is_disk_full() || it.state == State::Unchecked;
+    let full: Vec<&Member> = facts.members.iter().filter(may_be_full).collect();
+    let full = if full.is_empty() { refusing } else { full };
+    let remedy = vec![Step::FreeSpace(full.into_iter().map(Target::from).collect())];
+    findings.add_steps((Critical, "disk-full"), None, evidence, remedy);
+}
+
+fn check_tolerance(facts: &Facts, findings: &mut Findings) {
+    let failed: Vec<&Member> = voters(facts).filter(|it| !it.takes_entries()).collect();
+    let voter_count = voters(facts).count();
+    if voter_count - failed.len() > voter_count / 2 + 1 {
+        return;
+    }
+    let verb = if failed.iter().all(|it| it.state == State::Down) { "answer" } else { "work" };
+    let working = count_voters(facts, verb, Member::takes_entries);
+    let evidence = format!("one more failure stops the cluster; {working}");
+    if failed.is_empty() {
+        let is_joining = |it: &Member| !it.listed.is_learner && !facts.is_voter(it);
+        let remedy = vec![match facts.members.iter().any(is_joining) {
+            true => manual("the new member gets its vote once it has caught up"),
+            false => Step::AddVoters { has_autopilot: facts.view.has_autopilot },
+        }];
+        findings.add_steps((Warning, "no-tolerance"), None, evidence, remedy);
+    } else {
+        findings.add_steps((Critical, "no-tolerance"), None, evidence, recovery(facts, failed));
+    }
+}
+
+fn check_split(facts: &Facts, findings: &mut Findings) {
+    let splits =
+        facts.rafts().filter_map(|(member, raft)| Some((member, *raft.split_from.first()?)));
+    for (member, id) in splits {
+        let peer = facts.find(id).map_or_else(|| format!("{id:x}"), Member::name);
+        let evidence =
+            format!("{peer} has another history, or was forced to form a cluster of its own");
+        let remedy = "each side may have writes that the other lacks: save a snapshot of both, stop one side, and keep its data";
+        findings.add((Critical, "cluster-split"), Some(member), evidence, remedy);
+    }
+}
+
+fn voters<'a>(facts: &'a Facts) -> impl Iterator<Item = &'a Member> {
+    facts.members.iter().filter(|member| facts.is_voter(member))
+}
+
+fn count_voters(facts: &Facts, verb: &str, counts: impl Fn(&Member) -> bool) -> String {
+    let all = voters(facts).count();
+    let count = voters(facts).filter(|it| counts(it)).count();
+    format!("voters that {verb}: {count} of {all}; a quorum is {}", all / 2 + 1)
+}

@@ -1,0 +1,187 @@
+//! Findings about members that do not keep up with a leader, and the steps that bring them back.
+
+use kvorum_proto::admin::Severity::{Critical, Warning};
+
+use crate::facts::Facts;
+use crate::finding::{Findings, critical_if};
+use crate::member::{Member, State};
+use crate::remedy::{Step, Target, manual};
+
+/// A member without a check of its progress is behind if it lacks this many committed entries.
+const BEHIND_ENTRIES: u64 = 1000;
+
+pub(super) const AWAIT_START: &str = "resolve what it waits for: it then goes on by itself";
+
+pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
+    for member in &facts.members {
+        match &member.state {
+            State::Serving => check_links(facts, member, findings),
+            State::Unchecked if member.report().is_none() => no_report(member, findings),
+            State::Unchecked if lag(facts, member) < Some(BEHIND_ENTRIES) => {}
+            State::Unchecked | State::Behind => behind(facts, member, findings),
+            // The finding about the quorum covers these.
+            State::Stalled if facts.is_stalled() => {}
+            State::NoLeader if !facts.has_leader() => {}
+            State::Stalled | State::NotSyncing => stopped(facts, member, findings),
+            State::NoLeader => cut_off(facts, member, findings),
+            State::Waiting(reason) => waiting(facts, member, reason, findings),
+            State::Down => down(facts, member, findings),
+        }
+    }
+}
+
+/// The steps that bring members back, none of which touches their data.
+pub(super) fn recovery<'a>(
+    facts: &Facts,
+    members: impl IntoIterator<Item = &'a Member>,
+) -> Vec<Step> {
+    let mut to_start = Vec::new();
+    let mut to_free = Vec::new();
+    let mut to_connect = Vec::new();
+    let mut to_restart = Vec::new();
+    for member in members {
+        let target = Target::from(member);
+        match member.state {
+            State::Down => to_start.push(target.clone()),
+            _ if member.is_disk_full() => to_free.push(target.clone()),
+            State::NoLeader | State::Waiting(_) | State::Unchecked => {}
+            // A restart would begin the transfer anew.
+            _ if needs_snapshot(facts, member) => {}
+            _ => to_restart.push(target.clone()),
+        }
+        if member.state != State::NotSyncing {
+            to_connect.push(target);
+        }
+    }
+    let steps = [
+        Step::Start(to_start),
+        Step::FreeSpace(to_free),
+        Step::Connect(to_connect),
+        Step::Restart(to_restart),
+    ];
+    steps.into_iter().filter(|step| !step.targets().is_empty()).collect()
+}
+
+/// The step that gives up a member's disk, or else the advice to keep it.
+pub(super) fn replacement(facts: &Facts, member: &Member) -> Step {
+    if !facts.can_spare(member) {
+        return manual("keep its data until a sound quorum is seen to work without it");
+    }
+    Step::Replace {
+        member: member.into(),
+        only_if_lost: member.state == State::Down,
+        has_autopilot: facts.view.has_autopilot,
+    }
+}
+
+/// The peers that each member hears.
+pub(super) fn contacts(facts: &Facts) -> String {
+    let contacts = facts.rafts().map(|(member, _)| {
+        let heard = facts.members.iter().filter(|other| member.hears(other));
+        format!("{} hears {}", member.name(), names(heard))
+    });
+    contacts.collect::<Vec<_>>().join("; ")
+}
+
+pub(super) fn names<'a>(members: impl Iterator<Item = &'a Member>) -> String {
+    let names: Vec<String> = members.map(Member::name).collect();
+    if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
+}
+
+fn down(facts: &Facts, member: &Member, findings: &mut Findings) {
+    let evidence = match member.listed.peer_urls.as_slice() {
+        [] => "does not answer".to_owned(),
+        urls => format!("does not answer at {}", urls.join(", ")),
+    };
+    let mut remedy = recovery(facts, [member]);
+    remedy.push(replacement(facts, member));
+    findings.add_steps((Warning, "member-down"), Some(member), evidence, remedy);
+}
+
+fn cut_off(facts: &Facts, member: &Member, findings: &mut Findings) {
+    let others = if facts.commits() { ", while the others have a quorum" } else { "" };
+    let evidence = format!(
+        "does not reach the leader, so its clients cannot write{others}; {}",
+        contacts(facts)
+    );
+    findings.add_steps(
+        (Critical, "member-cut-off"),
+        Some(member),
+        evidence,
+        recovery(facts, [member]),
+    );
+}
+
+fn waiting(facts: &Facts, member: &Member, reason: &str, findings: &mut Findings) {
+    // One that has not opened its data sends its clients on. The others let them wait.
+    let severity = critical_if(member.report().is_some());
+    let mut remedy = vec![manual(AWAIT_START)];
+    remedy.extend(recovery(facts, [member]));
+    findings.add_steps((severity, "member-waiting"), Some(member), reason, remedy);
+}
+
+fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
+    let symptom = match member.state {
+        State::NotSyncing => "its disk syncs nothing",
+        _ if member.is_disk_full() => "its disk is full, and it applies nothing",
+        _ if needs_snapshot(facts, member) => {
+            "it applies nothing until the leader's snapshot has arrived"
+        }
+        _ => "it applies nothing",
+    };
+    let evidence = format!("its replication has stopped: {symptom}{}", describe_lag(facts, member));
+    findings.add_steps(
+        (Critical, "member-behind"),
+        Some(member),
+        evidence,
+        recovery(facts, [member]),
+    );
+}
+
+fn behind(facts: &Facts, member: &Member, findings: &mut Findings) {
+    let evidence = format!("does not keep up{}", describe_lag(facts, member));
+    let remedy = "if it does not catch up, check its disk, its CPU and its log";
+    findings.add((Warning, "member-behind"), Some(member), evidence, remedy);
+}
+
+fn no_report(member: &Member, findings: &mut Findings) {
+    if member.listed.predates_reports {
+        let evidence = "takes part, but sends no report: it runs a version before 0.3.0";
+        let remedy = "finish the upgrade, one member at a time";
+        return findings.add((Warning, "member-version"), Some(member), evidence, remedy);
+    }
+    let evidence = "answers its peers, but sends no report, so its state is unknown";
+    let remedy = vec![manual("read its log"), Step::Connect(vec![member.into()])];
+    findings.add_steps((Warning, "member-unchecked"), Some(member), evidence, remedy);
+}
+
+/// Two followers that do not hear each other cannot elect one of them.
+fn check_links(facts: &Facts, member: &Member, findings: &mut Findings) {
+    let is_unheard = |other: &&Member| {
+        other.id() != member.id() && other.takes_entries() && !member.hears(other)
+    };
+    let mut unheard = facts.members.iter().filter(is_unheard).peekable();
+    if unheard.peek().is_some() {
+        let evidence = format!("does not hear {}", names(unheard));
+        let remedy = vec![Step::Connect(vec![member.into()])];
+        findings.add_steps((Warning, "link-down"), Some(member), evidence, remedy);
+    }
+}
+
+/// The number of committed entries that a member has not synced or applied. None unless it and the leader have reported.
+fn lag(facts: &Facts, member: &Member) -> Option<u64> {
+    let committed_index = facts.leader()?.report()?.committed_index;
+    let report = member.report()?;
+    Some(committed_index.saturating_sub(report.applied_index.min(report.durable_index)))
+}
+
+fn describe_lag(facts: &Facts, member: &Member) -> String {
+    let lag = lag(facts, member).filter(|count| *count > 0);
+    lag.map(|count| format!("; it has yet to sync or apply {count} committed entries"))
+        .unwrap_or_default()
+}
+
+fn needs_snapshot(facts: &Facts, member: &Member) -> bool {
+    let rafts = facts.leader().and_then(Member::raft).zip(member.raft());
+    rafts.is_some_and(|(leader, own)| own.last_index < leader.purged_index)
+}

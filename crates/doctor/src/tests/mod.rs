@@ -1,0 +1,5 @@
+//! Tables of answers and their findings. The scenarios and the simulation bring the findings about in running clusters.
+
+mod outages;
+mod sample;
+mod thresholds;

@@ -1,0 +1,98 @@
+//! Verdicts and remedies while members fail.
+
+use kvorum_proto::peer::{ClusterView, Progress};
+
+use super::sample::{answer, healthy, of, raft, report, side};
+use crate::{Answer, Diagnosis, Reply, Step, diagnose};
+
+fn summary(diagnosis: &Diagnosis) -> String {
+    let kinds = diagnosis.findings.iter().map(|it| format!(" {:?} {};", it.severity, it.kind));
+    format!("{:?}:{}", diagnosis.writes, kinds.collect::<String>())
+}
+
+fn gives_up_data(view: &ClusterView) -> bool {
+    of(view).findings.iter().flat_map(|it| &it.remedy).any(|it| matches!(it, Step::Replace { .. }))
+}
+
+#[test]
+fn the_verdict_follows_the_sides_of_a_partition_that_were_asked() {
+    let table: [(u64, &[&[u64]], &str); 9] = [
+        (1, &[&[0]], "Succeed: Warning no-tolerance;"),
+        (2, &[&[0, 1]], "Succeed: Warning no-tolerance;"),
+        (3, &[&[0, 1, 2]], "Succeed:"),
+        (5, &[&[0, 1, 2, 3]], "Succeed: Warning member-down;"),
+        (3, &[&[1, 2]], "Succeed: Critical no-tolerance; Warning member-down;"),
+        (3, &[&[0]], "Unknown: Critical no-leader; Warning member-down; Warning member-down;"),
+        (3, &[&[0], &[1, 2]], "Succeed: Critical no-tolerance; Critical member-cut-off;"),
+        (3, &[&[0], &[1]], "Fail: Critical no-leader; Warning member-down;"),
+        (4, &[&[0, 1], &[2, 3]], "Fail: Critical no-leader;"),
+    ];
+    for (member_count, sides, expected) in table {
+        let mut answers: Vec<Answer> =
+            sides.iter().map(|ids| answer(&side(member_count, ids))).collect();
+        assert_eq!(summary(&diagnose(&answers)), expected, "{sides:?}");
+        answers.reverse();
+        assert_eq!(summary(&diagnose(&answers)), expected, "{sides:?}, reversed");
+    }
+}
+
+#[test]
+fn a_disk_is_given_up_only_if_a_sound_quorum_works_without_it() {
+    let after = |change: fn(&mut ClusterView)| {
+        let mut view = side(3, &[0, 1]);
+        change(&mut view);
+        gives_up_data(&view)
+    };
+    assert!(after(|_| {}));
+    assert!(!gives_up_data(&side(3, &[0])));
+    assert!(!after(|it| report(it, 1).unmended_records = 1));
+    assert!(!after(|it| report(it, 1).differs_at = 7));
+    assert!(!after(|it| it.corrupt_members = vec![1]));
+    assert!(!after(|it| raft(it, 1).split_from = vec![2]));
+    assert!(!after(|it| raft(it, 1).set_progress(Progress::NotSyncing)));
+}
+
+#[test]
+fn replication_that_has_stopped_is_critical_even_with_voters_to_spare() {
+    let with = |member, progress| {
+        let mut view = healthy(5);
+        raft(&mut view, member).set_progress(progress);
+        summary(&of(&view))
+    };
+    assert_eq!(with(1, Progress::Slow), "Succeed: Warning member-behind;");
+    assert_eq!(with(1, Progress::NotApplying), "Succeed: Critical member-behind;");
+    assert_eq!(with(1, Progress::NotSyncing), "Succeed: Critical member-behind;");
+    assert_eq!(with(0, Progress::NotCommitting), "Fail: Critical writes-stalled;");
+}
+
+#[test]
+fn with_autopilot_no_remedy_adds_or_removes_a_member() {
+    let mut differing = healthy(3);
+    report(&mut differing, 1).differs_at = 7;
+    for view in [healthy(1), side(3, &[0, 1]), differing] {
+        let has_command = |has_autopilot| {
+            let findings = of(&ClusterView { has_autopilot, ..view.clone() }).to_proto().findings;
+            findings.iter().any(|it| it.remedy.contains("kvorumctl member"))
+        };
+        assert!(has_command(false) && !has_command(true), "{view:?}");
+    }
+}
+
+#[test]
+fn endpoints_without_a_serving_member_are_named() {
+    let beside = |view: ClusterView, reply| {
+        let other = Answer { endpoint: "other:2379".to_owned(), reply };
+        summary(&diagnose(&[other, answer(&view)]))
+    };
+    let waiting = Reply::Waiting { name: "m2".to_owned(), reason: "it restores".to_owned() };
+    assert_eq!(
+        beside(side(3, &[0, 1]), waiting),
+        "Succeed: Critical no-tolerance; Warning member-waiting;"
+    );
+    assert_eq!(
+        beside(healthy(3), Reply::Failed("refused".to_owned())),
+        "Succeed: Warning endpoint-down;"
+    );
+    let foreign = Reply::View(ClusterView { cluster_id: 7, ..healthy(3) });
+    assert_eq!(beside(healthy(3), foreign), "Succeed: Critical endpoint-foreign;");
+}
