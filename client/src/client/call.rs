@@ -100,6 +100,8 @@ impl Client {
         let mut request = Request::new(message);
         if let Some(token) = token {
             request.metadata_mut().insert("token", token);
+        } else {
+            self.session.add_password(request.metadata_mut());
         }
         if self.require_leader {
             request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));

@@ -1,11 +1,12 @@
 //! Authentication tokens: signing in with a user and password, and replacing a token that a server refuses.
 //!
-//! A server knows the user of a request in one of three ways:
+//! A server knows the user of a request in one of four ways:
 //!
 //! | the client has | it sends | if the server refuses |
 //! |---|---|---|
 //! | [`Credentials`] | a token from the servers | signs in again, and repeats the request |
 //! | a token of the program, by [`Client::with_token`] | that token | returns the error |
+//! | [`Credentials`], after [`Client::sending_password`] | the password | signs in, and repeats the request |
 //! | only a certificate | nothing | repeats the request if the rules changed meanwhile |
 //!
 //! Repeating is safe, also for writes: a server refuses a token before it changes anything.
@@ -19,7 +20,7 @@ use kvorum_proto::errors::EtcdError;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 use super::Client;
 use crate::config::Credentials;
@@ -36,6 +37,8 @@ pub(crate) struct Session {
     signing_in: Mutex<()>,
     /// True while there is nothing to do before a call: the latest sign-in has succeeded.
     is_signed_in: AtomicBool,
+    /// True if requests carry the password until a server asks for a token.
+    pub(super) sends_password: bool,
 }
 
 impl Session {
@@ -45,6 +48,7 @@ impl Session {
             token: std::sync::Mutex::default(),
             signing_in: Mutex::default(),
             is_signed_in: AtomicBool::new(false),
+            sends_password: false,
         }
     }
 
@@ -59,6 +63,18 @@ impl Session {
 
     pub(crate) fn token(&self) -> Option<Token> {
         self.lock().clone()
+    }
+
+    /// Adds the password to a request that has no token, if this session sends it.
+    pub(super) fn add_password(&self, metadata: &mut MetadataMap) {
+        let Some(credentials) = self.credentials.as_ref().filter(|_| self.sends_password) else {
+            return;
+        };
+        let mut password = MetadataValue::from_bytes(credentials.password.as_bytes());
+        password.set_sensitive(true);
+        metadata
+            .insert_bin("kvorum-user-bin", MetadataValue::from_bytes(credentials.user.as_bytes()));
+        metadata.insert_bin("kvorum-password-bin", password);
     }
 
     /// Signs in before the first call, or waits while another call gets a new token. Does nothing without credentials.
@@ -148,6 +164,23 @@ impl Client {
     /// ```
     pub fn with_token(&self, token: &str) -> Result<Client, Error> {
         Ok(self.with_session(Some(checked(token)?)))
+    }
+
+    /// Returns a client that sends its password with each request instead of signing in, which needs a quorum.
+    ///
+    /// kvorum takes that from users with the role `root`, for the status, backups and the doctor's calls. The member checks the
+    /// password against its own state. For other calls, and at other servers, the client signs in after all.
+    pub fn sending_password(&self) -> Client {
+        let mut client = self.clone();
+        if self.session.can_sign_in() {
+            client.session = Arc::new(Session {
+                is_signed_in: AtomicBool::new(true),
+                sends_password: true,
+                ..Session::new(self.session.credentials.clone())
+            });
+            client.registries = Arc::default();
+        }
+        client
     }
 
     /// Returns a client with a token that the program supplies, or with none. It has no credentials for getting another.

@@ -102,6 +102,8 @@ impl Client {
         let mut only = Client::connecting(config, self.tls.clone())?;
         if self.session.token().is_some() {
             only.session = self.session.clone();
+        } else if self.session.sends_password {
+            only = only.sending_password();
         }
         only.timeout = self.timeout;
         only.require_leader = self.require_leader;
@@ -116,6 +118,14 @@ impl Client {
     pub fn unreachable_endpoints(&self) -> Vec<(String, String)> {
         let errors = self.connections.errors().into_iter();
         errors.map(|(slot, error)| (self.config.endpoints[slot].clone(), error)).collect()
+    }
+
+    /// True if this client is set up for TLS, and an advertised URL would get its credentials in clear.
+    #[doc(hidden)]
+    pub fn would_drop_tls(&self, url: &str) -> bool {
+        let has_tls = self.tls.as_ref().is_some_and(|tls| tls.without_scheme)
+            || self.config.endpoints.iter().any(|it| it.starts_with("https://"));
+        has_tls && url.starts_with("http://")
     }
 
     /// The error for a client that can reach no endpoint.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use kvorum_client::{Client, Credentials, Error};
 use tokio::time::{Instant, sleep};
+use tonic::Code;
 
 use crate::failure::{BAD_ARGUMENTS, BAD_CONNECTION, ERROR, Failure};
 use crate::globals::Globals;
@@ -33,6 +34,21 @@ impl Session {
         let signed_in = session.client.sign_in().await;
         signed_in.map_err(|error| Failure::new(BAD_CONNECTION, error.to_string()))?;
         Ok(session)
+    }
+
+    /// Like [`Session::open`], for a command that disaster recovery needs. If signing in finds no quorum, each member checks
+    /// the password itself.
+    pub async fn open_without_quorum(matches: &ArgMatches) -> Result<Session, Failure> {
+        let session = Session::prepare(matches)?;
+        let Err(error) = session.client.sign_in().await else { return Ok(session) };
+        let is_connected = session.client.unreachable_endpoints().len() < session.endpoints.len();
+        if !is_connected || !matches!(error.code(), Code::DeadlineExceeded | Code::Unavailable) {
+            return Err(Failure::new(BAD_CONNECTION, error.to_string()));
+        }
+        errln!(
+            "Warning: cannot sign in ({error}): asking without a quorum, so the answer may lack the latest writes"
+        );
+        Ok(Session { client: session.client.sending_password(), ..session })
     }
 
     /// Reads the global flags and creates the client, but does not connect.
@@ -104,7 +120,7 @@ async fn warn_if_unreachable(client: Client) {
 }
 
 /// The flags that help against an error of TLS, or its likely cause. Empty for other errors.
-fn advice(error: &str) -> &'static str {
+pub fn advice(error: &str) -> &'static str {
     let known = [
         ("(tls: certificate required)", "; set --cert and --key"),
         ("certificate is not signed by a trusted CA", "; set --cacert to its CA"),

@@ -1,6 +1,7 @@
 //! Tools for operators: `kvorumctl doctor`, `du`, `quota`, `top` and `check`,
 //! `kvorum snapshot drill`, the dashboard and the alerts.
 
+mod bundle;
 mod check;
 mod closed_pipes;
 pub mod doctor;
@@ -10,6 +11,7 @@ mod erasure;
 mod fairness;
 mod leases;
 mod monitoring;
+mod outages;
 mod quotas;
 mod top;
 

@@ -53,7 +53,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 async fn status(matches: &ArgMatches) -> Result<(), Failure> {
-    let session = Session::open(matches).await?;
+    let session = Session::open_without_quorum(matches).await?;
     let asked =
         ask(
             &session,

@@ -142,7 +142,7 @@ async fn save(matches: &ArgMatches) -> Result<(), Failure> {
     };
     check_target(&path).map_err(|error| Failure::new(INTERRUPTED, error))?;
     let since = since(matches, &path, format)?;
-    let session = Session::open(matches).await?;
+    let session = Session::open_without_quorum(matches).await?;
     let saving = save_to(&session, &path, format, since.as_ref());
     // As with etcdctl, there is no time limit unless the user sets one.
     let version = match session.time_limit {

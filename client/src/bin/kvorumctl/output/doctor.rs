@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use kvorum_client::admin::{DiagnoseResponse, Finding, Severity};
+use kvorum_doctor::{Diagnosis, Member, Step, Writes};
 
 use super::{Format, Printer, json, protobuf};
 use crate::failure::Failure;
@@ -11,21 +12,38 @@ use crate::go::quote::printable;
 
 impl Printer {
     /// Prints the findings, and a last line with their number.
-    pub fn findings(&self, out: &mut dyn Write, answer: &DiagnoseResponse) -> Result<(), Failure> {
+    pub fn findings(
+        &self,
+        out: &mut dyn Write,
+        answer: &DiagnoseResponse,
+        diagnosis: Option<&Diagnosis>,
+    ) -> Result<(), Failure> {
         match self.format {
             Format::Simple => write!(out, "{}", lines(answer))?,
-            Format::Json => {
-                let object = Object::new()
-                    .text("status", &status(answer.findings.first()).to_lowercase())
-                    .always("findings", &array(answer.findings.iter().map(object)))
-                    .number("member_count", answer.member_count);
-                json::line(out, object.text("backups", &answer.backups))?;
-            }
+            Format::Json => json::line(out, to_json(answer, diagnosis))?,
             Format::Protobuf => protobuf::write(out, answer)?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())
     }
+}
+
+/// The findings as JSON. There is no `diagnosis` if a server of version 0.3.0 has made them.
+pub fn to_json(answer: &DiagnoseResponse, diagnosis: Option<&Diagnosis>) -> Object {
+    let steps = |index: usize| diagnosis.map_or(&[][..], |it| &it.findings[index].remedy);
+    let findings = answer.findings.iter().enumerate().map(|(index, it)| object(it, steps(index)));
+    let object = Object::new()
+        .text("status", &status(answer.findings.first()).to_lowercase())
+        .always("findings", &array(findings))
+        .number("member_count", answer.member_count)
+        .text("backups", &answer.backups);
+    let Some(Diagnosis { writes, members, .. }) = diagnosis else { return object };
+    let writes = match writes {
+        Writes::Succeed => "succeed",
+        Writes::Fail => "fail",
+        Writes::Unknown => "unknown",
+    };
+    object.text("writes", writes).list("members", members.iter().map(|it| member(it, members)))
 }
 
 fn lines(answer: &DiagnoseResponse) -> String {
@@ -48,14 +66,47 @@ fn lines(answer: &DiagnoseResponse) -> String {
     )
 }
 
-fn object(finding: &Finding) -> String {
+fn object(finding: &Finding, steps: &[Step]) -> String {
     Object::new()
         .text("severity", &status(Some(finding)).to_lowercase())
         .text("kind", &finding.kind)
         .always("member", &string(&finding.member))
         .text("evidence", &finding.evidence)
         .text("remedy", &finding.remedy)
+        .list("steps", steps.iter().map(step))
         .finish()
+}
+
+fn step(step: &Step) -> String {
+    Object::new()
+        .text("action", step.action())
+        .list("members", step.targets().iter().map(|it| string(&format!("{:x}", it.id))))
+        .text("text", &step.to_string())
+        .finish()
+}
+
+fn member(member: &Member, all: &[Member]) -> String {
+    let mut object = Object::new()
+        .text("id", &format!("{:x}", member.id()))
+        .text("name", &member.name())
+        .text("state", member.state.name())
+        .flag("is_learner", member.listed.is_learner);
+    if let Some(report) = member.report() {
+        object = object
+            .flag("is_leader", report.is_leader)
+            .text("version", &report.version)
+            .number("committed_index", report.committed_index)
+            .number("applied_index", report.applied_index);
+    }
+    if let Some(raft) = member.raft() {
+        let heard = all.iter().filter(|other| member.hears(other));
+        object = object
+            .number("term", raft.term)
+            .number("last_term", raft.last_term)
+            .number("last_index", raft.last_index)
+            .always("hears", &array(heard.map(|other| string(&other.name()))));
+    }
+    object.finish()
 }
 
 fn status(worst: Option<&Finding>) -> &'static str {

@@ -11,7 +11,7 @@
 mod admin;
 pub mod auth;
 mod backup;
-mod doctor;
+pub mod doctor;
 mod fields;
 pub mod grid;
 pub mod heap;

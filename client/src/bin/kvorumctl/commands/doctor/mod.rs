@@ -1,11 +1,18 @@
 //! `doctor`: lists the faults of a cluster. Only kvorum's servers support it, not etcd's.
 
+mod bundle;
+mod survey;
+
+use std::path::Path;
+
 use clap::{ArgMatches, Command};
 use kvorum_client::admin::{Finding, Severity};
 
+use self::survey::Survey;
 use super::output;
 use crate::failure::{BAD_ARGUMENTS, Failure};
 use crate::flags::{self, Flags};
+use crate::paths;
 use crate::session::Session;
 
 /// The exit codes of Nagios' plugins.
@@ -17,10 +24,11 @@ pub fn command() -> Command {
     Command::new("doctor")
         .about("Examines the cluster, and says how to mend what is wrong")
         .long_about(
-            "Has one member examine all members. Prints the findings, the worst first, each with its evidence and the \
+            "Asks all members that it can reach. Prints the findings, the worst first, each with its evidence and the \
              step that mends it. It changes nothing, and works without a leader.\n\n\
              Exits with 0 without a finding, 1 with warnings, 2 with a critical finding, and 3 if nothing could be examined.",
         )
+        .arg(flags::text("bundle", "also save what a bug report needs, without keys, values or credentials").value_name("FILE"))
         .arg(flags::arguments())
 }
 
@@ -37,8 +45,21 @@ async fn examine(matches: &ArgMatches) -> Result<Option<Severity>, Failure> {
     if !matches.arguments().is_empty() {
         return Err(Failure::new(BAD_ARGUMENTS, "doctor takes no arguments"));
     }
-    let session = Session::open(matches).await?;
-    let answer = session.client.diagnose().await.map_err(Failure::of_own_call)?;
-    session.printer.findings(&mut output(), &answer)?;
+    let bundle = matches.get_one::<String>("bundle").map(Path::new);
+    if let Some(path) = bundle {
+        let checked = paths::check_writable(path, "--bundle needs a file");
+        checked.map_err(|error| Failure::new(BAD_ARGUMENTS, error))?;
+    }
+    let session = Session::prepare(matches)?;
+    let survey = Survey::take(&session, bundle.is_some()).await;
+    let diagnosis = survey.diagnose();
+    let answer = match &diagnosis {
+        Some(diagnosis) => diagnosis.to_proto(),
+        None => survey.ask_older_servers().await?,
+    };
+    session.printer.findings(&mut output(), &answer, diagnosis.as_ref())?;
+    if let Some(path) = bundle {
+        bundle::save(&survey, path).await?;
+    }
     Ok(answer.findings.first().map(Finding::severity))
 }
