@@ -5,6 +5,7 @@
 pub mod answers;
 pub mod cluster;
 pub mod custody;
+pub mod doctor;
 pub mod fault;
 pub mod history;
 mod key_range;

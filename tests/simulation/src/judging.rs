@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_judges::cluster::{self, Observation, Sighting};
 use kvorum_judges::history::History as JudgedHistory;
 use kvorum_judges::verdict::Found;
-use kvorum_judges::{custody, lease, linear, quorum, recovery, verdict};
+use kvorum_judges::{custody, doctor, lease, linear, quorum, recovery, verdict};
 
 use crate::profile::Profile;
 use crate::workload::last::RECOVERY;
@@ -54,6 +54,7 @@ pub fn judge(
     wrong.extend(custody::check(&record.custody_events).iter().map(|it| Found::by("custody", it)));
     let stuck = recovery::check(&record.recovery_events);
     wrong.extend(stuck.iter().map(|fault| Found::by("recovery", fault)));
+    wrong.extend(doctor::check(&record.doctor_events).iter().map(|it| Found::by("doctor", it)));
     (wrong, found.is_undecided)
 }
 

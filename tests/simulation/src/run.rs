@@ -13,6 +13,7 @@ use kvorum_judges::verdict::Found;
 use parking_lot::Mutex;
 
 use crate::cut::Cut;
+use crate::fault_kind::Kind;
 use crate::faults::{self, Fault};
 use crate::judging::{self, noted};
 use crate::machine_id::MachineId;
@@ -26,6 +27,20 @@ use crate::world::World;
 
 /// The time limit of the last phase.
 const LAST_PHASE: Duration = Duration::from_secs(600);
+
+/// The faults that last while they are held, and the most of them that are repeated for the doctor.
+const LASTING: [Kind; 9] = [
+    Kind::Kill,
+    Kind::PowerLoss,
+    Kind::Pause,
+    Kind::Isolation,
+    Kind::OneWayCut,
+    Kind::Partition,
+    Kind::PortClosed,
+    Kind::DiskError,
+    Kind::FullDisk,
+];
+const REPEATED_MAX: u64 = 3;
 
 /// The outcome of a run.
 #[derive(Clone, Debug)]
@@ -107,7 +122,10 @@ impl Plan {
             let mut profile = Profile::draw(random);
             let faults = faults::draw(&profile, random);
             let mut mix = Mix::draw(random);
-            let Some(trial) = trial else { return (profile, faults, mix) };
+            let Some(trial) = trial else {
+                profile.switches.follows_doctor = random(2) == 0;
+                return (profile, faults, mix);
+            };
             trial.arrange(&mut profile, &mut mix, random);
             (profile, Vec::new(), mix)
         });
@@ -214,6 +232,11 @@ impl Plan {
         world.sleep(self.cut.time.saturating_sub(passed)).await;
         world.end();
         world.hold().await;
+        world.examine().await;
+        if self.profile.switches.follows_doctor {
+            self.treat(&world).await;
+        }
+        world.release();
         repair(&world).await;
         let calm_since = world.be_calm();
         let finishing = last.run(&world, recorder);
@@ -226,6 +249,7 @@ impl Plan {
                 if held.values().any(|other| Some(other) != first) {
                     world.note_wrong(format_args!("members differ: {held:?}"));
                 }
+                world.examine_healed().await;
             }
             Either::Left((Err(stuck), _)) => {
                 world.note_wrong(format_args!("after the last fault: {stuck:?}"));
@@ -233,6 +257,18 @@ impl Plan {
             Either::Right(_) => world.note_wrong("the last phase exceeds its time limit"),
         }
         calm_since
+    }
+
+    /// Repeats some faults, all at once, and leaves them to the doctor. An operator who is busy with another fault does not.
+    async fn treat(&self, world: &World) {
+        let Some(_operator) = world.try_operate() else { return };
+        let faults = self.kept().into_iter().map(|(_, fault)| fault);
+        let lasting = faults.filter(|fault| LASTING.contains(&fault.kind));
+        lasting
+            .take(1 + world.random(REPEATED_MAX) as usize)
+            .for_each(|it| faults::happen(world, it));
+        world.examine().await;
+        world.follow_doctor().await;
     }
 }
 

@@ -17,6 +17,8 @@ pub struct Switches {
     pub has_quotas: bool,
     /// Clients write as a user whose permissions an administrator changes.
     pub has_users: bool,
+    /// Some faults come back at the end, and an operator mends them by the doctor's remedies.
+    pub follows_doctor: bool,
 }
 
 /// The settings of a cluster with autopilot.
@@ -40,6 +42,8 @@ impl Switches {
             priorities: (random(4) == 0).then(|| random(u64::MAX)),
             has_quotas: random(5) == 0,
             has_users: random(5) == 0,
+            // The plan draws it, after the faults.
+            follows_doctor: false,
         }
     }
 

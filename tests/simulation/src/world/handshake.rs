@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_consensus::{Lane, Transport};
-use kvorum_proto::peer::{JoinReply, Newcomer};
+use kvorum_proto::peer::{JoinReply, Newcomer, Report};
 use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
 use tokio::sync::oneshot;
@@ -42,6 +42,15 @@ impl Endpoint {
             return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "another member"));
         }
         Ok(member)
+    }
+
+    /// Asks a peer for a checked report, without a time limit.
+    pub(super) async fn ask_report(&self, to: MemberId, url: &str) -> Option<Report> {
+        let at = self.world.reach(self.machine, url).await.ok()?;
+        let member = self.shake_hands(at, to).ok().filter(|it| !it.has_removed(self.me))?;
+        let report = self.world.run_on(at, async move { member.checked_report().await }).await;
+        self.world.travel((at, self.machine), (self.machine, at)).await;
+        report
     }
 
     async fn connect_at(&self, to: MemberId, url: &str, lane: Lane) -> io::Result<(Tx, Rx)> {

@@ -1,6 +1,6 @@
 //! Holds the faults as they are when their time is over, to see whether a majority that is left takes writes.
 //!
-//! Machines that are down stay down, and links stay cut. Only slow disks and links recover. The hold ends when every voter
+//! Machines that are down stay down, and links stay cut. Only slow disks and links recover. The writes end when every voter
 //! of the majority has taken a write, or when there is no majority, or after the judge's bound.
 
 use std::collections::BTreeSet;
@@ -33,13 +33,17 @@ const WRITE_ELECTIONS: u32 = 2;
 const NO_LEASE: i64 = 0x7472_6961;
 
 impl World {
-    /// Holds the faults, and records for the judge which members take writes.
+    /// Holds the faults until [`World::release`], and records for the judge which members take writes.
     pub async fn hold(&self) {
         self.shared.is_held.send_replace(true);
         self.state().links.speed_up_all();
         self.machines().into_iter().for_each(|id| self.set_slow(id, Duration::ZERO));
         while self.write_until_change().await {}
         self.record_for_quorum(Event::Began(Situation::default()));
+    }
+
+    /// Lets the faults be repaired.
+    pub fn release(&self) {
         self.shared.is_held.send_replace(false);
     }
 

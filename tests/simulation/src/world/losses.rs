@@ -29,9 +29,13 @@ impl World {
 
     /// True if a cluster with autopilot keeps a quorum without a machine, and an initial member that newcomers can ask.
     pub(super) fn can_do_without(&self, id: MachineId) -> bool {
+        self.has_initial_member_besides(id) && self.keeps_quorum_without(id, 0)
+    }
+
+    pub(super) fn has_initial_member_besides(&self, id: MachineId) -> bool {
         let initial = (1..=self.profile().member_count).map(MachineId);
         let is_reliable = |other| other != id && self.reliable_id(other).is_some();
-        initial.into_iter().any(is_reliable) && self.keeps_quorum_without(id, 0)
+        initial.into_iter().any(is_reliable)
     }
 
     /// True if no member has a log yet, and none has lost its disk. Then one initial member may.

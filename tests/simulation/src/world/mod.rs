@@ -20,6 +20,7 @@ mod custody;
 mod damaged_files;
 mod disaster;
 mod disk_layout;
+mod doctor;
 mod excuse;
 mod flags;
 mod handshake;
@@ -32,6 +33,7 @@ mod node;
 mod process;
 mod put_back;
 mod recovery;
+mod remedies;
 mod restore;
 mod rot;
 mod scripted;
@@ -52,11 +54,13 @@ use futures_util::future::BoxFuture;
 use kvorum_consensus::{Member, Start, StartError, Workers};
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::ClockJump;
-use kvorum_judges::{custody as custody_judge, quorum, recovery as recovery_judge};
+use kvorum_judges::{
+    custody as custody_judge, doctor as doctor_judge, quorum, recovery as recovery_judge,
+};
 use kvorum_types::{ClusterId, MemberId, Position};
 use openraft_rt::AsyncRuntime;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use self::answered::AnsweredVoters;
 use self::copies::Guard;
@@ -129,6 +133,7 @@ struct State {
     quorum_events: Vec<(u64, quorum::Event)>,
     custody_events: Vec<custody_judge::Event>,
     recovery_events: Vec<recovery_judge::Event>,
+    doctor_events: Vec<doctor_judge::Event>,
     links: Links,
     events: VecDeque<String>,
     /// Errors that were noticed during the run.
@@ -173,6 +178,8 @@ pub struct Record {
     pub custody_events: Vec<custody_judge::Event>,
     /// The state that the cluster reached by itself after the faults.
     pub recovery_events: Vec<recovery_judge::Event>,
+    /// The diagnoses, and the truth at their time.
+    pub doctor_events: Vec<doctor_judge::Event>,
     /// Clock jumps.
     pub leaps: Vec<ClockJump>,
 }
@@ -196,6 +203,7 @@ impl World {
             quorum_events: Vec::new(),
             custody_events: Vec::new(),
             recovery_events: Vec::new(),
+            doctor_events: Vec::new(),
             replacement_count: 0,
             last_id: profile.machine_count(),
             removals: BTreeSet::new(),
@@ -281,6 +289,7 @@ impl World {
             quorum_events: mem::take(&mut state.quorum_events),
             custody_events: mem::take(&mut state.custody_events),
             recovery_events: mem::take(&mut state.recovery_events),
+            doctor_events: mem::take(&mut state.doctor_events),
             leaps: mem::take(&mut state.leaps),
         }
     }
@@ -368,6 +377,17 @@ impl World {
     /// Runs a task in a member's process. It ends with the process.
     pub fn spawn_on(&self, id: MachineId, task: BoxFuture<'static, ()>) {
         scheduler::spawn_in(self.group(id), task);
+    }
+
+    /// Runs a task in a member's process, and returns its result. None if the process ends before.
+    async fn run_on<T: Send + 'static>(
+        &self,
+        id: MachineId,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let (result, received) = oneshot::channel();
+        self.spawn_on(id, async move { drop(result.send(task.await)) }.boxed());
+        received.await.ok()
     }
 
     /// The group of a member's current or last run.

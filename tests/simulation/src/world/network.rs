@@ -218,6 +218,14 @@ impl Links {
         self.slow.clear();
     }
 
+    /// Repairs the links of one machine.
+    pub fn heal_at(&mut self, id: MachineId) {
+        let stays = |way: &Way| way.0 != id && way.1 != id;
+        self.cut.retain(|way, _| stays(way));
+        self.mute.retain(stays);
+        self.blocked.retain(|(way, ..)| stays(way));
+    }
+
     /// Breaks every connection between two members, with the messages under way.
     pub fn break_between(&mut self, one: MachineId, other: MachineId) {
         self.break_where(|way| way == (one, other) || way == (other, one));

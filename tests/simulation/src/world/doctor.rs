@@ -1,0 +1,167 @@
+//! Runs the doctor as `kvorumctl` does, and records its verdicts for the judge, each with the truth.
+//!
+//! The truth comes from writes through every member before, during and after the examination.
+
+use std::collections::BTreeSet;
+use std::slice;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
+use kvorum_consensus::PROGRESS_CHECK_TIME_MAX;
+use kvorum_doctor::{Answer, Diagnosis, Finding, Reply, State, Step, Writes, diagnose};
+use kvorum_judges::doctor::{Event, Truth, Verdict};
+use kvorum_machine as machine;
+use kvorum_proto::admin::Severity;
+use kvorum_proto::peer::ClusterView;
+use openraft_rt::AsyncRuntime;
+
+use super::handshake::Endpoint;
+use super::node::Node;
+use super::{SimMember, World, nanos};
+use crate::machine_id::MachineId;
+use crate::profile::SILENCE_MAX;
+use crate::runtime::SimRuntime;
+use crate::workload::connection::ClientWorld;
+
+/// The time limits of a peer's report and of a view, as in the programs.
+const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
+const VIEW_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// A write without an answer in this time has failed. One that takes longer than the doctor waits is no clear success.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(4);
+
+impl World {
+    /// Has each member examine the cluster, and all of them together.
+    pub async fn examine(&self) {
+        let before = self.observe().await;
+        let (during, answers) = join(self.observe(), self.survey()).await;
+        let after = self.observe().await;
+        let truth = [during, after].into_iter().fold(before, |one, other| Truth {
+            writing: &one.writing & &other.writing,
+            failing: &one.failing & &other.failing,
+            faulty: &one.faulty | &other.faulty,
+        });
+        if !truth.failing.is_empty() {
+            self.count_fault(if truth.writing.is_empty() {
+                "doctor: outage"
+            } else {
+                "doctor: partial outage"
+            });
+        }
+        for asked in answers.iter().map(slice::from_ref).chain([&answers[..]]) {
+            let event = Event::Examined(truth.clone(), Box::new(verdict(asked)));
+            self.state().doctor_events.push(event);
+        }
+    }
+
+    /// Records each member's findings once the faults are over. A small cluster and a tight quota are no faults.
+    pub async fn examine_healed(&self) {
+        // Connections that a cut has silenced break only after this time.
+        self.sleep(SILENCE_MAX).await;
+        let is_by_design =
+            |step: &Step| matches!(step, Step::AddVoters { .. } | Step::SetQuota { .. });
+        for answer in self.survey().await {
+            let mut findings = diagnose(&[answer]).findings;
+            findings.retain(|finding| !finding.remedy.iter().any(is_by_design));
+            self.state().doctor_events.push(Event::Healed(describe(&findings)));
+        }
+    }
+
+    /// The answers of all machines that give one.
+    pub(super) async fn survey(&self) -> Vec<Answer> {
+        let ask = async |id: MachineId| {
+            Some(Answer { endpoint: id.to_string(), reply: self.ask_view(id).await? })
+        };
+        join_all(self.machines().into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    async fn ask_view(&self, id: MachineId) -> Option<Reply> {
+        if !self.node_is(id, |node| node.is_up && !node.is_halted) {
+            return None;
+        }
+        let Some(member) = self.member(id) else {
+            return Some(Reply::Waiting { name: id.to_string(), reason: "it starts".to_owned() });
+        };
+        let asking = self.run_on(id, view(self.clone(), id, member));
+        SimRuntime::timeout(VIEW_TIME_MAX, asking.boxed()).await.ok()?.map(Reply::View)
+    }
+
+    /// Writes through every member once.
+    async fn observe(&self) -> Truth {
+        let mut truth = Truth { faulty: self.faulty_members(), ..Truth::default() };
+        let deadline = self.now() + nanos(PROGRESS_CHECK_TIME_MAX / 2);
+        let write = async |id: MachineId| {
+            let member = self.member(id)?.status().id;
+            let run = self.group(id);
+            let has_written = self.test_write(id, 0, WRITE_TIME_MAX).await.is_ok();
+            let is_same_run = self.group(id) == run && self.is_running(id);
+            (is_same_run && (!has_written || self.now() <= deadline))
+                .then_some((member.0, has_written))
+        };
+        for (id, has_written) in
+            join_all(self.machines().into_iter().map(write)).await.into_iter().flatten()
+        {
+            let members = if has_written { &mut truth.writing } else { &mut truth.failing };
+            members.insert(id);
+        }
+        truth
+    }
+
+    fn faulty_members(&self) -> BTreeSet<u64> {
+        let state = self.state();
+        let is_sound = |node: &Node| {
+            let is_linked =
+                state.own_nodes().all(|other| state.links.is_flawless(node.id, other.id));
+            let is_current = node.member.is_some() && node.current_id().is_some();
+            node.takes_part() && node.is_healthy() && is_current && is_linked && !node.is_unplugged
+        };
+        let faulty = state.own_nodes().filter(|node| !is_sound(node));
+        let faulty = faulty.flat_map(|node| [node.member_id, node.hidden_id]).flatten();
+        faulty
+            .chain(state.logs.gone.iter().chain(state.logs.removed.iter()).copied())
+            .map(|id| id.0)
+            .collect()
+    }
+}
+
+pub(super) fn describe(findings: &[Finding]) -> Vec<String> {
+    let findings = findings.iter().map(Finding::to_proto);
+    findings
+        .map(|it| format!("{} {}: {}; mend: {}", it.kind, it.member, it.evidence, it.remedy))
+        .collect()
+}
+
+async fn view(world: World, machine: MachineId, member: SimMember) -> ClusterView {
+    let status = member.status();
+    let endpoint = Endpoint { machine, me: status.id, cluster: status.cluster, world };
+    let ask = async |peer: machine::Member| {
+        if peer.id == endpoint.me {
+            return Some(member.checked_report().await);
+        }
+        let asking = endpoint.ask_report(peer.id, peer.peer_urls.first()?);
+        SimRuntime::timeout(REPORT_TIME_MAX, asking.boxed()).await.ok()?
+    };
+    let known = member.known_members();
+    let reports = join_all(known.clone().into_iter().map(ask)).await;
+    let alarms = Vec::from_iter(member.reader().alarms().iter().copied());
+    member.cluster_view(known.into_iter().zip(reports).collect(), &alarms)
+}
+
+fn verdict(answers: &[Answer]) -> Verdict {
+    let Diagnosis { findings, writes, members, .. } = diagnose(answers);
+    let critical = || findings.iter().filter(|it| it.severity == Severity::Critical);
+    let failing = members.iter().filter(|it| matches!(it.state, State::NoLeader | State::Stalled));
+    Verdict {
+        asked: answers.iter().filter_map(|it| Some(it.view()?.member_id)).collect(),
+        is_critical: critical().next().is_some(),
+        blamed: critical()
+            .flat_map(|it| &it.remedy)
+            .flat_map(Step::targets)
+            .map(|it| it.id)
+            .collect(),
+        all_fail: writes == Writes::Fail,
+        failing: failing.map(|member| member.id()).collect(),
+        findings: describe(&findings),
+    }
+}

@@ -1,0 +1,150 @@
+//! An operator who does what the doctor says, and nothing else, while no fault is repaired by itself.
+//!
+//! The operator may be hasty at first: ask one member only, and take each member for lost whose disk the doctor would give
+//! up. The judges of the history then find any acknowledged write that this has cost.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use kvorum_consensus::Reconfiguration;
+use kvorum_doctor::{Step, Target, diagnose};
+use kvorum_judges::doctor::Event;
+use kvorum_proto::entry::{CommandKind, Quota, QuotaChange, quota_change};
+use kvorum_proto::peer::Resource;
+use kvorum_types::MemberId;
+use openraft_rt::AsyncRuntime;
+use prost::Message;
+
+use super::World;
+use super::doctor::describe;
+use crate::machine_id::MachineId;
+use crate::runtime::SimRuntime;
+use crate::workload::connection::ClientWorld;
+
+/// The number of diagnoses within which the findings have to end, and the pause after each.
+const ROUNDS_MAX: u32 = 15;
+const PAUSE: Duration = Duration::from_secs(4);
+
+/// The time limit of a step. A command may have gone to a machine that stands still.
+const STEP_TIME_MAX: Duration = Duration::from_secs(60);
+
+const RULES: Reconfiguration = Reconfiguration { strict: true, learners_max: 2 };
+
+impl World {
+    /// Carries out remedies until there is no finding. The caller has the lock on membership changes.
+    pub async fn follow_doctor(&self) {
+        let mut left = Vec::new();
+        for round in 0..ROUNDS_MAX {
+            let mut answers = self.survey().await;
+            if answers.iter().all(|answer| answer.view().is_none()) {
+                // Without a list of members there are no steps to take.
+                return;
+            }
+            let is_hasty = round == 0 && self.random(2) == 0;
+            if is_hasty {
+                answers = vec![answers.swap_remove(self.random(answers.len() as u64) as usize)];
+            }
+            let findings = diagnose(&answers).findings;
+            left = describe(&findings);
+            self.note(format_args!("the doctor finds {left:?}"));
+            if findings.is_empty() && !is_hasty {
+                break;
+            }
+            for step in findings.iter().flat_map(|finding| &finding.remedy) {
+                let acting = self.carry_out(step, is_hasty).boxed();
+                // After a failure the finding comes again.
+                let _ = SimRuntime::timeout(STEP_TIME_MAX, acting).await;
+            }
+            self.sleep(PAUSE).await;
+        }
+        self.state().doctor_events.push(Event::Treated(left));
+    }
+
+    async fn carry_out(&self, step: &Step, is_hasty: bool) {
+        let machines = step.targets().iter().filter_map(|target| self.machine_for(target));
+        let machines: Vec<MachineId> = machines.collect();
+        let on_each = |sign, act: fn(&World, MachineId)| {
+            self.count_fault(sign);
+            machines.iter().for_each(|id| act(self, *id));
+        };
+        match step {
+            Step::Start(_) => on_each("remedy: start", World::resume_or_start),
+            Step::Connect(_) => {
+                on_each("remedy: connect", |world, id| world.state().links.heal_at(id))
+            }
+            Step::FreeSpace(_) => on_each("remedy: free space", World::free_space),
+            Step::Restart(_) => on_each("remedy: restart", |world, id| {
+                world.kill(id);
+                world.resume_or_start(id);
+            }),
+            Step::Replace { member, only_if_lost, .. } => {
+                let can_start =
+                    |id: &MachineId| self.node_is(*id, |node| node.forgot_up_to.is_none());
+                if is_hasty || !only_if_lost || !machines.iter().any(can_start) {
+                    self.give_up(MemberId(member.id)).await;
+                }
+            }
+            Step::AddVoters { has_autopilot } => self.add_voter(*has_autopilot).await,
+            Step::SetQuota { prefix, limits } => self.set_quota(prefix.clone(), limits).await,
+            Step::Manual(_) => {}
+        }
+    }
+
+    /// A machine with autopilot that has lost its disk is known by its name only.
+    fn machine_for(&self, target: &Target) -> Option<MachineId> {
+        let by_name = || self.machines().into_iter().find(|id| id.to_string() == target.name);
+        self.machine_of(MemberId(target.id)).or_else(by_name)
+    }
+
+    /// A member that does not start for a full disk says so itself.
+    fn resume_or_start(&self, id: MachineId) {
+        self.set_halted(id, false);
+        if !self.is_running(id) {
+            self.free_space(id);
+            self.on_disk(id, |disk| disk.clear_faults());
+            self.start(id);
+        }
+    }
+
+    fn free_space(&self, id: MachineId) {
+        self.on_disk(id, |disk| disk.set_capacity(None));
+    }
+
+    async fn give_up(&self, member: MemberId) {
+        let machine = self.machine_of(member);
+        if !self.has_autopilot() {
+            if self.remove(member, RULES).await {
+                self.note_fault("remedy: replace", member);
+                machine.into_iter().for_each(|id| self.destroy_machine(id));
+                self.grow(false, RULES).await;
+            }
+        } else if let Some(id) = machine.filter(|id| self.has_initial_member_besides(*id)) {
+            self.note_fault("remedy: replace", member);
+            self.empty_disk(id);
+            self.start(id);
+        }
+    }
+
+    /// A cluster with autopilot has its machines already.
+    async fn add_voter(&self, has_autopilot: bool) {
+        if !has_autopilot {
+            self.count_fault("remedy: add voters");
+            self.grow(false, RULES).await;
+        }
+    }
+
+    async fn set_quota(&self, prefix: Bytes, limits: &[(Resource, u64)]) {
+        let Some(leader) = self.leader().and_then(|id| self.member(id)) else { return };
+        self.count_fault("remedy: set quota");
+        let limit = |resource| limits.iter().find(|it| it.0 == resource).map(|it| it.1);
+        let quota = Quota {
+            prefix,
+            key_count_max: limit(Resource::Keys),
+            live_bytes_max: limit(Resource::Bytes),
+            history_bytes_max: limit(Resource::HistoryBytes),
+        };
+        let request = QuotaChange { change: Some(quota_change::Change::Set(quota)) };
+        drop(leader.propose(CommandKind::Quota, request.encode_to_vec().into()).await);
+    }
+}
