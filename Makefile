@@ -117,9 +117,10 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 
 .PHONY: operations upgrade console s3
 
-operations: ## Types the commands of docs/operations.md, with a real etcd for the migrations.
+operations: ## Types the commands of docs/operations.md, without and with users and TLS, with a real etcd for the migrations.
 	$(TEST_PROGRAMS)
 	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operations/run
+	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" SCHEME=https $(ISOLATE) tests/operations/run
 
 s3: ## Backs up to SeaweedFS, through a proxy with faults, and to Azurite, and restores (fetches both if they are missing).
 	$(TEST_PROGRAMS)
