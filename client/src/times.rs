@@ -1,20 +1,21 @@
 //! Points in time, as people type and read them.
 
 use chrono::{DateTime, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone};
-use kvorum_types::{BadDuration, parse_go_duration};
+use kvorum_types::parse_duration;
 
 /// Reads a time that is not after `now`. One without an offset is in the time zone of `now`.
 ///
 /// | text | means |
 /// |---|---|
 /// | `10:05`, `10:05:30` | today, or yesterday if that is still ahead |
-/// | `10m ago`, `1h30m ago`, `2d ago` | a duration in Go's format before now, after any days of 24 hours |
+/// | `10m ago`, `1h30m ago`, `2d ago` | a duration before now; a day has 24 hours |
 /// | `2026-12-26 10:05`, also with `T` or seconds; `2026-12-26` | that day |
 /// | `2026-12-26T10:05:00+01:00` | RFC 3339 |
 pub fn parse<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTime<Zone>, String> {
     let (text, zone) = (text.trim(), now.timezone());
     let time = if let Some(age) = text.strip_suffix("ago") {
-        let age = parse_age(age.trim_end())?;
+        let age = parse_duration(age.trim_end()).map_err(|error| format!("{text:?}: {error}"))?;
+        let age = TimeDelta::from_std(age).ok();
         age.and_then(|age| now.clone().checked_sub_signed(age)).ok_or("that is too long ago")?
     } else if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         time.with_timezone(&zone)
@@ -31,20 +32,6 @@ pub fn parse<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTim
         return Err(format!("{} is in the future", format(&time)));
     }
     Ok(time)
-}
-
-/// Reads a duration that may begin with whole days. `None` if it is too long.
-pub fn parse_age(text: &str) -> Result<Option<TimeDelta>, String> {
-    let with_days = text.split_once('d').and_then(|(days, rest)| Some((days.parse().ok()?, rest)));
-    let (days, rest): (u32, _) = with_days.unwrap_or((0, text));
-    let rest = if with_days.is_some() && rest.is_empty() { "0" } else { rest };
-    let rest = parse_go_duration(rest).map_err(|error| match error {
-        BadDuration::MissingUnit => format!("missing unit in duration {text:?}"),
-        BadDuration::Invalid | BadDuration::UnknownUnit(_) => format!("invalid duration {text:?}"),
-    })?;
-    Ok(TimeDelta::from_std(rest)
-        .ok()
-        .and_then(|rest| rest.checked_add(&TimeDelta::days(days.into()))))
 }
 
 /// Formats a time as RFC 3339 with the offset of its zone, which [`parse`] reads back.
@@ -105,7 +92,7 @@ mod tests {
             ("10m", "\"10m ago\" (in quotes)"),
             ("25:00", "is no time"),
             ("10 ago", "missing unit"),
-            ("4000000000d ago", "too long ago"),
+            ("4000000000d ago", "too long"),
             ("2026-12-26T11:00:01Z", "2026-12-26T12:00:01+01:00 is in the future"),
         ] {
             assert!(read(text).unwrap_err().contains(reason), "{text}: {:?}", read(text));

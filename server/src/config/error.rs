@@ -179,6 +179,12 @@ pub enum BadValue {
     /// A domain whose SRV records do not name the initial members.
     #[error("its SRV records do not name the initial members: {0}")]
     NoMembers(String),
+    /// Not a size, or negative.
+    #[error("{}", kvorum_types::BadSize)]
+    Size,
+    /// A duration that is finer than the unit of its flag.
+    #[error("it must be a multiple of {0:?}")]
+    TimeStep(std::time::Duration),
 }
 
 impl ConfigError {

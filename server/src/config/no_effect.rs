@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use super::etcd_only::{BOOTSTRAPPED, has_data};
 use super::flags::settings::{Diagnostics, Settings, parse_switch};
 use super::flags::table::{FLAGS, Flag, Kind, TRACES, TRACES_ADDRESS, TRACES_RATE};
-use super::flags::time::parse_time;
+use super::flags::units::parse_time;
 use super::model::initial_cluster::InitialCluster;
 use super::model::{auth, logs, security, traces};
 
@@ -80,7 +80,7 @@ fn unused_former(flag: &Flag, settings: &Settings) -> Option<&'static str> {
     };
     let value = settings.text(flag.name).filter(|_| !settings.is_on_command_line(flag.name))?;
     let is_valid = match flag.kind {
-        Kind::Number => settings.number(flag.name).is_ok(),
+        Kind::Number | Kind::Size | Kind::TimeIn(_) => settings.number(flag.name).is_ok(),
         Kind::Time => parse_time(value).is_ok(),
         Kind::Switch => parse_switch(value).is_ok(),
         Kind::Text | Kind::Urls => true,

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use kvorum_types::parse_size;
 
 use crate::failure::{BAD_FEATURE, Failure};
 use crate::go::duration;
@@ -21,6 +22,19 @@ pub fn text(name: &'static str, help: &'static str) -> Arg {
 /// A flag with an integer.
 pub fn integer(name: &'static str, help: &'static str) -> Arg {
     value(name, help).value_parser(|text: &str| parse_int(text, Base::Any)).value_name("N")
+}
+
+/// A flag with an integer that counts bytes, and may be given as a size such as `4KiB`.
+pub fn size(name: &'static str, help: &'static str) -> Arg {
+    value(name, help).value_parser(parse_bytes).value_name("SIZE")
+}
+
+/// Parses an integer in Go's notation, or a size with a unit.
+pub fn parse_bytes(text: &str) -> Result<i64, String> {
+    parse_int(text, Base::Any).or_else(|error| {
+        let size = parse_size(text).ok().filter(|_| text.ends_with(char::is_alphabetic));
+        size.and_then(|bytes| i64::try_from(bytes).ok()).ok_or(error)
+    })
 }
 
 /// A flag with a duration such as `500ms`.

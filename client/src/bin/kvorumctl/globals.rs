@@ -13,7 +13,6 @@ use kvorum_client::{Config, Credentials, TlsConfig};
 
 use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
 use crate::flags;
-use crate::go::number::Base;
 use crate::go::quote::quoted;
 use crate::go::{duration, number};
 
@@ -168,7 +167,7 @@ impl Kind {
         match self {
             Kind::Time => duration::parse(text).map(drop),
             Kind::Switch => number::parse_bool(text).map(drop),
-            Kind::Bytes => match number::parse_int(text, Base::Any)? {
+            Kind::Bytes => match flags::parse_bytes(text)? {
                 0.. => Ok(()),
                 _ => Err("it must not be negative".to_owned()),
             },
@@ -287,7 +286,7 @@ impl Globals {
 
     /// A number of bytes, or `default` if it is 0 or not given.
     fn bytes(&self, name: &str, default: usize) -> usize {
-        let given = self.text(name).and_then(|text| number::parse_int(text, Base::Any).ok());
+        let given = self.text(name).and_then(|text| flags::parse_bytes(text).ok());
         given
             .and_then(|bytes| usize::try_from(bytes).ok())
             .filter(|bytes| *bytes > 0)

@@ -87,7 +87,8 @@ fn size_limits_are_numbers_and_0_is_the_default() {
     assert_eq!(limits(&[]), Ok(default));
     assert_eq!(limits(&["--max-request-bytes=0", "--max-recv-bytes=0"]), Ok(default));
     assert_eq!(limits(&["--max-request-bytes=5", "--max-recv-bytes=0x10"]), Ok((5, 16)));
-    for value in ["-1", "1MiB", ""] {
+    assert_eq!(limits(&["--max-request-bytes=2k", "--max-recv-bytes=1KiB"]), Ok((2000, 1024)));
+    for value in ["-1", "1.5", ""] {
         assert!(limits(&["--max-recv-bytes", value]).is_err(), "{value}");
     }
 }

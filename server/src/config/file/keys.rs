@@ -17,8 +17,9 @@ use std::{fs, io};
 use super::yaml::{self, Entry, Fault};
 use crate::config::error::ConfigError;
 use crate::config::etcd_only::check_etcd_only;
-use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings, parse_number};
+use crate::config::flags::settings::{Diagnostics, EtcdOnlySetting, Settings};
 use crate::config::flags::table::{Flag, Kind, find, find_unsupported, nearest};
+use crate::config::flags::units::parse_number;
 
 /// Maximum size of a configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -219,9 +220,7 @@ fn section_of(flag: &str) -> Option<&'static str> {
 /// Writes a value of YAML as the flag has it.
 fn as_flag(flag: &Flag, value: &str) -> String {
     let written = match flag.kind {
-        Kind::Number => whole(value),
-        // The flag is a text because it may be negative.
-        Kind::Text if flag.name == "quota-backend-bytes" => whole(value),
+        Kind::Number | Kind::Size | Kind::TimeIn(_) => whole(value),
         Kind::Time => whole(value).map(|nanoseconds| format!("{nanoseconds}ns")),
         Kind::Switch => match value.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "y" => Some("true".to_owned()),

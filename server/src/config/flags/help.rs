@@ -44,6 +44,7 @@ Usage:
 A flag is given as --flag value or --flag=value. If it is missing, the environment variable KVORUM_FLAG is read, then
 ETCD_FLAG (upper case, underscores for dashes). If the sources of a flag differ, the member does not start.
 With a configuration file, flags and variables are ignored, except for those that are not in etcd.
+Sizes take units as in 500MB, 2Gi or 8GiB, and times as in 100ms, 1h30m or 7d.
 ";
 
 const GROUPS: [(Group, &str); 14] = [

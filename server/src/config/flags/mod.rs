@@ -5,5 +5,5 @@ pub(super) mod help;
 pub(super) mod ignored;
 pub(super) mod settings;
 pub(super) mod table;
-pub(super) mod time;
+pub(super) mod units;
 pub(super) mod word_order;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_peer::url::ServerUrl;
 
 use super::table::{FLAGS, Flag, Kind, find, find_unsupported};
-use super::time::parse_time;
+use super::units::{parse_bytes, parse_number, parse_time, parse_time_in};
 use crate::config::error::{BadValue, ConfigError};
 
 /// Prefixes of environment variables that set flags, in order of precedence.
@@ -185,9 +185,13 @@ impl Settings {
         self.values.get(name).map(|setting| setting.value.as_str()).filter(|text| !text.is_empty())
     }
 
-    /// The value as a number.
+    /// The value as a number, in the unit of the flag if that has one.
     pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, ConfigError> {
-        self.read(name, parse_number)
+        self.read(name, |text| match find(name).map(|flag| flag.kind) {
+            Some(Kind::Size) => parse_bytes(text),
+            Some(Kind::TimeIn(unit)) => parse_time_in(unit, text),
+            _ => parse_number(text),
+        })
     }
 
     /// The duration of a flag with two names.
@@ -281,6 +285,8 @@ fn canonical(kind: Kind, value: &str) -> String {
     let read = match kind {
         Kind::Text => None,
         Kind::Number => parse_number(value).ok().map(|number| number.to_string()),
+        Kind::Size => parse_bytes(value).ok().map(|bytes| bytes.to_string()),
+        Kind::TimeIn(unit) => parse_time_in(unit, value).ok().map(|count| count.to_string()),
         Kind::Time => parse_time(value).ok().map(|time| time.as_nanos().to_string()),
         Kind::Switch => parse_switch(value).ok().map(|on| on.to_string()),
         Kind::Urls => ServerUrl::parse_list(value).ok().map(|urls| join(&urls)),
@@ -323,15 +329,6 @@ fn unused_warning(variable: &str) -> Option<String> {
         None if flag.as_deref().is_some_and(|flag| find_unsupported(flag).is_some()) => None,
         None => Some(format!("unrecognized environment variable {variable}")),
     }
-}
-
-/// Parses a number that may have Go's prefixes for other bases, and underscores.
-pub(crate) fn parse_number(text: &str) -> Result<u64, BadValue> {
-    let text = text.replace('_', "").to_ascii_lowercase();
-    let mut bases = [("0x", 16), ("0o", 8), ("0b", 2)].into_iter();
-    let prefixed = bases.find_map(|(prefix, base)| Some((text.strip_prefix(prefix)?, base)));
-    let (digits, base) = prefixed.unwrap_or((&text, 10));
-    u64::from_str_radix(digits, base).map_err(|_| BadValue::Number)
 }
 
 /// Parses a boolean in Go's spellings.

@@ -1,5 +1,7 @@
 //! All flags: those of kvorum, and those that only etcd has.
 
+use std::time::Duration;
+
 use super::ignored::{self, Arity};
 
 /// The name of the flag that chooses the defaults for a kind of machine.
@@ -21,8 +23,12 @@ pub(crate) struct Flag {
 pub(crate) enum Kind {
     Text,
     Number,
-    /// A duration in Go's format: `10m`, `1h30m`, `100ms`.
+    /// A number of bytes, or a size with a unit: `2Gi`, `500MB`.
+    Size,
+    /// A duration: `100ms`, `1h30m`, `7d`.
     Time,
+    /// A duration, or a plain number of this unit.
+    TimeIn(Duration),
     /// A comma-separated list of URLs.
     Urls,
     Switch,
@@ -63,7 +69,11 @@ use Group::{
     Backups, Checks, Clustering, Compaction, Leases, Limits, Logging, Member, Memory, Monitoring,
     Other, Security, Unsafe, Watches,
 };
-use Kind::{Number, Switch, Text, Time, Urls};
+use Kind::{Number, Size, Switch, Text, Time, TimeIn, Urls};
+
+const MILLISECONDS: Duration = Duration::from_millis(1);
+const SECONDS: Duration = Duration::from_secs(1);
+const DAYS: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub(crate) const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
@@ -139,8 +149,8 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Member, Urls, "listen-client-http-urls", "", "URLs to listen on for HTTP alone; --listen-client-urls then serves gRPC alone."),
     Flag::new(Member, Switch, "enable-grpc-gateway", "true", "Serve etcd's API as JSON, below /v3/."),
     Flag::new(Member, Urls, "listen-peer-urls", DEFAULT_PEER_URL, "URLs to listen on for peer traffic."),
-    Flag::new(Member, Number, "heartbeat-interval", "100", "Time in milliseconds between two heartbeats of the leader."),
-    Flag::new(Member, Number, "election-timeout", "1000", "Time in milliseconds without a leader until an election starts; at least 5 heartbeats, at most 50000."),
+    Flag::new(Member, TimeIn(MILLISECONDS), "heartbeat-interval", "100", "Time in milliseconds between two heartbeats of the leader."),
+    Flag::new(Member, TimeIn(MILLISECONDS), "election-timeout", "1000", "Time in milliseconds without a leader until an election starts; at least 5 heartbeats, at most 50000."),
     Flag::new(Member, Number, SNAPSHOT_CATCHUP[0], "5000", "Number of log entries to keep for followers that fell behind."),
     Flag::new(Member, Number, SNAPSHOT_CATCHUP[1], "5000", "Name of --snapshot-catchup-entries in etcd 3.5."),
     Flag::new(Member, Switch, "socket-reuse-port", "false", "Share listening ports with other processes that do so too."),
@@ -154,7 +164,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Clustering, Text, "initial-cluster-token", "etcd-cluster", "Token that distinguishes clusters with the same addresses."),
     Flag::new(Clustering, Text, "discovery-srv", "", "Domain whose SRV records name the initial members, instead of --initial-cluster."),
     Flag::new(Clustering, Text, "discovery-srv-name", "", "Suffix of the service in those records: etcd-server-NAME."),
-    Flag::new(Member, Number, "peer-append-compression-bytes", "0", "Compress log entries of at least this many bytes when sending them to followers; 0: never; not in etcd."),
+    Flag::new(Member, Size, "peer-append-compression-bytes", "0", "Compress log entries of at least this many bytes when sending them to followers; 0: never; not in etcd."),
     Flag::new(Clustering, Switch, "strict-reconfig-check", "true", "Reject membership changes that could cost the cluster its quorum."),
     Flag::new(Clustering, Number, MAX_LEARNERS[0], "1", "Maximum number of learners in the cluster."),
     Flag::new(Clustering, Number, MAX_LEARNERS[1], "1", "Name of --max-learners in etcd 3.5."),
@@ -167,13 +177,13 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Clustering, Number, "leader-priority", "1", "Of the voters that keep up, one with the highest priority leads; 0: only if no other can; not in etcd."),
     Flag::new(Clustering, Switch, "observer", "false", "Join as a member that never votes, and serves all requests; not in etcd."),
     Flag::new(Clustering, Switch, "pre-vote", "true", "Run a pre-vote before an election, to avoid elections that cannot be won."),
-    Flag::new(Limits, Number, "max-request-bytes", "1572864", "Maximum size of a client request in bytes; a value above 33554432 is capped at that."),
+    Flag::new(Limits, Size, "max-request-bytes", "1572864", "Maximum size of a client request in bytes; a value above 33554432 is capped at that."),
     Flag::new(Limits, Number, "max-txn-ops", "128", "Maximum number of operations in a transaction. Above 512 it allows no deeper nesting: that ends at 512 levels."),
     Flag::new(Limits, Number, "max-concurrent-streams", "4294967295", "Maximum number of concurrent calls on one client connection; 0: no limit."),
     Flag::new(Limits, Time, "grpc-keepalive-min-time", "5s", "Shortest interval at which a client without TLS may ping; one that pings more often is disconnected; 0: no limit."),
     Flag::new(Limits, Time, "grpc-keepalive-interval", "2h", "Time without data after which the member pings a client; 0: never."),
     Flag::new(Limits, Time, "grpc-keepalive-timeout", "20s", "Time that a client has to answer such a ping; 0: no pings."),
-    Flag::new(Limits, Text, "quota-backend-bytes", "0", "Quota in bytes for keys and their history; 0: 2147483648, below 0: no limit."),
+    Flag::new(Limits, Size, "quota-backend-bytes", "0", "Quota in bytes for keys and their history; 0: 2147483648, below 0: no limit."),
     Flag::new(Limits, Switch, "auto-disarm", "false", "Disarm the NOSPACE alarm automatically once there is space again; not in etcd."),
     Flag::new(Limits, Switch, "compact-near-quota", "false", "Compact history at 90% of the quota, until a quarter is free; the last 10s stay; not in etcd."),
     Flag::new(Watches, Time, WATCH_PROGRESS[0], "10m", "Interval of progress notifications for idle watchers that asked for them; at least 100ms."),
@@ -198,7 +208,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Backups, Text, "backup-url", "", "Folder or bucket to which the leader uploads backups: file:///PATH, s3://BUCKET/PATH, gs://... or az://...; not in etcd."),
     Flag::new(Backups, Time, "backup-interval", "5s", "Time between two uploads of changes."),
     Flag::new(Backups, Time, "backup-retention", "24h", "Time of which every second can be restored."),
-    Flag::new(Backups, Number, "backup-days", "7", "Number of days of which one state can be restored."),
+    Flag::new(Backups, TimeIn(DAYS), "backup-days", "7", "Number of days of which one state can be restored."),
     Flag::new(Backups, Text, "backup-recipients", "", "Public keys of age, separated by commas, to which backups are encrypted."),
     Flag::new(Backups, Switch, "backup-instance-credentials", "false", "Ask the cloud's metadata address for credentials if no variable has them."),
     Flag::new(Backups, Text, "restore-from", "", "Location, or absolute path of a backup file, from which --autopilot restores a cluster whose members are all empty."),
@@ -207,8 +217,8 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Backups, Switch, "allow-empty-start", "false", "Start an empty cluster if --restore-from has no backups."),
     Flag::new(Backups, Text, "backup-cluster", "", "Id of the cluster to restore, if --restore-from has several."),
     Flag::new(Backups, Text, "backup-identity", "", "File with the secret keys of age for --restore-from."),
-    Flag::new(Memory, Text, "memory-soft-limit", "60% of total memory", "Process memory above which freed memory is returned to the system, in bytes or as 512MiB, 4GiB; 0: no limit; not in etcd."),
-    Flag::new(Memory, Text, "memory-hard-limit", "75% of total memory", "Process memory above which large requests are refused, at least 64MiB; 0: no limit; not in etcd."),
+    Flag::new(Memory, Size, "memory-soft-limit", "60% of total memory", "Process memory above which freed memory is returned to the system, in bytes or as 512MiB, 4GiB; 0: no limit; not in etcd."),
+    Flag::new(Memory, Size, "memory-hard-limit", "75% of total memory", "Process memory above which large requests are refused, at least 64MiB; 0: no limit; not in etcd."),
     Flag::new(Memory, Text, "heap-policy", "balanced", "Policy for keeping freed memory: 'balanced', 'latency' or 'compact'; not in etcd."),
     Flag::new(Memory, Switch, "heap-background-threads", "true", "Return freed memory to the system from background threads of the allocator; not in etcd."),
     Flag::new(Memory, Time, "heap-dirty-decay", "the policy's", "Time that freed memory is kept for reuse, from 0s to 24h; not in etcd."),
@@ -216,7 +226,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Memory, Time, "heap-quiet-purge", "30s", "Time without requests after which freed memory is returned to the system, from 1s to 24h; 0: never; not in etcd."),
     Flag::new(Memory, Switch, "heap-profiling", "false", "Start with the allocator's profiler active; not in etcd."),
     Flag::new(Memory, Number, "heap-arenas", "the allocator's", "Number of arenas that threads are spread over, from 1 to 1024; not in etcd."),
-    Flag::new(Memory, Number, "heap-thread-cache-bytes", "32768", "Maximum size of an allocation that a thread caches when it is freed, from 0 to 32768; not in etcd."),
+    Flag::new(Memory, Size, "heap-thread-cache-bytes", "32768", "Maximum size of an allocation that a thread caches when it is freed, from 0 to 32768; not in etcd."),
     Flag::new(Security, Text, "cors", "", "Servers, separated by commas, whose web pages may use the JSON gateway; *: all; empty: none but the member itself."),
     Flag::new(Security, Text, "host-whitelist", "*", "Host names, separated by commas, that HTTP requests without TLS may be for; * or empty: all."),
     Flag::new(Security, Text, "cert-file", "", "Certificate for clients that connect to https URLs, in PEM."),
@@ -243,7 +253,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Security, Text, "peer-crl-file", "", "List of revoked certificates of members, in PEM or DER."),
     Flag::new(Security, Number, "self-signed-cert-validity", "1", "Validity in years of certificates made by --auto-tls and --peer-auto-tls."),
     Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m."),
-    Flag::new(Security, Number, "auth-token-ttl", "300", "Time in seconds after which an unused simple token is invalid."),
+    Flag::new(Security, TimeIn(SECONDS), "auth-token-ttl", "300", "Time in seconds after which an unused simple token is invalid."),
     Flag::new(Security, Number, "bcrypt-cost", "10", "Cost of hashing a password, from 4 to 31; each step doubles it."),
     Flag::new(Security, Text, "root-password-file", "", "File with the password of the user root, who is added if missing. Keeps authentication on; not in etcd."),
     Flag::new(Security, Text, "cipher-suites", "", "Cipher suites of TLS 1.2, separated by commas, in the names of Go; empty: all that are safe."),

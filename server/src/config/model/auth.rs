@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kvorum_types::parse_go_duration;
+use kvorum_types::parse_duration;
 
 use crate::config::error::ConfigError;
 use crate::config::flags::settings::Settings;
@@ -176,7 +176,7 @@ fn jwt(options: &str) -> Result<JwtOptions, AuthOptionError> {
     }
     let ttl = match ttl.filter(|ttl| !ttl.is_empty()) {
         None => JWT_TTL,
-        Some(text) => match parse_go_duration(text) {
+        Some(text) => match parse_duration(text) {
             Ok(ttl) if !ttl.is_zero() => ttl,
             _ => return Err(AuthOptionError::Ttl(text.to_owned())),
         },

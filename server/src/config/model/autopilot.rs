@@ -12,7 +12,7 @@ use super::bootstrap::{ClusterState, check_advertised};
 use crate::config::error::{BadValue, ConfigError};
 use crate::config::flags::settings::{Diagnostics, Settings};
 use crate::config::flags::table::DEFAULT_PEER_URL;
-use crate::config::flags::time::parse_time;
+use crate::config::flags::units::parse_time;
 
 /// The number of election timeouts for which a member must at least be dead before it is removed.
 const REMOVE_AFTER_ELECTIONS_MIN: u32 = 5;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::MemberConfig;
 use crate::config::error::{BadValue, ConfigError};
 use crate::config::flags::settings::{Diagnostics, Settings};
-use crate::config::flags::time::parse_time;
+use crate::config::flags::units::parse_time;
 
 /// The shortest time between two uploads.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);

@@ -9,7 +9,7 @@ use crate::config::flags::table::{
     COMPACT_HASH_CHECK, COMPACT_HASH_CHECK_ENABLED, COMPACTION_BATCH, COMPACTION_SLEEP,
     CORRUPT_CHECK, INITIAL_CORRUPT_CHECK,
 };
-use crate::config::flags::time::parse_time;
+use crate::config::flags::units::parse_time;
 
 /// Minimum age at which history may be compacted automatically.
 pub const AUTO_COMPACTION_AGE_MIN: Duration = Duration::from_secs(1);

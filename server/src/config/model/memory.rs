@@ -8,7 +8,7 @@ use kvorum_heap::{
 
 use crate::config::error::{BadValue, ConfigError};
 use crate::config::flags::settings::Settings;
-use crate::config::flags::time::parse_time;
+use crate::config::flags::units::{parse_bytes, parse_time};
 
 /// Minimum value of a limit: a member without data needs a third of it.
 pub(crate) const LIMIT_BYTES_MIN: u64 = 64 << 20;
@@ -16,9 +16,6 @@ pub(crate) const LIMIT_BYTES_MIN: u64 = 64 << 20;
 /// Range of the time without requests after which memory is purged.
 pub(crate) const QUIET_PURGE_MIN: Duration = Duration::from_secs(1);
 pub(crate) const QUIET_PURGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// Size units, with the binary logarithm of their bytes.
-const UNITS: [(&str, u32); 4] = [("KiB", 10), ("MiB", 20), ("GiB", 30), ("TiB", 40)];
 
 /// The memory settings of the flags. They are checked against the machine's memory when the member starts.
 pub(crate) fn memory_settings(settings: &Settings) -> Result<MemorySettings, ConfigError> {
@@ -34,18 +31,19 @@ pub(crate) fn memory_settings(settings: &Settings) -> Result<MemorySettings, Con
         muzzy_decay_ms: decay("heap-muzzy-decay")?,
         profiling: switch("heap-profiling")?,
         arenas: settings
-            .read("heap-arenas", |text| ranged(text, 1, u64::from(ARENAS_MAX)))?
+            .read("heap-arenas", |text| ranged(text.parse().ok(), 1, u64::from(ARENAS_MAX)))?
             .and_then(|arenas| u32::try_from(arenas).ok()),
-        thread_cache_bytes: settings
-            .read("heap-thread-cache-bytes", |text| ranged(text, 0, THREAD_CACHE_BYTES_MAX))?,
+        thread_cache_bytes: settings.read("heap-thread-cache-bytes", |text| {
+            ranged(parse_bytes(text).ok(), 0, THREAD_CACHE_BYTES_MAX)
+        })?,
         quiet_purge_ms: settings.read("heap-quiet-purge", quiet_purge_ms)?,
         soft_limit_bytes: limit("memory-soft-limit")?,
         hard_limit_bytes: limit("memory-hard-limit")?,
     })
 }
 
-fn ranged(text: &str, least: u64, most: u64) -> Result<u64, BadValue> {
-    let number = text.parse().ok().filter(|number| (least..=most).contains(number));
+fn ranged(number: Option<u64>, least: u64, most: u64) -> Result<u64, BadValue> {
+    let number = number.filter(|number| (least..=most).contains(number));
     number.ok_or(BadValue::NumberRange(least, most))
 }
 
@@ -64,10 +62,7 @@ fn quiet_purge_ms(text: &str) -> Result<u64, BadValue> {
 }
 
 fn limit_bytes(text: &str) -> Result<u64, BadValue> {
-    let unit = UNITS.into_iter().find_map(|(unit, log)| Some((text.strip_suffix(unit)?, log)));
-    let (digits, log) = unit.unwrap_or((text, 0));
-    let number = digits.parse::<u64>().ok();
-    let bytes = number.and_then(|number| number.checked_mul(1_u64.checked_shl(log)?));
+    let bytes = parse_bytes(text).ok();
     bytes.filter(|bytes| *bytes == 0 || *bytes >= LIMIT_BYTES_MIN).ok_or(BadValue::Bytes)
 }
 

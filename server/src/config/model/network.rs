@@ -8,7 +8,7 @@ use kvorum_peer::url::ServerUrl;
 use crate::config::error::ConfigError;
 use crate::config::flags::settings::{Settings, join};
 use crate::config::flags::table::{DEFAULT_CLIENT_URL, DEFAULT_PEER_URL};
-use crate::config::flags::time::parse_time;
+use crate::config::flags::units::parse_time;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct NetworkConfig {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::config::error::ConfigError;
 use crate::config::flags::settings::{Diagnostics, Settings};
 use crate::config::flags::table::{LEASE_CHECKPOINT, MAX_LEARNERS, SNAPSHOT_CATCHUP};
-use crate::config::flags::time::parse_time;
+use crate::config::flags::units::parse_time;
 
 /// Default interval between two checkpoints of a lease's remaining TTL, as in etcd.
 pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5 * 60);

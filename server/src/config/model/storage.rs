@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::error::{BadValue, ConfigError};
 use crate::config::flags::settings::Settings;
+use crate::config::flags::units::parse_bytes;
 use crate::config::program::Program;
 
 /// Default quota, as in etcd.
@@ -49,8 +50,9 @@ pub(crate) fn data_dir(settings: &Settings, name: &str) -> PathBuf {
 
 /// As in etcd, zero means the default quota, and a negative value means no limit.
 fn quota(settings: &Settings) -> Result<Option<u64>, ConfigError> {
-    let set = settings
-        .read("quota-backend-bytes", |text| text.parse::<i64>().map_err(|_| BadValue::Number))?;
+    let set = settings.read("quota-backend-bytes", |text| {
+        text.parse().or_else(|_| i64::try_from(parse_bytes(text)?).map_err(|_| BadValue::Size))
+    })?;
     match set.unwrap_or(0) {
         0 => Ok(Some(QUOTA_BACKEND_BYTES)),
         bytes => Ok(u64::try_from(bytes).ok()),

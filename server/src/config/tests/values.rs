@@ -149,14 +149,35 @@ fn flags_set_the_lease_checkpoint_interval() {
 }
 
 #[test]
+fn sizes_and_durations_take_units() {
+    for (flag, with_unit, plain) in [
+        ("quota-backend-bytes", "8GiB", "8589934592"),
+        ("max-request-bytes", "1.5MB", "1_500_000"),
+        ("peer-append-compression-bytes", "27B", "0x1B"),
+        ("memory-hard-limit", "2Gi", "2147483648"),
+        ("heap-thread-cache-bytes", "4Ki", "4096"),
+        ("auto-compaction-retention", "7d", "168"),
+        ("corrupt-check-time", "1d12h", "36h"),
+        ("election-timeout", "2s", "2000"),
+        ("auth-token-ttl", "1d", "86400"),
+    ] {
+        let parsed = |value| format!("{:?}", options(&format!("--{flag}={value}"), &[]));
+        assert_eq!(parsed(with_unit), parsed(plain), "{flag}");
+    }
+    let same = [("ETCD_QUOTA_BACKEND_BYTES", "1024"), ("ETCD_ELECTION_TIMEOUT", "2000")];
+    assert!(run("--quota-backend-bytes=1Ki --election-timeout=2s", &same).is_ok());
+    assert!(refusal("--heartbeat-interval=500us", &[]).ends_with("a multiple of 1ms"));
+}
+
+#[test]
 fn the_quota_is_etcds_unless_it_is_set() {
     let quota = |line: &str| serve(line, &[]).quota_backend_bytes;
     assert_eq!(quota(""), Some(2_147_483_648));
     assert_eq!(quota("--quota-backend-bytes 0"), Some(2_147_483_648));
     assert_eq!(quota("--quota-backend-bytes 5000"), Some(5000));
     assert_eq!(quota("--quota-backend-bytes=-1"), None);
-    let refused = refusal("--quota-backend-bytes 8G", &[]);
-    assert!(refused.ends_with("it must be a whole number"), "{refused}");
+    let refused = refusal("--quota-backend-bytes 1.5", &[]);
+    assert!(refused.contains("it must be a size"), "{refused}");
     assert!(serve("--auto-disarm", &[]).auto_disarm);
 }
 

@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::{ArgMatches, Command};
 use kvorum_client::admin::{self, CountLeasesRequest, MeasureRequest, MeasureResponse, UserLeases};
 use kvorum_client::api::etcdserverpb::RangeRequest;
-use kvorum_client::{Client, Error, prefix_request, times};
-use kvorum_types::{NamedUsage, Usage, UsageCounter};
+use kvorum_client::{Client, Error, prefix_request};
+use kvorum_types::{BadDuration, NamedUsage, Usage, UsageCounter, parse_duration};
 use tonic::Code;
 
 use super::{bytes, output};
@@ -87,10 +87,13 @@ fn request(matches: &ArgMatches) -> Result<MeasureRequest, Failure> {
     let since_unix_seconds = match matches.text("since") {
         "" => 0,
         text => {
-            let age =
-                times::parse_age(text).map_err(|error| refused(format!("--since: {error}")))?;
+            let age_seconds = match parse_duration(text) {
+                Ok(age) => age.as_secs(),
+                Err(BadDuration::TooLong) => u64::MAX,
+                Err(error) => return Err(refused(format!("--since: {error} {text:?}"))),
+            };
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-            now.saturating_sub(age.map_or(u64::MAX, |age| age.num_seconds().unsigned_abs())).max(1)
+            now.saturating_sub(age_seconds).max(1)
         }
     };
     Ok(MeasureRequest {

@@ -66,7 +66,7 @@ fn settings_flags() -> [clap::Arg; 9] {
         ),
         flags::switch("profiling", "sample allocations for `heap profile`"),
         flags::integer("arenas", "number of arenas after the next start, from 1 to 1024"),
-        flags::integer(
+        flags::size(
             "thread-cache-bytes",
             "size of thread caches after the next start, from 0 to 32768",
         ),
@@ -74,11 +74,11 @@ fn settings_flags() -> [clap::Arg; 9] {
             "quiet-purge-ms",
             "purge after this time without requests, from 1000; 0: never",
         ),
-        flags::integer(
+        flags::size(
             "soft-limit-bytes",
             "purge when memory exceeds this, from 67108864; 0: no limit",
         ),
-        flags::integer(
+        flags::size(
             "hard-limit-bytes",
             "refuse large requests when memory reaches this; 0: no limit",
         ),

@@ -5,15 +5,15 @@ use std::io::Write;
 use bytes::Bytes;
 use clap::{Arg, ArgMatches, Command};
 use kvorum_client::admin::{Quota, QuotaUsage};
+use kvorum_types::parse_size;
 
 use super::{bytes, help, output};
 use crate::failure::{BAD_ARGUMENTS, Failure};
 use crate::flags::{self, Flags};
-use crate::go::size;
 use crate::session::Session;
 
 pub fn command() -> Command {
-    let size = |name, help| flags::text(name, help).value_name("SIZE").value_parser(size::parse);
+    let size = |name, help| flags::text(name, help).value_name("SIZE").value_parser(parse_size);
     let set = Command::new("set")
         .about("Sets the quota of a prefix, in place of any that it has")
         .override_usage("kvorumctl quota set [OPTIONS] <prefix>")

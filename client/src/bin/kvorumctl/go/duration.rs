@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_types::{BadDuration, parse_go_duration};
+use kvorum_types::{BadDuration, parse_duration};
 
 use super::quote::quoted;
 
@@ -13,10 +13,10 @@ const SECONDS_PER_MINUTE: u128 = 60;
 
 /// Parses a duration such as `300ms`, `1.5h` or `2h45m`, with Go's error messages.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    parse_go_duration(text).map_err(|error| {
+    parse_duration(text).map_err(|error| {
         let name = quoted(text.as_bytes());
         match error {
-            BadDuration::Invalid => format!("time: invalid duration {name}"),
+            BadDuration::Invalid | BadDuration::TooLong => format!("time: invalid duration {name}"),
             BadDuration::MissingUnit => format!("time: missing unit in duration {name}"),
             BadDuration::UnknownUnit(unit) => {
                 format!("time: unknown unit {} in duration {name}", quoted(unit.as_bytes()))

@@ -23,39 +23,9 @@ pub fn format(bytes: u64) -> String {
     }
 }
 
-/// Reads a number of bytes, with or without a unit: `1000`, `1.5GB`, `64 MiB`.
-pub fn parse(text: &str) -> Result<u64, String> {
-    let (number, unit) =
-        text.split_at(text.find(|it: char| it.is_ascii_alphabetic()).unwrap_or(text.len()));
-    let (number, unit) = (number.trim(), unit.trim().to_ascii_lowercase());
-    let unit = unit.strip_suffix('b').unwrap_or(&unit);
-    let (letter, base) = unit.strip_suffix('i').map_or((unit, 1000_u64), |letter| (letter, 1024));
-    let scale = ["", "k", "m", "g", "t"]
-        .iter()
-        .zip(0..)
-        .find(|(it, _)| **it == letter)
-        .map(|(_, power)| base.pow(power));
-    let bytes = scale.and_then(|scale| match number.parse::<u64>() {
-        Ok(whole) => whole.checked_mul(scale),
-        Err(_) => Some(number.parse::<f64>().ok()? * scale as f64)
-            .filter(|it| (0.0..1e19).contains(it))
-            .map(|it| it as u64),
-    });
-    bytes.ok_or_else(|| "it must be a size such as 1000, 500MB or 1GiB".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{format, parse};
-
-    #[test]
-    fn sizes_are_read_in_powers_of_1000_and_of_1024() {
-        let read = ["0", "7B", "1.5GB", "64 MiB", "1Gi", "2k"].map(|text| parse(text).unwrap());
-        assert_eq!(read, [0, 7, 1_500_000_000, 64 << 20, 1 << 30, 2000]);
-        for text in ["", "GB", "-1", "1XB", "1e3", "99999999999TB", "NaN"] {
-            assert!(parse(text).is_err(), "{text}");
-        }
-    }
+    use super::format;
 
     #[test]
     fn sizes() {

@@ -72,8 +72,8 @@ pub fn command() -> Command {
         .arg(flags::time("duration", "duration of a measurement [default: 30s, with --search 10s]"))
         .arg(flags::time("warmup", "duration of the load before each measurement [default: 5s]"))
         .arg(flags::integer("conns", "connections, spread over the endpoints [default: 6]"))
-        .arg(flags::integer("lease-size", "length of a node's lease object in bytes [default: 400]"))
-        .arg(flags::integer("pod-size", "length of a pod object in bytes [default: 2000]"))
+        .arg(flags::size("lease-size", "length of a node's lease object in bytes [default: 400]"))
+        .arg(flags::size("pod-size", "length of a pod object in bytes [default: 2000]"))
         .arg(flags::text("prefix", "prefix of the keys [default: /registry/]"))
         .arg(flags::integer("seed", "seed of the random numbers [default: 1]"))
         .arg(flags::text(

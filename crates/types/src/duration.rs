@@ -1,4 +1,4 @@
-//! Durations in the syntax of Go, as etcd's flags have them.
+//! Durations in the syntax of Go, as etcd's flags have them, and with `d` for days of 24 hours.
 
 use std::time::Duration;
 
@@ -10,9 +10,12 @@ const DECIMALS_MAX: usize = 13;
 /// The reason why a text is no duration.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum BadDuration<'a> {
-    /// The text is empty, has no number where there must be one, or is too large.
+    /// The text is empty, or has no number where there must be one.
     #[error("invalid duration")]
     Invalid,
+    /// The duration exceeds 292 years.
+    #[error("duration is too long")]
+    TooLong,
     /// A number has no unit.
     #[error("missing unit in duration")]
     MissingUnit,
@@ -21,8 +24,8 @@ pub enum BadDuration<'a> {
     UnknownUnit(&'a str),
 }
 
-/// Parses a duration such as `300ms`, `1.5h` or `2h45m`. Negative ones are refused, since no flag has a use for them.
-pub fn parse_go_duration(text: &str) -> Result<Duration, BadDuration<'_>> {
+/// Parses a duration such as `300ms`, `1.5h` or `7d12h`. Negative ones are refused, since no flag has a use for them.
+pub fn parse_duration(text: &str) -> Result<Duration, BadDuration<'_>> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
         return Ok(Duration::ZERO);
@@ -48,7 +51,7 @@ pub fn parse_go_duration(text: &str) -> Result<Duration, BadDuration<'_>> {
         rest = after;
     }
     // Go's durations end at 2^63 nanoseconds, which is 292 years.
-    let nanos = i64::try_from(nanos).map_err(|_| BadDuration::Invalid)?;
+    let nanos = i64::try_from(nanos).map_err(|_| BadDuration::TooLong)?;
     Ok(Duration::from_nanos(nanos.unsigned_abs()))
 }
 
@@ -60,6 +63,7 @@ fn nanos_per(unit: &str) -> Option<u128> {
         "s" => NANOS_PER_SECOND,
         "m" => 60 * NANOS_PER_SECOND,
         "h" => 60 * 60 * NANOS_PER_SECOND,
+        "d" => 24 * 60 * 60 * NANOS_PER_SECOND,
         _ => return None,
     })
 }
@@ -81,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_go_reads_them() {
+    fn durations_have_the_units_of_go_and_days() {
         let cases = [
             ("0", 0),
             ("0s", 0),
@@ -90,6 +94,7 @@ mod tests {
             ("1.5h", 5_400_000_000_000),
             ("2h45m", 9_900_000_000_000),
             ("1h30m0.5s", 5_400_500_000_000),
+            ("1d12h", 129_600_000_000_000),
             (".5s", 500_000_000),
             ("5.s", 5_000_000_000),
             ("+3ns", 3),
@@ -100,13 +105,13 @@ mod tests {
             ("9223372036854775807ns", i64::MAX.unsigned_abs()),
         ];
         for (text, nanos) in cases {
-            assert_eq!(parse_go_duration(text), Ok(Duration::from_nanos(nanos)), "{text}");
+            assert_eq!(parse_duration(text), Ok(Duration::from_nanos(nanos)), "{text}");
         }
     }
 
     #[test]
     fn invalid_durations_are_refused_with_the_reason() {
-        use BadDuration::{Invalid, MissingUnit, UnknownUnit};
+        use BadDuration::{Invalid, MissingUnit, TooLong, UnknownUnit};
         let cases = [
             ("", Invalid),
             ("+", Invalid),
@@ -115,15 +120,15 @@ mod tests {
             ("-1s", Invalid),
             (".s", Invalid),
             ("1.2.3s", Invalid),
-            ("3000000h", Invalid),
-            ("9223372036854775808ns", Invalid),
+            ("3000000h", TooLong),
+            ("9223372036854775808ns", TooLong),
             ("10", MissingUnit),
             ("1s2", MissingUnit),
-            ("1d", UnknownUnit("d")),
+            ("1w", UnknownUnit("w")),
             ("1 s", UnknownUnit(" s")),
         ];
         for (text, reason) in cases {
-            assert_eq!(parse_go_duration(text), Err(reason), "{text}");
+            assert_eq!(parse_duration(text), Err(reason), "{text}");
         }
     }
 }
