@@ -1,6 +1,6 @@
 //! Points in time, as people type and read them.
 
-use chrono::{DateTime, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone};
+use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone};
 use kvorum_types::parse_duration;
 
 /// Reads a time that is not after `now`. One without an offset is in the time zone of `now`.
@@ -34,6 +34,17 @@ pub fn parse<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTim
     Ok(time)
 }
 
+/// Refuses the revision of a typed time if it is that of the empty store. A cluster does not know when it was created, so
+/// every time before its first write has that revision, and an undo to a mistyped year would delete all keys.
+pub fn check_revision(revision: i64) -> Result<i64, &'static str> {
+    match revision {
+        ..=1 => Err(
+            "that time is before the cluster's first write; for the empty store, give revision 1",
+        ),
+        _ => Ok(revision),
+    }
+}
+
 /// Formats a time as RFC 3339 with the offset of its zone, which [`parse`] reads back.
 pub fn format<Zone: TimeZone>(time: &DateTime<Zone>) -> String {
     time.to_rfc3339_opts(chrono::SecondsFormat::Secs, false)
@@ -41,7 +52,9 @@ pub fn format<Zone: TimeZone>(time: &DateTime<Zone>) -> String {
 
 /// Reads a date, a time of day, or both.
 fn local_time(text: &str, now: NaiveDateTime) -> Option<NaiveDateTime> {
-    let date = |text| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok();
+    // With a shorter year, as in 26-12-29, neither the century nor the order of the fields is known.
+    let date =
+        |text| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().filter(|day| day.year() >= 1000);
     let time_of_day = |text| {
         ["%H:%M:%S", "%H:%M"].iter().find_map(|form| NaiveTime::parse_from_str(text, form).ok())
     };
@@ -90,6 +103,8 @@ mod tests {
         for (text, reason) in [
             ("", "is no time"),
             ("10m", "\"10m ago\" (in quotes)"),
+            ("26-12-24 22:02", "is no time"),
+            ("12-11-26", "is no time"),
             ("25:00", "is no time"),
             ("10 ago", "missing unit"),
             ("4000000000d ago", "too long"),

@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use kvorum_catalog::Marks;
+use kvorum_client::times;
 use kvorum_machine::InitialState;
 use kvorum_proto::wire::KeyValue;
 
@@ -97,6 +98,6 @@ fn revision_of_time(state: &dyn InitialState, seconds: u64) -> Result<i64, Strin
              give that revision to take it all the same",
             local_time(last)
         )),
-        _ => Ok(revision),
+        _ => Ok(times::check_revision(revision)?),
     }
 }

@@ -246,3 +246,24 @@ async fn an_undo_reads_the_present_folder_of_a_cluster_whose_id_has_several() {
     assert_eq!(code, 0, "{error}");
     assert_eq!(count_old(&cluster.endpoint(0)).await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_year_deletes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let endpoint = cluster.endpoint(0);
+    endpoint.put("p/key", "old").await.unwrap();
+    let file = write(dir.path(), &save(&endpoint).await.bytes);
+    for (to, reason) in [
+        ("26-12-29T22:02", "is no time"),
+        ("0026-12-29T22:02:00Z", "first write"),
+        ("2006-12-29", "first write"),
+        (&format!("2006-12-29 --from {}", file.display()), "first write"),
+    ] {
+        let (code, said, error) = undo(&cluster, &format!("--to {to} --delete-newer --yes"));
+        assert!(code != 0 && error.contains(reason), "{to}: {said}{error}");
+    }
+    assert_eq!(keys(&endpoint).await, "p/key=old ");
+    assert_eq!(undo(&cluster, "--to 1 --delete-newer --yes").0, 0);
+    assert_eq!(keys(&endpoint).await, "");
+}

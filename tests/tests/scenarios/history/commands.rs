@@ -36,6 +36,8 @@ async fn get_reads_at_a_time_and_shows_it_with_its_zone() {
     for mistake in [&["--at", "10m", "ago"][..], &["--at="], &["--at", "10:05", "--rev", "2"]] {
         assert_eq!(kvorumctl(&cluster, &[&["get", "k"], mistake].concat()).0, 128, "{mistake:?}");
     }
+    let (code, _, error) = kvorumctl(&cluster, &["get", "k", "--at", "2002-09-13"]);
+    assert!(code == 1 && error.contains("before the cluster's first write"), "{error}");
 
     cluster.endpoint(0).compact(3).await.unwrap();
     let refusal = "Error: cannot read at 2020-09-13T14:04:00+02:00: etcdserver: mvcc: required revision has been compacted\n";

@@ -88,9 +88,9 @@ async fn revision_at(
 ) -> Result<i64, Failure> {
     let (unix_seconds, shown) = (time.timestamp().max(0).unsigned_abs(), times::format(time));
     let found = session.client.revision_at_with(RevisionAtRequest { unix_seconds, serializable });
-    let revision = found
-        .await
-        .map_err(|error| Failure::new(ERROR, format!("cannot read at {shown}: {error}")))?;
+    let failed = |reason: &str| Failure::new(ERROR, format!("cannot read at {shown}: {reason}"));
+    let revision = found.await.map_err(|error| failed(&error.to_string()))?;
+    times::check_revision(revision).map_err(failed)?;
     errln!("At {shown}: revision {revision}");
     Ok(revision)
 }

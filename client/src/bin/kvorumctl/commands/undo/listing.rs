@@ -70,10 +70,11 @@ impl Listing {
     ) -> Result<Listing, Failure> {
         let revision = match when {
             When::Revision(revision) => revision,
-            When::Time(time) => client
-                .revision_at(time.into())
-                .await
-                .map_err(|error| explained(error, USE_BACKUP))?,
+            When::Time(time) => {
+                let found = client.revision_at(time.into()).await;
+                let revision = found.map_err(|error| explained(error, USE_BACKUP))?;
+                times::check_revision(revision).map_err(|reason| Failure::new(ERROR, reason))?
+            }
         };
         let mut listing = Listing::of_revision(client, prefix, revision, USE_BACKUP);
         // The first page is read now, so that the need for a backup is the first error.
