@@ -10,6 +10,7 @@ use super::serve::{self, Serve};
 use super::snapshot::{self, SnapshotAction};
 use super::wal::{self, WalCommand};
 use crate::config::error::ConfigError;
+use crate::config::flags::help;
 use crate::config::flags::settings::Diagnostics;
 use crate::config::flags::word_order::command_first;
 use crate::config::model::MemberConfig;
@@ -59,6 +60,10 @@ pub(crate) fn parse_action(
         return Ok(print(usage));
     }
     Ok(match arguments.first().map(String::as_str) {
+        Some("help") => {
+            let usage = arguments.get(1).and_then(|command| usage_of(command));
+            usage.map_or_else(|| Action::Print(help::serve_text()), print)
+        }
         Some("dev") => dev::parse(arguments)?.map_or_else(|| print(dev::USAGE), Action::Dev),
         Some("snapshot") => Action::Snapshot(snapshot::parse(arguments)?),
         Some("migrate") => match follow::parse(arguments)? {
@@ -88,16 +93,19 @@ pub(crate) fn parse_action(
 /// The usage of a subcommand, if its help is requested.
 fn requested_usage(arguments: &[String]) -> Option<&'static str> {
     let (command, rest) = arguments.split_first()?;
-    let usage = match command.as_str() {
+    let is_help = |argument: &String| matches!(argument.as_str(), "--help" | "-help" | "-h");
+    usage_of(command).filter(|_| rest.iter().any(is_help))
+}
+
+fn usage_of(command: &str) -> Option<&'static str> {
+    Some(match command {
         "dev" => dev::USAGE,
         "snapshot" => snapshot::USAGE,
         "migrate" => migrate::USAGE,
         "downgrade-layout" => downgrade_layout::USAGE,
         "wal" => wal::USAGE,
         _ => return None,
-    };
-    let is_help = |argument: &String| matches!(argument.as_str(), "--help" | "-help" | "-h");
-    rest.iter().any(is_help).then_some(usage)
+    })
 }
 
 fn not_unicode(argument: OsString) -> ConfigError {

@@ -38,8 +38,8 @@ Usage:
   kvorum --version
     Show the version.
 
-  kvorum -h | --help
-    Show this help.
+  kvorum -h | --help | help [COMMAND]
+    Show this help, or that of a command.
 
 A flag is given as --flag value or --flag=value. If it is missing, the environment variable KVORUM_FLAG is read, then
 ETCD_FLAG (upper case, underscores for dashes). If the sources of a flag differ, the member does not start.

@@ -149,7 +149,7 @@ fn every_flag_stands_in_one_list() {
 
 #[test]
 fn help_and_version_are_printed_whatever_the_environment_says() {
-    for line in ["--help", "-h", "-help", "--name a --help"] {
+    for line in ["help", "help version", "--help", "-h", "-help", "--name a --help"] {
         match run(line, &[("ETCD_ELECTION_TIMEOUT", "x")]).unwrap().command {
             Command::Print(text) => {
                 assert!(FLAGS.iter().all(|flag| text.contains(&format!("  --{}", flag.name))));
@@ -218,8 +218,14 @@ fn subcommands_are_read() {
 
 #[test]
 fn the_help_of_a_subcommand_is_no_error() {
-    for line in ["dev -h", "migrate --help", "migrate back --help", "snapshot --help", "wal -help"]
-    {
+    for line in [
+        "help snapshot restore",
+        "dev -h",
+        "migrate --help",
+        "migrate back --help",
+        "snapshot --help",
+        "wal -help",
+    ] {
         match run(line, &[]).unwrap().command {
             Command::Print(text) => assert!(text.starts_with("usage: kvorum "), "{line}: {text}"),
             other => panic!("{line}: {other:?}"),
