@@ -78,8 +78,14 @@ fn check_limit(context: &Permitted) -> Result<(), CallError> {
 }
 
 /// A random positive number.
+/// Draws an id that has a letter in hexadecimal, so that `kvorumctl txn` cannot take its printed form for a decimal one.
 fn random_id() -> i64 {
-    rand::random_range(1..=i64::MAX)
+    loop {
+        let id = rand::random_range(1..=i64::MAX);
+        if format!("{id:x}").contains(char::is_alphabetic) {
+            return id;
+        }
+    }
 }
 
 /// Revokes a lease, and deletes its keys.
@@ -92,5 +98,15 @@ pub(in super::super) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError>
             frame(&response)
         }
         _ => Err(CallError::Internal),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::random_id;
+
+    #[test]
+    fn no_printed_id_is_a_decimal_number() {
+        assert!((0..50_000).all(|_| format!("{:x}", random_id()).parse::<i64>().is_err()));
     }
 }

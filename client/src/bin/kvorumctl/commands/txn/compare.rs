@@ -16,16 +16,17 @@ pub fn parse(line: &[u8]) -> Result<Compare, String> {
     let (Some(key), Some(sign), Some(value)) = (&parts.key, &parts.sign, &parts.value) else {
         return Err(format!("malformed comparison: {shown}; got {}", parts.shown(&target)));
     };
-    let number = || {
-        let text = String::from_utf8_lossy(value);
-        parse_int(&text, Base::Decimal).map_err(|_| format!("invalid txn compare request: {shown}"))
-    };
+    let text = String::from_utf8_lossy(value);
+    let invalid = |_| format!("invalid txn compare request: {shown}");
+    let number = || parse_int(&text, Base::Decimal).map_err(invalid);
+    let hexadecimal =
+        || parse_int(text.strip_prefix("0x").unwrap_or(&text), Base::Hexadecimal).map_err(invalid);
     let (target, union) = match target.as_ref() {
         "ver" | "version" => (CompareTarget::Version, TargetUnion::Version(number()?)),
         "c" | "create" => (CompareTarget::Create, TargetUnion::CreateRevision(number()?)),
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number()?)),
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(value.clone().into())),
-        "lease" => (CompareTarget::Lease, TargetUnion::Lease(number()?)),
+        "lease" => (CompareTarget::Lease, TargetUnion::Lease(number().or_else(|_| hexadecimal())?)),
         _ => return Err(format!("malformed comparison: {shown} (unknown target {target})")),
     };
     let result = match sign.as_slice() {

@@ -36,7 +36,9 @@ pub fn command() -> Command {
              \n    value(\"fruit\") = \"apple\"\n    \
              create(\"fruit\") != \"0\"\n\n\
              (also version, mod and lease; and =, !=, < and >), then operations to run if all comparisons \
-             hold (get, put and del as on the command line), then operations to run otherwise.",
+             hold (get, put and del as on the command line), then operations to run otherwise.\n\n\
+             A lease is compared with an id as `lease grant` prints it. An id without letters is decimal, unless it \
+             begins with 0x.",
         )
         .arg(flags::arguments())
         .arg(flags::switch("interactive", "print a prompt before each group").short('i'))

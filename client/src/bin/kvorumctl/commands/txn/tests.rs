@@ -161,3 +161,15 @@ fn operations_that_make_no_sense() {
     let text = "put command needs 1 argument and input from stdin or 2 arguments";
     assert_eq!(txn("\nput a\n\n\n"), Err(Failure::new(BAD_ARGUMENTS, text)));
 }
+
+#[test]
+fn a_lease_id_is_hexadecimal_unless_it_has_only_digits() {
+    for (text, id) in [
+        ("094d77aa9e38260f", 0x094d_77aa_9e38_260f),
+        ("0x77", 0x77),
+        ("1000000000000000", 1_000_000_000_000_000),
+    ] {
+        let parsed = compare::parse(format!(r#"lease("k") = "{text}""#).as_bytes());
+        assert_eq!(parsed.unwrap().target_union, Some(TargetUnion::Lease(id)));
+    }
+}
