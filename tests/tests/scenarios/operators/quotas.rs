@@ -155,3 +155,13 @@ async fn live_data_near_the_quota_is_named_and_not_compacted() {
     );
     assert_eq!(endpoint.hash_kv(0).await.unwrap().compact_revision, -1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_set_names_the_limits_that_it_drops() {
+    let cluster = Cluster::of(1).in_memory().start().await;
+    let warning = |flags: &str| control(&cluster, 0, &format!("quota set {flags}")).2;
+    assert_eq!(warning("/a/ --keys 2 --bytes 1KiB --history-bytes 0"), "");
+    assert_eq!(warning("/a/b/ --keys 1"), "");
+    assert!(warning("/a/ --keys 3").ends_with("has dropped --bytes 1024 --history-bytes 0\n"));
+    assert_eq!(warning("/a/ --keys 4"), "");
+}

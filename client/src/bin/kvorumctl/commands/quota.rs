@@ -12,6 +12,9 @@ use crate::failure::{BAD_ARGUMENTS, Failure};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
+/// The flags of a quota's limits.
+const LIMITS: [&str; 3] = ["keys", "bytes", "history-bytes"];
+
 pub fn command() -> Command {
     let size = |name, help| flags::text(name, help).value_name("SIZE").value_parser(parse_size);
     let set = Command::new("set")
@@ -70,8 +73,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 async fn set(matches: &ArgMatches) -> Result<(), Failure> {
-    let limits =
-        ["keys", "bytes", "history-bytes"].map(|name| matches.get_one::<u64>(name).copied());
+    let limits = LIMITS.map(|name| matches.get_one::<u64>(name).copied());
     let ([key_count_max, live_bytes_max, history_bytes_max], prefix) = (limits, prefix(matches)?);
     if limits == [None; 3] {
         return Err(Failure::new(
@@ -81,7 +83,13 @@ async fn set(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let quota = Quota { prefix, key_count_max, live_bytes_max, history_bytes_max };
     let session = Session::open(matches).await?;
+    let before = session.client.quotas().await.map_err(Failure::of_own_call)?;
     let usage = session.client.set_quota(quota.clone()).await.map_err(Failure::of_own_call)?;
+    if let Some(old) =
+        before.into_iter().filter_map(|it| it.quota).find(|it| it.prefix == quota.prefix)
+    {
+        warn_of_dropped(&old, matches);
+    }
     let mut used = limits.into_iter().zip([usage.key_count, usage.live_bytes, usage.history_bytes]);
     if used.any(|(limit, used)| limit.is_some_and(|limit| used > limit)) {
         errln!("Warning: the prefix is above this quota already, so writes that add to it fail");
@@ -89,6 +97,19 @@ async fn set(matches: &ArgMatches) -> Result<(), Failure> {
     session
         .printer
         .quotas(&mut output(), vec![QuotaUsage { quota: Some(quota), usage: Some(usage) }])
+}
+
+/// Names the limits of the replaced quota that were not given again, as the flags that bring them back.
+fn warn_of_dropped(old: &Quota, matches: &ArgMatches) {
+    let dropped: Vec<String> = LIMITS
+        .into_iter()
+        .zip([old.key_count_max, old.live_bytes_max, old.history_bytes_max])
+        .filter(|(flag, _)| !matches.contains_id(flag))
+        .filter_map(|(flag, limit)| Some(format!("--{flag} {}", limit?)))
+        .collect();
+    if !dropped.is_empty() {
+        errln!("Warning: quota set replaces all limits, and has dropped {}", dropped.join(" "));
+    }
 }
 
 fn prefix(matches: &ArgMatches) -> Result<Bytes, Failure> {
