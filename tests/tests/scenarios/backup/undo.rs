@@ -267,3 +267,15 @@ async fn a_mistyped_year_deletes_nothing() {
     assert_eq!(undo(&cluster, "--to 1 --delete-newer --yes").0, 0);
     assert_eq!(keys(&endpoint).await, "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_has_a_line_for_each_key_and_a_summary() {
+    let cluster = Cluster::of(1).in_memory().start().await;
+    damage(&cluster.endpoint(0)).await;
+    let expected = [
+        r#"{"key":"cC9uZXcK","outcome":"newer"}"#,
+        r#"{"to_revision":10,"revision":12,"is_preview":true,"counts":{"newer":1}}"#,
+    ];
+    assert_eq!(undo(&cluster, "--to 10 -w json").1.lines().collect::<Vec<_>>(), expected);
+    assert_eq!(undo(&cluster, "--to 7 -w json --yes").0, 1, "a lease is gone");
+}

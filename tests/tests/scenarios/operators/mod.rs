@@ -9,6 +9,7 @@ mod drill;
 mod du;
 mod erasure;
 mod fairness;
+mod json;
 mod leases;
 mod monitoring;
 mod outages;

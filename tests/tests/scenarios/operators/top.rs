@@ -60,3 +60,11 @@ async fn a_lost_member_is_named_and_the_others_are_shown() {
     assert!(lost[0].contains("no answer"), "{frame}");
     assert!(["m0 ", "m2 "].iter().all(|name| frame.contains(&format!("\n{name}"))), "{frame}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_frame_fails_if_no_member_answers() {
+    let dir = tempfile::tempdir().unwrap();
+    let endpoint = format!("--endpoints=unix://{}/none", dir.path().display());
+    let (code, frame, _) = run("kvorumctl", &["top", "--once", "--interval=200ms", &endpoint], &[]);
+    assert!(code == 1 && frame.starts_with("no member answers"), "{code}: {frame}");
+}

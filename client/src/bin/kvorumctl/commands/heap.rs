@@ -12,6 +12,7 @@ use super::{endpoint, help, output};
 use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
 use crate::flags::{self, Flags};
 use crate::go::errno;
+use crate::go::json::Object;
 use crate::output::heap::{Row, Value};
 use crate::paths;
 use crate::session::Session;
@@ -217,7 +218,11 @@ async fn profile(matches: &ArgMatches) -> Result<(), Failure> {
         let why = errno::text(&error);
         Failure::new(ERROR, format!("cannot write {}: {why}", file.display()))
     })?;
-    writeln!(output(), "Profile saved at {}", file.display())?;
+    if session.printer.is_json() {
+        writeln!(output(), "{}", Object::new().text("path", &file.to_string_lossy()).finish())?;
+    } else {
+        writeln!(output(), "Profile saved at {}", file.display())?;
+    }
     Ok(())
 }
 

@@ -24,6 +24,14 @@ impl Object {
         if number == N::default() { self } else { self.raw(name, &number.to_string()) }
     }
 
+    /// Adds a number if there is one, even if it is zero.
+    pub fn optional(self, name: &str, number: Option<impl Display>) -> Object {
+        match number {
+            Some(number) => self.raw(name, &number.to_string()),
+            None => self,
+        }
+    }
+
     /// Adds a bool.
     pub fn flag(self, name: &str, flag: bool) -> Object {
         if flag { self.raw(name, "true") } else { self }

@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 
-use kvorum_client::api::etcdserverpb::StatusResponse;
 use kvorum_client::metrics::Page;
 
 use super::changes::Changes;
@@ -13,7 +12,7 @@ use crate::go::size;
 use crate::output::grid::{self, text};
 
 /// Rows of the lists of prefixes, calls and clients.
-const ROWS_MAX: usize = 10;
+pub const ROWS_MAX: usize = 10;
 /// Columns of a name or a prefix. The end of longer ones is left out.
 const NAME_COLUMNS_MAX: usize = 48;
 
@@ -27,19 +26,14 @@ pub fn render(before: Option<&Sample>, now: &Sample, changes: Option<&Changes>) 
     let mut frame = summary(now);
     frame.extend(backups(now).map(|state| format!("\nbackups: {state}")));
     frame.push_str("\n\n");
-    let newest = statuses(now).map(|status| status.raft_applied_index).max().unwrap_or(0);
     let rows = now.answers.iter().map(|answers| {
         let before = before.and_then(|before| before.of(&answers.endpoint));
-        member(now, answers, &Figures::of(before, answers), newest)
+        member(now, answers, &Figures::of(before, answers))
     });
     frame.push_str(&grid(&MEMBERS, 3, &rows.collect::<Vec<_>>()));
     for answers in &now.answers {
         let name = text(&answers.endpoint);
-        let errors = match &answers.status {
-            Ok(status) => &status.errors[..],
-            Err(error) => std::slice::from_ref(error),
-        };
-        for error in errors {
+        for error in answers.errors() {
             writeln!(frame, "{name}: {}", text(error)).expect("a String takes it");
         }
     }
@@ -61,10 +55,6 @@ pub fn render(before: Option<&Sample>, now: &Sample, changes: Option<&Changes>) 
     frame
 }
 
-fn statuses(sample: &Sample) -> impl Iterator<Item = &StatusResponse> {
-    sample.answers.iter().filter_map(|answers| answers.status.as_ref().ok())
-}
-
 /// Number of members, leader, term and revision, as far as they are known.
 fn summary(sample: &Sample) -> String {
     let mut parts = Vec::new();
@@ -74,7 +64,7 @@ fn summary(sample: &Sample) -> String {
         count => parts.push(format!("{count} members")),
     }
     // The member with the newest term knows best.
-    let newest = statuses(sample).max_by_key(|status| (status.raft_term, status.leader));
+    let newest = sample.statuses().max_by_key(|status| (status.raft_term, status.leader));
     if let Some(status) = newest {
         parts.push(match status.leader {
             0 => "no leader".to_owned(),
@@ -82,14 +72,14 @@ fn summary(sample: &Sample) -> String {
         });
         parts.push(format!("term {}", status.raft_term));
     }
-    let revisions = statuses(sample).filter_map(|status| status.header.as_ref());
+    let revisions = sample.statuses().filter_map(|status| status.header.as_ref());
     parts
         .extend(revisions.map(|header| header.revision).max().map(|one| format!("revision {one}")));
     if parts.is_empty() { "no member answers".to_owned() } else { parts.join(", ") }
 }
 
 /// The state of the backups in a location. None if no member has one.
-fn backups(sample: &Sample) -> Option<String> {
+pub fn backups(sample: &Sample) -> Option<String> {
     const NO_UPLOADER: &str = "none of these endpoints uploads";
     let pages = || sample.answers.iter().filter_map(|answers| answers.page.as_ref());
     let with = |name| pages().find(|page| page.sum(name, &[]) == Some(1.0));
@@ -124,26 +114,14 @@ fn name_of(sample: &Sample, id: u64) -> String {
     name.map_or_else(|| format!("{id:x}"), |name| text(name))
 }
 
-fn member(
-    sample: &Sample,
-    answers: &Answers,
-    figures: &Figures,
-    newest: u64,
-) -> Vec<Option<String>> {
+fn member(sample: &Sample, answers: &Answers, figures: &Figures) -> Vec<Option<String>> {
     let status = answers.status.as_ref().ok();
-    let id = status.and_then(|status| status.header.as_ref()).map(|header| header.member_id);
-    let role = match status {
-        None => "no answer",
-        Some(status) if status.is_learner => "learner",
-        Some(status) if Some(status.leader) == id => "leader",
-        Some(_) => "follower",
-    };
     let bytes =
         |count: Option<i64>| count.and_then(|count| u64::try_from(count).ok()).map(size::format);
     let [median, highest] = figures.latency.map(|latency| latency.map(time));
     vec![
-        Some(id.map_or_else(|| text(&answers.endpoint), |id| name_of(sample, id))),
-        Some(role.to_owned()),
+        Some(answers.member_id().map_or_else(|| text(&answers.endpoint), |id| name_of(sample, id))),
+        Some(answers.role().to_owned()),
         match &answers.kvorum_version {
             Some(version) => Some(format!("kvorum {}", text(version))),
             None => status.map(|status| text(&status.version)),
@@ -159,7 +137,7 @@ fn member(
         bytes(status.map(|status| status.db_size)),
         bytes(status.map(|status| status.db_size_in_use)),
         figures.watchers.map(|count| format!("{count:.0}")),
-        status.map(|status| newest.saturating_sub(status.raft_applied_index).to_string()),
+        status.map(|status| sample.entries_behind(status).to_string()),
     ]
 }
 
@@ -210,7 +188,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use kvorum_client::Error;
-    use kvorum_client::api::etcdserverpb::ResponseHeader;
+    use kvorum_client::api::etcdserverpb::{ResponseHeader, StatusResponse};
 
     use super::super::changes::Count;
     use super::*;

@@ -10,6 +10,7 @@
 mod changes;
 mod figures;
 mod frame;
+mod json;
 mod sample;
 mod screen;
 
@@ -25,7 +26,7 @@ use self::changes::Changes;
 use self::sample::{Sample, Target};
 use self::screen::Screen;
 use super::{endpoint, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -45,10 +46,11 @@ pub fn command() -> Command {
         .long_about(
             "Shows members, rates, latencies, and the busiest keys and clients, live, until it is stopped.\n\n\
              With one endpoint it shows all members. Figures come from the status and the metrics of each. The busiest prefixes come from a watch, which takes \
-             at most 10000 changes from one endpoint for each frame. Without a terminal, one frame is printed.",
+             at most 10000 changes from one endpoint for each frame. Without a terminal, or with -w json, one frame is \
+             printed, and the exit code is 1 if no member answers.",
         )
         .arg(flags::arguments())
-        .arg(flags::switch("once", "print one frame as plain text"))
+        .arg(flags::switch("once", "print one frame, and exit"))
         .arg(flags::time("interval", "time between frames, over which rates are measured [default: 2s]"))
         .arg(flags::switch("cluster", "use all endpoints from the cluster member list"))
         .arg(flags::text("prefix", "watch only the changes of keys with this prefix [default: all keys]"))
@@ -93,9 +95,17 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let members = targets(&session, endpoints)?;
     let cluster = &session.client;
     let first = Sample::take(cluster, &members).await;
-    if options.is_once || !Term::stdout().is_term() {
+    if options.is_once || session.printer.is_json() || !Term::stdout().is_term() {
         let (changes, sample) = measure(cluster, &members, &options).await;
-        output().write_all(frame::render(Some(&first), &sample, Some(&changes)).as_bytes())?;
+        let frame = if session.printer.is_json() {
+            json::render(&first, &sample, &changes)
+        } else {
+            frame::render(Some(&first), &sample, Some(&changes))
+        };
+        output().write_all(frame.as_bytes())?;
+        if sample.statuses().next().is_none() {
+            return Err(Failure::new(ERROR, "no member answers"));
+        }
         return Ok(());
     }
     let mut signals = Signals::catch()?;

@@ -32,6 +32,29 @@ pub struct Answers {
     pub at: Instant,
 }
 
+impl Answers {
+    pub fn member_id(&self) -> Option<u64> {
+        Some(self.status.as_ref().ok()?.header?.member_id)
+    }
+
+    pub fn role(&self) -> &'static str {
+        match &self.status {
+            Err(_) => "no answer",
+            Ok(status) if status.is_learner => "learner",
+            Ok(status) if Some(status.leader) == self.member_id() => "leader",
+            Ok(_) => "follower",
+        }
+    }
+
+    /// The errors that the member reports, or the reason why it gave no status.
+    pub fn errors(&self) -> &[String] {
+        match &self.status {
+            Ok(status) => &status.errors,
+            Err(error) => std::slice::from_ref(error),
+        }
+    }
+}
+
 /// The answers of all endpoints.
 #[derive(Debug)]
 pub struct Sample {
@@ -63,6 +86,17 @@ impl Sample {
         let listed = listed.map(|answer| answer.members).unwrap_or_default();
         let names = listed.into_iter().map(|member| (member.id, member.name)).collect();
         Sample { names, answers }
+    }
+
+    /// The statuses of the endpoints that answered.
+    pub fn statuses(&self) -> impl Iterator<Item = &StatusResponse> {
+        self.answers.iter().filter_map(|answers| answers.status.as_ref().ok())
+    }
+
+    /// The number of entries that another member has applied, and this one has not.
+    pub fn entries_behind(&self, status: &StatusResponse) -> u64 {
+        let newest = self.statuses().map(|status| status.raft_applied_index).max();
+        newest.unwrap_or(0).saturating_sub(status.raft_applied_index)
     }
 
     /// The answers of this endpoint.

@@ -21,7 +21,9 @@ use self::step::{Outcome, Rules, Step};
 use super::{bytes, output};
 use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
 use crate::flags::{self, Flags};
+use crate::go::json::Object;
 use crate::go::quote::quoted;
+use crate::output::Printer;
 use crate::session::Session;
 
 /// The number of writes in flight.
@@ -70,7 +72,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         return Err(Failure::new(BAD_ARGUMENTS, "undo command needs one argument as prefix"));
     };
     let when = when(matches.text("to"))?;
-    let client = Session::open(matches).await?.client;
+    let Session { client, printer, .. } = Session::open(matches).await?;
     let earlier = match matches.text("from") {
         "" => Listing::of_history(&client, bytes(prefix.clone()), when).await?,
         source => {
@@ -96,15 +98,19 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let present = Listing::of_present(&client, prefix, advice).await?;
     let to = earlier.revision;
     let at = present.revision;
-    let Walked { counts, output_error } = walk(&client, rules, earlier, present).await?;
+    let Walked { counts, output_error } = walk(&client, printer, rules, earlier, present).await?;
     if let Some(error) = output_error {
         return Err(error.into());
     }
-    writeln!(output(), "Revision {to} against revision {at}: {}.", summary(&counts, rules))?;
+    if printer.is_json() {
+        writeln!(output(), "{}", summary_json(to, at, &counts, rules))?;
+    } else {
+        writeln!(output(), "Revision {to} against revision {at}: {}.", summary(&counts, rules))?;
+    }
     if rules.writes {
         return check_skipped(&counts);
     }
-    if counts.keys().any(|outcome| outcome.is_write()) {
+    if !printer.is_json() && counts.keys().any(|outcome| outcome.is_write()) {
         let to = match when {
             // A location may take a time from an earlier cluster, whose revisions mean other states.
             When::Time(time) if !matches.text("from").is_empty() => times::format(&time),
@@ -143,6 +149,18 @@ fn summary(counts: &BTreeMap<Outcome, u64>, rules: Rules) -> String {
     if parts.is_empty() { "nothing differs".to_owned() } else { parts.join(", ") }
 }
 
+fn summary_json(to: i64, at: i64, counts: &BTreeMap<Outcome, u64>, rules: Rules) -> String {
+    let counts = counts
+        .iter()
+        .fold(Object::new(), |all, (outcome, count)| all.number(outcome.name(), *count));
+    Object::new()
+        .number("to_revision", to)
+        .number("revision", at)
+        .always("is_preview", &(!rules.writes).to_string())
+        .object("counts", Some(counts))
+        .finish()
+}
+
 /// Fails if a key was skipped.
 fn check_skipped(counts: &BTreeMap<Outcome, u64>) -> Result<(), Failure> {
     let has_changed = counts.contains_key(&Outcome::Changed);
@@ -170,6 +188,7 @@ fn when(text: &str) -> Result<When, Failure> {
 /// Carries out and prints the step for each key that differs.
 async fn walk(
     client: &Client,
+    printer: Printer,
     rules: Rules,
     mut earlier: Listing,
     mut present: Listing,
@@ -191,8 +210,12 @@ async fn walk(
             let (key, outcome) = done;
             let outcome = outcome.map_err(|error| step_failed(&key, &error))?;
             if outcome != Outcome::Same {
-                let printed =
-                    writeln!(output(), "{}: {}", quoted(&key), outcome.text(rules.writes));
+                let line = if printer.is_json() {
+                    Object::new().bytes("key", &key).text("outcome", outcome.name()).finish()
+                } else {
+                    format!("{}: {}", quoted(&key), outcome.text(rules.writes))
+                };
+                let printed = writeln!(output(), "{line}");
                 walked.output_error = walked.output_error.or(printed.err());
                 *walked.counts.entry(outcome).or_default() += 1;
             }

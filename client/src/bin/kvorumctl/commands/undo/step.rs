@@ -31,6 +31,20 @@ impl Outcome {
         self <= Outcome::Deleted
     }
 
+    /// The name in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Outcome::Restored => "restored",
+            Outcome::Reverted => "reverted",
+            Outcome::WithoutLease => "without_lease",
+            Outcome::Deleted => "deleted",
+            Outcome::Newer => "newer",
+            Outcome::LeaseGone => "lease_gone",
+            Outcome::Changed => "changed",
+            Outcome::Same => "same",
+        }
+    }
+
     pub fn text(self, is_done: bool) -> &'static str {
         match (self, is_done) {
             (Outcome::Restored, true) => "restored",
