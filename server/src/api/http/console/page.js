@@ -8,6 +8,7 @@ const EVENTS_MAX = 500;
 const LEASES_MAX = 200;
 const KEYS_A_LEASE = 10;
 const INTERVAL_MILLIS = 2000;
+const DAY_MILLIS = 86_400_000;
 const MEMBERS = "cluster/member/list";
 
 const $ = (id) => document.getElementById(id);
@@ -147,9 +148,10 @@ function showMembers(members, state) {
   const known = new Map(state.members.map((member) => [member.id, member]));
   const rows = members.map((member) => {
     const { is_reachable: reachable, behind } = known.get(member.ID) || {};
-    const role = member.ID === state.leader ? "leader" : member.isLearner ? "learner" : "follower";
+    // The last report of an unreachable member says nothing about its present role or log.
+    const role = member.isLearner ? "learner" : !reachable ? "voter" : member.ID === state.leader ? "leader" : "follower";
     const answers = reachable ? "answers" : "does not answer";
-    const lag = behind === null || behind === undefined ? "–" : count(behind);
+    const lag = !reachable || behind === null ? "–" : count(behind);
     const here = member.ID === state.member ? " (this one)" : "";
     const name = element("span", (member.name || "not started") + here);
     name.append(element("span", hex(member.ID), "note"));
@@ -208,22 +210,53 @@ let reading = new AbortController();
 // A time in the browser's zone, with the name of that.
 const timeOf = (seconds) => new Date(seconds * 1000).toLocaleString(undefined, { timeZoneName: "short" });
 
+// The difference between UTC and the browser's zone at a time.
+const offsetMillis = (millis) => new Date(millis).getTimezoneOffset() * 60_000;
+
+// Reads a local time. Date would guess at one that a change of the clocks has skipped or repeated.
+function secondsOf(text) {
+  const local = Date.parse(text + "Z");
+  const offsets = new Set([local - DAY_MILLIS, local + DAY_MILLIS].map(offsetMillis));
+  const times = [...offsets].filter((offset) => offsetMillis(local + offset) === offset).map((offset) => local + offset);
+  if (times.length !== 1) throw new Error(`Clocks were changed at ${text}. Enter another time.`);
+  if (times[0] > Date.now()) throw new Error(`${text} is in the future.`);
+  return Math.max(0, Math.floor(times[0] / 1000));
+}
+
+async function revisionAt(unix_seconds) {
+  if (unix_seconds === null) return undefined;
+  const { revision } = await call("kvorum/history/revision", { unix_seconds });
+  if (Number(revision) <= 1) throw new Error("That time is before the cluster's first write.");
+  return revision;
+}
+
 // Shows the keys with the prefix that is entered, as they were at the time that is entered.
 async function search() {
-  const folder = named($("prefix").value);
-  const unix_seconds = $("at").value ? Math.max(0, Math.floor(new Date($("at").value) / 1000)) : undefined;
-  past = unix_seconds === undefined ? undefined : (await call("kvorum/history/revision", { unix_seconds })).revision;
-  $("past").textContent = past ? `Keys as of ${timeOf(unix_seconds)}, at revision ${past}.` : "";
-  $("past").hidden = !past;
-  $("add").hidden = !may_write || Boolean(past);
-  visit("keys", folder);
+  const at = $("at").value ? secondsOf($("at").value) : null;
+  // A refused time stays out of the address, from which links take it.
+  await revisionAt(at);
+  visit("keys", named($("prefix").value), at);
 }
 
 async function showKeys() {
-  const { is_key, bytes } = place();
+  const { hash } = location;
+  const { is_key, bytes, at } = place();
+  const revision = await revisionAt(at);
+  if (hash !== location.hash) return;
+  const is_listed = revision === past && prefix && lists(prefix, bytes);
+  past = revision;
+  showTime(at);
   if (!is_key) return showFolder(bytes);
-  if (!prefix || !lists(prefix, bytes)) await showFolder(parentOf(bytes));
+  if (!is_listed) await showFolder(parentOf(bytes));
   return showKey(bytes);
+}
+
+function showTime(at) {
+  $("at").valueAsNumber = past ? at * 1000 - offsetMillis(at * 1000) : NaN;
+  $("past").textContent = past ? `Keys as of ${timeOf(at)}, at revision ${past}.` : "";
+  $("past").hidden = !past;
+  $("add").hidden = !may_write || Boolean(past);
+  $("keys-link").hash = hashOf("keys", [], at);
 }
 
 async function showFolder(folder) {
@@ -383,18 +416,21 @@ async function* answersOf(response) {
 // The bytes of a name that begins with the folder as it is shown: it may be no UTF-8.
 function named(text) {
   const folder = shown(prefix);
-  return text.startsWith(folder) ? Uint8Array.of(...prefix, ...utf8(text.slice(folder.length))) : utf8(text);
+  return text.startsWith(folder) ? Uint8Array.of(...(prefix || []), ...utf8(text.slice(folder.length))) : utf8(text);
 }
 
-// Writes a key only if nobody else has changed it since it was shown.
+// Writes a key only if nobody else has changed it since it was shown. False if somebody has.
+async function writeIfUnchanged(key, operation) {
+  const mod_revision = selected ? selected.kv.mod_revision : "0";
+  const compare = [{ key: base64Of(key), target: "MOD", result: "EQUAL", mod_revision }];
+  return Boolean((await call("kv/txn", { compare, success: [operation] })).succeeded);
+}
+
 async function save() {
   const key = selected ? selected.key : named($("new-name").value);
-  const revision = selected ? selected.kv.mod_revision : "0";
-  const compare = [{ key: base64Of(key), target: "MOD", result: "EQUAL", mod_revision: revision }];
   const value = base64Of(utf8($("new-value").value));
   const request_put = { key: base64Of(key), value, ignore_lease: Boolean(selected) };
-  const { succeeded } = await call("kv/txn", { compare, success: [{ request_put }] });
-  if (!succeeded) {
+  if (!(await writeIfUnchanged(key, { request_put }))) {
     const reason = selected ? "has been changed or deleted meanwhile" : "exists already";
     throw new Error(`Not saved: ${shown(key)} ${reason}. Open it to see its value.`);
   }
@@ -403,8 +439,11 @@ async function save() {
 }
 
 async function remove() {
-  if (!confirm(`Delete ${shown(selected.key)}?`)) return;
-  await call("kv/deleterange", { key: base64Of(selected.key) });
+  const { key } = selected;
+  if (!confirm(`Delete ${shown(key)}?`)) return;
+  if (!(await writeIfUnchanged(key, { request_delete_range: { key: base64Of(key) } }))) {
+    throw new Error(`Not deleted: ${shown(key)} has been changed or deleted meanwhile. Open it to see its value.`);
+  }
   visit("keys", prefix);
 }
 
@@ -512,14 +551,17 @@ const PAGES = { cluster: showCluster, usage: () => showUsage(helpers, place().by
 const REPEATED = ["cluster", "leases"];
 
 // The address names what is shown, so that one can go back to it: #leases, #usage=FOLDER, #keys=FOLDER, #key=KEY.
+// Keys as of a time have ?at=UNIX_SECONDS behind that.
 function place() {
-  const [, kind, rest] = location.hash.match(/^#([a-z]*)=?(.*)$/) || [];
+  const [, kind, rest, at] = location.hash.match(/^#([a-z]*)=?(.*?)(?:\?at=(\d+))?$/) || [];
   const name = kind === "key" ? "keys" : kind;
-  return { name: Object.hasOwn(PAGES, name) ? name : "cluster", is_key: kind === "key", bytes: bytesAt(rest || "") };
+  return { name: Object.hasOwn(PAGES, name) ? name : "cluster", is_key: kind === "key", bytes: bytesAt(rest || ""), at: at ? Number(at) : null };
 }
 
-function visit(kind, bytes) {
-  const hash = `#${kind}=${addressOf(bytes)}`;
+const hashOf = (kind, bytes, at) => `#${kind}=${addressOf(bytes)}${at === null ? "" : `?at=${at}`}`;
+
+function visit(kind, bytes, at = place().at) {
+  const hash = hashOf(kind, bytes, at);
   if (hash === location.hash) attempt(open);
   else location.hash = hash;
 }
@@ -527,7 +569,7 @@ function visit(kind, bytes) {
 async function open() {
   const { name } = place();
   for (const link of document.querySelectorAll("nav a")) {
-    if (link.hash === "#" + name) link.setAttribute("aria-current", "page");
+    if (link.hash.startsWith("#" + name)) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
   }
   for (const section of document.querySelectorAll("main > section")) section.hidden = section.id !== name;

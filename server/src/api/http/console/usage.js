@@ -4,7 +4,7 @@
 /** @typedef {{ key_count?: Integer, live_bytes?: Integer, history_bytes?: Integer }} Usage */
 /** @typedef {{ name?: string, usage?: Usage, earlier?: Usage }} Entry */
 /** @typedef {{ total?: Entry, folders?: Entry[], keys?: Entry[], earlier_unix_seconds?: Integer }} Measurement */
-/** @typedef {{ label: string, weight: number, open: () => void }} Tile */
+/** @typedef {{ label: string, usage?: Usage, open: () => void }} Tile */
 
 const FOLDERS_SHOWN = 50;
 const LARGEST_KEYS = 10;
@@ -13,8 +13,11 @@ const TILE_SHADES = 5;
 
 let measuring = new AbortController();
 
-/** @param {Entry} entry */
-const weightOf = ({ usage = {} }) => Number(usage.live_bytes || 0) + Number(usage.history_bytes || 0);
+/**
+ * History includes the live values that were written since the last compaction, so a sum would count them twice.
+ * @param {Tile} tile
+ */
+const weightOf = ({ usage = {} }) => Math.max(Number(usage.live_bytes || 0), Number(usage.history_bytes || 0));
 
 /** @type {(page: Helpers, folder: Uint8Array) => Promise<void>} */
 export async function showUsage(page, folder) {
@@ -33,9 +36,11 @@ export async function showUsage(page, folder) {
   $("usage-total").textContent = `${counted(key_count || 0, "key")}, ${size(live_bytes)} live, ${size(history_bytes)} of history.${since}`;
   /** @param {Entry} entry */
   const label = ({ name }) => shown(bytesOf(name).subarray(folder.length));
-  const tiles = folders.map((one) => ({ label: label(one), weight: weightOf(one), open: () => visit("usage", bytesOf(one.name)) }));
-  const rest = weightOf(total) - tiles.reduce((sum, { weight }) => sum + weight, 0);
-  drawMap(page, [...tiles, { label: tiles.length ? "other keys" : "keys", weight: rest, open: () => visit("keys", folder) }]);
+  const tiles = folders.map((one) => ({ label: label(one), usage: one.usage, open: () => visit("usage", bytesOf(one.name)) }));
+  /** @param {keyof Usage} field */
+  const restOf = (field) => folders.reduce((rest, { usage }) => rest - Number(usage?.[field] || 0), Number(total.usage?.[field] || 0));
+  const rest = { live_bytes: restOf("live_bytes"), history_bytes: restOf("history_bytes") };
+  drawMap(page, [...tiles, { label: tiles.length ? "other keys" : "keys", usage: rest, open: () => visit("keys", folder) }]);
   /** @param {Entry} entry */
   const cells = ({ usage = {} }) => [size(usage.live_bytes), size(usage.history_bytes)];
   fill("folders", folders.map((one, index) => row(button(label(one), tiles[index].open), count(one.usage?.key_count), ...cells(one), growthOf(page, one))));
@@ -53,19 +58,20 @@ function growthOf({ size }, folder) {
 }
 
 /**
- * A tile's area is its live bytes and its history.
+ * A tile's area is its live bytes or its history, whichever is larger.
  * @type {(page: Helpers, all: Tile[]) => void}
  */
 function drawMap({ $, button, element, size }, all) {
-  const tiles = all.filter(({ weight }) => weight > 0).sort((one, other) => other.weight - one.weight);
+  const tiles = all.filter((tile) => weightOf(tile) > 0).sort((one, other) => weightOf(other) - weightOf(one));
   $("map").hidden = !tiles.length;
   const [width, height] = [$("map").clientWidth || 1, $("map").clientHeight || 1];
-  const boxes = squarify(tiles.map(({ weight }) => weight), width, height);
-  $("map").replaceChildren(...tiles.map(({ label, weight, open }, index) => {
+  const boxes = squarify(tiles.map(weightOf), width, height);
+  $("map").replaceChildren(...tiles.map(({ label, usage = {}, open }, index) => {
     const tile = button(label, open);
     tile.className = `tile shade${index % TILE_SHADES}`;
-    tile.title = `${label}: ${size(weight)}`;
-    tile.append(element("span", size(weight), "note"));
+    const sizes = `${size(usage.live_bytes)} live, ${size(usage.history_bytes)} of history`;
+    tile.title = `${label}: ${sizes}`;
+    tile.append(element("span", sizes, "note"));
     const [x, y, across, down] = boxes[index].map((length, side) => `${(100 * length) / (side % 2 ? height : width)}%`);
     Object.assign(tile.style, { left: x, top: y, width: across, height: down });
     return tile;
