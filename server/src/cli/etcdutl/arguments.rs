@@ -123,6 +123,9 @@ fn hash_kv(words: Vec<String>, global: &Global) -> Result<Task, String> {
     let [path] = &*files else {
         return Err(format!("accepts 1 arg(s), received {}", files.len()));
     };
+    if path.is_empty() {
+        return Err("the path is empty".to_owned());
+    }
     let revision = match flags.get("rev") {
         None => 0,
         Some(text) => text.parse().ok().filter(|revision| *revision >= 0).ok_or_else(|| {

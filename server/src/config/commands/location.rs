@@ -49,6 +49,9 @@ impl StateOptions {
                 self.when = Some(When::Index(index?));
             }
             "backup-cluster" => self.cluster = Some(value.to_owned()),
+            "backup-identity" if value.is_empty() => {
+                return Err(ConfigError::Usage("--backup-identity is empty"));
+            }
             "backup-identity" => {
                 self.identity_file = check_encryption(true).map(|()| Some(value.into()))?
             }

@@ -78,7 +78,7 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<ConvertArguments, RequestE
         Asked::Help => return Err(ConfigError::Usage(USAGE).into()),
         Asked::Nothing => {}
     }
-    let from = from.ok_or(ConfigError::Usage(USAGE))?;
+    let from = from.filter(|path| !path.as_os_str().is_empty()).ok_or(ConfigError::Usage(USAGE))?;
     let member = Box::new(MemberConfig::read_identity(&settings)?);
     Ok(ConvertArguments { from, from_wal_dir, skip_hash_check, names_members, member })
 }
@@ -114,6 +114,7 @@ mod tests {
     #[test]
     fn a_migration_without_a_source_is_refused() {
         assert_eq!(parsed("migrate --data-dir new").err(), Some(ConfigError::Usage(USAGE).into()));
+        assert_eq!(parsed("migrate --from=").err(), Some(ConfigError::Usage(USAGE).into()));
         assert_eq!(parsed("migrate --help").err(), Some(ConfigError::Usage(USAGE).into()));
         assert_eq!(
             parsed("migrate --from").err(),

@@ -135,6 +135,9 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<SnapshotAction, ConfigErro
     let mut arguments = arguments.into_iter().skip(1);
     let command = arguments.next().ok_or(ConfigError::Usage(USAGE))?;
     let taken = Arguments::of(arguments.collect())?;
+    if taken.files.iter().any(String::is_empty) {
+        return Err(ConfigError::Usage("a path is empty"));
+    }
     if (taken.is_confirmed && command != "prune") || (taken.state.is_heir && command != "restore") {
         return Err(ConfigError::Usage(USAGE));
     }
@@ -348,6 +351,21 @@ mod tests {
 
     fn parsed(line: &str) -> Result<SnapshotAction, ConfigError> {
         parse(["snapshot"].into_iter().chain(line.split(' ')).map(str::to_owned).collect())
+    }
+
+    #[test]
+    fn an_empty_path_is_refused_as_such() {
+        for line in [
+            "restore ",
+            "restore  b.db",
+            "status ",
+            "drill ",
+            "dump ",
+            "salvage d ",
+            "restore file:///b --backup-identity=",
+        ] {
+            assert!(parsed(line).unwrap_err().to_string().ends_with("is empty"), "{line}");
+        }
     }
 
     #[test]
