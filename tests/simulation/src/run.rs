@@ -23,7 +23,7 @@ use crate::trial::Trial;
 use crate::workload::connection::ClientWorld;
 use crate::workload::record::{History, Recorder};
 use crate::workload::{self, Mix, administrator};
-use crate::world::World;
+use crate::world::{SimMember, World};
 
 /// The time limit of the last phase.
 const LAST_PHASE: Duration = Duration::from_secs(600);
@@ -267,8 +267,14 @@ impl Plan {
         lasting
             .take(1 + world.random(REPEATED_MAX) as usize)
             .for_each(|it| faults::happen(world, it));
+        // Clients have ended, so no disk fills by itself.
+        let has_full_disks = self.kept().iter().any(|(_, it)| it.kind == Kind::FullDisk) && world.random(2) == 0;
+        let full = world.machines().into_iter().filter(|_| has_full_disks);
+        let full: Vec<SimMember> = full.filter_map(|id| world.member(id)).collect();
+        full.iter().for_each(|member| member.set_disk_full(true));
         world.examine().await;
         world.follow_doctor().await;
+        full.iter().for_each(|member| member.set_disk_full(false));
     }
 }
 

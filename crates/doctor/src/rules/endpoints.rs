@@ -8,7 +8,7 @@ use crate::answer::{Answer, Reply, owner};
 use crate::facts::Facts;
 use crate::finding::{Finding, Findings, critical_if};
 use crate::member::{Member, State};
-use crate::remedy::manual;
+use crate::remedy::{Step, Target, manual};
 
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for answer in facts.answers {
@@ -32,7 +32,7 @@ fn check_membership(facts: &Facts, endpoint: &str, view: &ClusterView, findings:
         (None, Some(State::Serving)) => {
             "takes writes, but is no member: the cluster has split".to_owned()
         }
-        (None, _) if facts.commits() => "is no member any more".to_owned(),
+        (None, _) if facts.commits() => return removed(endpoint, view.member_id, findings),
         (Some(member), Some(State::Waiting(reason))) if member.state == State::Serving => {
             format!("has the id of {}, and waits: {reason}", member.name())
         }
@@ -40,6 +40,13 @@ fn check_membership(facts: &Facts, endpoint: &str, view: &ClusterView, findings:
     };
     let remedy = "give clients the endpoints of one cluster; keep the data of both sides, as each may have writes that the other lacks";
     findings.add((Critical, "endpoint-foreign"), None, format!("{endpoint} {fault}"), remedy);
+}
+
+fn removed(endpoint: &str, id: u64, findings: &mut Findings) {
+    let evidence = format!("{endpoint} is no member any more, and has not learned of it");
+    let connect = Step::Connect(vec![Target { id, name: endpoint.to_owned() }]);
+    let remedy = vec![connect, manual("or stop it, and keep its data")];
+    findings.add_steps((Critical, "endpoint-foreign"), None, evidence, remedy);
 }
 
 fn waiting(facts: &Facts, name: &str, reason: &str, findings: &mut Findings) {

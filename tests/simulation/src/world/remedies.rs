@@ -109,6 +109,7 @@ impl World {
 
     fn free_space(&self, id: MachineId) {
         self.on_disk(id, |disk| disk.set_capacity(None));
+self.member(id).inspect(|member| member.set_disk_full(false));
     }
 
     async fn give_up(&self, member: MemberId) {

@@ -22,7 +22,7 @@ const JOBS: NonZeroUsize = NonZeroUsize::new(2).unwrap();
 const SHRINK_RUNS: usize = 20;
 
 /// Signs that the members do all of their work. Each must show in some of the default seeds.
-const SIGNS: [&str; 9] = [
+const SIGNS: [&str; 14] = [
     "seen: replaced segments",
     "seen: dropped tombstones",
     "seen: compressed segments",
@@ -32,6 +32,7 @@ const SIGNS: [&str; 9] = [
     "seen: users",
     "autopilot: Replace",
     "autopilot: Promote",
+"doctor: outage","doctor: partial outage","remedy: start","remedy: connect","remedy: replace",
 ];
 
 fn run(plan: &Plan) -> Outcome {
