@@ -8,18 +8,18 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{join, join_all};
 use kvorum_machine::quota::{Limits, Resource};
 use kvorum_machine::{self as machine, Alarm, AlarmKind};
 use kvorum_mvcc::{Read, View};
 use kvorum_proto::peer::{
     self, ClusterView, MemberView, PrefixLimit, PrefixQuota, Progress, RaftState, Report, VoterSet,
 };
-use kvorum_types::{KeyRange, UsageCounter};
+use kvorum_types::{KeyRange, MemberId, UsageCounter};
 
 use crate::environment::Environment;
-use crate::health::full_disks;
+use crate::health::{full_disks, peer_health};
 use crate::member::Member;
-use crate::peers::Refusal;
 use crate::writes::room;
 
 /// The time limit of [`Member::checked_report`].
@@ -56,8 +56,12 @@ impl<E: Environment> Member<E> {
     /// Like [`Member::report`], after a check that this member keeps up with a leader. To be called on the runtime the member
     /// was started on.
     pub async fn checked_report(&self) -> Report {
-        let progress = self.check_progress().await;
-        Report { raft: Some(self.raft_state(progress)), ..self.report() }
+        let (mut progress, reachable) = join(self.check_progress(), self.probe_peers()).await;
+        let reaches = |leader| self.shared.is_me(leader) || reachable.contains(&leader);
+        if progress != Progress::Current && !self.status().leader.is_some_and(reaches) {
+            progress = Progress::NoLeader;
+        }
+        Report { raft: Some(self.raft_state(progress, &reachable)), ..self.report() }
     }
 
     /// The members, to be asked for their reports. Before the first entry is applied they come from the settings.
@@ -121,6 +125,16 @@ impl<E: Environment> Member<E> {
         }
     }
 
+    /// The peers that answer now. The regular probes take an election timeout to notice one that has just failed.
+    async fn probe_peers(&self) -> Vec<MemberId> {
+        let probe = |id: MemberId| async move {
+            let asking = async move { peer_health::ask(&self.shared.health, &[id]).await };
+            E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(asking)).await.ok()?.into_keys().next()
+        };
+        let probes = peer_health::others(&self.shared.health).into_iter().map(probe);
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
     async fn check_progress(&self) -> Progress {
         let before = self.indexes();
         // A new leader may truncate the log meanwhile.
@@ -141,10 +155,7 @@ impl<E: Environment> Member<E> {
         }
         let now = self.indexes();
         let is_stuck = |before: u64, after: u64| before == after && after < target(now);
-        let reaches = |leader| self.shared.is_me(leader) || self.reachable().contains(&leader);
-        if !self.status().leader.is_some_and(reaches) {
-            Progress::NoLeader
-        } else if is_stuck(before.committed, now.committed) {
+        if is_stuck(before.committed, now.committed) {
             Progress::NotCommitting
         } else if before.applied == now.applied
             && (!has_passed_barrier || now.applied < target(now))
@@ -167,21 +178,21 @@ impl<E: Environment> Member<E> {
         }
     }
 
-    fn raft_state(&self, progress: Progress) -> RaftState {
+    fn raft_state(&self, progress: Progress, reachable: &[MemberId]) -> RaftState {
         let shared = &self.shared;
         let status = self.status();
         let last = shared.log.last().or(shared.log.purged()).max(shared.reader.applied());
         let voters = self.voters().into_iter();
         let voters = voters.map(|ids| VoterSet { ids: ids.iter().map(|id| id.0).collect() });
-        let refusing = |refusal| shared.peers.refusals.peers(refusal, shared.leadership.now());
-        let split_from = [Refusal::Split, Refusal::RemovedByForce].into_iter().flat_map(refusing);
+        let others = peer_health::others(shared).into_iter();
+        let split_from = others.filter(|id| shared.peers.refusals.has_split(*id));
         let wait =
             || self.doubt().unwrap_or_else(|| "its peers have yet to confirm its start".to_owned());
         RaftState {
             progress: progress.into(),
             term: status.term,
             leader: status.leader.map(|id| id.0),
-            reachable: self.reachable().iter().map(|id| id.0).collect(),
+            reachable: reachable.iter().map(|id| id.0).collect(),
             voters: voters.collect(),
             last_term: last.map_or(0, |last| last.term),
             last_index: last.map_or(0, |last| last.index),

@@ -1,6 +1,6 @@
 //! The input of a diagnosis.
 
-use kvorum_proto::peer::{ClusterView, MemberView};
+use kvorum_proto::peer::{ClusterView, Report};
 
 /// The result of asking one endpoint.
 #[derive(Clone, Debug)]
@@ -23,6 +23,15 @@ pub enum Reply {
         /// The reason, as `/readyz` has it.
         reason: String,
     },
+    /// The server gives no view: it is of version 0.3.0 or older, or an etcd. This is from its status.
+    Status {
+        /// The id of its cluster.
+        cluster_id: u64,
+        /// Its own id.
+        member_id: u64,
+        /// True if it knows a leader.
+        has_leader: bool,
+    },
     /// The call has failed with this error.
     Failed(String),
 }
@@ -39,9 +48,9 @@ impl Answer {
     }
 }
 
-/// The member whose view this is.
-pub(crate) fn owner(view: &ClusterView) -> Option<&MemberView> {
-    view.members.iter().find(|member| member.id == view.member_id)
+/// The report of the member whose view this is.
+pub(crate) fn own_report(view: &ClusterView) -> Option<&Report> {
+    view.members.iter().find(|member| member.id == view.member_id)?.report.as_ref()
 }
 
 fn address(url: &str) -> &str {

@@ -1,8 +1,10 @@
 //! The answers of all endpoints, merged into one cluster.
 
+use std::collections::BTreeSet;
+
 use kvorum_proto::peer::{ClusterView, MemberView, Progress, RaftState, Report};
 
-use crate::answer::{Answer, Reply, owner};
+use crate::answer::{Answer, Reply, own_report};
 use crate::member::{Member, State};
 
 /// The fate of writes in the cluster as a whole. Those sent to one member also depend on its [`State`].
@@ -30,7 +32,8 @@ impl<'a> Facts<'a> {
     pub(crate) fn merge(answers: &'a [Answer]) -> Facts<'a> {
         let view = best_view(answers).cloned().unwrap_or_default();
         let views = answers.iter().filter_map(Answer::view);
-        let views = views.filter(|other| other.cluster_id == view.cluster_id);
+        let views =
+            views.filter(|other| other.cluster_id == view.cluster_id && !are_rivals(&view, other));
         let rows: Vec<&MemberView> = views.flat_map(|view| &view.members).collect();
         let best_report = |id: u64| {
             let rows = rows.iter().filter(|row| row.id == id);
@@ -45,8 +48,10 @@ impl<'a> Facts<'a> {
                 listed.push(MemberView { id, report: best_report(id), ..MemberView::default() });
             }
         }
-        let member =
-            |row: &MemberView| Member { listed: row.clone(), state: state(row, &listed, answers) };
+        let member = |row: &MemberView| Member {
+            listed: row.clone(),
+            state: state(row, &listed, &view, answers),
+        };
         let mut members: Vec<Member> = listed.iter().map(member).collect();
         members.sort_by_key(Member::name);
         Facts { answers, view, members, voters }
@@ -80,12 +85,27 @@ impl<'a> Facts<'a> {
         leaders.map(|(member, _)| member).max_by_key(|member| member.raft().map(|raft| raft.term))
     }
 
-    /// True if any member knows a leader.
+    /// True if a member leads, as far as the answers show. Its followers remember a leader for a while after it has failed,
+    /// so their word counts only for one that answers and cannot be checked.
     pub(crate) fn has_leader(&self) -> bool {
+        let has_status_with_leader = self.answers.iter().any(|answer| {
+            matches!(answer.reply, Reply::Status { cluster_id, has_leader: true, .. } if cluster_id == self.view.cluster_id)
+        });
         self.leader().is_some()
-            || self
-                .rafts()
-                .any(|(member, raft)| raft.leader.is_some() || member.state == State::Serving)
+            || self.commits()
+            || self.followed().any(|leader| leader.state == State::Unchecked)
+            || has_status_with_leader
+    }
+
+    /// The members that others take for the leader.
+    pub(crate) fn followed(&self) -> impl Iterator<Item = &Member> {
+        self.rafts().filter_map(|(_, raft)| self.find(raft.leader?))
+    }
+
+    /// The members that take writes apart from this cluster, with their endpoints.
+    pub(crate) fn rivals(&self) -> impl Iterator<Item = (&Answer, &ClusterView)> {
+        let views = self.answers.iter().filter_map(|answer| Some((answer, answer.view()?)));
+        views.filter(|(_, other)| are_rivals(&self.view, other))
     }
 
     /// True if the leader has entries, and commits none.
@@ -100,8 +120,14 @@ impl<'a> Facts<'a> {
         self.members.iter().any(applies) && !self.is_stalled()
     }
 
-    /// True if the members whose state is not known are a majority of any voters that a member knows.
+    /// True if the members whose state is not known may take writes, by any voters that a member knows.
     pub(crate) fn may_have_unseen_quorum(&self) -> bool {
+        // A leader may get the acknowledgements of members that cannot call it, and a forced member needs none.
+        if self.followed().any(|it| it.report().is_none())
+            || self.members.iter().any(|it| it.state == State::Split)
+        {
+            return true;
+        }
         let is_unseen =
             |id| self.find(id).is_none_or(|it| matches!(it.state, State::Down | State::Unchecked));
         let reported = self.rafts().flat_map(|(_, raft)| &raft.voters).map(|voters| &voters.ids);
@@ -135,6 +161,7 @@ impl<'a> Facts<'a> {
                 && other.report().is_some_and(|it| it.differs_at == 0 && it.unmended_records == 0)
         };
         self.commits()
+            && self.rivals().next().is_none()
             && self.rafts().all(|(_, raft)| raft.split_from.is_empty())
             && self
                 .voters
@@ -147,13 +174,33 @@ fn is_majority(voters: &[u64], counts: impl Fn(u64) -> bool) -> bool {
     voters.iter().filter(|id| counts(**id)).count() > voters.len() / 2
 }
 
-/// The newest view of the cluster that most endpoints belong to.
+/// The newest view of the cluster that most endpoints belong to. After a split, that of the side with more voters.
 fn best_view(answers: &[Answer]) -> Option<&ClusterView> {
     let views = || answers.iter().filter_map(Answer::view);
     views().max_by_key(|view| {
         let endpoint_count = views().filter(|other| other.cluster_id == view.cluster_id).count();
-        (endpoint_count, owner(view).and_then(|own| own.report.as_ref()).map(rank))
+        (
+            endpoint_count,
+            confirmed_voters(view).map(|voters| voters.len()),
+            own_report(view).map(rank),
+        )
     })
+}
+
+/// The voters of a member that is current with a quorum of them.
+fn confirmed_voters(view: &ClusterView) -> Option<BTreeSet<u64>> {
+    let report = own_report(view).filter(|report| State::of(report) == State::Serving)?;
+    Some(report.raft.as_ref()?.voters.iter().flat_map(|voters| &voters.ids).copied().collect())
+}
+
+/// True if two members with one cluster id each have a quorum of their own. A change of the members during the examination
+/// keeps at least half of the voters; a force keeps one.
+fn are_rivals(one: &ClusterView, other: &ClusterView) -> bool {
+    let voters = confirmed_voters(one).zip(confirmed_voters(other));
+    one.cluster_id == other.cluster_id
+        && voters.is_some_and(|(these, those)| {
+            2 * (&these & &those).len() < these.len().max(those.len())
+        })
 }
 
 /// Orders reports by how current they are. A check that has passed is a fact; one that has failed may have met an election.
@@ -170,17 +217,27 @@ fn newest_voters(listed: &[MemberView]) -> Vec<Vec<u64>> {
     }
 }
 
-fn state(row: &MemberView, listed: &[MemberView], answers: &[Answer]) -> State {
+fn state(row: &MemberView, listed: &[MemberView], view: &ClusterView, answers: &[Answer]) -> State {
     if let Some(report) = &row.report {
         return State::of(report);
     }
-    let mut rafts = listed.iter().filter_map(|other| other.report.as_ref()?.raft.as_ref());
-    if rafts.any(|raft| raft.reachable.contains(&row.id) || raft.leader == Some(row.id)) {
-        return State::Unchecked;
-    }
-    let wait = answers.iter().find_map(|answer| match &answer.reply {
-        Reply::Waiting { name, reason } if *name == row.name => Some(reason.clone()),
+    let by_own_answer = answers.iter().find_map(|answer| match &answer.reply {
+        Reply::View(own) if own.member_id == row.id && are_rivals(view, own) => Some(State::Split),
+        Reply::Waiting { name, reason } if *name == row.name => {
+            Some(State::Waiting(reason.clone()))
+        }
+        Reply::Status { cluster_id, member_id, .. }
+            if *cluster_id == view.cluster_id && *member_id == row.id =>
+        {
+            Some(State::Unchecked)
+        }
         _ => None,
     });
-    wait.map_or(State::Down, State::Waiting)
+    let rafts = || listed.iter().filter_map(|other| other.report.as_ref()?.raft.as_ref());
+    match by_own_answer {
+        Some(state) => state,
+        None if rafts().any(|raft| raft.split_from.contains(&row.id)) => State::Split,
+        None if rafts().any(|raft| raft.reachable.contains(&row.id)) => State::Unchecked,
+        None => State::Down,
+    }
 }

@@ -26,8 +26,10 @@ pub enum State {
     NoLeader,
     /// It runs, and takes no part yet, for this reason.
     Waiting(String),
-    /// It answers its peers, but its progress is not known.
+    /// It answers, but its progress is not known.
     Unchecked,
+    /// Its disk has another history, or was forced to form a cluster of its own. It may be stopped.
+    Split,
     /// Neither the doctor nor any member that answers has heard it.
     Down,
 }
@@ -93,6 +95,7 @@ impl State {
             State::NoLeader => "no-leader",
             State::Waiting(_) => "waiting",
             State::Unchecked => "unchecked",
+            State::Split => "split",
             State::Down => "down",
         }
     }

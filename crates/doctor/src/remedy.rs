@@ -32,6 +32,8 @@ pub enum Step {
     Replace {
         /// The member.
         member: Target,
+        /// True if it has no vote.
+        is_learner: bool,
         /// True if that is only for a member that cannot be started.
         only_if_lost: bool,
         /// True if the cluster removes and adds members by itself.
@@ -92,7 +94,8 @@ impl fmt::Display for Step {
                 write!(f, "if it lasts, check the disk and the log, and restart {names}")
             }
             Step::FreeSpace(_) => write!(f, "free or add space on the disk of {names}"),
-            Step::Replace { member, only_if_lost, has_autopilot } => {
+            Step::Replace { member, is_learner, only_if_lost, has_autopilot } => {
+                let role = if *is_learner { " as a --learner" } else { "" };
                 if *only_if_lost {
                     f.write_str("if its data is lost or is refused as an older copy, ")?;
                 }
@@ -104,7 +107,7 @@ impl fmt::Display for Step {
                 }
                 write!(
                     f,
-                    "kvorumctl member remove {:x}, and add it again with a new data directory",
+                    "kvorumctl member remove {:x}, and add it again{role} with a new data directory",
                     member.id
                 )
             }

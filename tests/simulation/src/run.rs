@@ -268,7 +268,8 @@ impl Plan {
             .take(1 + world.random(REPEATED_MAX) as usize)
             .for_each(|it| faults::happen(world, it));
         // Clients have ended, so no disk fills by itself.
-        let has_full_disks = self.kept().iter().any(|(_, it)| it.kind == Kind::FullDisk) && world.random(2) == 0;
+        let has_full_disks =
+            self.kept().iter().any(|(_, it)| it.kind == Kind::FullDisk) && world.random(2) == 0;
         let full = world.machines().into_iter().filter(|_| has_full_disks);
         let full: Vec<SimMember> = full.filter_map(|id| world.member(id)).collect();
         full.iter().for_each(|member| member.set_disk_full(true));

@@ -46,13 +46,18 @@ impl Refusals {
 
     pub(crate) fn note(&self, by: MemberId, refusal: Refusal, now: Duration) {
         let mut last = self.last.lock();
-        last.retain(|_, (_, at)| now < *at + self.age_max);
+        last.retain(|_, (it, at)| *it != Refusal::Duplicate || now < *at + self.age_max);
         last.insert(by, (refusal, now));
     }
 
     /// Records that a peer has accepted this member.
     pub(super) fn clear(&self, by: MemberId) {
         self.last.lock().remove(&by);
+    }
+
+    /// True if a peer had another history, or was forced, when it last answered. Its disk stays so while it is stopped.
+    pub(crate) fn has_split(&self, peer: MemberId) -> bool {
+        self.last.lock().get(&peer).is_some_and(|(refusal, _)| *refusal != Refusal::Duplicate)
     }
 
     /// The peers that have lately refused this member for this reason.

@@ -117,8 +117,9 @@ fn check_prefix(facts: &Facts, quota: &PrefixQuota, findings: &mut Findings) {
     let mut is_refusing = false;
     for own @ &PrefixLimit { limit, used, .. } in &quota.limits {
         let needed = refused_need(facts, quota, own);
+        let is_near = percent(used, limit) >= WARNING_PERCENT;
         // A limit of 0 closes a prefix on purpose.
-        if limit == 0 || (needed.is_none() && percent(used, limit) < WARNING_PERCENT) {
+        if limit == 0 || (needed.is_none() && !is_near) {
             limits.push((own.resource(), limit));
             continue;
         }
@@ -127,15 +128,14 @@ fn check_prefix(facts: &Facts, quota: &PrefixQuota, findings: &mut Findings) {
             Resource::Bytes => ("bytes", "delete keys"),
             Resource::HistoryBytes => ("bytes of history", "compact"),
         };
-        let effect = if needed.is_some() {
-            ", a limit that has refused writes in the last minute"
-        } else {
-            ""
+        let refusal = |needed| {
+            format!(", a limit that has refused a write in the last minute, which needed {needed}")
         };
-        uses.push(format!("{used} of {limit} {unit}{effect}"));
+        uses.push(format!("{used} of {limit} {unit}{}", needed.map(refusal).unwrap_or_default()));
         savings.push(saving);
         limits.push((own.resource(), needed.unwrap_or(limit).max(used).saturating_mul(2)));
-        is_refusing |= needed.is_some();
+        // One oversized write is its sender's problem.
+        is_refusing |= needed.is_some() && is_near;
     }
     if uses.is_empty() {
         return;

@@ -3,8 +3,9 @@
 use kvorum_proto::admin::Severity::{Critical, Warning};
 use kvorum_proto::peer::ClusterView;
 
+use super::quorum::END_SPLIT;
 use super::replication::AWAIT_START;
-use crate::answer::{Answer, Reply, owner};
+use crate::answer::{Answer, Reply, own_report};
 use crate::facts::Facts;
 use crate::finding::{Finding, Findings, critical_if};
 use crate::member::{Member, State};
@@ -13,6 +14,17 @@ use crate::remedy::{Step, Target, manual};
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for answer in facts.answers {
         match &answer.reply {
+            Reply::View(ClusterView { cluster_id, .. }) | Reply::Status { cluster_id, .. }
+                if *cluster_id != facts.view.cluster_id =>
+            {
+                let evidence = format!(
+                    "{} belongs to cluster {cluster_id:x}, and not to {:x}",
+                    answer.endpoint, facts.view.cluster_id
+                );
+                let remedy = "give clients the endpoints of one cluster, and keep the data of both";
+                findings.add((Critical, "endpoint-foreign"), None, evidence, remedy);
+            }
+            Reply::Status { .. } => {}
             Reply::View(view) => check_membership(facts, &answer.endpoint, view, findings),
             Reply::Waiting { name, reason } => waiting(facts, name, reason, findings),
             Reply::Failed(error) => failed(facts, answer, error, findings),
@@ -21,25 +33,28 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
 }
 
 fn check_membership(facts: &Facts, endpoint: &str, view: &ClusterView, findings: &mut Findings) {
-    let own_state = owner(view).and_then(|own| own.report.as_ref()).map(State::of);
-    let fault = match (facts.find(view.member_id), own_state) {
-        _ if view.cluster_id != facts.view.cluster_id => {
-            format!(
-                "belongs to cluster {:x}, and not to {:x}",
-                view.cluster_id, facts.view.cluster_id
-            )
+    match (facts.find(view.member_id), own_report(view).map(State::of)) {
+        (None, Some(State::Serving))
+            if facts.rivals().any(|(_, it)| it.member_id == view.member_id) =>
+        {
+            let evidence = format!("{endpoint} takes writes, but is no member");
+            findings.add((Critical, "cluster-split"), None, evidence, END_SPLIT);
         }
-        (None, Some(State::Serving)) => {
-            "takes writes, but is no member: the cluster has split".to_owned()
-        }
-        (None, _) if facts.commits() => return removed(endpoint, view.member_id, findings),
+        // It was added or removed during the examination.
+        (None, Some(State::Serving)) => {}
+        (None, _) if facts.commits() => removed(endpoint, view.member_id, findings),
         (Some(member), Some(State::Waiting(reason))) if member.state == State::Serving => {
-            format!("has the id of {}, and waits: {reason}", member.name())
+            let evidence =
+                format!("{endpoint} has the id of {}, and waits: {reason}", member.name());
+            findings.add(
+                (Critical, "endpoint-foreign"),
+                None,
+                evidence,
+                "stop it, and keep its data",
+            );
         }
-        _ => return,
-    };
-    let remedy = "give clients the endpoints of one cluster; keep the data of both sides, as each may have writes that the other lacks";
-    findings.add((Critical, "endpoint-foreign"), None, format!("{endpoint} {fault}"), remedy);
+        _ => {}
+    }
 }
 
 fn removed(endpoint: &str, id: u64, findings: &mut Findings) {
@@ -65,9 +80,9 @@ fn waiting(facts: &Facts, name: &str, reason: &str, findings: &mut Findings) {
 fn failed(facts: &Facts, answer: &Answer, error: &str, findings: &mut Findings) {
     let member =
         facts.members.iter().find(|it| it.listed.client_urls.iter().any(|url| answer.is_at(url)));
-    if member.is_none_or(|member| member.state != State::Down) {
+    if member.is_none_or(|member| !matches!(member.state, State::Down | State::Split)) {
         let evidence = format!("{} cannot be asked: {error}", answer.endpoint);
-        let remedy = "check its client port, or take it out of the endpoints";
+        let remedy = "start its member or check its client port; if it has none, take it out of the endpoints";
         findings.add((Warning, "endpoint-down"), member, evidence, remedy);
     }
 }

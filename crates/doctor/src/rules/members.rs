@@ -25,9 +25,9 @@ const SKEW_SECONDS_MAX: u64 = 5;
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for id in &facts.view.corrupt_members {
         let member = facts.find(*id);
-        let compare = || manual("kvorumctl member compare, and replace the member that differs");
-        let first = member.map_or_else(compare, |member| replacement(facts, member));
-        let remedy = vec![first, manual("once it is replaced, kvorumctl alarm disarm")];
+        let mut remedy = vec![manual("confirm with kvorumctl member compare which member differs")];
+        remedy.extend(member.map(|member| replacement(facts, member)));
+        remedy.push(manual("once it is replaced, kvorumctl alarm disarm"));
         let evidence = "the alarm CORRUPT stops all writes";
         findings.add_steps((Critical, "alarm-corrupt"), member, evidence, remedy);
     }
@@ -105,11 +105,14 @@ fn check_versions(facts: &Facts, findings: &mut Findings) {
 }
 
 fn check_clocks(facts: &Facts, findings: &mut Findings) {
-    let mut times: Vec<u64> = facts.reports().map(|(_, report)| report.unix_seconds).collect();
+    // The reports of different views may be many seconds apart.
+    let reports =
+        || facts.view.members.iter().filter_map(|it| facts.find(it.id).zip(it.report.as_ref()));
+    let mut times: Vec<u64> = reports().map(|(_, report)| report.unix_seconds).collect();
     times.sort_unstable();
     let Some(&median) = times.get(times.len() / 2) else { return };
     for (member, report) in
-        facts.reports().filter(|(_, it)| it.unix_seconds.abs_diff(median) > SKEW_SECONDS_MAX)
+        reports().filter(|(_, it)| it.unix_seconds.abs_diff(median) > SKEW_SECONDS_MAX)
     {
         let side = if report.unix_seconds > median { "ahead of" } else { "behind" };
         let evidence = format!(

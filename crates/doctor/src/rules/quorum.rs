@@ -8,6 +8,9 @@ use crate::finding::Findings;
 use crate::member::{Member, State};
 use crate::remedy::{Step, Target, manual};
 
+pub(super) const END_SPLIT: &str = "each side may have writes that the other lacks: save a snapshot of both, and choose one; \
+    stop the other, never start it on that data again, and replace its members";
+
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     // No member has opened its data.
     if facts.members.is_empty() {
@@ -78,7 +81,7 @@ fn check_space(facts: &Facts, findings: &mut Findings) {
 fn check_tolerance(facts: &Facts, findings: &mut Findings) {
     let failed: Vec<&Member> = voters(facts).filter(|it| !it.takes_entries()).collect();
     let voter_count = voters(facts).count();
-    if voter_count - failed.len() > voter_count / 2 + 1 {
+    if !facts.commits() || voter_count - failed.len() > voter_count / 2 + 1 {
         return;
     }
     let verb = if failed.iter().all(|it| it.state == State::Down) { "answer" } else { "work" };
@@ -92,19 +95,31 @@ fn check_tolerance(facts: &Facts, findings: &mut Findings) {
         }];
         findings.add_steps((Warning, "no-tolerance"), None, evidence, remedy);
     } else {
-        findings.add_steps((Critical, "no-tolerance"), None, evidence, recovery(facts, failed));
+        let mut remedy = recovery(facts, failed);
+        if remedy.is_empty() {
+            remedy.push(manual("end the split"));
+        }
+        findings.add_steps((Critical, "no-tolerance"), None, evidence, remedy);
     }
 }
 
 fn check_split(facts: &Facts, findings: &mut Findings) {
-    let splits =
-        facts.rafts().filter_map(|(member, raft)| Some((member, *raft.split_from.first()?)));
-    for (member, id) in splits {
-        let peer = facts.find(id).map_or_else(|| format!("{id:x}"), Member::name);
-        let evidence =
-            format!("{peer} has another history, or was forced to form a cluster of its own");
-        let remedy = "each side may have writes that the other lacks: save a snapshot of both, stop one side, and keep its data";
-        findings.add((Critical, "cluster-split"), Some(member), evidence, remedy);
+    for member in &facts.members {
+        let peers = facts.rafts().filter(|(_, raft)| raft.split_from.contains(&member.id()));
+        let peers: Vec<&Member> = peers.map(|(peer, _)| peer).collect();
+        let rival = facts.rivals().find(|(_, view)| view.member_id == member.id());
+        let evidence = match rival {
+            Some((answer, _)) => format!(
+                "a process with its id takes writes as a cluster of its own, at {}",
+                answer.endpoint
+            ),
+            None if peers.is_empty() => continue,
+            None => format!(
+                "its disk has another history than {}, or was forced to go on alone",
+                names(peers.into_iter())
+            ),
+        };
+        findings.add((Critical, "cluster-split"), Some(member), evidence, END_SPLIT);
     }
 }
 

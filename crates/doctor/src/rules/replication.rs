@@ -21,7 +21,8 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
             State::Unchecked | State::Behind => behind(facts, member, findings),
             // The finding about the quorum covers these.
             State::Stalled if facts.is_stalled() => {}
-            State::NoLeader if !facts.has_leader() => {}
+            State::NoLeader | State::Stalled if !facts.has_leader() => {}
+            State::Split => {}
             State::Stalled | State::NotSyncing => stopped(facts, member, findings),
             State::NoLeader => cut_off(facts, member, findings),
             State::Waiting(reason) => waiting(facts, member, reason, findings),
@@ -42,8 +43,12 @@ pub(super) fn recovery<'a>(
     for member in members {
         let target = Target::from(member);
         match member.state {
+            State::Split => continue,
             State::Down => to_start.push(target.clone()),
             _ if member.is_disk_full() => to_free.push(target.clone()),
+            State::NoLeader if is_disk_suspect(facts, member) => to_restart.push(target.clone()),
+            // Without a leader that works, no member applies anything.
+            State::Stalled if !facts.commits() && facts.leader().is_none() => {}
             State::NoLeader | State::Waiting(_) | State::Unchecked => {}
             // A restart would begin the transfer anew.
             _ if needs_snapshot(facts, member) => {}
@@ -69,6 +74,7 @@ pub(super) fn replacement(facts: &Facts, member: &Member) -> Step {
     }
     Step::Replace {
         member: member.into(),
+        is_learner: member.listed.is_learner,
         only_if_lost: member.state == State::Down,
         has_autopilot: facts.view.has_autopilot,
     }
@@ -99,11 +105,12 @@ fn down(facts: &Facts, member: &Member, findings: &mut Findings) {
 }
 
 fn cut_off(facts: &Facts, member: &Member, findings: &mut Findings) {
+    let symptom = match is_disk_suspect(facts, member) {
+        true => "follows no leader, and its disk may hang",
+        false => "does not reach the leader",
+    };
     let others = if facts.commits() { ", while the others have a quorum" } else { "" };
-    let evidence = format!(
-        "does not reach the leader, so its clients cannot write{others}; {}",
-        contacts(facts)
-    );
+    let evidence = format!("{symptom}, so its clients cannot write{others}; {}", contacts(facts));
     findings.add_steps(
         (Critical, "member-cut-off"),
         Some(member),
@@ -150,7 +157,7 @@ fn no_report(member: &Member, findings: &mut Findings) {
         let remedy = "finish the upgrade, one member at a time";
         return findings.add((Warning, "member-version"), Some(member), evidence, remedy);
     }
-    let evidence = "answers its peers, but sends no report, so its state is unknown";
+    let evidence = "runs, but sends no report, so its state is unknown";
     let remedy = vec![manual("read its log"), Step::Connect(vec![member.into()])];
     findings.add_steps((Warning, "member-unchecked"), Some(member), evidence, remedy);
 }
@@ -158,7 +165,10 @@ fn no_report(member: &Member, findings: &mut Findings) {
 /// Two followers that do not hear each other cannot elect one of them.
 fn check_links(facts: &Facts, member: &Member, findings: &mut Findings) {
     let is_unheard = |other: &&Member| {
-        other.id() != member.id() && other.takes_entries() && !member.hears(other)
+        other.id() != member.id()
+            && other.report().is_some()
+            && other.takes_entries()
+            && !member.hears(other)
     };
     let mut unheard = facts.members.iter().filter(is_unheard).peekable();
     if unheard.peek().is_some() {
@@ -179,6 +189,14 @@ fn describe_lag(facts: &Facts, member: &Member) -> String {
     let lag = lag(facts, member).filter(|count| *count > 0);
     lag.map(|count| format!("; it has yet to sync or apply {count} committed entries"))
         .unwrap_or_default()
+}
+
+/// True for a member without a leader that waits for a sync, or whose network does not explain that. One that cannot sync a
+/// vote follows nobody.
+fn is_disk_suspect(facts: &Facts, member: &Member) -> bool {
+    let indexes = member.report().zip(member.raft());
+    indexes.is_some_and(|(report, raft)| report.durable_index < raft.last_index)
+        || facts.leader().is_some_and(|leader| member.hears(leader) && leader.hears(member))
 }
 
 fn needs_snapshot(facts: &Facts, member: &Member) -> bool {

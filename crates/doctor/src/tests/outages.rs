@@ -96,3 +96,70 @@ fn endpoints_without_a_serving_member_are_named() {
     let foreign = Reply::View(ClusterView { cluster_id: 7, ..healthy(3) });
     assert_eq!(beside(healthy(3), foreign), "Succeed: Critical endpoint-foreign;");
 }
+
+fn remedies(diagnosis: &Diagnosis) -> String {
+    diagnosis.to_proto().findings.into_iter().map(|it| it.remedy + ";").collect()
+}
+
+#[test]
+fn a_forced_member_or_copy_is_a_split_whichever_side_has_written_more() {
+    for applied_index in [0, 9] {
+        let mut forced = healthy(1);
+        report(&mut forced, 0).applied_index = applied_index;
+        for others in [side(3, &[1, 2]), healthy(3)] {
+            let diagnosis = diagnose(&[answer(&others), answer(&forced)]);
+            assert!(
+                summary(&diagnosis).starts_with("Succeed: Critical cluster-split;"),
+                "{diagnosis:?}"
+            );
+            assert_eq!(diagnosis.members.len(), 3);
+        }
+    }
+    assert_eq!(
+        summary(&diagnose(&[answer(&healthy(3)), answer(&healthy(4))])),
+        "Succeed:",
+        "it grows"
+    );
+}
+
+#[test]
+fn a_leader_that_only_others_remember_does_not_count() {
+    let mut view = side(5, &[0, 1]);
+    raft(&mut view, 1).leader = Some(0);
+    raft(&mut view, 1).set_progress(Progress::NotApplying);
+    assert!(summary(&of(&view)).starts_with("Unknown: Critical no-leader; Warning"));
+    assert!(!remedies(&of(&view)).contains("restart"));
+}
+
+#[test]
+fn a_member_that_hears_the_leader_and_does_not_follow_has_its_disk_checked() {
+    let mut view = healthy(3);
+    raft(&mut view, 1).set_progress(Progress::NoLeader);
+    assert!(remedies(&of(&view)).contains("check the disk and the log, and restart m1"));
+}
+
+#[test]
+fn servers_without_a_view_count_by_their_status() {
+    let status = |cluster_id, member_id| Answer {
+        endpoint: "old:2379".to_owned(),
+        reply: Reply::Status { cluster_id, member_id, has_leader: true },
+    };
+    let diagnosis = diagnose(&[answer(&side(3, &[0])), status(0, 1), status(0, 2)]);
+    assert_eq!(
+        summary(&diagnosis),
+        "Unknown: Critical member-cut-off; Warning member-unchecked; Warning member-unchecked;"
+    );
+    assert_eq!(
+        summary(&diagnose(&[answer(&healthy(3)), status(7, 1)])),
+        "Succeed: Critical endpoint-foreign;"
+    );
+}
+
+#[test]
+fn a_later_round_of_questions_is_no_clock_skew() {
+    let mut late = side(3, &[0]);
+    report(&mut late, 0).unix_seconds = 8;
+    assert!(
+        !summary(&diagnose(&[answer(&side(3, &[1, 2])), answer(&late)])).contains("clock-skew")
+    );
+}

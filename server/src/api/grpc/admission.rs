@@ -5,16 +5,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_machine::validate;
+use kvorum_proto::api::etcdserverpb::AuthenticateRequest;
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::RangeRequest;
+use prost::Message;
 
 use super::context::{Access, Context, Keys, Permit, Relayed, Requester};
 use super::decode::decode;
 use super::method::Method;
-use crate::api::auth::Password;
+use crate::api::audit::Audited;
+use crate::api::auth::{Credentials, Password};
 use crate::api::errors::{CallError, MessageError};
 use crate::limits::alerts::Limit;
 use crate::net::caller::Caller;
+
+/// The method under which the audit log has every check of a password.
+const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 
 /// Checks that the client may send a request, while authentication is on.
 pub(super) async fn admit(
@@ -29,7 +35,16 @@ pub(super) async fn admit(
         && !context.phase().is_following
         && let Some(password) = Password::of(headers)
     {
-        let permit = requester.check_password(context, &password, encoded).await?;
+        let client = || (Credentials::default(), caller.address);
+        let login = Audited::begin(context.components.audit.as_ref(), AUTHENTICATE, client);
+        login.received(|| {
+            AuthenticateRequest { name: password.user.clone(), ..Default::default() }
+                .encode_to_vec()
+                .into()
+        });
+        let checked = requester.check_password(context, &password, encoded).await;
+        login.end(checked.as_ref().err());
+        let permit = checked?;
         caller.account.sign_in();
         return Ok(permit);
     }

@@ -289,7 +289,9 @@ impl Arguments {
                 }
                 "as-heir" => taken.state.is_heir = is_on(value)?,
                 "yes" => taken.is_confirmed = is_on(value)?,
-                "wjson" | "wtable" | "wfields" | "wsimple" => taken.take("w", name[1..].to_owned())?,
+                "wjson" | "wtable" | "wfields" | "wsimple" => {
+                    taken.take("w", name[1..].to_owned())?
+                }
                 "help" | "h" => return Err(ConfigError::Usage(USAGE)),
                 _ => {
                     let value = value.or_else(|| arguments.next());

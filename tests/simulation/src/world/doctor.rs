@@ -114,7 +114,8 @@ impl World {
             let is_linked =
                 state.own_nodes().all(|other| state.links.is_flawless(node.id, other.id));
             let has_space = |it: &SimMember| !it.full_disks().contains(&it.status().id);
-let is_current = node.member.as_ref().is_some_and(has_space) && node.current_id().is_some();
+            let is_current =
+                node.member.as_ref().is_some_and(has_space) && node.current_id().is_some();
             node.takes_part() && node.is_healthy() && is_current && is_linked && !node.is_unplugged
         };
         let faulty = state.own_nodes().filter(|node| !is_sound(node));

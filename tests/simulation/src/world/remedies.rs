@@ -78,11 +78,11 @@ impl World {
                 world.kill(id);
                 world.resume_or_start(id);
             }),
-            Step::Replace { member, only_if_lost, .. } => {
+            Step::Replace { member, is_learner, only_if_lost, .. } => {
                 let can_start =
                     |id: &MachineId| self.node_is(*id, |node| node.forgot_up_to.is_none());
                 if is_hasty || !only_if_lost || !machines.iter().any(can_start) {
-                    self.give_up(MemberId(member.id)).await;
+                    self.give_up(MemberId(member.id), *is_learner).await;
                 }
             }
             Step::AddVoters { has_autopilot } => self.add_voter(*has_autopilot).await,
@@ -109,16 +109,16 @@ impl World {
 
     fn free_space(&self, id: MachineId) {
         self.on_disk(id, |disk| disk.set_capacity(None));
-self.member(id).inspect(|member| member.set_disk_full(false));
+        self.member(id).inspect(|member| member.set_disk_full(false));
     }
 
-    async fn give_up(&self, member: MemberId) {
+    async fn give_up(&self, member: MemberId, is_learner: bool) {
         let machine = self.machine_of(member);
         if !self.has_autopilot() {
             if self.remove(member, RULES).await {
                 self.note_fault("remedy: replace", member);
                 machine.into_iter().for_each(|id| self.destroy_machine(id));
-                self.grow(false, RULES).await;
+                self.grow(is_learner, RULES).await;
             }
         } else if let Some(id) = machine.filter(|id| self.has_initial_member_besides(*id)) {
             self.note_fault("remedy: replace", member);

@@ -32,7 +32,11 @@ const SIGNS: [&str; 14] = [
     "seen: users",
     "autopilot: Replace",
     "autopilot: Promote",
-"doctor: outage","doctor: partial outage","remedy: start","remedy: connect","remedy: replace",
+    "doctor: outage",
+    "doctor: partial outage",
+    "remedy: start",
+    "remedy: connect",
+    "remedy: replace",
 ];
 
 fn run(plan: &Plan) -> Outcome {

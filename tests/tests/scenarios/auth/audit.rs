@@ -5,7 +5,7 @@ use std::path::Path;
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_server::Builder;
 use kvorum_server::config::{AuditOptions, RequestKind};
-use kvorum_testkit::{Cluster, eventually};
+use kvorum_testkit::{Cluster, Port, Process, eventually};
 use pb::lease_client::LeaseClient;
 use pb::maintenance_client::MaintenanceClient;
 use serde_json::{Value, json};
@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use super::client::{User, denied, enable, with_cheap_passwords};
 use super::watches::watch;
 use crate::gateway::http::post;
+use crate::operators::control;
 
 /// A member with an audit log, and the folder of the log.
 async fn audited(change: fn(&mut AuditOptions)) -> (Cluster, TempDir) {
@@ -43,6 +44,46 @@ async fn line(dir: &TempDir, wanted: Value) -> Value {
         lines.iter().find(fits).cloned().ok_or(lines.len())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_in_a_request_is_a_login() {
+    let (cluster, dir) = audited(|_| {}).await;
+    enable(cluster.endpoint(0)).await;
+    assert_eq!(control(&cluster, 0, "--user root:wrong doctor").0, 3);
+    line(&dir, json!({"user": "root", "outcome": "denied", "kind": "login"})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stranger_at_the_address_of_a_member_gets_no_password_from_the_doctor() {
+    let mut cluster = Cluster::of(3).as_processes().start().await;
+    for line in ["user add root:secret", "auth enable"] {
+        eventually(line, async || (control(&cluster, 0, line).0 == 0).then_some(()).ok_or(line))
+            .await;
+    }
+    cluster.kill(2);
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name| dir.path().join(name).display().to_string();
+    std::fs::write(path("password"), "other").unwrap();
+    let peer = Port::reserve();
+    let flags = [
+        format!("--data-dir={}", path("data")),
+        format!("--audit-log={}", path("audit.log")),
+        format!("--root-password-file={}", path("password")),
+        format!("--listen-client-urls={}", cluster.client_urls()[2]),
+        format!("--advertise-client-urls={}", cluster.client_urls()[2]),
+        format!("--listen-peer-urls={}", peer.url()),
+    ];
+    let _stranger = Process::start(flags, &dir.path().join("log"));
+    let succeeds = async |line| (control(&cluster, 2, line).0 == 0).then_some(()).ok_or(line);
+    eventually("the stranger", async || succeeds("--user root:other get key").await).await;
+
+    assert!(control(&cluster, 0, "--user root:secret doctor").1.contains("member-down on m2"));
+    let asked = line(&dir, json!({"method": "kvorum.admin.v1.Examination/View"})).await;
+    assert_eq!(asked["error"], "etcdserver: user name is empty");
+    eventually("a last line", async || succeeds("--user root:other put key value").await).await;
+    line(&dir, json!({"kind": "write"})).await;
+    assert!(lines(dir.path()).iter().all(|it| it["kind"] != "login" || it["outcome"] != "denied"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

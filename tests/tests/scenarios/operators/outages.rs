@@ -173,3 +173,25 @@ async fn a_member_that_has_refused_connections_is_critical() {
     drop(open);
     doctor_says(&[client.url()], &[], &["CRITICAL limit-reached", "\"connections\""]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_forced_beside_a_quorum_is_not_to_be_started_again() {
+    let mut cluster = Cluster::of(3).as_processes().start().await;
+    cluster.wait_synced().await;
+    cluster.stop(0).await;
+    eventually("a put", async || cluster.endpoint(1).put("key", "value").await).await;
+    cluster.launch_with(0, &["--force-new-cluster"]);
+    let endpoints = cluster.client_urls();
+    doctor_says(
+        &endpoints[1..],
+        &[],
+        &["cluster-split on m0: a process with its id takes writes", "3 members"],
+    )
+    .await;
+    finding(&cluster, 1, "cluster-split", async || {}).await;
+    cluster.kill(0);
+    // Longer than a refusal counts for the members themselves.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let (_, output) = doctor_says(&endpoints, &[], &["cluster-split on m0: its disk"]).await;
+    assert!(!output.contains("start m0") && !output.contains("endpoint-down"), "{output}");
+}

@@ -15,8 +15,6 @@ use crate::go::errno;
 use crate::go::json::{Object, array, string};
 use crate::output::doctor::to_json;
 
-const DETAILS: &str = "/kvorum.admin.v1.Examination/Details";
-
 pub async fn save(survey: &Survey, path: &Path) -> Result<(), Failure> {
     if survey.diagnose().is_none() {
         return Err(Failure::new(ERROR, "--bundle needs a member of kvorum 0.4.0 or newer"));
@@ -38,6 +36,9 @@ async fn details(survey: &Survey, answer: &Answer) -> String {
     let view = match &answer.reply {
         Reply::View(view) => view,
         Reply::Waiting { reason, .. } => return object.text("waiting", reason).finish(),
+        Reply::Status { .. } => {
+            return object.text("error", "an etcd, or a kvorum before 0.4.0").finish();
+        }
         Reply::Failed(error) => return object.text("error", error).finish(),
     };
     let object = object
@@ -45,7 +46,7 @@ async fn details(survey: &Survey, answer: &Answer) -> String {
         .text("member_id", &format!("{:x}", view.member_id))
         .number("revision", view.revision)
         .number("compact_revision", view.compact_revision);
-    let object = match survey.call(&answer.endpoint, DETAILS).await {
+    let object = match survey.details(&answer.endpoint).await {
         Ok(DetailsResponse { metrics, settings, warnings }) => object
             .list("settings", settings.iter().map(|line| string(line)))
             .always("warnings", &array(warnings.iter().map(|line| string(line))))

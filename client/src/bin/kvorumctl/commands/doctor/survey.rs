@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kvorum_client::admin::view_response::State;
-use kvorum_client::admin::{DiagnoseResponse, ViewResponse};
+use kvorum_client::admin::{DetailsResponse, DiagnoseResponse, ViewResponse};
 use kvorum_client::retry::Class;
-use kvorum_client::{Client, Error};
+use kvorum_client::{Client, Error, EtcdError, metrics};
 use kvorum_doctor::{Answer, Diagnosis, Reply};
-use kvorum_proto::peer::{ClusterView, MemberView};
+use kvorum_proto::peer::MemberView;
 use prost::Message;
 use tonic::{Code, Status};
 
@@ -17,9 +17,13 @@ use crate::failure::{ERROR, Failure};
 use crate::session::{Session, advice};
 
 const VIEW: &str = "/kvorum.admin.v1.Examination/View";
+const DETAILS: &str = "/kvorum.admin.v1.Examination/Details";
 
 /// The time limit of a call, unless the user sets one. A member waits 3 s for its peers, maybe after an earlier caller's turn.
-const TIME_MAX: Duration = Duration::from_secs(8);
+const TIME_LIMIT: Duration = Duration::from_secs(8);
+
+/// With less, a single peer that hangs would hide all findings.
+const TIME_LIMIT_MIN: Duration = Duration::from_secs(4);
 
 /// The answers of all endpoints.
 pub struct Survey {
@@ -33,18 +37,14 @@ impl Survey {
     /// With `asks_all`, it also asks the members whose reports their peers have brought.
     pub async fn take(session: &Session, asks_all: bool) -> Survey {
         let client = session.client.sending_password().failing_fast();
-        let client = client.with_timeout(session.time_limit.unwrap_or(TIME_MAX));
+        let client =
+            client.with_timeout(session.time_limit.unwrap_or(TIME_LIMIT).max(TIME_LIMIT_MIN));
         let mut survey = Survey { client, answers: Vec::new(), older: Vec::new() };
-        let replies = join_all(session.endpoints.iter().map(|it| survey.ask(it))).await;
-        for (endpoint, reply) in session.endpoints.iter().cloned().zip(replies) {
-            match reply {
-                Ok(reply) => survey.answers.push(Answer { endpoint, reply }),
-                Err(error) if error.code() == Code::Unimplemented => survey.older.push(endpoint),
-                Err(error) => {
-                    let reply = Reply::Failed(format!("{error}{}", advice(&error.to_string())));
-                    survey.answers.push(Answer { endpoint, reply });
-                }
-            }
+        let replies = join_all(session.endpoints.iter().map(|it| survey.ask_endpoint(it))).await;
+        for (endpoint, (reply, is_older)) in session.endpoints.iter().cloned().zip(replies) {
+            survey.older.extend(is_older.then(|| endpoint.clone()));
+            let reply = reply.unwrap_or_else(|error| Reply::Failed(explain(&error)));
+            survey.answers.push(Answer { endpoint, reply });
         }
         let members = kvorum_doctor::diagnose(&survey.answers).members;
         let unheard = members.iter().filter(|member| asks_all || member.report().is_none());
@@ -58,7 +58,7 @@ impl Survey {
         let counts = |answer: &Answer| match answer.reply {
             Reply::View(_) => true,
             Reply::Waiting { .. } => self.older.is_empty(),
-            Reply::Failed(_) => false,
+            Reply::Status { .. } | Reply::Failed(_) => false,
         };
         self.answers.iter().any(counts).then(|| kvorum_doctor::diagnose(&self.answers))
     }
@@ -73,21 +73,34 @@ impl Survey {
         best.ok_or_else(|| self.failure())?.map_err(Failure::of_own_call)
     }
 
-    /// Makes a call whose request has no fields.
-    pub async fn call<M: Message + Default>(
-        &self,
-        endpoint: &str,
-        path: &'static str,
-    ) -> Result<M, Error> {
-        decode(self.client.at(endpoint)?.call_encoded(path, Class::Once, Bytes::new()).await?)
+    /// A member's part of a bug report.
+    pub async fn details(&self, endpoint: &str) -> Result<DetailsResponse, Error> {
+        call(&self.client.at(endpoint)?, DETAILS).await
     }
 
-    async fn ask(&self, endpoint: &str) -> Result<Reply, Error> {
-        let ViewResponse { name, state } = self.call(endpoint, VIEW).await?;
-        match state.ok_or_else(|| Status::internal("the response is empty"))? {
-            State::View(view) => Ok(Reply::View(decode(view)?)),
-            State::Wait(reason) => Ok(Reply::Waiting { name, reason }),
+    /// The reply of an endpoint that was given, and true if that gives no view.
+    async fn ask_endpoint(&self, endpoint: &str) -> (Result<Reply, Error>, bool) {
+        let client = match self.client.at(endpoint) {
+            Ok(client) => client,
+            Err(error) => return (Err(error), false),
+        };
+        match ask_view(&client).await {
+            Err(error) if error.code() == Code::Unimplemented => (ask_status(&client).await, true),
+            reply => (reply, false),
         }
+    }
+
+    /// Asks at an advertised URL. Credentials go there only once its metrics have shown the member's id.
+    async fn ask_url(&self, url: &str, member_id: u64) -> Option<Reply> {
+        let client = self.client.at(url).ok()?;
+        match ask_view(&client.on_behalf_of(None).ok()?).await {
+            Err(error) if error.etcd() == Some(EtcdError::UserEmpty) => {}
+            Err(error) if error.code() == Code::Unimplemented => {}
+            reply => return reply.ok(),
+        }
+        let page = metrics::fetch(&client, url).await.ok()?;
+        page.sum("etcd_server_id", &[&format!("server_id=\"{member_id:x}\"")])?;
+        self.ask_endpoint(url).await.0.ok()
     }
 
     /// Asks a member at the URLs that it advertises. From here they may lead nowhere, or to a stranger, which is no fault.
@@ -96,10 +109,11 @@ impl Survey {
         if views().any(|view| view.member_id == member.id) {
             return None;
         }
-        let is_known = |view: &ClusterView| views().any(|it| it.cluster_id == view.cluster_id);
+        let is_known = |cluster_id| views().any(|it| it.cluster_id == cluster_id);
         let ask = async |url: &String| {
-            let reply = self.ask(url).await.ok().filter(|reply| match reply {
-                Reply::View(view) => view.member_id == member.id && is_known(view),
+            let reply = self.ask_url(url, member.id).await.filter(|reply| match reply {
+                Reply::View(view) => view.member_id == member.id && is_known(view.cluster_id),
+                Reply::Status { cluster_id, .. } => is_known(*cluster_id),
                 Reply::Waiting { name, .. } => *name == member.name,
                 Reply::Failed(_) => false,
             });
@@ -114,12 +128,45 @@ impl Survey {
     fn failure(&self) -> Failure {
         let errors = self.answers.iter().filter_map(|answer| match &answer.reply {
             Reply::Failed(error) => Some(error.as_str()),
-            Reply::View(_) | Reply::Waiting { .. } => None,
+            _ => None,
         });
         let mut errors: Vec<&str> = errors.collect();
         errors.dedup();
         Failure::new(ERROR, errors.join("; "))
     }
+}
+
+async fn ask_view(client: &Client) -> Result<Reply, Error> {
+    let ViewResponse { name, state } = call(client, VIEW).await?;
+    match state.ok_or_else(|| Status::internal("the response is empty"))? {
+        State::View(view) => Ok(Reply::View(decode(view)?)),
+        State::Wait(reason) => Ok(Reply::Waiting { name, reason }),
+    }
+}
+
+async fn ask_status(client: &Client) -> Result<Reply, Error> {
+    let status = client.status().await?;
+    let header = status.header.unwrap_or_default();
+    Ok(Reply::Status {
+        cluster_id: header.cluster_id,
+        member_id: header.member_id,
+        has_leader: status.leader != 0,
+    })
+}
+
+fn explain(error: &Error) -> String {
+    let error = error.to_string();
+    let limit = if error.contains("without an answer") {
+        "; or it is out of connections, which its peers can tell"
+    } else {
+        ""
+    };
+    format!("{error}{}{limit}", advice(&error))
+}
+
+/// Makes a call whose request has no fields.
+async fn call<M: Message + Default>(client: &Client, path: &'static str) -> Result<M, Error> {
+    decode(client.call_encoded(path, Class::Once, Bytes::new()).await?)
 }
 
 fn decode<M: Message + Default>(encoded: Bytes) -> Result<M, Error> {
