@@ -8,7 +8,7 @@
 //! | a bound on revisions, or an explicit order other than ascending by key | everything | all keys of the range, filtered out or not | what passed the filters exceeds the limit |
 //! | a sort target without an order | one more than the limit, in key order, **then** sorted ascending | all keys of the range | one more was there |
 //! | `count_only` | nothing | all keys of the range | never |
-//! | `keys_only` | the index alone, which knows no leases | as above | as above |
+//! | `keys_only` | the index, then the records of the leased keys that are returned | as above | as above |
 //! | `keys_only` sorted by value | records, whose values are dropped at the end | as above | as above |
 //!
 //! Records with equal sort keys stay in key order. The header contains the view's own revision, not the requested one.
@@ -17,13 +17,11 @@ use std::cmp::Ordering;
 
 use kvorum_mvcc as mvcc;
 use kvorum_mvcc::{RangeOptions, Read, Record};
-use kvorum_proto::api::mvccpb;
 use kvorum_proto::wire::{
     KeyValue, RangeRequest, RangeResponse, ResponseHeader,
     range_request::{SortOrder, SortTarget},
 };
 use kvorum_types::KeyRange;
-use prost::Message;
 
 use crate::validate::{self, RequestError};
 
@@ -87,8 +85,7 @@ pub fn range(read: &impl Read, request: &RangeRequest) -> Result<RangeResponse, 
     if limit != 0 {
         records.truncate(limit);
     }
-    let key_values = records.into_iter().map(|record| key_value(record, request)).collect();
-    Ok(response(read, key_values, more, result.count))
+    Ok(response(read, key_values(read, records, request)?, more, result.count))
 }
 
 /// The maximum number of key-values to return, 0 for all. A negative limit also means all.
@@ -96,7 +93,7 @@ pub(crate) fn limit_of(request: &RangeRequest) -> usize {
     usize::try_from(request.limit.max(0)).unwrap_or(usize::MAX)
 }
 
-/// True when the index alone can answer the request, without reading records. Sorting by value needs the records.
+/// True when the index alone can answer the request, but for the ids of leases. Sorting by value needs the records.
 pub fn reads_index_alone(request: &RangeRequest) -> bool {
     request.keys_only && request.sort_target != SortTarget::Value as i32
 }
@@ -161,24 +158,18 @@ fn passes_filters(record: &Record, request: &RangeRequest) -> bool {
         )
 }
 
-/// Converts a record for a response. The stored bytes are used unchanged where possible.
-pub(crate) fn key_value(record: Record, request: &RangeRequest) -> KeyValue {
-    if request.keys_only && !reads_index_alone(request) {
-        return without_value(&record);
+/// Converts records for a response. The stored bytes are used unchanged where possible.
+pub(crate) fn key_values(
+    read: &impl Read,
+    mut records: Vec<Record>,
+    request: &RangeRequest,
+) -> Result<Vec<KeyValue>, RangeError> {
+    if reads_index_alone(request) {
+        read.add_leases(&mut records, request.revision)?;
+    } else if request.keys_only {
+        records.iter_mut().for_each(|record| *record = record.without_value());
     }
-    KeyValue::from_trusted(record.into_bytes())
-}
-
-fn without_value(record: &Record) -> KeyValue {
-    let plain = mvccpb::KeyValue {
-        key: bytes::Bytes::copy_from_slice(record.key()),
-        create_revision: record.create_revision(),
-        mod_revision: record.mod_revision(),
-        version: record.version(),
-        value: bytes::Bytes::new(),
-        lease: record.lease(),
-    };
-    KeyValue::from_trusted(plain.encode_to_vec().into())
+    Ok(records.into_iter().map(|record| KeyValue::from_trusted(record.into_bytes())).collect())
 }
 
 fn response(read: &impl Read, kvs: Vec<KeyValue>, more: bool, count: u64) -> RangeResponse {

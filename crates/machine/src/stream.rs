@@ -86,9 +86,8 @@ impl<R: Read> Chunks<R> {
         };
         let mut records = self.view.range(&self.keys, self.request.revision, &options)?.records;
         let next = (records.len() > wanted_keys).then(|| records.pop()).flatten();
-        self.sent_count += records.len();
-        let kvs =
-            records.into_iter().map(|record| range::key_value(record, &self.request)).collect();
+        let kvs = range::key_values(&self.view, records, &self.request)?;
+        self.sent_count += kvs.len();
         let mut chunk = RangeResponse { kvs, ..RangeResponse::default() };
 
         let size = chunk.encoded_len();

@@ -84,6 +84,7 @@ impl Loader {
                         slot.change,
                         value_bytes,
                     )
+                    .leased(fields.lease != 0)
                 }
             };
             self.tree.update(fields.key, |_| head).0

@@ -74,6 +74,16 @@ pub trait Read {
 
     /// The index's data about `key`. Never reads a record.
     fn state(&self, key: &[u8], at: i64) -> Result<Option<KeyState>, ReadError>;
+
+    /// Adds the leases to the records of a keys-only range at `at`. Views and transactions read leased keys only.
+    fn add_leases(&self, records: &mut [Record], at: i64) -> Result<(), ReadError> {
+        for record in records {
+            if let Some(stored) = self.get(record.key(), at)? {
+                *record = stored.without_value();
+            }
+        }
+        Ok(())
+    }
 }
 
 /// An index and access to the records that it refers to.
@@ -92,6 +102,14 @@ pub(crate) trait Lookup {
         changes: impl Iterator<Item = u64>,
         visit: impl FnMut(usize, Record),
     ) -> Result<(), ReadError>;
+    /// Like [`Lookup::resolve`], for a `visit` that retains no record.
+    fn scan(
+        &self,
+        changes: impl Iterator<Item = u64>,
+        visit: impl FnMut(usize, Record),
+    ) -> Result<(), ReadError> {
+        self.resolve(changes, visit)
+    }
 }
 
 impl<T: Lookup> Read for T {
@@ -144,6 +162,19 @@ impl<T: Lookup> Read for T {
             mod_revision: head.main,
             version: head.version,
         }))
+    }
+
+    fn add_leases(&self, records: &mut [Record], at: i64) -> Result<(), ReadError> {
+        let at = check_revision(self, at)?;
+        let mut leased = Vec::new();
+        for (index, record) in records.iter().enumerate() {
+            let head = live_at(self, self.tree().get(record.key()), at);
+            leased.extend(head.filter(Head::is_leased).map(|head| (head.change(), index)));
+        }
+        leased.sort_unstable();
+        self.scan(leased.iter().map(|(change, _)| *change), |index, record| {
+            records[leased[index].1] = record.without_value();
+        })
     }
 }
 

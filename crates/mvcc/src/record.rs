@@ -82,6 +82,14 @@ impl Record {
         self.fields().lease
     }
 
+    /// A copy with all fields but the value.
+    pub fn without_value(&self) -> Record {
+        let fields = Fields { value: &[], ..self.fields() };
+        let mut bytes = Vec::with_capacity(fields.encoded_len());
+        fields.encode(&mut bytes);
+        Record(bytes.into())
+    }
+
     /// Decodes all fields. Records are verified before they are stored, so the default is never used.
     pub(crate) fn fields(&self) -> Fields<'_> {
         Fields::decode(&self.0).unwrap_or_default()

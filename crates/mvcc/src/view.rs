@@ -167,4 +167,14 @@ impl Lookup for View {
     ) -> Result<(), ReadError> {
         self.state.content.resolve(changes, self.meter.as_deref(), visit)
     }
+
+    fn scan(
+        &self,
+        changes: impl Iterator<Item = u64>,
+        visit: impl FnMut(usize, Record),
+    ) -> Result<(), ReadError> {
+        // No memory adds up, so the meter only has to stop a read that must not block.
+        let meter = self.meter.as_deref().filter(|meter| !meter.may_wait());
+        self.state.content.resolve(changes, meter, visit)
+    }
 }

@@ -85,8 +85,11 @@ impl Writer {
         let (old, head) = self.tree.update(key, |old| match old {
             Some(old) if !old.is_tombstone() => {
                 Head::live(revision.main, old.create, old.version + 1, change, value_bytes)
+                    .leased(lease != 0)
             }
-            _ => Head::live(revision.main, revision.main, 1, change, value_bytes),
+            _ => {
+                Head::live(revision.main, revision.main, 1, change, value_bytes).leased(lease != 0)
+            }
         });
         let fields = Fields {
             key,

@@ -41,7 +41,7 @@ impl Keys {
     }
 
     pub async fn play(self, caller: &Caller) -> Result<String, Status> {
-        Ok(match self {
+        let answer = match self {
             Keys::Range(request) => ask!(caller, KvClient, range, request),
             Keys::RangeStream(request) => read_stream(caller, request).await?,
             Keys::Put(request) => ask!(caller, KvClient, put, request),
@@ -49,8 +49,15 @@ impl Keys {
             Keys::Txn(request) => ask!(caller, KvClient, txn, request),
             Keys::Compact(request) => ask!(caller, KvClient, compact, request),
             Keys::Watch(request) => begin_watch(caller, request).await?,
-        })
+        };
+        Ok(without_keys_only_leases(&answer))
     }
+}
+
+/// Removes the leases of keys without a value from an answer: etcd 3.7 leaves them out with `keys_only`.
+fn without_keys_only_leases(answer: &str) -> String {
+    let parts = answer.split(r#"value: b"", lease: "#);
+    parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())).collect()
 }
 
 /// Reads all parts of a range. Where one part ends and the next begins is up to the server.

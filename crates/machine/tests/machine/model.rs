@@ -207,9 +207,6 @@ impl Model {
         if more {
             found.truncate(limit);
         }
-        if request.keys_only && target != 4 {
-            found.iter_mut().for_each(|kv| kv.lease = 0);
-        }
         let kvs = found.into_iter().map(|kv| wire_kv(kv, request.keys_only)).collect();
         Ok(RangeResponse { header, kvs, more, count })
     }

@@ -15,13 +15,14 @@ use super::Head;
 /// The number of changes in a chunk.
 const CHUNK_CHANGES: u64 = 2048;
 
-/// The words of an entry: the replaced change's main revision (0 for none), its number with the tombstone bits, its
+/// The words of an entry: the replaced change's main revision (0 for none), its number with the bits below, its
 /// create revision, its version, and the jump with the depth.
 const WORDS: usize = 5;
 
 const REPLACED_IS_TOMBSTONE: u64 = 1 << 63;
 const IS_TOMBSTONE: u64 = 1 << 62;
-const CHANGE_MASK: u64 = IS_TOMBSTONE - 1;
+const REPLACED_IS_LEASED: u64 = 1 << 61;
+const CHANGE_MASK: u64 = REPLACED_IS_LEASED - 1;
 
 /// The jump is stored as the distance to its target, and the depth in the bits above it.
 const JUMP_BITS: u32 = 40;
@@ -75,13 +76,9 @@ impl History {
             _ if main == 0 => None,
             0 => {
                 let (create, version) = (create.cast_signed(), version.cast_signed());
-                Some(Head::live(
-                    main,
-                    create,
-                    version,
-                    replaced,
-                    value_bytes.load(Ordering::Relaxed),
-                ))
+                let value_bytes = value_bytes.load(Ordering::Relaxed);
+                let head = Head::live(main, create, version, replaced, value_bytes);
+                Some(head.leased(place & REPLACED_IS_LEASED != 0))
             }
             _ => Some(Head::tombstone(main, replaced)),
         };
@@ -102,6 +99,7 @@ impl History {
         };
         let place = replaced.map_or(0, Head::change)
             | if is_tombstone { IS_TOMBSTONE } else { 0 }
+            | if replaced.is_some_and(Head::is_leased) { REPLACED_IS_LEASED } else { 0 }
             | if replaced.is_some_and(Head::is_tombstone) { REPLACED_IS_TOMBSTONE } else { 0 };
         let stored = [
             replaced.map_or(0, |head| head.main.cast_unsigned()),

@@ -37,7 +37,7 @@ pub(crate) struct Head {
     pub create: i64,
     /// The number of puts in the generation, up to this change.
     pub version: i64,
-    /// The number of the change, with the tombstone bit.
+    /// The number of the change, with the tombstone bit and the lease bit.
     place: u64,
     /// The length of the value.
     pub value_bytes: u32,
@@ -47,22 +47,32 @@ const _: () = assert!(size_of::<Head>() == 36, "there is one for each key");
 
 impl Head {
     const TOMBSTONE_BIT: u64 = 1 << 63;
+    const LEASE_BIT: u64 = 1 << 62;
 
     /// Creates the head for a put.
     pub fn live(main: i64, create: i64, version: i64, change: u64, value_bytes: u32) -> Head {
-        debug_assert!(change < Head::TOMBSTONE_BIT && create != 0 && version != 0, "{change}");
+        debug_assert!(change < Head::LEASE_BIT && create != 0 && version != 0, "{change}");
         Head { main, create, version, place: change, value_bytes }
     }
 
     /// Creates the head for a deletion.
     pub fn tombstone(main: i64, change: u64) -> Head {
-        debug_assert!(change < Head::TOMBSTONE_BIT, "{change}");
+        debug_assert!(change < Head::LEASE_BIT, "{change}");
         Head { main, create: 0, version: 0, place: change | Head::TOMBSTONE_BIT, value_bytes: 0 }
+    }
+
+    /// Notes whether the put has a lease. Its id is in the record only, to keep the index small.
+    pub fn leased(self, is_leased: bool) -> Head {
+        Head { place: self.place | if is_leased { Head::LEASE_BIT } else { 0 }, ..self }
+    }
+
+    pub fn is_leased(&self) -> bool {
+        self.place & Head::LEASE_BIT != 0
     }
 
     /// The number of the change.
     pub fn change(&self) -> u64 {
-        self.place & !Head::TOMBSTONE_BIT
+        self.place & !(Head::TOMBSTONE_BIT | Head::LEASE_BIT)
     }
 
     /// True when the change deleted the key.

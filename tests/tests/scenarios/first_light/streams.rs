@@ -116,3 +116,33 @@ async fn unsupported_streams_are_refused() {
     endpoint.compact(3).await.unwrap();
     refused(RangeRequest { revision: 2, ..everything() }, Code::OutOfRange, COMPACTED).await;
 }
+
+/// Regression: all keys had lease 0.
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_only_has_the_leases_in_ranges_streams_and_transactions() {
+    let mut cluster = kvorum_testkit::Cluster::of(1).as_processes().start().await;
+    let endpoint = cluster.endpoint(0);
+    endpoint.grant(7, 600).await.unwrap();
+    endpoint.put_leased("a", "1", 7).await.unwrap();
+    let earlier = revision(&endpoint.put("b", "1").await.unwrap().header);
+    endpoint.put("a", "2").await.unwrap();
+    endpoint.put_leased("b", "2", 7).await.unwrap();
+    for is_restarted in [false, true] {
+        if is_restarted {
+            cluster.stop(0).await;
+            cluster.restart(0).await;
+        }
+        let endpoint = cluster.endpoint(0);
+        for (revision, leases) in [(earlier, [7, 0]), (0, [0, 7])] {
+            let request = RangeRequest { keys_only: true, revision, ..range("a", "c") };
+            let kvs = endpoint.range(request.clone()).await.unwrap().kvs;
+            assert_eq!([kvs[0].lease, kvs[1].lease], leases);
+            assert!(kvs.iter().all(|kv| kv.value.is_empty()));
+            assert_eq!(merged(&chunks(&endpoint, request.clone()).await.unwrap()).kvs, kvs);
+            for other in [get_op("c"), put_op("c", "1")] {
+                let txn = always(vec![range_op(request.clone()), other]);
+                assert_eq!(range_reply(&endpoint.txn(txn).await.unwrap(), 0).kvs, kvs);
+            }
+        }
+    }
+}

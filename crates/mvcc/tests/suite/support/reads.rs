@@ -49,13 +49,17 @@ pub fn check(read: &impl Read, model: &Model, random: &mut Random, key_count: u6
         assert!(matches!(count, Err(ReadError::Compacted)), "{at} {count:?}");
         return;
     }
-    let (result, whole) = (result.unwrap(), model.range(&range, effective));
+    let mut result = result.unwrap();
+    if options.keys_only {
+        read.add_leases(&mut result.records, at).unwrap();
+    }
+    let whole = model.range(&range, effective);
     assert_eq!(count.unwrap(), whole.len() as u64, "count of {range:?} at {at}");
     assert_eq!(result.count, if options.count { whole.len() as u64 } else { 0 });
     let wanted = whole.iter().take(if limit == 0 { usize::MAX } else { limit });
     let wanted: Vec<Vec<u8>> = wanted
         .map(|kv| match options.keys_only {
-            true => super::model::KeyValue { value: Bytes::new(), lease: 0, ..kv.clone() },
+            true => super::model::KeyValue { value: Bytes::new(), ..kv.clone() },
             false => kv.clone(),
         })
         .map(|kv| kv.encode_to_vec())
