@@ -200,9 +200,9 @@ pub use self::errors::{
 pub use self::leases::TimeToLive;
 pub use self::lifecycle::{
     Arrival, Discovery, FoundError, Founding, Identity, IdentityError, JoinPeers, Lobby,
-    MisplacedLog, OldLayoutError, can_rejoin, found, identify, identify_by_autopilot,
-    is_cured_by_restart, last_wal_dir, prepare_rejoin, remove_log_files, remove_member_files,
-    salvage, write_old_layout,
+    MisplacedLog, OldLayoutError, can_rejoin, clear_member_dir, found, identify,
+    identify_by_autopilot, is_cured_by_restart, last_wal_dir, prepare_rejoin, remove_log_files,
+    remove_member_files, salvage, write_old_layout,
 };
 pub use self::member::Member;
 pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{Founding, remove_member_files};
+use kvorum_consensus::{Founding, clear_member_dir};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_machine::InitialState;
 
@@ -75,10 +75,7 @@ impl Staging {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             return Err(io::Error::other("another restore is running there"));
         }
-        if !disk.list(&member_dir)?.is_empty() {
-            remove_member_files(&disk, &member_dir)?;
-            disk.create_dir_all(&member_dir)?;
-        }
+        clear_member_dir(&disk, &member_dir)?;
         let wal_dir = match wal_dir {
             None => member_dir.join("wal"),
             // A log within the member's directory is renamed with that.
@@ -121,6 +118,8 @@ fn check_unused(data_dir: &Path) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
+
     use super::*;
 
     #[test]
@@ -136,5 +135,19 @@ mod tests {
         assert!(staging.member_dir.exists());
         drop(staging);
         assert_eq!(real.read_dir().unwrap().count(), 0);
+    }
+
+    /// Regression: it was deleted and created again. After a kill in between, a member started empty.
+    #[test]
+    fn a_repeated_restore_keeps_the_directory_that_prevents_a_start() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join(NEW);
+        fs::create_dir_all(dir.join("state")).unwrap();
+        fs::write(dir.join("state/segment-1"), "").unwrap();
+        // While it is open, its inode is not reused.
+        let before = File::open(&dir).unwrap();
+        let _staging = Staging::begin_in(root.path(), None).unwrap();
+        assert_eq!(dir.metadata().unwrap().ino(), before.metadata().unwrap().ino());
+        assert_eq!(dir.read_dir().unwrap().count(), 0);
     }
 }

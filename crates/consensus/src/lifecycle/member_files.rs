@@ -77,12 +77,16 @@ pub(super) fn small(disk: &dyn Disk, member_dir: &Path) -> io::Result<KnownFiles
     KnownFiles::find(disk, member_dir, &names.collect::<Vec<_>>())
 }
 
-/// Deletes kvorum's files in a member's directory that nobody uses, with a log in its default place. The directory goes too,
-/// unless it has other files. Durable on return.
-pub fn remove_member_files(disk: &dyn Disk, member_dir: &Path) -> io::Result<()> {
+/// Deletes kvorum's files in a member's directory that nobody uses, with a log in its default place. Durable on return.
+pub fn clear_member_dir(disk: &dyn Disk, member_dir: &Path) -> io::Result<()> {
     remove_log_files(disk, &member_dir.join(DEFAULT_WAL_DIR))?;
     of_state(disk, member_dir)?.remove(disk)?;
-    small(disk, member_dir)?.remove(disk)?;
+    small(disk, member_dir)?.remove(disk)
+}
+
+/// Like [`clear_member_dir`]. The directory goes too, unless it has other files.
+pub fn remove_member_files(disk: &dyn Disk, member_dir: &Path) -> io::Result<()> {
+    clear_member_dir(disk, member_dir)?;
     remove_if_empty(disk, member_dir)
 }
 

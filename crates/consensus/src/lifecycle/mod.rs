@@ -29,7 +29,7 @@ pub(crate) mod worker_steps;
 pub use self::conversion::{OldLayoutError, write_old_layout};
 pub use self::founding::{FoundError, Founding, found};
 pub use self::identity::{Discovery, Identity, IdentityError, identify};
-pub use self::member_files::{remove_log_files, remove_member_files};
+pub use self::member_files::{clear_member_dir, remove_log_files, remove_member_files};
 pub use self::newcomer::{
     Arrival, JoinPeers, Lobby, can_rejoin, identify_by_autopilot, is_cured_by_restart,
     prepare_rejoin,

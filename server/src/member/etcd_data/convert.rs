@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{FoundError, Founding, remove_log_files, remove_member_files};
+use kvorum_consensus::{FoundError, Founding, clear_member_dir, remove_log_files};
 use kvorum_disk::{Disk, is_out_of_space};
 use kvorum_etcd_data::{DataError, EtcdData, ReadOptions, database_in};
 use kvorum_machine::InitialState;
@@ -57,7 +57,7 @@ pub(crate) fn convert_with_log(
     let new = data_dir.join(NEW);
     let new_log = new_log.map_or_else(|| new.join("wal"), Path::to_owned);
     remove_log_files(&**disk, &new_log)?;
-    remove_member_files(&**disk, &new)?;
+    clear_member_dir(&**disk, &new)?;
     disk.create_dir_all(&new)?;
     let wal = Default::default();
     NewMember { disk: disk.clone(), member_dir: &new, wal_dir: &new_log, wal, bootstrap }
