@@ -59,7 +59,7 @@ async fn keep_offering<E: Environment>(shared: &Arc<Shared<E>>, peer: MemberId) 
         if let Some(suppressed) = shared.peers.warnings.pass(&format!("reversed from {peer}")) {
             tracing::warn!(
                 %peer,
-                urls = shared.peers.addresses.of(shared.settings.id).join(","),
+                urls = shared.peers.addresses.for_log(shared.settings.id),
                 suppressed,
                 "a member cannot connect to this one: opening connections for it; check the firewall and this member's \
                  peer port, or run `kvorumctl member update` if this member has moved"

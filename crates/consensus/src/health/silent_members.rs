@@ -138,17 +138,18 @@ pub(super) fn reaches_quorum<E: Environment>(shared: &HealthContext<E>) -> bool 
 fn log<E: Environment>(shared: &HealthContext<E>, change: &Change) {
     let Change { id: peer, is_silent, silence } = change;
     let members = shared.reader.members();
-    let member = members.iter().find(|member| member.id == *peer);
-    let (name, urls) = member.map_or((String::new(), String::new()), |member| {
-        (member.name.clone(), member.peer_urls.join(","))
-    });
+    // The state has no members before the first quorum, and no name of one that has never started.
+    let applied = members.iter().map(|it| (it.id, it.name.as_str()));
+    let initial = shared.settings.initial_members.iter().map(|it| (it.id, it.name.as_str()));
+    let named = applied.chain(initial).find(|(id, name)| id == peer && !name.is_empty());
+    let name = named.map(|(_, name)| name);
     if !is_silent {
         tracing::info!(%peer, name, ?silence, "a member answers again");
     } else if let Some(suppressed) = shared.peers.warnings.pass(&format!("silent: {peer}")) {
         tracing::warn!(
             %peer,
             name,
-            urls,
+            urls = shared.peers.addresses.for_log(*peer),
             ?silence,
             suppressed,
             "a member does not answer: check that it runs and can be reached at its URLs; the cluster continues while a quorum \

@@ -58,6 +58,11 @@ impl Addresses {
         self.fallback.read().keys().copied().collect()
     }
 
+    /// The peer URLs of a member as a field of a log line, which is left out if none are known.
+    pub(crate) fn for_log(&self, id: MemberId) -> Option<String> {
+        Some(self.with_listed_of(id).join(",")).filter(|urls| !urls.is_empty())
+    }
+
     /// The peer URLs of a member; empty if none are known.
     pub(crate) fn of(&self, id: MemberId) -> Vec<String> {
         let members = self.reader.as_ref().map(MachineReader::members);

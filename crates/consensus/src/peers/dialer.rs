@@ -262,7 +262,7 @@ impl<T: Transport> Dialer<T> {
         if let Some(suppressed) = self.greeter.warnings.pass(&format!("reversed to {peer}")) {
             tracing::warn!(
                 %peer,
-                urls = self.addresses.of(peer).join(","),
+                urls = self.addresses.for_log(peer),
                 suppressed,
                 "cannot connect to a member that runs: using connections that it opens; check the firewall and its \
                  peer port, or run `kvorumctl member update` if it has moved"

@@ -2,6 +2,8 @@
 
 use kvorum_testkit::{Cluster, eventually};
 
+use crate::tls::member::logged;
+
 /// Flags under which a busy machine has no reason for a warning.
 const PATIENT: [&str; 4] = [
     "--election-timeout=10000",
@@ -74,4 +76,13 @@ async fn a_member_without_a_leader_does_not_call_itself() {
     .await;
     let log = cluster.process(0).log();
     assert!(!log.contains("peer connection refused"), "{log}");
+}
+
+/// Regression: both were empty.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_cannot_form_logs_the_name_and_url_of_the_missing_member() {
+    let mut cluster = Cluster::of(2).as_processes().prepare();
+    cluster.launch(0).await;
+    let expected = format!("name=\"m1\" urls=\"{}\"", cluster.peer_url(1));
+    logged(cluster.process(0), &["a member does not answer", &expected]).await;
 }
