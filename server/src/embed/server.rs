@@ -225,7 +225,7 @@ fn panicked(panic: &(dyn Any + Send)) -> FatalError {
         .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
         .unwrap_or("no message");
     tracing::error!(
-        message,
+        panic = message,
         "the core thread panicked, stopping this member: this is a bug, please report it"
     );
     FatalError::Panicked

@@ -60,7 +60,10 @@ pub(crate) async fn raise<E: Environment>(
         let age_max = shared.settings.election_timeout * ANNOUNCEMENT_AGE_MAX;
         let since = shared.leadership.now().saturating_sub(age_max);
         shared.peers.levels.check(&others.collect::<Vec<_>>(), level, since)?;
-        tracing::info!(level, "raising the cluster version: older versions can no longer join it");
+        tracing::info!(
+            cluster_version = level,
+            "raising the cluster version: older versions can no longer join it"
+        );
         let first_version = level::first_version(level).to_owned();
         let request = RaiseLevel { level, first_version }.encode_to_vec();
         shared.proposals.propose_raise(request.into()).await?;

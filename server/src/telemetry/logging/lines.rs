@@ -5,7 +5,8 @@
 //! | none | `timestamp`, `level` in capitals, `message`, the event's own, `target`; then those of etcd: `ts`, `caller`, `msg` |
 //! | `--logger=zap` | `level`, `ts`, `caller`, `msg`, the event's own, as etcd writes them |
 //!
-//! Programs that read either kind of line find the fields that they know.
+//! Programs that read either kind of line find the fields that they know. An event's field that has one of these names,
+//! as in some libraries, gets the prefix `field_`.
 
 use std::fmt::{self, Debug, Write};
 
@@ -19,6 +20,10 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Name of the field that holds an event's message.
 const MESSAGE: &str = "message";
+
+/// Names of the fields that the formats write themselves.
+const RESERVED: [&str; 9] =
+    ["timestamp", "level", MESSAGE, "target", "span", "spans", "ts", "caller", "msg"];
 
 /// Writes kvorum's fields, followed by etcd's.
 pub(super) struct BothFields(pub(super) Format<Json>);
@@ -40,9 +45,16 @@ where
         // Both times are the same one.
         let time = fields.strip_prefix("{\"timestamp\":\"").and_then(|rest| rest.split_once('"'));
         let (time, _) = time.unwrap_or_default();
-        let caller = Value::from(caller(event.metadata()));
-        let message = Value::from(EtcdFields::of(event).message);
-        writeln!(writer, "{fields},\"ts\":\"{time}\",\"caller\":{caller},\"msg\":{message}}}")
+        // The library cannot rename the event's fields, so only what follows them is taken from its line.
+        let metadata = event.metadata();
+        let target = format!(",\"target\":{}", Value::from(metadata.target()));
+        let (_, spans) = fields.rsplit_once(&target).unwrap_or_default();
+        let caller = Value::from(caller(metadata));
+        let EtcdFields { message, others } = EtcdFields::of(event);
+        let message = Value::from(message);
+        write!(writer, "{{\"timestamp\":\"{time}\",\"level\":\"{}\"", metadata.level())?;
+        write!(writer, ",\"message\":{message}{others}{target}{spans}")?;
+        writeln!(writer, ",\"ts\":\"{time}\",\"caller\":{caller},\"msg\":{message}}}")
     }
 }
 
@@ -100,9 +112,11 @@ impl EtcdFields {
             Value::String(message) if field.name() == MESSAGE && self.message.is_empty() => {
                 self.message = message;
             }
-            // Writing to a string cannot fail.
             value => {
-                let _ = write!(self.others, ",\"{}\":{value}", field.name());
+                let name = field.name();
+                let prefix = if RESERVED.contains(&name) { "field_" } else { "" };
+                // Writing to a string cannot fail.
+                let _ = write!(self.others, ",\"{prefix}{name}\":{value}");
             }
         }
     }
@@ -170,8 +184,12 @@ mod tests {
         }
     }
 
+    fn warning() {
+        tracing::warn!(count = 3, name = "a\"b", list = ?["x"], is_on = true, "a {}", "message");
+    }
+
     /// Logs an event in both formats, and returns the lines.
-    fn lines() -> [String; 2] {
+    fn lines(log: fn()) -> [String; 2] {
         [true, false].map(|is_both| {
             let written = Written::default();
             let layer = layer().with_writer(written.clone()).json().flatten_event(true);
@@ -179,9 +197,7 @@ mod tests {
                 true => layer.map_event_format(BothFields).boxed(),
                 false => layer.map_event_format(|_| EtcdLines).boxed(),
             };
-            with_default(tracing_subscriber::registry().with(layer), || {
-                tracing::warn!(count = 3, name = "a\"b", list = ?["x"], is_on = true, "a {}", "message");
-            });
+            with_default(tracing_subscriber::registry().with(layer), log);
             let bytes = written.0.lock().clone();
             String::from_utf8(bytes).unwrap()
         })
@@ -189,7 +205,7 @@ mod tests {
 
     #[test]
     fn old_lines_keep_their_fields_and_have_etcds_too() {
-        let [both, _] = lines();
+        let [both, _] = lines(warning);
         let line: Value = serde_json::from_str(&both).unwrap();
         let line = line.as_object().unwrap();
         for (name, value) in [
@@ -212,7 +228,7 @@ mod tests {
 
     #[test]
     fn zap_has_exactly_etcds_fields_in_their_order() {
-        let [_, line] = lines();
+        let [_, line] = lines(warning);
         let (start, rest) = line.split_once("\"ts\":\"").unwrap();
         assert_eq!(start, "{\"level\":\"warn\",");
         let (time, rest) = rest.split_once('"').unwrap();
@@ -221,5 +237,31 @@ mod tests {
         assert!(caller.starts_with(",\"caller\":\"logging/lines.rs:"), "{caller}");
         let wanted = ":\"a message\",\"count\":3,\"name\":\"a\\\"b\",\"list\":\"[\\\"x\\\"]\",\"is_on\":true}\n";
         assert_eq!(rest, wanted);
+    }
+
+    #[test]
+    fn no_field_of_an_event_clashes_with_those_of_every_line() {
+        let log = || {
+            let _span = tracing::info_span!("step", target = 1).entered();
+            tracing::info!(
+                timestamp = 1,
+                level = 1,
+                message = 1,
+                target = 1,
+                span = 1,
+                spans = 1,
+                ts = 1,
+                caller = 1,
+                msg = 1,
+                "text"
+            );
+        };
+        let lines = lines(log).map(|line| serde_json::from_str::<Value>(&line).unwrap());
+        for line in &lines {
+            for name in RESERVED {
+                assert!(line[name] != 1 && line[format!("field_{name}")] == 1, "{name}: {line}");
+            }
+        }
+        assert_eq!(lines[0]["span"]["name"], "step");
     }
 }
