@@ -259,11 +259,14 @@ pub(crate) fn take_over(
     }
     let has_database = database_in(&**disk, dir).map_err(io)?.is_some();
     if !has_database || is_ours(&**disk, wal_dir)? {
-        return if config.bootstrap.import_etcd_data {
-            refuse(config, disk, wal_dir)
-        } else {
-            Ok(())
-        };
+        if config.bootstrap.import_etcd_data && !is_ours(&**disk, wal_dir)? {
+            refuse(config, disk, wal_dir)?;
+            warn!(
+                data_dir = %dir.display(),
+                "--import-etcd-data found no data of an etcd: this member starts empty; check --data-dir"
+            );
+        }
+        return Ok(());
     }
     let is_restored = is_restored(&**disk, wal_dir);
     if !config.bootstrap.import_etcd_data && !is_restored {

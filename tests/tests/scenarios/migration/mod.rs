@@ -168,3 +168,13 @@ async fn a_backup_in_etcds_format_holds_the_same_and_can_be_restored() {
     let request = pb::RangeRequest { key: "leased".into(), ..Default::default() };
     assert_eq!(endpoint.range(request).await.unwrap().kvs[0].lease, 77);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_without_data_warns_at_the_first_start() {
+    let mut cluster = Cluster::of(1).as_processes().flags(["--import-etcd-data"]).start().await;
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    cluster.process(0).terminate();
+    let log = cluster.process(0).log();
+    assert_eq!(log.matches("--import-etcd-data found no data").count(), 1, "{log}");
+}
