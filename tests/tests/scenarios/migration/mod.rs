@@ -178,3 +178,15 @@ async fn an_import_without_data_warns_at_the_first_start() {
     let log = cluster.process(0).log();
     assert_eq!(log.matches("--import-etcd-data found no data").count(), 1, "{log}");
 }
+
+/// Patroni takes a member with a lower term than it has seen for stale, unless the cluster id has changed.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_resets_the_term_under_a_new_cluster_id() {
+    // The id in the log of the etcd, which was in term 2.
+    const ETCD_CLUSTER_ID: u64 = 0x0a72_7a26_4297_dbe2;
+    let mut cluster = Cluster::of(1).configure(|it| it.import_etcd_data()).prepare();
+    unpack_member("3.7.4", cluster.data_dir(0));
+    let header = start(&mut cluster).await.put("a", "1").await.unwrap().header.unwrap();
+    assert_eq!(header.raft_term, 1);
+    assert_ne!(header.cluster_id, ETCD_CLUSTER_ID);
+}
