@@ -21,7 +21,7 @@ use kvorum_machine::BackupBase;
 use kvorum_proto::admin::IncrementRequest;
 use kvorum_proto::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use kvorum_proto::errors::EtcdError;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::call::Call;
 use super::context::{Context, Permit};
@@ -62,7 +62,28 @@ pub(super) fn wanted_format(headers: &HeaderMap) -> Result<BackupFormat, CallErr
 pub(super) async fn snapshot(call: Call<'_>) -> Result<Messages, CallError> {
     let SnapshotRequest {} = call.accept()?;
     let format = wanted_format(call.headers)?;
+    if format == BackupFormat::Etcd {
+        log_omissions(&call);
+    }
     send(call, BackupRules { format, ..BackupRules::default() }).await
+}
+
+/// Logs what etcd's format cannot hold. The protocol has no way to tell the client.
+fn log_omissions(call: &Call<'_>) {
+    let components = &call.context.components;
+    info!(
+        "making a backup in etcd's format, without the times of changes and the owners of leases"
+    );
+    let quota_count = components.member.quotas(&call.permit).iter().len();
+    if quota_count > 0
+        && let Some(suppressed) = components.warnings.pass("backup without quotas")
+    {
+        warn!(
+            quota_count,
+            suppressed,
+            "a backup in etcd's format has no quotas: set them again after a restore, or use kvorum's format"
+        );
+    }
 }
 
 /// Makes a backup of what has changed since another one, and starts to stream it.

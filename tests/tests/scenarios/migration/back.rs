@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use kvorum_client::WatchOptions;
+use kvorum_client::admin::Quota;
 use kvorum_proto::api::etcdserverpb::{AlarmMember, AlarmType};
 use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
 use tempfile::TempDir;
@@ -12,6 +13,7 @@ use tempfile::TempDir;
 use super::create;
 use super::follower::Follower;
 use super::following::{hash, is_refused, text, write_everything};
+use crate::tls::member::logged;
 
 /// Runs `kvorum migrate back` to a URL or a file.
 fn back(source: &Endpoint, to: &str, flag: &str) -> Output {
@@ -173,4 +175,16 @@ async fn an_unrelated_cluster_is_left_alone() {
     assert!(text(&refused.stderr).contains("holds other data"), "{refused:?}");
     other.put("b", "2").await.expect("its clients are not locked out");
     source.put("a", "3").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_and_the_member_warn_that_etcds_format_drops_quotas() {
+    let dir = TempDir::new().unwrap();
+    let mut cluster = Cluster::of(1).as_processes().start().await;
+    let quota = Quota { prefix: "/a/".into(), key_count_max: Some(1), ..Quota::default() };
+    eventually("the quota", async || cluster.client().set_quota(quota.clone()).await).await;
+    let file = dir.path().join("copy.db").display().to_string();
+    let saved = back(&cluster.endpoint(0), &file, "--follow");
+    assert!(text(&saved.stderr).contains("that of \"/a/\" is dropped"), "{saved:?}");
+    logged(cluster.process(0), &["etcd's format has no quotas", "quota_count=1"]).await;
 }

@@ -12,7 +12,7 @@ use super::alarms::{SAVED, has_alarm, roll_back};
 use super::etcd::Etcd;
 use super::guard::{self, Guard};
 use super::members::Members;
-use super::precheck::{TargetState, check_is_copy, check_target, check_users};
+use super::precheck::{TargetState, check_is_copy, check_target, check_users, print_omissions};
 use super::{copy, file};
 use crate::api::relay::{FOLLOWING, PAUSED};
 use crate::config::{BackSettings, BackTarget, SourceSettings};
@@ -52,10 +52,12 @@ async fn migrate_back(settings: &BackSettings) -> Result<()> {
     match &settings.target {
         BackTarget::File(path) => {
             has_alarm(&source, &[SAVED]).await?;
+            print_omissions(&source).await;
             file::save_and_stop_writes(&source, path).await
         }
         BackTarget::Copy(path) => {
             has_alarm(&source, &[SAVED]).await?;
+            print_omissions(&source).await;
             copy::save(&source, path).await
         }
         BackTarget::Etcd(endpoints) => {
@@ -84,6 +86,7 @@ async fn follow(source: Remote, etcd: Remote, settings: &BackSettings) -> Result
         return Ok(());
     }
     check_users(&source, &signed_in, guard).await?;
+    print_omissions(&source).await;
     let members = if is_fenced {
         errln!("an earlier take-over was interrupted, and nobody takes writes: finishing it");
         None

@@ -55,6 +55,19 @@ pub(super) async fn check_target(
     }
 }
 
+/// Prints what the kvorum has and an etcd cannot hold.
+pub(super) async fn print_omissions(source: &Remote) {
+    errln!("an etcd keeps neither the times of changes nor the owners of leases");
+    // Older versions do not know the call.
+    let listed = source.client.quotas().await.unwrap_or_default();
+    for quota in listed.into_iter().filter_map(|listed| listed.quota) {
+        errln!(
+            "Warning: an etcd has no quotas by prefix: that of \"{}\" is dropped",
+            quota.prefix.escape_ascii()
+        );
+    }
+}
+
 /// Fails unless the etcd has the users and roles of the kvorum, besides those of its guard.
 pub(super) async fn check_users(source: &Remote, etcd: &Remote, guard: Guard) -> Result<()> {
     let (ours, mut theirs) = (source.accounts().await?, etcd.accounts().await?);
