@@ -10,9 +10,9 @@
 use std::ffi::OsString;
 use std::pin::pin;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use futures_util::FutureExt;
+use kvorum_consensus::FatalError::Hung;
 use kvorum_heap::Heap;
 use rustix::mm::{MlockAllFlags, mlockall};
 use tokio::runtime;
@@ -30,13 +30,11 @@ use crate::config::{
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
 use crate::limits::memory;
-use crate::member::lifecycle::LAST_UPLOAD_TIME_MAX;
+use crate::member::error::FatalError;
+use crate::member::lifecycle::STOP_TIME_MAX;
 use crate::migration::live;
 use crate::migration::live::MigrateError;
 use crate::telemetry::logging;
-
-/// Time limit for a shutdown after a signal. Acknowledged writes are on disk, so exiting earlier loses nothing.
-const STOP_TIME_MAX: Duration = Duration::from_millis(1900);
 
 /// Runs the executable with these arguments (without its name) and this environment.
 pub fn run(
@@ -265,7 +263,7 @@ async fn serve_member(
         }
     };
     match ended {
-        None => Ok(Served::Exit(shut_down(server, config).await)),
+        None => Ok(Served::Exit(shut_down(server).await)),
         Some(ended) => {
             // The reason to stop is the migration's, and more important than a failure on the way.
             let _ = server.stop().await;
@@ -283,29 +281,28 @@ fn member(config: MemberConfig) -> Builder {
     }
 }
 
-/// Waits for an orderly shutdown, at most [`STOP_TIME_MAX`] and the time for a last upload. Further signals change
-/// nothing: some supervisors send several at once.
-async fn shut_down(server: Server, config: &MemberConfig) -> ExitCode {
-    let upload_time = config.backup.url.as_ref().map(|_| LAST_UPLOAD_TIME_MAX).unwrap_or_default();
+/// Waits for an orderly shutdown while it makes progress, at most [`STOP_TIME_MAX`]. Further signals change nothing: some
+/// supervisors send several at once.
+async fn shut_down(server: Server) -> ExitCode {
     let member = server.member().clone();
     let mut stopping = pin!(server.stop());
-    match timeout(STOP_TIME_MAX + upload_time, stopping.as_mut()).await {
+    match timeout(STOP_TIME_MAX, stopping.as_mut()).await {
         Ok(Ok(())) => {
             info!("stopped");
             ExitCode::SUCCESS
         }
-        Ok(Err(error)) if error.is_removed() => removed(&error.to_string()),
-        Ok(Err(error)) => failed(&error.to_string()),
         // The threads took too long. Dropping `stopping` would wait for them as well, so the process exits from here.
-        Err(_) => match member.fatal().now_or_never() {
+        Err(_) | Ok(Err(FatalError::Member(Hung { .. }))) => match member.fatal().now_or_never() {
+            None | Some(Hung { .. }) => {
+                warn!("shutdown took too long, exiting now; no acknowledged write is lost");
+                exit(0)
+            }
             Some(failure) => {
                 failed(&failure.to_string());
                 exit(1)
             }
-            None => {
-                warn!("shutdown took too long, exiting now; no acknowledged write is lost");
-                exit(0)
-            }
         },
+        Ok(Err(error)) if error.is_removed() => removed(&error.to_string()),
+        Ok(Err(error)) => failed(&error.to_string()),
     }
 }

@@ -5,15 +5,18 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_consensus::Workers;
 use kvorum_disk::DiskLock;
 
 use crate::telemetry::dispatch::Logs;
 
-/// Time limit for threads to end after the member's shutdown. A thread that takes longer hangs in a disk call.
+/// Time limit for threads to end or to complete a write after the member's shutdown. Otherwise they hang in a disk call.
 pub(crate) const END_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Time limit for a shutdown that makes progress. By default Kubernetes kills a process after 30 s, and systemd after 90 s.
+pub(crate) const STOP_TIME_MAX: Duration = Duration::from_secs(25);
 
 /// The locks on the directories that the workers write to.
 type Locks = Arc<Vec<Box<dyn DiskLock>>>;
@@ -60,14 +63,23 @@ impl WorkerThreads {
         (started, Ok(()))
     }
 
-    /// Waits until all threads have ended, or returns the name of a worker that hangs.
-    pub(crate) fn join(mut self) -> Result<(), &'static str> {
-        self.join_all()
-    }
-
-    fn join_all(&mut self) -> Result<(), &'static str> {
-        let waited = self.running.recv_timeout(END_TIME_MAX);
-        let have_all_ended = matches!(waited, Err(RecvTimeoutError::Disconnected));
+    /// Waits until all threads have ended, or returns the name of a worker that hangs. Each write extends the wait, up to
+    /// [`STOP_TIME_MAX`]. `written_at` gives the time of the last one.
+    pub(crate) fn join(
+        &mut self,
+        written_at: impl Fn() -> Option<Instant>,
+    ) -> Result<(), &'static str> {
+        let begun = Instant::now();
+        let have_all_ended = loop {
+            let progress_at = written_at().map_or(begun, |at| at.max(begun));
+            let deadline = (progress_at + END_TIME_MAX).min(begun + STOP_TIME_MAX);
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            match self.running.recv_timeout(time_left) {
+                Err(RecvTimeoutError::Disconnected) => break true,
+                _ if time_left.is_zero() => break false,
+                _ => {}
+            }
+        };
         let mut hangs = Ok(());
         for (worker, thread) in self.threads.drain(..) {
             if have_all_ended || thread.is_finished() {
@@ -89,7 +101,7 @@ impl WorkerThreads {
 impl Drop for WorkerThreads {
     fn drop(&mut self) {
         if !self.threads.is_empty() {
-            let _ = self.join_all();
+            let _ = self.join(|| None);
         }
     }
 }

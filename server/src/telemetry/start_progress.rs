@@ -1,6 +1,8 @@
 //! Progress of a start: how much of its data a member has read and written.
 //!
 //! A start reads the log and the key tables. The first one on an old layout also converts its checkpoint.
+//!
+//! The time of the last write is kept after the start too. It tells a slow shutdown from one that hangs.
 
 use std::io;
 use std::path::Path;
@@ -27,6 +29,8 @@ pub(crate) struct StartProgress {
     is_open: AtomicBool,
     /// The reason why a member with autopilot has no id yet.
     wait: Mutex<Option<String>>,
+    /// The end of the last write or sync of any file.
+    written_at: Mutex<Option<Instant>>,
 }
 
 /// Progress at one moment.
@@ -44,6 +48,14 @@ impl StartProgress {
         if !self.is_open.load(Ordering::Relaxed) {
             self.moved_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn record_write(&self) {
+        *self.written_at.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn written_at(&self) -> Option<Instant> {
+        *self.written_at.lock()
     }
 
     /// Measures the data of an etcd that is going to be converted, if there is one. It is read once, and about as much is

@@ -30,12 +30,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-pub(crate) use self::stop::LAST_UPLOAD_TIME_MAX;
 use super::dirs::Dirs;
 use super::error::{FatalError, StartError};
 use super::open_ports::OpenPorts;
 use super::pause::Pause;
 use super::spec::MemberSpec;
+pub(crate) use super::workers::STOP_TIME_MAX;
 use super::workers::WorkerThreads;
 use crate::api::grpc::Watches;
 use crate::limits::memory::MemoryMonitor;
@@ -110,6 +110,7 @@ pub(crate) fn run(
 ) -> Result<(), FatalError> {
     let (logs, disk, dirs) = (spec.logs.clone(), spec.open_disk(), Dirs::of(&spec.config));
     let autopilot = spec.config.autopilot(&[]);
+    let progress = spec.progress.clone();
     let core = logs.on_runtime(&mut runtime::Builder::new_current_thread()).enable_all().build();
     let core = match core {
         Ok(core) => core,
@@ -126,7 +127,7 @@ pub(crate) fn run(
     };
     let _ = started.send(Ok(handle));
     core.block_on(running.run_until_stopped(stop));
-    let ended = running.join_threads();
+    let ended = running.join_threads(&progress);
     drop(core);
     if let (Err(FatalError::Member(error)), Some(autopilot)) = (&ended, autopilot) {
         prepare_rejoin(&*disk, &dirs.member, &autopilot, error);

@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use super::{Running, Stop};
 use crate::member::error::FatalError;
 use crate::member::workers::END_TIME_MAX;
+use crate::telemetry::start_progress::StartProgress;
 
 /// Time limit for transferring the leadership during a shutdown, at the default election timeout of 1 s or less.
 ///
@@ -32,7 +33,7 @@ const WRITES_INTERVAL: Duration = Duration::from_millis(10);
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// Time limit for the last upload to a backup location.
-pub(crate) const LAST_UPLOAD_TIME_MAX: Duration = Duration::from_secs(10);
+const LAST_UPLOAD_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Running {
     /// Waits until the member fails or is asked to stop, then shuts it down; only threads are left to join.
@@ -69,15 +70,15 @@ impl Running {
     }
 
     /// Joins the threads. The result is known only now: the last sync may fail, and a thread may hang.
-    pub(super) fn join_threads(self) -> Result<(), FatalError> {
+    pub(super) fn join_threads(self, progress: &StartProgress) -> Result<(), FatalError> {
         drop(self.backups);
-        let Running { tasks, ports, member, timeline, workers, metrics, .. } = self;
+        let Running { tasks, ports, member, timeline, mut workers, metrics, .. } = self;
         drop(tasks);
         metrics.shut_down(END_TIME_MAX);
         // A request may hang in the same disk call as a worker.
         ports.shut_down(END_TIME_MAX);
         timeline.close();
-        if let Err(worker) = workers.join() {
+        if let Err(worker) = workers.join(|| progress.written_at()) {
             member.fail(Hung { worker, time: END_TIME_MAX });
         }
         match member.fatal().now_or_never() {

@@ -1,4 +1,4 @@
-//! A disk wrapper that measures writes and syncs of the log, and the progress of a start.
+//! A disk wrapper that measures writes and syncs of the log, and the progress of a start or a shutdown.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,9 +35,6 @@ impl Disk for ObservedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let file = self.disk.open(path, mode)?;
         let is_log = path.starts_with(&self.wal);
-        if !is_log && self.progress.reached().is_open {
-            return Ok(file);
-        }
         let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
         Ok(Box::new(ObservedFile { file, is_log, metrics, progress }))
     }
@@ -108,11 +105,12 @@ impl DiskFile for ObservedFile {
 
     fn write_all_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.progress.count(parts.iter().map(|part| part.len()).sum());
-        if !self.is_log {
-            return self.file.write_all_at(offset, parts);
-        }
         let (events, begun) = (&self.metrics.events, Instant::now());
         let written = self.file.write_all_at(offset, parts);
+        self.progress.record_write();
+        if !self.is_log {
+            return written;
+        }
         events.wal_write.observe(begun.elapsed());
         if written.is_ok() {
             events.wal_write_bytes.add(parts.iter().map(|part| part.len() as u64).sum());
@@ -133,12 +131,12 @@ impl DiskFile for ObservedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if !self.is_log {
-            return self.file.sync_data();
-        }
         let begun = Instant::now();
         let synced = self.file.sync_data();
-        self.metrics.events.wal_sync.observe(begun.elapsed());
+        self.progress.record_write();
+        if self.is_log {
+            self.metrics.events.wal_sync.observe(begun.elapsed());
+        }
         synced
     }
 

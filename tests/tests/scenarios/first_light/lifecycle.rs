@@ -111,9 +111,9 @@ async fn the_executable_logs_when_it_is_ready_and_ends_with_0() {
         if said.contains("ready to serve client requests") { Ok(()) } else { Err(said) }
     })
     .await;
-    let (status, took) = process.terminate();
+    let (status, _) = process.terminate();
     assert_eq!(status.code(), Some(0));
-    assert!(took < Duration::from_secs(2), "{took:?}");
+    assert!(!process.log().contains("shutdown took too long"), "{}", process.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]
