@@ -207,7 +207,7 @@ pub use self::lifecycle::{
 pub use self::member::Member;
 pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::messages::SnapshotTraffic;
-pub use self::observe::{Decision, Direction, Observation};
+pub use self::observe::{Decision, Direction, Observation, SnapshotSaved};
 pub use self::report::{PROGRESS_CHECK_TIME_MAX, prefix_limit};
 pub use self::settings::{
     Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, Settings, Start,

@@ -24,7 +24,7 @@ use crate::leases::{self, TimeToLive};
 use crate::lifecycle::{Started, start};
 use crate::members::{MemberChange, MemberChangeError, Reconfiguration, discovery, reconfigure};
 use crate::messages::SnapshotTraffic;
-use crate::observe::Observation;
+use crate::observe::{Observation, SnapshotSaved};
 use crate::reads::catch_up;
 use crate::serve::accept;
 use crate::settings::Start;
@@ -136,6 +136,11 @@ impl<E: Environment> Member<E> {
     /// the member has started.
     pub fn observe(&self, observer: impl Fn(Observation) + Send + Sync + 'static) {
         self.shared.observers.set(Box::new(observer));
+    }
+
+    /// Like [`Self::observe`], for the snapshots that this member receives.
+    pub fn observe_saves(&self, observer: impl Fn(SnapshotSaved) + Send + Sync + 'static) {
+        self.shared.observers.set_for_saves(Box::new(observer));
     }
 
     /// Waits until this member has applied every write that any member acknowledged before the call, so that a read of

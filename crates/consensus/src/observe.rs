@@ -63,6 +63,16 @@ pub enum Observation {
     },
 }
 
+/// A snapshot from another member is durable here. It is no [`Observation`] because users match that enum exhaustively.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct SnapshotSaved {
+    /// Time to receive and save it.
+    pub took: Duration,
+    /// The part of that time for the last write and sync of its segments.
+    pub sync_took: Duration,
+}
+
 /// A decision of the autopilot.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Decision {
@@ -93,21 +103,34 @@ pub enum Direction {
     Received,
 }
 
-type Observer = Box<dyn Fn(Observation) + Send + Sync>;
+type Observer<T> = Box<dyn Fn(T) + Send + Sync>;
 
 /// The observer of a member, once there is one. Earlier observations are dropped.
 #[derive(Default)]
-pub(crate) struct Observers(OnceLock<Observer>);
+pub(crate) struct Observers {
+    general: OnceLock<Observer<Observation>>,
+    saves: OnceLock<Observer<SnapshotSaved>>,
+}
 
 impl Observers {
     /// Sets the observer. Only the first call counts.
-    pub(crate) fn set(&self, observer: Observer) {
-        drop(self.0.set(observer));
+    pub(crate) fn set(&self, observer: Observer<Observation>) {
+        drop(self.general.set(observer));
     }
 
     pub(crate) fn report(&self, observation: Observation) {
-        if let Some(observer) = self.0.get() {
+        if let Some(observer) = self.general.get() {
             observer(observation);
+        }
+    }
+
+    pub(crate) fn set_for_saves(&self, observer: Observer<SnapshotSaved>) {
+        drop(self.saves.set(observer));
+    }
+
+    pub(crate) fn report_save(&self, saved: SnapshotSaved) {
+        if let Some(observer) = self.saves.get() {
+            observer(saved);
         }
     }
 }

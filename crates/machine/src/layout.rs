@@ -1,6 +1,6 @@
 //! The machine's directories.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The paths below a member's directory.
 ///
@@ -25,6 +25,11 @@ impl Layout {
     /// so that an interrupted deletion leaves none without its segments.
     pub const FILE_PATTERNS: &[&str] =
         &["state/manifest-#-#", "state/segment-#", TEMPORARY_PATTERNS[0], TEMPORARY_PATTERNS[1]];
+
+    /// True for the file of a manifest that is being written.
+    pub fn is_new_manifest(path: &Path) -> bool {
+        path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"new-manifest-"))
+    }
 
     /// The directory of the segments and manifests.
     pub fn state(&self) -> PathBuf {

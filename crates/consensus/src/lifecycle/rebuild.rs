@@ -20,6 +20,7 @@ use super::{peer_list, replay};
 use crate::environment::{Bell, Clock, Environment, Lane, PipeTx, Transport};
 use crate::errors::{FatalError, StartError};
 use crate::messages::{Membership, Payload, codec, membership};
+use crate::observe::Observers;
 use crate::peers::Addresses;
 use crate::settings::Start;
 use crate::snapshots::last_members::LastMembers;
@@ -194,9 +195,16 @@ async fn fetch_from<E: Environment>(
         _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer sent no snapshot")),
     };
     let mut incoming = Incoming::default();
-    let received =
-        receive_checkpoint::<E::Runtime>(&mut tx, &mut rx, &header, 0, transfers, &mut incoming)
-            .await;
+    let received = receive_checkpoint::<E::Runtime>(
+        &mut tx,
+        &mut rx,
+        &header,
+        0,
+        transfers,
+        &mut incoming,
+        &Observers::default(),
+    )
+    .await;
     if let Err(error) = &received {
         refuse(&mut tx, error.to_string()).await;
         drop(incoming);

@@ -86,8 +86,11 @@ async fn receive_and_install<E: Environment>(
     let left_bytes =
         if shared.retention.is_disk_nearly_full() { 0 } else { shared.settings.left_bytes };
     let (transfers, incoming) = (&shared.transfers, &mut incoming);
-    let received =
-        receive_checkpoint::<E::Runtime>(tx, rx, &header, left_bytes, transfers, incoming).await;
+    let observers = &shared.applier.observers;
+    let received = receive_checkpoint::<E::Runtime>(
+        tx, rx, &header, left_bytes, transfers, incoming, observers,
+    )
+    .await;
     if received.as_ref().is_err_and(|error| is_out_of_space(error.kind())) {
         shared.budget.set_refused(true);
     }

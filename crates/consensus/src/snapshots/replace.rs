@@ -144,8 +144,9 @@ async fn replace<E: Environment>(
         }
     }
     let transfers = &shared.transfers;
+    let observers = &shared.applier.observers;
     let checkpoint =
-        receive_checkpoint::<E::Runtime>(tx, rx, header, 0, transfers, incoming).await?;
+        receive_checkpoint::<E::Runtime>(tx, rx, header, 0, transfers, incoming, observers).await?;
     with_acks::<E::Runtime, _>(tx, install::install_requested(shared, checkpoint)).await?
 }
 

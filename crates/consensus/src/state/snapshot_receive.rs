@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_machine::{Checkpoint, CheckpointError, CheckpointReceiver, SnapshotBase};
+use kvorum_machine::{Checkpoint, CheckpointReceiver, SnapshotBase};
 use kvorum_mvcc::disk_bytes_max;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
@@ -20,6 +20,7 @@ use super::checkpoints::Transfers;
 use super::snapshot_send::{CHUNK_BYTES, receive};
 use crate::environment::{PipeRx, PipeTx, Runtime};
 use crate::messages::{codec, compression};
+use crate::observe::{Observers, SnapshotSaved};
 
 /// The interval at which a busy receiver sends acknowledgements.
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +57,9 @@ pub(crate) async fn receive_checkpoint<R: Runtime>(
     left_bytes: u64,
     transfers: &Transfers,
     incoming: &mut Incoming,
+    observers: &Observers,
 ) -> io::Result<Checkpoint> {
+    let begun = transfers.clock.now();
     let (header, base) = incoming.agree::<R>(tx, rx, header, transfers).await?;
     let is_increment = base.is_some();
     let mut partial = incoming.resume(&header, base, left_bytes, transfers).await?;
@@ -87,7 +90,10 @@ pub(crate) async fn receive_checkpoint<R: Runtime>(
         let needed_whole = std::mem::replace(&mut incoming.needs_whole, is_increment);
         partial = write(partial, chunk, transfers).await?;
         if last {
-            let checkpoint = with_acks::<R, _>(tx, finish(partial, transfers)).await??;
+            let (checkpoint, sync_took) =
+                with_acks::<R, _>(tx, finish(partial, transfers)).await??;
+            let took = transfers.clock.now().saturating_sub(begun);
+            observers.report_save(SnapshotSaved { took, sync_took });
             incoming.needs_whole = false;
             return Ok(checkpoint);
         }
@@ -257,15 +263,25 @@ async fn write(
     transfers.run(write).await?
 }
 
-async fn finish(partial: PartialSnapshot, transfers: &Transfers) -> io::Result<Checkpoint> {
+/// Returns the checkpoint, and the time that it took to sync its segments.
+async fn finish(
+    partial: PartialSnapshot,
+    transfers: &Transfers,
+) -> io::Result<(Checkpoint, Duration)> {
     let position = partial.position;
-    let finished: Result<Checkpoint, CheckpointError> =
-        transfers.run(move || partial.receiver.finish()).await?;
+    let clock = transfers.clock.clone();
+    let finish = move || {
+        let begun = clock.now();
+        let mut synced_at = begun;
+        let finished = partial.receiver.finish_with(|| synced_at = clock.now());
+        (finished, synced_at.saturating_sub(begun))
+    };
+    let (finished, sync_took) = transfers.run(finish).await?;
     let checkpoint = finished.map_err(io::Error::other)?;
     if checkpoint.position() != position {
         return Err(invalid("the snapshot has another position than announced"));
     }
-    Ok(checkpoint)
+    Ok((checkpoint, sync_took))
 }
 
 /// Waits for `work`, and acknowledges every second that it is still running, so that the sender does not give up.

@@ -140,7 +140,12 @@ impl CheckpointReceiver {
     }
 
     /// Builds the index, and adds the checkpoint to the member's. Durable on return.
-    pub fn finish(mut self) -> Result<Checkpoint, CheckpointError> {
+    pub fn finish(self) -> Result<Checkpoint, CheckpointError> {
+        self.finish_with(|| {})
+    }
+
+    /// Like [`CheckpointReceiver::finish`]. Calls `on_synced` when the segments are durable, before the index is built.
+    pub fn finish_with(mut self, on_synced: impl FnOnce()) -> Result<Checkpoint, CheckpointError> {
         let begun = self.begun.take().filter(|_| self.parser.next_bytes().is_none());
         let (position, revisions, mut state) = begun.ok_or_else(|| self.parser.truncated())?;
         let leases;
@@ -148,6 +153,7 @@ impl CheckpointReceiver {
         let (shared, path) = (self.shared, self.parser.path());
         let finished = self.restore.finish(revisions);
         let (listing, _files) = finished.map_err(CheckpointError::restore(path))?;
+        on_synced();
         let (encoded, auth) = (state.encode(), state.auth.clone());
         let loaded = Loaded::open((&shared.segments, &listing), state, leases, path)?;
         let contents = Contents { position, state: encoded, leases: loaded.leases.view(), auth };

@@ -1,4 +1,4 @@
-//! A disk wrapper that measures writes and syncs of the log, and the progress of a start or a shutdown.
+//! A disk wrapper that measures writes and syncs of the log, syncs of manifests, and the progress of a start or a shutdown.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use kvorum_disk::{Disk, DiskFile, DiskLock, LockError, OpenMode};
+use kvorum_machine::Layout;
 
 use super::Metrics;
 use crate::telemetry::start_progress::StartProgress;
@@ -35,8 +36,9 @@ impl Disk for ObservedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let file = self.disk.open(path, mode)?;
         let is_log = path.starts_with(&self.wal);
+        let is_manifest = Layout::is_new_manifest(path);
         let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
-        Ok(Box::new(ObservedFile { file, is_log, metrics, progress }))
+        Ok(Box::new(ObservedFile { file, is_log, is_manifest, metrics, progress }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -83,6 +85,7 @@ impl Disk for ObservedDisk {
 struct ObservedFile {
     file: Box<dyn DiskFile>,
     is_log: bool,
+    is_manifest: bool,
     metrics: Arc<Metrics>,
     progress: Arc<StartProgress>,
 }
@@ -134,7 +137,9 @@ impl DiskFile for ObservedFile {
         let begun = Instant::now();
         let synced = self.file.sync_data();
         self.progress.record_write();
-        if self.is_log {
+        if self.is_manifest {
+            self.metrics.observed.manifest_syncs.observe(begun.elapsed());
+        } else if self.is_log {
             self.metrics.events.wal_sync.observe(begun.elapsed());
         }
         synced
@@ -190,7 +195,8 @@ mod tests {
     fn an_observed_file_starts_writing_when_it_is_told_to() {
         let (calls, called) = sync_channel(1);
         let (file, (metrics, _)) = (Box::new(Reporting(calls)), Metrics::new());
-        ObservedFile { file, is_log: false, metrics, progress: Arc::default() }.start_writing(1, 2);
+        ObservedFile { file, is_log: false, is_manifest: false, metrics, progress: Arc::default() }
+            .start_writing(1, 2);
         assert_eq!(called.try_recv(), Ok((1, 2)));
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use kvorum_consensus::{Decision, Direction, Observation};
+use kvorum_consensus::{Decision, Direction, Observation, SnapshotSaved};
 use kvorum_metrics::{Counter, Family, Gauge, Histogram, Registry, doubling};
 use kvorum_peer::PEERS_MAX;
 use kvorum_proto::entry::CommandKind;
@@ -24,6 +24,9 @@ pub(crate) struct Observed {
     /// Histograms by kind, for failure and success, created when first needed.
     applied_by_kind: [[OnceLock<Histogram>; 2]; KINDS],
     store_writes: Histogram,
+    pub(super) manifest_syncs: Histogram,
+    snapshot_saves: Histogram,
+    snapshot_syncs: Histogram,
     round_trips: Family<Histogram>,
     heartbeats_failed: Counter,
     disconnected: Family<Counter>,
@@ -53,6 +56,21 @@ impl Observed {
             store_writes: registry.histogram(
                 "etcd_disk_backend_commit_duration_seconds",
                 "Duration of writing a batch of changes to the store's files",
+                &doubling(0.001, 14),
+            ),
+            manifest_syncs: registry.histogram(
+                "etcd_snap_fsync_duration_seconds",
+                "Duration of syncs of the manifests of checkpoints",
+                &doubling(0.001, 14),
+            ),
+            snapshot_saves: registry.histogram(
+                "etcd_snap_db_save_total_duration_seconds",
+                "Duration of receiving and saving a snapshot from another member",
+                &doubling(0.1, 10),
+            ),
+            snapshot_syncs: registry.histogram(
+                "etcd_snap_db_fsync_duration_seconds",
+                "Duration of the last write and sync of a received snapshot",
                 &doubling(0.001, 14),
             ),
             round_trips: registry.histograms(
@@ -102,6 +120,11 @@ impl Observed {
                 self.snapshots(direction).record_end(&id(peer), took);
             }
         }
+    }
+
+    pub(super) fn record_save(&self, saved: SnapshotSaved) {
+        self.snapshot_saves.observe(saved.took);
+        self.snapshot_syncs.observe(saved.sync_took);
     }
 
     pub(crate) fn round_trips(&self, peer: MemberId) -> Histogram {

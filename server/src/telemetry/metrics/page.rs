@@ -89,6 +89,8 @@ impl Pages {
     ) -> (Pages, Renderer) {
         let (asking, asked) = mpsc::channel(WAITING_MAX);
         let samples = Samples::new(&mut registry, &sources);
+        let observer = metrics.clone();
+        sources.member.observe_saves(move |saved| observer.observed.record_save(saved));
         let pages = Pages { asking, metrics: metrics.clone() };
         (pages, Renderer { asked, metrics, registry, samples, sources, last: None })
     }

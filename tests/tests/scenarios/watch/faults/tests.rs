@@ -127,19 +127,27 @@ async fn leave_behind(cluster: &Cluster, scenario: &mut Scenario, last_index: u6
 
 /// The number of snapshots that a member has installed since its start.
 async fn install_count(cluster: &Cluster, member: usize) -> f64 {
+    metric(cluster, member, "etcd_network_snapshot_receive_success").await
+}
+
+/// The sum of a metric's series.
+async fn metric(cluster: &Cluster, member: usize, name: &str) -> f64 {
     let page = cluster.server(member).metrics().await.expect("the member runs");
-    let lines =
-        page.lines().filter(|line| line.starts_with("etcd_network_snapshot_receive_success"));
+    let lines = page.lines().filter(|line| line.starts_with(name));
     lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
 }
 
-/// Waits until a member has installed more snapshots than `before`.
+/// Waits until a member has installed more snapshots than `before`, and checks that it has measured them.
 async fn wait_for_install(cluster: &Cluster, member: usize, before: f64) {
     eventually("a snapshot to be installed", async || {
         let count = install_count(cluster, member).await;
         if count > before { Ok(()) } else { Err(count) }
     })
     .await;
+    for name in ["fsync", "db_fsync", "db_save_total"] {
+        let name = format!("etcd_snap_{name}_duration_seconds_sum");
+        assert!(metric(cluster, member, &name).await > 0.0, "{name}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
