@@ -39,7 +39,8 @@ struct Loaded {
     server: Option<Server>,
     connector: TlsConnector,
     verifier: Arc<Verifier>,
-    certificates: Vec<Certificate>,
+    own_certificates: Vec<Certificate>,
+    ca_certificates: Vec<Certificate>,
 }
 
 /// The result of the last read. It is kept so that a broken file is reported once.
@@ -79,6 +80,7 @@ impl Tls {
         match loaded {
             Ok(loaded) => {
                 *last_read = files.map_or(found, Ok);
+                loaded.verifier.trusted.inherit_use(&self.loaded.load().verifier.trusted);
                 self.loaded.store(Arc::new(loaded));
                 Refreshed::Replaced
             }
@@ -94,9 +96,22 @@ impl Tls {
         &self.settings
     }
 
-    /// The certificates in use: the own ones, and those of the trusted authorities if a file names them.
+    /// The loaded certificates: the own ones, and those of the trusted authorities if a file names them.
     pub fn certificates(&self) -> Vec<Certificate> {
-        self.loaded.load().certificates.clone()
+        let loaded = self.loaded.load();
+        [&loaded.own_certificates[..], &loaded.ca_certificates].concat()
+    }
+
+    /// Like [`Tls::certificates`], without the CAs that neither an own chain nor a handshake has needed. The CA that
+    /// expires last always counts.
+    pub fn certificates_in_use(&self) -> Vec<Certificate> {
+        let loaded = self.loaded.load();
+        let mut certificates = loaded.own_certificates.clone();
+        if let Some(file) = &self.settings.trusted_ca {
+            let used = loaded.verifier.trusted.in_use();
+            certificates.extend(used.iter().filter_map(|ca| Certificate::parse(&ca.der, file)));
+        }
+        certificates
     }
 
     /// Performs the handshake of a server. The caller limits the time.
@@ -187,8 +202,9 @@ impl Loaded {
         let client = client.map(|pair| certified_key(pair, &provider)).transpose()?;
         let client = client.or_else(|| own.clone());
         let pairs = [certificate, files.client_certificate.as_ref()].into_iter().flatten();
-        let listed = pairs.map(|pair| &pair.certificate).chain(&files.trusted_ca);
-        let certificates = listed.map(facts).collect::<Result<Vec<_>, _>>()?.concat();
+        let listed = pairs.map(|pair| facts(&pair.certificate));
+        let own_certificates = listed.collect::<Result<Vec<_>, _>>()?.concat();
+        let ca_certificates = files.trusted_ca.as_ref().map(facts).transpose()?.unwrap_or_default();
         let verifier = Arc::new(Verifier::new(
             &trusted,
             revoked,
@@ -196,10 +212,11 @@ impl Loaded {
             settings.skip_verification,
             &provider,
         ));
+        own.iter().chain(&client).for_each(|key| verifier.record_own_chain(&key.cert));
         let server = own.map(|own| Server::new(settings, own, &verifier)).transpose()?;
         let connector = client_config(settings, &provider, client, verifier.clone())?;
         let connector = TlsConnector::from(Arc::new(connector));
-        Ok(Loaded { server, connector, verifier, certificates })
+        Ok(Loaded { server, connector, verifier, own_certificates, ca_certificates })
     }
 }
 

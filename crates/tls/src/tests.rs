@@ -416,3 +416,31 @@ fn a_key_is_judged_by_its_content_and_not_by_its_label() {
         }
     }
 }
+
+/// Regression: an expired CA that nothing used was reported like one in use.
+#[tokio::test]
+async fn a_ca_is_in_use_once_an_own_chain_or_a_handshake_has_needed_it() {
+    let mut files = Files::new();
+    let settings = files.server();
+    let mut bundle = files.authority.certificate();
+    for (name, hours) in [("last", 2), ("unused", 0), ("clients", 0)] {
+        files.authority = Authority::new(name, HOUR * hours).unwrap();
+        bundle += &files.authority.certificate();
+    }
+    fs::write(files.path("ca.pem"), &bundle).unwrap();
+    let server = Tls::load(settings).unwrap();
+    let in_use = || {
+        let certificates = server.certificates_in_use().into_iter();
+        let mut names: Vec<String> = certificates.filter_map(|it| it.common_name).collect();
+        names.sort();
+        names
+    };
+    assert_eq!(in_use(), ["first", "last", "server"]);
+
+    // It counts whether or not the client is refused for it, and after a reload too.
+    let client = Tls::load(files.settings(Some(files.valid("client", Purpose::Client)))).unwrap();
+    let _ = meet(&server, &client).await;
+    fs::write(files.path("ca.pem"), bundle + "\n").unwrap();
+    assert!(matches!(server.refresh(), Refreshed::Replaced));
+    assert_eq!(in_use(), ["clients", "first", "last", "server"]);
+}

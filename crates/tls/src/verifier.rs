@@ -21,7 +21,7 @@ use crate::x509::X509;
 /// - The name of a server must be the one that was connected to.
 #[derive(Debug)]
 pub(crate) struct Verifier {
-    trusted: Trusted,
+    pub(crate) trusted: Trusted,
     algorithms: WebPkiSupportedAlgorithms,
     revoked: Revoked,
     allowed: Allowed,
@@ -40,6 +40,14 @@ impl Verifier {
         let algorithms = provider.signature_verification_algorithms;
         let trusted = Trusted::new(trusted, algorithms.all);
         Verifier { trusted, algorithms, revoked, allowed, skip_servers }
+    }
+
+    /// Marks the CAs of an own chain as used.
+    pub(crate) fn record_own_chain(&self, chain: &[CertificateDer<'_>]) {
+        if let [leaf, intermediates @ ..] = chain {
+            // Only the search matters: the verdict is the other side's.
+            let _ = self.verify(leaf, intermediates, Usage::Server, UnixTime::now());
+        }
     }
 
     /// Checks everything but the name of a server. Returns the parsed certificate.

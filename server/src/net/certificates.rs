@@ -70,10 +70,10 @@ impl MemberTls {
         Ok(MemberTls { clients, peers: load(&security.peers, "peer", peer_urls, &[])? })
     }
 
-    /// Each file, with the days until its first certificate expires.
+    /// Each file, with the days until its first certificate in use expires.
     pub(crate) fn days_left(&self) -> Vec<(String, i64)> {
         let ports: Vec<Arc<Tls>> = self.clients.iter().chain(&self.peers).cloned().collect();
-        let mut firsts = in_order(&ports);
+        let mut firsts = in_order(&ports, Tls::certificates_in_use);
         firsts.dedup_by(|one, before| one.file == before.file);
         firsts
             .iter()
@@ -93,13 +93,13 @@ impl MemberTls {
         if is_fips() {
             info!("TLS uses the FIPS 140-3 module of AWS-LC");
         }
-        log_certificates("certificate in use", &in_order(&ports));
+        log_certificates("certificate in use", &in_order(&ports, Tls::certificates));
         loop {
             ticks.tick().await;
             for tls in &ports {
                 refresh(tls);
             }
-            expiry.report(&in_order(&ports), SystemTime::now());
+            expiry.report(&in_order(&ports, Tls::certificates_in_use), SystemTime::now());
         }
     }
 }
@@ -132,8 +132,8 @@ fn load_port(
 }
 
 /// The certificates of these ports, each once: by file, and the one that expires first before the others.
-fn in_order(ports: &[Arc<Tls>]) -> Vec<Certificate> {
-    let mut found: Vec<Certificate> = ports.iter().flat_map(|tls| tls.certificates()).collect();
+fn in_order(ports: &[Arc<Tls>], list: fn(&Tls) -> Vec<Certificate>) -> Vec<Certificate> {
+    let mut found: Vec<Certificate> = ports.iter().flat_map(|tls| list(tls)).collect();
     let order = |one: &Certificate, next: &Certificate| {
         let times = one.not_after.cmp(&next.not_after);
         one.file.cmp(&next.file).then(times).then_with(|| one.subject.cmp(&next.subject))
@@ -149,7 +149,7 @@ fn refresh(tls: &Arc<Tls>) {
         Refreshed::Replaced => {
             log_certificates(
                 "certificate files have changed, new connections use them",
-                &in_order(std::slice::from_ref(tls)),
+                &in_order(std::slice::from_ref(tls), Tls::certificates),
             );
         }
         Refreshed::Failed(error) => {
@@ -282,7 +282,7 @@ mod tests {
                     .unwrap(),
             )
         };
-        let listed = in_order(&[port(true), port(false)]);
+        let listed = in_order(&[port(true), port(false)], Tls::certificates);
         assert_eq!(listed.len(), 1, "{listed:?}");
         assert_eq!(listed[0].file, pair.certificate);
     }
@@ -310,5 +310,15 @@ mod tests {
         expiry.report(&certificates[..1], now + DAY * 14);
         assert_eq!(days_left.with(&["ca.pem"]).value(), 286);
         assert!(expiry.warned.is_empty());
+    }
+
+    #[test]
+    fn an_expired_ca_that_nothing_uses_does_not_count() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("ca.pem");
+        let ca = |days| kvorum_tls::Authority::new("ca", DAY * days).unwrap().certificate();
+        fs::write(&file, ca(0) + &ca(100)).unwrap();
+        let tls = Tls::load(Settings { trusted_ca: Some(file), ..Settings::default() }).unwrap();
+        assert_eq!(MemberTls { clients: Some(Arc::new(tls)), peers: None }.days_left()[0].1, 99);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -30,6 +31,8 @@ pub(crate) struct Trusted {
     /// Those that do not parse, by subject. They sign nothing, and explain a refusal.
     malformed: BTreeMap<Vec<u8>, Malformed>,
     algorithms: Algorithms,
+    /// The keys of the trusted certificates that a chain has reached, whether it was valid or not.
+    used_keys: Mutex<BTreeSet<Vec<u8>>>,
 }
 
 /// A certificate whose subject is the issuer of another one.
@@ -54,7 +57,38 @@ impl Trusted {
                 }
             }
         }
-        Trusted { by_subject, malformed, algorithms }
+        Trusted { by_subject, malformed, algorithms, used_keys: Mutex::default() }
+    }
+
+    /// The certificates whose expiry matters: those that a chain has reached and that are not renewed, and the last to expire.
+    pub(crate) fn in_use(&self) -> Vec<&X509> {
+        let used_keys = self.used_keys.lock();
+        let is_renewed = |old: &X509| {
+            let mut others = self.with_subject(&old.subject).iter();
+            others.any(|new| new.key.der == old.key.der && new.not_after > old.not_after)
+        };
+        let is_used = |it: &X509| used_keys.contains(&it.key.der) && !is_renewed(it);
+        let all = self.by_subject.values().flatten();
+        let last_end = all.clone().map(|it| it.not_after).max();
+        all.filter(|it| is_used(it) || Some(it.not_after) == last_end).collect()
+    }
+
+    /// Takes over which certificates were used before a reload: open connections do not show their chains again.
+    pub(crate) fn inherit_use(&self, previous: &Trusted) {
+        let used_keys = previous.used_keys.lock();
+        let all = self.by_subject.values().flatten();
+        all.filter(|it| used_keys.contains(&it.key.der)).for_each(|it| self.record_use(it));
+    }
+
+    /// Marks a trusted certificate as used, and the trusted ones above it, on which the other side may rely.
+    fn record_use(&self, certificate: &X509) {
+        let mut used_keys = self.used_keys.lock();
+        let mut pending = vec![certificate];
+        while let Some(next) = pending.pop() {
+            if used_keys.insert(next.key.der.clone()) && next.issuer != next.subject {
+                pending.extend(self.with_subject(&next.issuer));
+            }
+        }
     }
 
     /// Succeeds if a valid chain leads from `leaf` over any of `sent` to a trusted certificate.
@@ -71,6 +105,7 @@ impl Trusted {
             check_key(long).map_err(|problem| problem.at(1, long))?;
         }
         if self.with_subject(&leaf.subject).iter().any(|trusted| trusted.der == leaf.der) {
+            self.record_use(leaf);
             return check_usage(&[leaf], usage);
         }
         self.search(leaf, sent, usage, now)
@@ -160,6 +195,9 @@ impl Trusted {
         }
         if !issuer.key.has_signed(&child.signed, &child.signature, known) {
             return Ok(false);
+        }
+        if candidate.is_trusted {
+            self.record_use(issuer);
         }
         let checked = check_may_sign(candidate, depth - 1).and_then(|()| check_alone(issuer, now));
         checked.map(|()| true).map_err(|problem| problem.at(depth, issuer))
