@@ -1,7 +1,8 @@
 //! Shares the limit on open files between the member's files and the connections of clients.
 //!
 //! Each segment of the store and of the log is an open file. A file that cannot be opened ends the member, and a connection
-//! only makes its client retry. So a file always gets its descriptor, and the newest connections are closed for it.
+//! only makes its client retry. So a file always gets its descriptor, and connections are closed for it: idle ones,
+//! then the newest.
 //! TLS handshakes borrow what neither needs, and the oldest gives way to both.
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use futures_util::future::{AbortHandle, AbortRegistration};
 use parking_lot::{Condvar, Mutex};
 use rustix::process::{Resource, getrlimit};
+use tokio::sync::Notify;
 
 /// The fewest and the most descriptors that are left for peers, TLS handshakes, the catalog and the runtimes.
 const RESERVED_MIN: u64 = 64;
@@ -32,6 +34,8 @@ pub(crate) struct Descriptors {
     reserved_handshakes: usize,
     state: Mutex<State>,
     connection_closed: Condvar,
+    /// Wakes tasks when a connection has closed, as `connection_closed` wakes threads.
+    connection_freed: Notify,
 }
 
 #[derive(Default)]
@@ -41,6 +45,8 @@ struct State {
     connections: BTreeMap<u64, AbortHandle>,
     /// Likewise the handshakes in flight.
     handshakes: BTreeMap<u64, AbortHandle>,
+    /// The HTTP/1.1 connections that wait for a request, the longest wait first.
+    idle: BTreeMap<u64, AbortHandle>,
     last_number: u64,
 }
 
@@ -59,6 +65,12 @@ pub(crate) struct Descriptor {
     socket: Option<u64>,
 }
 
+/// Marks a connection as idle until it is dropped.
+pub(crate) struct IdleGuard<'a> {
+    descriptors: &'a Descriptors,
+    number: u64,
+}
+
 impl Descriptors {
     /// The descriptors that the process's limit allows. A quarter is reserved, within the bounds above.
     pub(crate) fn of_process() -> Arc<Descriptors> {
@@ -69,9 +81,13 @@ impl Descriptors {
     }
 
     pub(crate) fn new(shared_max: usize, reserved_handshakes: usize) -> Arc<Descriptors> {
-        let state = Mutex::default();
-        let connection_closed = Condvar::new();
-        Arc::new(Descriptors { shared_max, reserved_handshakes, state, connection_closed })
+        Arc::new(Descriptors {
+            shared_max,
+            reserved_handshakes,
+            state: Mutex::default(),
+            connection_closed: Condvar::new(),
+            connection_freed: Notify::new(),
+        })
     }
 
     /// The most handshakes in flight on the peer port.
@@ -86,7 +102,9 @@ impl Descriptors {
         self.displace_handshakes(&mut state);
         let kept_count = self.connections_max(&state, PortKind::Metrics);
         let excess_count = state.connections.len().saturating_sub(kept_count);
-        state.connections.values().rev().take(excess_count).for_each(AbortHandle::abort);
+        state.idle.values().take(excess_count).for_each(AbortHandle::abort);
+        let busy_count = excess_count.saturating_sub(state.idle.len());
+        state.connections.values().rev().take(busy_count).for_each(AbortHandle::abort);
         let is_over = |state: &mut State| state.connections.len() > kept_count;
         self.connection_closed.wait_while_for(&mut state, is_over, CLOSE_TIME_MAX);
         Descriptor { descriptors: self.clone(), socket: None }
@@ -107,6 +125,24 @@ impl Descriptors {
     /// Takes a descriptor for a TLS handshake, which has to end when it is aborted.
     pub(crate) fn for_handshake(self: &Arc<Self>) -> (Descriptor, AbortRegistration) {
         self.for_socket(&mut self.state.lock(), |state| &mut state.handshakes)
+    }
+
+    /// Lets an idle connection be closed by `close`, when a file or another connection needs its resources.
+    pub(crate) fn mark_idle(&self, close: AbortHandle) -> IdleGuard<'_> {
+        let mut state = self.state.lock();
+        state.last_number += 1;
+        let number = state.last_number;
+        state.idle.insert(number, close);
+        IdleGuard { descriptors: self, number }
+    }
+
+    /// Closes the connection that has been idle longest, and waits for a free descriptor. False if none is idle.
+    pub(crate) async fn close_idle(&self) -> bool {
+        let freed = self.connection_freed.notified();
+        let Some((_, oldest)) = self.state.lock().idle.pop_first() else { return false };
+        oldest.abort();
+        freed.await;
+        true
     }
 
     fn for_socket(
@@ -141,11 +177,19 @@ impl Drop for Descriptor {
         match self.socket {
             Some(number) => {
                 state.handshakes.remove(&number);
-                state.connections.remove(&number);
-                self.descriptors.connection_closed.notify_all();
+                if state.connections.remove(&number).is_some() {
+                    self.descriptors.connection_closed.notify_all();
+                    self.descriptors.connection_freed.notify_waiters();
+                }
             }
             None => state.file_count -= 1,
         }
+    }
+}
+
+impl Drop for IdleGuard<'_> {
+    fn drop(&mut self) {
+        self.descriptors.state.lock().idle.remove(&self.number);
     }
 }
 

@@ -100,6 +100,12 @@ impl Socket {
         self.tcp().map_or(Ok(()), |tcp| tcp.set_nodelay(true))
     }
 
+    /// Lets the kernel probe an idle connection at this interval, and close it if the other side has disappeared.
+    pub fn set_keepalive(&self, interval: Duration) -> io::Result<()> {
+        let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval);
+        self.tcp().map_or(Ok(()), |tcp| SockRef::from(tcp).set_tcp_keepalive(&keepalive))
+    }
+
     /// Lets the kernel detect a peer that disappeared: after `dead_after` on an idle connection, and after the same
     /// time with unacknowledged data.
     pub fn set_liveness(&self, dead_after: Duration) -> io::Result<()> {

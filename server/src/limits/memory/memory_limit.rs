@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use futures_util::future::AbortHandle;
 use kvorum_metrics::Registry;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::holder::{Connection, Holder, load};
 use super::share::Totals;
@@ -54,6 +54,8 @@ struct Shared {
     /// The least that a connection wanted to hold and could not, since the monitor last checked. `u64::MAX`: none.
     starved_bytes: AtomicU64,
     refused_count: AtomicU64,
+    /// Notified when a request is refused for memory that other connections hold.
+    shortage: Notify,
     /// The value of `refused_count` that the monitor has seen.
     refused_seen: AtomicU64,
     /// Number of the last verdict.
@@ -142,6 +144,7 @@ impl MemoryLimit {
             is_short: AtomicBool::new(false),
             starved_bytes: AtomicU64::new(u64::MAX),
             refused_count: AtomicU64::new(0),
+            shortage: Notify::new(),
             refused_seen: AtomicU64::new(0),
             verdicts: watch::Sender::new(0),
             wanted: watch::Sender::new(0),
@@ -294,6 +297,9 @@ impl MemoryLimit {
                 limit = Limit::Size;
             }
         }
+        if limit != Limit::Size {
+            self.0.shortage.notify_waiters();
+        }
         self.note_starved(&shortage);
         self.0.alerts.reached(limit, || {
             if matches!(limit, Limit::Size | Limit::Anonymous) {
@@ -303,6 +309,11 @@ impl MemoryLimit {
             let named = largest.as_deref().unwrap_or(holder);
             format!("{named}, which holds {} bytes", named.held_bytes())
         });
+    }
+
+    /// Waits until a request is refused for lack of memory.
+    pub(crate) async fn next_shortage(&self) {
+        self.0.shortage.notified().await;
     }
 
     /// Notes that a connection cannot have the memory that it wants.

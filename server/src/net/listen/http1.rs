@@ -7,14 +7,16 @@ use std::task::{Context, Poll, ready};
 
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use kvorum_peer::socket::Socket;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
+use tokio::sync::watch;
 use tracing::debug;
 
-use super::HTTP1_IDLE_TIME_MAX;
+use super::head_timer::HeadTimer;
 use super::request::{Answer, Incoming, WebSocketCall};
+use super::{HTTP1_HEAD_TIME_MAX, HTTP1_PROBE_INTERVAL};
 use crate::limits::memory::{Charge, Use};
 
 /// Maximum size of the library's read buffer, and so of a request's head. This is the library's default.
@@ -29,13 +31,18 @@ pub(super) async fn serve<S: Answer>(
     socket: Socket,
     first_bytes: Vec<u8>,
     (service, mut charge): (S, Charge),
+    timer: HeadTimer,
     closing: impl Future<Output = ()>,
 ) {
+    if let Err(error) = socket.set_keepalive(HTTP1_PROBE_INTERVAL) {
+        debug!(%error, "cannot enable TCP keep-alive");
+    }
     charge.resize(IDLE_BYTES);
     let buffer = Mutex::new(ReadBuffer { charge, read_bytes: 0, peak_bytes: 0, is_head: true });
     let (reader, mut writer) = tokio::io::split(socket);
     let mut reader = Cursor::new(first_bytes).chain(reader);
-    let charged = ChargedReader { reader: &mut reader, buffer: &buffer };
+    let charged =
+        ChargedReader { reader: &mut reader, buffer: &buffer, reads: timer.reads.clone() };
     let socket = TokioIo::new(tokio::io::join(charged, &mut writer));
     let upgrade = Mutex::new(None);
     let (service, buffer, upgrade) = (&service, &buffer, &upgrade);
@@ -47,7 +54,7 @@ pub(super) async fn serve<S: Answer>(
         Ok::<_, Infallible>(response)
     });
     let mut builder = Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HTTP1_IDLE_TIME_MAX);
+    builder.timer(timer).header_read_timeout(HTTP1_HEAD_TIME_MAX);
     builder.max_buf_size(BUFFER_BYTES_MAX);
     let mut connection = builder.serve_connection(socket, answer);
     let ended = tokio::select! {
@@ -102,10 +109,11 @@ impl ReadBuffer {
     }
 }
 
-/// A reader that charges what it reads.
+/// A reader that charges what it reads, and signals it to the [`HeadTimer`].
 struct ChargedReader<'a, R> {
     reader: R,
     buffer: &'a Mutex<ReadBuffer>,
+    reads: watch::Sender<()>,
 }
 
 impl<R: AsyncRead + Unpin> AsyncRead for ChargedReader<'_, R> {
@@ -116,6 +124,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for ChargedReader<'_, R> {
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         ready!(Pin::new(&mut self.reader).poll_read(cx, into))?;
+        self.reads.send_replace(());
         Poll::Ready(self.buffer.lock().add(into.filled().len() - before))
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{AbortRegistration, Abortable};
+use futures_util::future::{AbortHandle, AbortRegistration, Abortable};
 use kvorum_consensus::RepeatLimit;
 use kvorum_http2::{ConnectionError, Settings};
 use kvorum_peer::clock;
@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, warn};
 
+use super::head_timer::HeadTimer;
 use super::opening::Opening;
 use super::request::Answer;
 use super::{HANDSHAKE_TIME_MAX, PLAIN_BYTES, TLS_BYTES, TLS_HANDSHAKES_MAX, http1, http2};
@@ -116,7 +117,7 @@ impl<S: Answer> ClientPort<S> {
                     tokio::task::yield_now().await;
                 }
                 None => {
-                    if let Some(admitted) = self.admit(&socket, PLAIN_BYTES) {
+                    if let Some(admitted) = self.admit(socket.remote_address(), PLAIN_BYTES).await {
                         tasks.spawn(self.clone().drive(socket, admitted));
                     }
                 }
@@ -126,20 +127,24 @@ impl<S: Answer> ClientPort<S> {
         while tasks.join_next().await.is_some() {}
     }
 
-    /// Lets in one more connection, which takes `bytes` while it is idle.
-    fn admit(&self, socket: &Socket, bytes: u32) -> Option<Admitted> {
-        let from = socket.remote_address();
-        let permit = self.permits.clone().try_acquire_owned().ok();
-        let admitted = permit.and_then(|_permit| {
-            let (_descriptor, displaced) =
-                self.limits.descriptors.for_connection(self.limits.kind)?;
-            let (account, evicted) = self.memory_limit.connect(from, bytes)?;
-            Some(Admitted { _permit, account, evicted, _descriptor, displaced })
-        });
-        if admitted.is_none() {
-            self.memory_limit.alerts().reached(Limit::Connections, || describe(from));
+    /// Lets in one more connection, which takes `bytes` while it is idle. At a limit, idle connections are closed for it.
+    async fn admit(&self, from: Option<SocketAddr>, bytes: u32) -> Option<Admitted> {
+        loop {
+            if let Some(admitted) = self.try_admit(from, bytes) {
+                return Some(admitted);
+            }
+            if !self.limits.descriptors.close_idle().await {
+                self.memory_limit.alerts().reached(Limit::Connections, || describe(from));
+                return None;
+            }
         }
-        admitted
+    }
+
+    fn try_admit(&self, from: Option<SocketAddr>, bytes: u32) -> Option<Admitted> {
+        let _permit = self.permits.clone().try_acquire_owned().ok()?;
+        let (_descriptor, displaced) = self.limits.descriptors.for_connection(self.limits.kind)?;
+        let (account, evicted) = self.memory_limit.connect(from, bytes)?;
+        Some(Admitted { _permit, account, evicted, _descriptor, displaced })
     }
 
     /// Performs the TLS handshake, and then drives the connection. It is admitted only then: connections that never
@@ -168,7 +173,7 @@ impl<S: Answer> ClientPort<S> {
         let refusal = match shaken {
             Some(Ok(Ok(socket))) => {
                 let bytes = if matches!(socket, Socket::Tls(_)) { TLS_BYTES } else { PLAIN_BYTES };
-                if let Some(admitted) = self.admit(&socket, bytes) {
+                if let Some(admitted) = self.admit(from, bytes).await {
                     self.drive(socket, admitted).await;
                 }
                 return;
@@ -221,16 +226,17 @@ impl<S: Answer> ClientPort<S> {
 
     /// Serves a connection until it ends or is evicted.
     async fn drive(self: Arc<Self>, socket: Socket, admitted: Admitted) {
-        let Admitted { _permit, account, evicted, _descriptor, displaced } = admitted;
+        // The descriptor is dropped last: that wakes a connection which waits for all of these.
+        let Admitted { _descriptor, _permit, account, evicted, displaced } = admitted;
         let from = socket.remote_address();
-        // An eviction has been logged.
-        let serving = Abortable::new(self.serve(socket, account), evicted);
+        // An eviction has been logged, and closing an idle connection refuses nobody.
+        let serving = Abortable::new(self.serve(socket, account, evicted.handle()), evicted);
         if Abortable::new(serving, displaced).await.is_err() {
             self.memory_limit.alerts().reached(Limit::Connections, || describe(from));
         }
     }
 
-    async fn serve(&self, mut socket: Socket, account: Account) {
+    async fn serve(&self, mut socket: Socket, account: Account, close: AbortHandle) {
         if let Err(error) = socket.set_nodelay() {
             debug!(%error, "client connection lost before its first byte");
             return;
@@ -258,8 +264,14 @@ impl<S: Answer> ClientPort<S> {
                 if is_tls(&bytes) {
                     self.log_tls_on_plain(from);
                 }
+                let timer = HeadTimer {
+                    descriptors: self.limits.descriptors.clone(),
+                    memory_limit: self.memory_limit.clone(),
+                    close,
+                    reads: watch::Sender::new(()),
+                };
                 // Boxed, to keep the tasks of other connections small.
-                Box::pin(http1::serve(socket, bytes, service, closing)).await;
+                Box::pin(http1::serve(socket, bytes, service, timer, closing)).await;
             }
             Ok(Err(error)) => debug!(%error, "client connection lost before its first request"),
             Err(_) => debug!(

@@ -112,14 +112,14 @@ async fn a_request_is_answered() {
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.contains("/hello"), "{answer}");
 }
 
-/// An HTTP/2 connection to a port.
+/// A connection to a port.
 struct Raw {
     stream: TcpStream,
     received: Vec<u8>,
 }
 
 impl Raw {
-    /// Connects, and sends a GET request for each of `requests`: its path and further fields.
+    /// Connects with HTTP/2, and sends a GET request for each of `requests`: its path and further fields.
     async fn ask(port: &Port, requests: &[(&[u8], &[u8])]) -> Raw {
         let mut sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
         for ((path, further), number) in requests.iter().zip(0_u32..) {
@@ -134,6 +134,19 @@ impl Raw {
         let mut stream = port.connect().await;
         stream.write_all(&sent).await.unwrap();
         Raw { stream, received: Vec::new() }
+    }
+
+    /// An HTTP/1.1 connection that has had its first response.
+    async fn idle(port: &Port) -> Raw {
+        let mut connection = Raw { stream: port.connect().await, received: Vec::new() };
+        connection.get().await;
+        connection
+    }
+
+    async fn get(&mut self) {
+        self.received.clear();
+        self.stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+        self.receives(b"\r\n0\r\n\r\n").await;
     }
 
     async fn receives(&mut self, text: &[u8]) {
@@ -216,4 +229,32 @@ async fn a_connection_that_never_says_what_it_speaks_is_closed() {
     let mut half = port.connect().await;
     half.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0").await.unwrap();
     tokio::join!(rest(idle), rest(half));
+}
+
+/// Regression: it was closed after 30 s, so a client that wrote at that interval lost requests.
+#[tokio::test]
+async fn an_idle_connection_stays_open_and_a_slow_head_does_not() {
+    let port = port(10);
+    let mut slow = Raw::idle(&port).await;
+    slow.stream.write_all(b"GET / HT").await.unwrap();
+    let mut idle = Raw::idle(&port).await;
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(3600)).await;
+    tokio::time::resume();
+    idle.get().await;
+    assert_eq!(rest(slow.stream).await, "");
+}
+
+#[tokio::test]
+async fn at_the_limit_a_new_connection_replaces_the_one_that_has_been_idle_longest() {
+    let port = port(3);
+    let busy = port.ask("/wait").await;
+    let mut first = Raw::idle(&port).await;
+    let second = Raw::idle(&port).await;
+    first.get().await;
+    let _new = Raw::idle(&port).await;
+    assert_eq!(rest(second.stream).await, "");
+    first.get().await;
+    port.let_go.notify_one();
+    assert!(rest(busy).await.contains("/wait"));
 }
