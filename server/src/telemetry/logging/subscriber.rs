@@ -63,7 +63,7 @@ pub(crate) fn start(config: &LogConfig) -> Result<(), OutputError> {
             if let Some(suppressed) = panics.pass(&location) {
                 tracing::error!(
                     location,
-                    message,
+                    panic = message,
                     suppressed,
                     "panic: this is a bug, please report it"
                 );
