@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use super::create;
 use super::follower::Follower;
 use super::following::{hash, is_refused, text, write_everything};
+use crate::operators::control;
 use crate::tls::member::logged;
 
 /// Runs `kvorum migrate back` to a URL or a file.
@@ -187,4 +188,6 @@ async fn the_command_and_the_member_warn_that_etcds_format_drops_quotas() {
     let saved = back(&cluster.endpoint(0), &file, "--follow");
     assert!(text(&saved.stderr).contains("that of \"/a/\" is dropped"), "{saved:?}");
     logged(cluster.process(0), &["etcd's format has no quotas", "quota_count=1"]).await;
+    let said = control(&cluster, 0, &format!("snapshot save --format etcd {file}"));
+    assert!(said.0 == 0 && said.2.contains("etcd's format has no quotas"), "{said:?}");
 }

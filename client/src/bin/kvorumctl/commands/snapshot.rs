@@ -156,7 +156,20 @@ async fn save(matches: &ArgMatches) -> Result<(), Failure> {
         true => err!("Snapshot written to standard output\n{version}"),
         false => write!(output(), "Snapshot saved at {}\n{version}", path.display())?,
     }
+    if format == SnapshotFormat::Etcd {
+        warn_of_quotas(&session).await;
+    }
     Ok(())
+}
+
+/// An etcd has no quotas to list. Without a quorum only the member's log has the warning.
+async fn warn_of_quotas(session: &Session) {
+    let count = session.client.quotas().await.map_or(0, |quotas| quotas.len());
+    if count > 0 {
+        errln!(
+            "Warning: etcd's format has no quotas: this backup lacks the {count} of kvorumctl quota list"
+        );
+    }
 }
 
 fn is_standard_output(path: &Path) -> bool {
