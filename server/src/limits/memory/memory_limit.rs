@@ -54,7 +54,7 @@ struct Shared {
     /// The least that a connection wanted to hold and could not, since the monitor last checked. `u64::MAX`: none.
     starved_bytes: AtomicU64,
     refused_count: AtomicU64,
-    /// Notified when a request is refused for memory that other connections hold.
+    /// Notified while memory is short, so that idle connections give theirs back.
     shortage: Notify,
     /// The value of `refused_count` that the monitor has seen.
     refused_seen: AtomicU64,
@@ -210,6 +210,7 @@ impl MemoryLimit {
             return Ok(());
         }
         self.0.refused_count.fetch_add(1, Relaxed);
+        self.0.alerts.count(Limit::Memory);
         let Totals { used_bytes, limit_bytes, .. } = self.totals();
         Err(Shortage {
             limit: Limit::Memory,
@@ -282,6 +283,9 @@ impl MemoryLimit {
         // Connections that hold too much are closed. That is no reason to refuse the puts of others.
         let own_bytes = resident.saturating_sub(totals.held_bytes);
         self.0.is_far_above.store(has_limit && own_bytes >= totals.far_above_bytes(), Relaxed);
+        if has_limit && resident >= totals.limit_bytes / 4 * 3 {
+            self.0.shortage.notify_waiters();
+        }
         if wanted > *self.0.verdicts.borrow() {
             self.0.verdicts.send_replace(wanted);
         }
@@ -311,7 +315,7 @@ impl MemoryLimit {
         });
     }
 
-    /// Waits until a request is refused for lack of memory.
+    /// Waits until three quarters of the limit are resident, or a request is refused for lack of memory.
     pub(crate) async fn next_shortage(&self) {
         self.0.shortage.notified().await;
     }
@@ -379,6 +383,8 @@ impl MemoryLimit {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
     use crate::limits::memory::Account;
 
@@ -425,5 +431,22 @@ pub(super) mod tests {
         assert!(connect().is_some());
         drop(open);
         assert!(memory_limit.holders().is_empty());
+    }
+
+    #[test]
+    fn a_shortage_is_announced_before_a_put_is_refused_and_that_refusal_counts() {
+        let memory_limit = MemoryLimit::using(0);
+        let is_short_at = |resident_mib| {
+            let mut shortage = Box::pin(memory_limit.next_shortage());
+            assert!(shortage.as_mut().now_or_never().is_none());
+            look(&memory_limit, resident_mib);
+            shortage.now_or_never().is_some()
+        };
+        assert!(!is_short_at(70));
+        assert!(is_short_at(80) && memory_limit.admit_put().is_ok());
+        assert!(is_short_at(400) && memory_limit.admit_put().is_err());
+        assert!(
+            memory_limit.alerts().refusals().iter().any(|it| it.limit == "memory" && it.count == 1)
+        );
     }
 }

@@ -37,8 +37,9 @@ impl HeadTimer {
     /// Returns when the connection is to be closed.
     async fn expire(self, mut reads: watch::Receiver<()>) {
         let idle = async {
-            let _idle = self.descriptors.mark_idle(self.close.clone());
+            // Clients that take turns would otherwise close each other's connections, each just before its next use.
             sleep(HTTP1_IDLE_TIME_MIN).await;
+            let _idle = self.descriptors.mark_idle(self.close.clone());
             self.memory_limit.next_shortage().await;
         };
         tokio::select! {

@@ -11,7 +11,7 @@
 //! | TLS handshake | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | preface and settings, or the first bytes of HTTP/1.1 | [`HANDSHAKE_TIME_MAX`] | closed |
 //! | head of an HTTP/1.1 request | [`HTTP1_HEAD_TIME_MAX`] | closed |
-//! | idle time of an HTTP/1.1 connection | none; [`HTTP1_IDLE_TIME_MIN`] when memory is short | closed |
+//! | idle time of an HTTP/1.1 connection | none; [`HTTP1_IDLE_TIME_MIN`] when memory or descriptors are short | closed |
 //! | silence on an HTTP/2 connection | [`KeepAlive::pings`](crate::config::KeepAlive) | closed |
 //! | pings from a client without TLS | one in [`KeepAlive::client_interval_min`](crate::config::KeepAlive) | `GOAWAY too_many_pings` |
 //! | streams of a connection | [`Limits::max_concurrent_streams`](crate::config::Limits) | `REFUSED_STREAM` |
@@ -44,7 +44,7 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time limit for the head of an HTTP/1.1 request, from its first byte.
 const HTTP1_HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Idle time after which an HTTP/1.1 connection is closed when memory is short.
+/// Idle time after which an HTTP/1.1 connection is closed when memory or descriptors are short.
 const HTTP1_IDLE_TIME_MIN: Duration = Duration::from_secs(30);
 
 /// Interval of TCP keep-alive probes on an HTTP/1.1 connection, which has no pings.

@@ -251,6 +251,10 @@ async fn at_the_limit_a_new_connection_replaces_the_one_that_has_been_idle_longe
     let busy = port.ask("/wait").await;
     let mut first = Raw::idle(&port).await;
     let second = Raw::idle(&port).await;
+    assert_eq!(rest(port.connect().await).await, "", "none has been idle for long");
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    tokio::time::resume();
     first.get().await;
     let _new = Raw::idle(&port).await;
     assert_eq!(rest(second.stream).await, "");
