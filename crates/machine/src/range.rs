@@ -54,6 +54,23 @@ impl From<mvcc::ReadError> for RangeError {
 
 /// Executes a range request.
 pub fn range(read: &impl Read, request: &RangeRequest) -> Result<RangeResponse, RangeError> {
+    execute(read, request, |records| key_values(read, records, request))
+}
+
+/// Executes a range request without its values, for a caller that reads those later. Leases may be missing until then.
+pub fn list(read: &impl Read, request: &RangeRequest) -> Result<RangeResponse, RangeError> {
+    let listing = RangeRequest { keys_only: true, ..request.clone() };
+    if request.keys_only || !reads_index_alone(&listing) {
+        return range(read, &listing);
+    }
+    execute(read, &listing, |records| key_values(read, records, request))
+}
+
+fn execute(
+    read: &impl Read,
+    request: &RangeRequest,
+    convert: impl FnOnce(Vec<Record>) -> Result<Vec<KeyValue>, RangeError>,
+) -> Result<RangeResponse, RangeError> {
     let keys = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
     if request.count_only {
         let count = read.count(&keys, request.revision)?;
@@ -85,7 +102,7 @@ pub fn range(read: &impl Read, request: &RangeRequest) -> Result<RangeResponse, 
     if limit != 0 {
         records.truncate(limit);
     }
-    Ok(response(read, key_values(read, records, request)?, more, result.count))
+    Ok(response(read, convert(records)?, more, result.count))
 }
 
 /// The maximum number of key-values to return, 0 for all. A negative limit also means all.

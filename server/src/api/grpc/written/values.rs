@@ -67,10 +67,11 @@ impl Values {
         field: ValueField,
     ) -> Result<(Vec<u8>, Remaining), CallError> {
         let DeferredRead { point, request, .. } = &self.reads.reads()[read];
-        let request = RangeRequest { keys_only: true, ..request.clone() };
+        let request = request.clone();
+        let listing = RangeRequest { keys_only: true, ..request.clone() };
         let view = self.reads.view().at_point(*point);
-        let bytes = reads::estimated_bytes(self.reads.view(), &request);
-        let list = move |_: &Context, view: &_| range::range(view, &request);
+        let bytes = reads::estimated_bytes(self.reads.view(), &listing);
+        let list = move |_: &Context, view: &_| range::list(view, &request);
         let (mut listed, _charge) =
             reads::read_metered((&self.context, &self.account), view, bytes, list).await?;
         let keys = std::mem::take(&mut listed.kvs).into_iter();
