@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::{join, join_all};
 use kvorum_machine::quota::{Limits, Resource};
 use kvorum_machine::{self as machine, Alarm, AlarmKind};
@@ -56,8 +57,16 @@ impl<E: Environment> Member<E> {
     /// Like [`Member::report`], after a check that this member keeps up with a leader. To be called on the runtime the member
     /// was started on.
     pub async fn checked_report(&self) -> Report {
-        let (mut progress, reachable) = join(self.check_progress(), self.probe_peers()).await;
-        let reaches = |leader| self.shared.is_me(leader) || reachable.contains(&leader);
+        // Boxed, since the type of a dial is too deep for the callers of this one.
+        let probing = self.probe_peers().boxed();
+        let (mut progress, reachable) = join(self.check_progress(), probing).await;
+        let answers = |id: &&MemberId| self.shared.is_me(**id) || reachable.contains(id);
+        let reaches = |leader| match self.shared.is_me(leader) {
+            true => {
+                self.voters().iter().all(|all| all.iter().filter(answers).count() > all.len() / 2)
+            }
+            false => reachable.contains(&leader),
+        };
         if progress != Progress::Current && !self.status().leader.is_some_and(reaches) {
             progress = Progress::NoLeader;
         }

@@ -79,9 +79,11 @@ impl<'a> Facts<'a> {
         self.voters.iter().any(|voters| voters.contains(&member.id()))
     }
 
-    /// The leader, if it has reported.
+    /// The leader, if it has reported and reaches a quorum.
     pub(crate) fn leader(&self) -> Option<&Member> {
-        let leaders = self.reports().filter(|(_, report)| report.is_leader);
+        let leaders = self
+            .reports()
+            .filter(|(member, report)| report.is_leader && member.state != State::NoLeader);
         leaders.map(|(member, _)| member).max_by_key(|member| member.raft().map(|raft| raft.term))
     }
 
@@ -226,10 +228,10 @@ fn state(row: &MemberView, listed: &[MemberView], view: &ClusterView, answers: &
         Reply::Waiting { name, reason } if *name == row.name => {
             Some(State::Waiting(reason.clone()))
         }
-        Reply::Status { cluster_id, member_id, .. }
+        Reply::Status { cluster_id, member_id, has_leader }
             if *cluster_id == view.cluster_id && *member_id == row.id =>
         {
-            Some(State::Unchecked)
+            Some(if *has_leader { State::Unchecked } else { State::NoLeader })
         }
         _ => None,
     });

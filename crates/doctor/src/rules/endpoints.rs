@@ -82,7 +82,7 @@ fn failed(facts: &Facts, answer: &Answer, error: &str, findings: &mut Findings) 
         facts.members.iter().find(|it| it.listed.client_urls.iter().any(|url| answer.is_at(url)));
     if member.is_none_or(|member| !matches!(member.state, State::Down | State::Split)) {
         let evidence = format!("{} cannot be asked: {error}", answer.endpoint);
-        let remedy = "start its member or check its client port; if it has none, take it out of the endpoints";
+        let remedy = "if that is one of the members, check its client port; otherwise take it out of the endpoints";
         findings.add((Warning, "endpoint-down"), member, evidence, remedy);
     }
 }

@@ -156,6 +156,16 @@ fn servers_without_a_view_count_by_their_status() {
 }
 
 #[test]
+fn an_older_member_without_a_leader_is_cut_off() {
+    let reply = Reply::Status { cluster_id: 0, member_id: 2, has_leader: false };
+    let answers = [answer(&side(3, &[0, 1])), Answer { endpoint: "old:2379".to_owned(), reply }];
+    assert_eq!(
+        summary(&diagnose(&answers)),
+        "Succeed: Critical no-tolerance; Critical member-cut-off;"
+    );
+}
+
+#[test]
 fn a_later_round_of_questions_is_no_clock_skew() {
     let mut late = side(3, &[0]);
     report(&mut late, 0).unix_seconds = 8;

@@ -195,3 +195,16 @@ async fn a_member_that_was_forced_beside_a_quorum_is_not_to_be_started_again() {
     let (_, output) = doctor_says(&endpoints, &[], &["cluster-split on m0: its disk"]).await;
     assert!(!output.contains("start m0") && !output.contains("endpoint-down"), "{output}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_yet_to_notice_the_loss_of_its_quorum_is_not_blamed() {
+    let mut cluster =
+        Cluster::of(3).as_processes().flags(["--election-timeout=5000"]).start().await;
+    let leader = cluster.leader().await;
+    cluster.wait_synced().await;
+    cluster.pause((leader + 1) % 3);
+    cluster.pause((leader + 2) % 3);
+    let client = cluster.client_of(leader).with_timeout(Duration::from_secs(60));
+    let findings = client.diagnose().await.unwrap().findings;
+    assert_eq!(findings[0].kind, "no-leader", "{findings:?}");
+}
