@@ -164,11 +164,9 @@ async fn save(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// An etcd has no quotas to list. Without a quorum only the member's log has the warning.
 async fn warn_of_quotas(session: &Session) {
-    let count = session.client.quotas().await.map_or(0, |quotas| quotas.len());
-    if count > 0 {
-        errln!(
-            "Warning: etcd's format has no quotas: this backup lacks the {count} of kvorumctl quota list"
-        );
+    let quotas = session.client.with_timeout(session.client.config().dial_timeout).quotas().await;
+    if quotas.is_ok_and(|quotas| !quotas.is_empty()) {
+        errln!("Warning: etcd's format has no quotas: save the output of kvorumctl quota list too");
     }
 }
 
