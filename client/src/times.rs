@@ -1,7 +1,7 @@
 //! Points in time, as people type and read them.
 
 use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone};
-use kvorum_types::parse_duration;
+use kvorum_types::{BadDuration, parse_duration};
 
 /// Reads a time that is not after `now`. One without an offset is in the time zone of `now`.
 ///
@@ -32,6 +32,16 @@ pub fn parse<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTim
         return Err(format!("{} is in the future", format(&time)));
     }
     Ok(time)
+}
+
+/// Parses a duration such as `2d12h`. `None` if it is too long.
+#[deprecated(note = "use `kvorum_types::parse_duration`")]
+pub fn parse_age(text: &str) -> Result<Option<TimeDelta>, String> {
+    match parse_duration(text) {
+        Ok(age) => Ok(TimeDelta::from_std(age).ok()),
+        Err(BadDuration::TooLong) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// Refuses the revision of a typed time if it is that of the empty store. A cluster does not know when it was created, so
