@@ -13,6 +13,8 @@ pub enum Rule {
     CauseIsNamed,
     /// The doctor does not say that writes fail where they succeed.
     NoFalseOutage,
+    /// The remedies of one diagnosis leave a copy of every acknowledged write.
+    CopyRemains,
     /// An operator who does what the remedies say, and nothing else, ends all findings.
     RemediesWork,
     /// A cluster that has healed has no finding.
@@ -28,6 +30,8 @@ pub struct Truth {
     pub failing: BTreeSet<u64>,
     /// The members that are down or gone, or have a fault of a disk or a link.
     pub faulty: BTreeSet<u64>,
+    /// The members whose disks had the last acknowledged write at the end.
+    pub holders: BTreeSet<u64>,
 }
 
 /// The statements of one diagnosis.
@@ -39,6 +43,8 @@ pub struct Verdict {
     pub is_critical: bool,
     /// The members that the remedies of critical findings act on.
     pub blamed: BTreeSet<u64>,
+    /// The members whose disks a remedy would give up.
+    pub replaced: BTreeSet<u64>,
     /// True if it says that writes fail everywhere.
     pub all_fail: bool,
     /// The members through which it says that they fail.
@@ -80,6 +86,9 @@ fn broken_by(event: &Event) -> Option<Fault<Rule>> {
 }
 
 fn compare(truth: &Truth, verdict: &Verdict) -> Option<Fault<Rule>> {
+    if !truth.holders.is_empty() && truth.holders.is_subset(&verdict.replaced) {
+        return Some(Fault::new(Rule::CopyRemains, "the remedies give up all copies of a write"));
+    }
     if truth.writing.iter().any(|id| verdict.all_fail || verdict.failing.contains(id)) {
         return Some(Fault::new(Rule::NoFalseOutage, "writes are said to fail, and succeed"));
     }
@@ -100,7 +109,12 @@ mod tests {
     #[test]
     fn each_wrong_verdict_on_a_member_that_is_cut_off_breaks_its_rule() {
         let broken = |change: fn(&mut Verdict)| {
-            let truth = Truth { writing: [2, 3].into(), failing: [1].into(), faulty: [1].into() };
+            let truth = Truth {
+                writing: [2, 3].into(),
+                failing: [1].into(),
+                faulty: [1].into(),
+                holders: [2, 3].into(),
+            };
             let mut verdict = Verdict {
                 asked: [1].into(),
                 is_critical: true,
@@ -112,6 +126,7 @@ mod tests {
         };
         assert_eq!(broken(|it| it.failing = [1].into()), None);
         assert_eq!(broken(|it| it.failing = [2].into()), Some(Rule::NoFalseOutage));
+        assert_eq!(broken(|it| it.replaced = [2, 3].into()), Some(Rule::CopyRemains));
         assert_eq!(broken(|it| it.all_fail = true), Some(Rule::NoFalseOutage));
         assert_eq!(broken(|it| it.is_critical = false), Some(Rule::OutageIsCritical));
         assert_eq!(broken(|it| it.blamed = [2].into()), Some(Rule::CauseIsNamed));

@@ -37,10 +37,12 @@ impl World {
         let before = self.observe().await;
         let (during, answers) = join(self.observe(), self.survey()).await;
         let after = self.observe().await;
-        let truth = [during, after].into_iter().fold(before, |one, other| Truth {
+        let first = Truth { holders: self.holders(), ..before };
+        let truth = [during, after].into_iter().fold(first, |one, other| Truth {
             writing: &one.writing & &other.writing,
             failing: &one.failing & &other.failing,
             faulty: &one.faulty | &other.faulty,
+            ..one
         });
         if !truth.failing.is_empty() {
             self.count_fault(if truth.writing.is_empty() {
@@ -108,6 +110,12 @@ impl World {
         truth
     }
 
+    fn holders(&self) -> BTreeSet<u64> {
+        let state = self.state();
+        let holders = state.own_nodes().filter(|node| node.newest_entry() >= state.logs.applied);
+        holders.filter_map(|node| Some(node.member_id?.0)).collect()
+    }
+
     fn faulty_members(&self) -> BTreeSet<u64> {
         let state = self.state();
         let is_sound = |node: &Node| {
@@ -154,6 +162,8 @@ fn verdict(answers: &[Answer]) -> Verdict {
     let Diagnosis { findings, writes, members, .. } = diagnose(answers);
     let critical = || findings.iter().filter(|it| it.severity == Severity::Critical);
     let failing = members.iter().filter(|it| matches!(it.state, State::NoLeader | State::Stalled));
+    let steps = findings.iter().flat_map(|it| &it.remedy);
+    let replaced = steps.filter(|it| matches!(it, Step::Replace { .. })).flat_map(Step::targets);
     Verdict {
         asked: answers.iter().filter_map(|it| Some(it.view()?.member_id)).collect(),
         is_critical: critical().next().is_some(),
@@ -162,6 +172,7 @@ fn verdict(answers: &[Answer]) -> Verdict {
             .flat_map(Step::targets)
             .map(|it| it.id)
             .collect(),
+        replaced: replaced.map(|it| it.id).collect(),
         all_fail: writes == Writes::Fail,
         failing: failing.map(|member| member.id()).collect(),
         findings: describe(&findings),
