@@ -275,6 +275,8 @@ impl Plan {
         full.iter().for_each(|member| member.set_disk_full(true));
         world.examine().await;
         world.follow_doctor().await;
+        // Findings must not end while writes still fail.
+        world.examine().await;
         full.iter().for_each(|member| member.set_disk_full(false));
     }
 }
