@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_doctor::are_uploads_late;
+use kvorum_policy::doctor::are_uploads_late;
 use kvorum_proto::admin::{BackupSpan, BackupStatusResponse, SaveBackupResponse};
 use kvorum_proto::peer::{BackupAnswer, Report, ReportRequest, SavedSpan};
 use tokio::time::{Instant, sleep};

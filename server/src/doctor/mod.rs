@@ -1,4 +1,4 @@
-//! Gathers the facts about a cluster, which [`kvorum_doctor`] judges.
+//! Gathers the facts about a cluster, which [`kvorum_policy::doctor`] judges.
 //!
 //! ```text
 //!  metrics, store, certificates --every 10 s--> samples --> report --peer port--> the member that is asked --> view

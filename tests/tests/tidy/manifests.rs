@@ -113,7 +113,7 @@ const PACKAGES: [Package; 29] = [
         layers: &[&["backtrace", "flate2", "prost"]],
     },
     Package { folder: "crates/proto", workspace: &["types"], layers: &[CORE, PROTOBUF] },
-    Package { folder: "crates/doctor", workspace: &["proto"], layers: &[CORE] },
+    Package { folder: "crates/policy", workspace: &["proto", "types"], layers: &[CORE] },
     Package { folder: "crates/pool", workspace: &[], layers: &[CORE, &["object-pool"]] },
     Package {
         folder: "crates/metrics",
@@ -185,7 +185,7 @@ const PACKAGES: [Package; 29] = [
             "client",
             "consensus",
             "disk",
-            "doctor",
+            "policy",
             "etcd-data",
             "heap",
             "http2",
@@ -206,7 +206,7 @@ const PACKAGES: [Package; 29] = [
     },
     Package {
         folder: "client",
-        workspace: &["doctor", "proto", "random", "tls", "types"],
+        workspace: &["policy", "proto", "random", "tls", "types"],
         layers: &[CORE, RUNTIME, PROTOBUF, CLIENT],
     },
     Package {
@@ -247,7 +247,7 @@ const PACKAGES: [Package; 29] = [
             "catalog",
             "consensus",
             "disk",
-            "doctor",
+            "policy",
             "judges",
             "lease",
             "machine",

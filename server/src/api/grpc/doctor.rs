@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Response;
-use kvorum_doctor::{Answer, Reply};
+use kvorum_policy::doctor::{Answer, Reply};
 use kvorum_proto::admin::view_response::State;
 use kvorum_proto::admin::{
     ActivityRequest, DetailsRequest, DetailsResponse, DiagnoseRequest, ViewRequest, ViewResponse,
@@ -25,7 +25,7 @@ pub(super) async fn diagnose(call: Call<'_>) -> Result<Bytes, CallError> {
     let DiagnoseRequest {} = call.accept()?;
     let endpoint = call.context.components.config.name.clone();
     let reply = Reply::View(examine(call.context).await?);
-    frame(&kvorum_doctor::diagnose(&[Answer { endpoint, reply }]).to_proto())
+    frame(&kvorum_policy::doctor::diagnose(&[Answer { endpoint, reply }]).to_proto())
 }
 
 pub(super) async fn view(call: Call<'_>) -> Result<Bytes, CallError> {

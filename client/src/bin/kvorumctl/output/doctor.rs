@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use kvorum_client::admin::{DiagnoseResponse, Finding, Severity};
-use kvorum_doctor::{Diagnosis, Member, Step, Writes};
+use kvorum_policy::doctor::{Diagnosis, Member, Step, Writes};
 
 use super::{Format, Printer, json, protobuf};
 use crate::failure::Failure;

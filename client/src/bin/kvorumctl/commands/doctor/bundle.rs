@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kvorum_client::admin::DetailsResponse;
-use kvorum_doctor::{Answer, Reply};
+use kvorum_policy::doctor::{Answer, Reply};
 
 use super::survey::Survey;
 use crate::failure::{ERROR, Failure};
@@ -19,7 +19,7 @@ pub async fn save(survey: &Survey, path: &Path) -> Result<(), Failure> {
     if survey.diagnose().is_none() {
         return Err(Failure::new(ERROR, "--bundle needs a member of kvorum 0.4.0 or newer"));
     }
-    let diagnosis = kvorum_doctor::diagnose(&anonymize(survey.answers.clone()));
+    let diagnosis = kvorum_policy::doctor::diagnose(&anonymize(survey.answers.clone()));
     let endpoints = join_all(survey.answers.iter().map(|answer| details(survey, answer))).await;
     let bundle = to_json(&diagnosis.to_proto(), Some(&diagnosis))
         .text("kvorumctl", env!("CARGO_PKG_VERSION"))

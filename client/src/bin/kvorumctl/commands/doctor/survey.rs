@@ -8,7 +8,7 @@ use kvorum_client::admin::view_response::State;
 use kvorum_client::admin::{DetailsResponse, DiagnoseResponse, ViewResponse};
 use kvorum_client::retry::Class;
 use kvorum_client::{Client, Error, EtcdError, metrics};
-use kvorum_doctor::{Answer, Diagnosis, Reply};
+use kvorum_policy::doctor::{Answer, Diagnosis, Reply};
 use kvorum_proto::peer::MemberView;
 use prost::Message;
 use tonic::{Code, Status};
@@ -46,7 +46,7 @@ impl Survey {
             let reply = reply.unwrap_or_else(|error| Reply::Failed(explain(&error)));
             survey.answers.push(Answer { endpoint, reply });
         }
-        let members = kvorum_doctor::diagnose(&survey.answers).members;
+        let members = kvorum_policy::doctor::diagnose(&survey.answers).members;
         let unheard = members.iter().filter(|member| asks_all || member.report().is_none());
         let found = join_all(unheard.map(|member| survey.ask_member(&member.listed))).await;
         survey.answers.extend(found.into_iter().flatten());
@@ -60,7 +60,7 @@ impl Survey {
             Reply::Waiting { .. } => self.older.is_empty(),
             Reply::Status { .. } | Reply::Failed(_) => false,
         };
-        self.answers.iter().any(counts).then(|| kvorum_doctor::diagnose(&self.answers))
+        self.answers.iter().any(counts).then(|| kvorum_policy::doctor::diagnose(&self.answers))
     }
 
     /// The findings of a server of version 0.3.0, which judges by itself. One with a leader knows more than one without.

@@ -4,11 +4,13 @@ use std::cmp::Reverse;
 
 use kvorum_proto::admin::DiagnoseResponse;
 
-use crate::answer::Answer;
-use crate::facts::{Facts, Writes};
-use crate::finding::{Finding, Findings};
-use crate::member::Member;
-use crate::rules::{backups, capacity, endpoints, members, precautions, quorum, replication};
+use crate::doctor::answer::Answer;
+use crate::doctor::facts::{Facts, Writes};
+use crate::doctor::finding::{Finding, Findings};
+use crate::doctor::member::Member;
+use crate::doctor::rules::{
+    backups, capacity, endpoints, members, precautions, quorum, replication,
+};
 
 /// The result of an examination.
 #[derive(Clone, Debug)]

@@ -2,8 +2,8 @@
 
 use kvorum_proto::admin::{self, Severity};
 
-use crate::member::Member;
-use crate::remedy::{Step, manual};
+use crate::doctor::member::Member;
+use crate::doctor::remedy::{Step, manual};
 
 /// One fault.
 #[derive(Clone, Debug, Eq, PartialEq)]

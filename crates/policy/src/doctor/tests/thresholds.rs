@@ -5,7 +5,7 @@ use kvorum_proto::peer::{
 };
 
 use super::sample::{healthy, of};
-use crate::words::{DAY, HOUR, shell_word};
+use crate::doctor::words::{DAY, HOUR, shell_word};
 
 fn found(facts: &ClusterView) -> String {
     let findings = of(facts).to_proto().findings.into_iter();

@@ -2,10 +2,10 @@
 
 use kvorum_proto::admin::Severity::{Critical, Warning};
 
-use crate::facts::Facts;
-use crate::finding::{Findings, critical_if};
-use crate::member::{Member, State};
-use crate::remedy::{Step, Target, manual};
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::{Findings, critical_if};
+use crate::doctor::member::{Member, State};
+use crate::doctor::remedy::{Step, Target, manual};
 
 /// A member without a check of its progress is behind if it lacks this many committed entries.
 const BEHIND_ENTRIES: u64 = 1000;

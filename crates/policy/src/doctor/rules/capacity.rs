@@ -3,10 +3,10 @@
 use kvorum_proto::admin::Severity::{Critical, Warning};
 use kvorum_proto::peer::{Capacity, LeaseCount, LimitRefusals, PrefixLimit, PrefixQuota, Resource};
 
-use crate::facts::Facts;
-use crate::finding::{Findings, critical_if};
-use crate::remedy::{Step, manual};
-use crate::words::{DAY, HOUR, MINUTE, counted, shell_word, size, time};
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::{Findings, critical_if};
+use crate::doctor::remedy::{Step, manual};
+use crate::doctor::words::{DAY, HOUR, MINUTE, counted, shell_word, size, time};
 
 /// Percent of a quota from which its use is a warning, and critical.
 const WARNING_PERCENT: u64 = 80;

@@ -1,5 +1,5 @@
 //! Turns the answers of members into findings, each with its evidence and its remedy.
-//! This crate must never ask a member or read a clock: `kvorumctl`, the server and the simulation bring the answers.
+//! `kvorumctl`, the server and the simulation bring the answers.
 //!
 //! ```text
 //! answers of endpoints --> facts: one state for each member --> rules --> findings, with the steps that mend them

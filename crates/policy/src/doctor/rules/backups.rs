@@ -5,10 +5,10 @@ use std::time::Duration;
 use kvorum_proto::admin::Severity::Warning;
 use kvorum_proto::peer::{BackupState, LocationState, Report};
 
-use crate::facts::Facts;
-use crate::finding::{Findings, critical_if};
-use crate::member::Member;
-use crate::words::{DAY, HOUR, MINUTE, counted, time};
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::{Findings, critical_if};
+use crate::doctor::member::Member;
+use crate::doctor::words::{DAY, HOUR, MINUTE, counted, time};
 
 /// Uploads are behind after this time and two intervals.
 const UPLOAD_SECONDS_MAX: u64 = 5 * MINUTE;

@@ -3,7 +3,7 @@
 use kvorum_proto::peer::{ClusterView, Progress};
 
 use super::sample::{answer, healthy, of, raft, report, side};
-use crate::{Answer, Diagnosis, Reply, Step, diagnose};
+use crate::doctor::{Answer, Diagnosis, Reply, Step, diagnose};
 
 fn summary(diagnosis: &Diagnosis) -> String {
     let kinds = diagnosis.findings.iter().map(|it| format!(" {:?} {};", it.severity, it.kind));

@@ -5,11 +5,11 @@ use kvorum_proto::peer::ClusterView;
 
 use super::quorum::END_SPLIT;
 use super::replication::AWAIT_START;
-use crate::answer::{Answer, Reply, own_report};
-use crate::facts::Facts;
-use crate::finding::{Finding, Findings, critical_if};
-use crate::member::{Member, State};
-use crate::remedy::{Step, Target, manual};
+use crate::doctor::answer::{Answer, Reply, own_report};
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::{Finding, Findings, critical_if};
+use crate::doctor::member::{Member, State};
+use crate::doctor::remedy::{Step, Target, manual};
 
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for answer in facts.answers {

@@ -3,10 +3,10 @@
 use kvorum_proto::admin::Severity::{Critical, Warning};
 
 use super::replication::{contacts, names, recovery};
-use crate::facts::Facts;
-use crate::finding::Findings;
-use crate::member::{Member, State};
-use crate::remedy::{Step, Target, manual};
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::Findings;
+use crate::doctor::member::{Member, State};
+use crate::doctor::remedy::{Step, Target, manual};
 
 pub(super) const END_SPLIT: &str = "each side may have writes that the other lacks: save a snapshot of both, and choose one; \
     stop the other, never start it on that data again, and replace its members";

@@ -3,10 +3,10 @@
 use kvorum_proto::admin::Severity::Warning;
 use kvorum_proto::peer::Report;
 
-use crate::facts::Facts;
-use crate::finding::{Findings, critical_if};
-use crate::member::Member;
-use crate::words::counted;
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::{Findings, critical_if};
+use crate::doctor::member::Member;
+use crate::doctor::words::counted;
 
 /// Days left at which a certificate is a warning, and critical.
 const WARNING_DAYS: i64 = 30;

@@ -5,8 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 use kvorum_proto::peer::Resource;
 
-use crate::member::Member;
-use crate::words::shell_word;
+use crate::doctor::member::Member;
+use crate::doctor::words::shell_word;
 
 /// A member that a step acts on.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -7,11 +7,11 @@ use kvorum_proto::admin::Severity::{Critical, Warning};
 use kvorum_proto::peer::Report;
 
 use super::replication::replacement;
-use crate::facts::Facts;
-use crate::finding::Findings;
-use crate::member::Member;
-use crate::remedy::manual;
-use crate::words::{counted, millis, time};
+use crate::doctor::facts::Facts;
+use crate::doctor::finding::Findings;
+use crate::doctor::member::Member;
+use crate::doctor::remedy::manual;
+use crate::doctor::words::{counted, millis, time};
 
 /// Syncs are slow if their median or their 99th percentile is above these. Each needs some syncs to mean anything.
 const SYNC_MEDIAN_MICROS_MAX: u64 = 32_000;

@@ -2,7 +2,7 @@
 
 use kvorum_proto::peer::{ClusterView, MemberView, Progress, RaftState, Report, VoterSet};
 
-use crate::{Answer, Diagnosis, Reply, diagnose};
+use crate::doctor::{Answer, Diagnosis, Reply, diagnose};
 
 /// The view of m0, which leads.
 pub fn healthy(member_count: u64) -> ClusterView {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use kvorum_proto::peer::{ClusterView, MemberView, Progress, RaftState, Report};
 
-use crate::answer::{Answer, Reply, own_report};
-use crate::member::{Member, State};
+use crate::doctor::answer::{Answer, Reply, own_report};
+use crate::doctor::member::{Member, State};
 
 /// The fate of writes in the cluster as a whole. Those sent to one member also depend on its [`State`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
