@@ -31,4 +31,6 @@ mod root_user;
 pub(crate) mod spec;
 #[cfg(feature = "srv")]
 mod srv_discovery;
+#[cfg(feature = "cli")]
+pub(crate) mod staging;
 mod workers;

@@ -7,6 +7,8 @@ use kvorum_consensus::{FoundError, Founding, found};
 use kvorum_disk::Disk;
 use kvorum_machine::InitialState;
 
+use crate::config::{MemberConfig, identity};
+
 /// A member whose directories are empty.
 pub(crate) struct NewMember<'a> {
     pub(crate) disk: Arc<dyn Disk>,
@@ -26,4 +28,26 @@ impl NewMember<'_> {
 /// The time of the last change in a backup file, in seconds since the Unix epoch. A file does not say when it was saved.
 pub(crate) fn last_change_seconds(state: &dyn InitialState) -> Option<u64> {
     state.time_marks().last().map(|mark| mark.seconds).filter(|seconds| *seconds > 0)
+}
+
+/// The members of a new cluster, for people.
+pub(crate) fn names(bootstrap: &Founding) -> String {
+    let members = bootstrap.members.iter();
+    let names: Vec<String> = members
+        .map(|member| format!("{}={} ({})", member.name, member.peer_urls.join(","), member.id))
+        .collect();
+    names.join(", ")
+}
+
+/// Ids and members of the new cluster. `marks` identify the restored state, so that members restored from different
+/// backups, or with different settings, get different cluster ids.
+pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Founding {
+    let configured = config.bootstrap.identity(&config.name);
+    Founding {
+        cluster: identity::restored_cluster_id(configured.cluster, marks),
+        member: configured.member,
+        members: configured.initial_members,
+        bump_revision: 0,
+        mark_compacted: false,
+    }
 }

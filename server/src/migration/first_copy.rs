@@ -8,10 +8,10 @@ use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::ReadOptions;
 use kvorum_machine::{Alarm, CheckpointError, InitialBlocks, InitialLease, InitialState};
 
-use super::new_cluster::bootstrap;
 use super::progress_bar::WithProgress;
 use crate::config::MemberConfig;
 use crate::member::etcd_data::{MEMBER, NEW, Source, convert, describe, marks, open};
+use crate::member::restore::bootstrap;
 
 /// Converts a backup of an etcd that goes on running, and returns its revision. `alarm` keeps the clients of the
 /// new member from writing.

@@ -4,8 +4,5 @@
 
 mod first_copy;
 pub(crate) mod live;
-pub(crate) mod new_cluster;
 pub(crate) mod offline;
-mod prefixes;
-mod progress_bar;
-pub(crate) mod staging;
+pub(crate) mod progress_bar;

@@ -1,4 +1,4 @@
-//! `kvorum migrate`, and `kvorum snapshot restore` of a backup in etcd's format.
+//! `kvorum migrate` from the data directory or a backup of an etcd.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -7,11 +7,11 @@ use std::sync::Arc;
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{EtcdData, ReadOptions};
 
-use super::new_cluster::{self, bootstrap, names};
 use super::progress_bar::WithProgress;
-use super::staging::Staging;
-use crate::config::{ConvertArguments, RestoreArguments};
+use crate::config::ConvertArguments;
 use crate::member::etcd_data::{Source, compare, marks, members_flag, open};
+use crate::member::restore::{bootstrap, names};
+use crate::member::staging::Staging;
 
 /// The consequence of an alarm CORRUPT in the data of an etcd.
 const IS_CORRUPT: &str = "the etcd took no writes, and neither does this cluster. Another one may have taken over from that etcd; if \
@@ -70,7 +70,7 @@ fn report(data: &EtcdData) {
     report_alarm(data);
 }
 
-fn report_alarm(data: &EtcdData) {
+pub(crate) fn report_alarm(data: &EtcdData) {
     if data.is_corrupt() {
         errln!("  alarm      CORRUPT: {IS_CORRUPT}");
     }
@@ -90,31 +90,6 @@ fn check_alone(data: &EtcdData, from: &Path) -> Result<(), String> {
         from.display(),
         members_flag(members)
     ))
-}
-
-/// Restores a backup in etcd's format as `kvorum snapshot restore` does with one in kvorum's.
-pub(crate) fn restore(settings: &RestoreArguments, staging: Staging) -> Result<(), String> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
-    let options = ReadOptions { any_digest: settings.skip_hash_check, ..ReadOptions::default() };
-    let (data, _guard) = open(disk, &settings.path, &options)?;
-    if data.digest().is_none() && !settings.skip_hash_check {
-        return Err("snapshot missing hash but --skip-hash-check=false".to_owned());
-    }
-    let bump = [settings.bump_revision, settings.mark_compacted.into()];
-    let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();
-    let source = Source(data);
-    let restored =
-        new_cluster::restore(settings, staging, &WithProgress::new(&source), &marks, None)?;
-    errln!("restored {}, a backup in etcd's format", settings.path.display());
-    errln!("  member     {}", settings.member.name);
-    errln!("  cluster    {}", names(&restored.bootstrap));
-    errln!("  revision   {}", restored.revision);
-    if settings.prefixes.is_empty() {
-        errln!("  leases     {}", source.0.leases().len());
-    }
-    err!("{}", restored.state);
-    report_alarm(&source.0);
-    Ok(())
 }
 
 /// Refuses a part of a data directory: the last writes may stand only in its log.

@@ -31,7 +31,7 @@ use crate::config::{
 };
 use crate::embed::builder::Builder;
 use crate::embed::server::Server;
-use crate::migration::staging::Staging;
+use crate::member::staging::Staging;
 
 /// The name of the temporary member.
 const NAME: &str = "drill";

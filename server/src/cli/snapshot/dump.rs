@@ -14,10 +14,10 @@ use kvorum_client::times;
 use kvorum_machine::InitialState;
 use kvorum_proto::wire::KeyValue;
 
+use super::new_cluster::{local_time, unix_now};
 use super::source::unix_seconds;
 use super::{Source, location};
 use crate::config::{LocationCommand, When};
-use crate::migration::new_cluster::{local_time, unix_now};
 
 /// Number of times that a file is read: for its digest, its checksums, and here.
 const READING_COUNT: u64 = 3;

@@ -12,12 +12,12 @@ use kvorum_machine::InitialState;
 use kvorum_types::ClusterId;
 use serde_json::json;
 
+use super::new_cluster::{local_time, restored, unix_now};
 use super::source::unix_seconds;
 use super::status::table_of;
 use super::{Progress, Source, install};
 use crate::config::{LocationCommand, RestoreArguments, SnapshotOutput, When};
-use crate::migration::new_cluster::{local_time, restored, unix_now};
-use crate::migration::staging::Staging;
+use crate::member::staging::Staging;
 
 const HEADINGS: [&str; 7] =
     ["CLUSTER", "FROM", "TO", "FROM REVISION", "TO REVISION", "SIZE", "RESTORED FROM"];

@@ -4,9 +4,12 @@
 //! `snapshot drill` runs a member, and is in [`drill`](super::drill).
 
 mod dump;
+mod etcd_format;
 mod files;
 #[cfg_attr(not(feature = "backup"), path = "no_location.rs")]
 pub(super) mod location;
+mod new_cluster;
+mod prefixes;
 mod progress;
 mod restore;
 mod salvage;

@@ -5,12 +5,12 @@ use kvorum_disk::RealDisk;
 use kvorum_machine::{BackupChain, BackupCheck, BackupSummary, InitialState};
 
 use super::files::BackupFiles;
+use super::new_cluster::{self, Restored};
 use super::progress::Progress;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data;
-use crate::member::restore::last_change_seconds;
-use crate::migration::new_cluster::{self, Restored, names};
-use crate::migration::staging::Staging;
+use crate::member::restore::{last_change_seconds, names};
+use crate::member::staging::Staging;
 
 /// Creates the directories of a member from a backup. Everything is durable on return.
 pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
@@ -18,7 +18,7 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     settings.member.check_bootstrap().map_err(|error| error.to_string())?;
     let staging = Staging::begin(settings)?;
     if others.is_empty() && etcd_data::is_database(&RealDisk::new(), &settings.path) {
-        return crate::migration::offline::restore(settings, staging);
+        return super::etcd_format::restore(settings, staging);
     }
     let check = if settings.skip_hash_check { BackupCheck::NoDigest } else { BackupCheck::Digest };
     let disk = RealDisk::new();

@@ -1,4 +1,4 @@
-//! The new cluster that is made from a backup or from the data of an etcd: its revision, members and ids.
+//! The new cluster that is made from a backup: its revision, members and ids.
 
 use std::time::Duration;
 
@@ -9,8 +9,9 @@ use kvorum_consensus::Founding;
 use kvorum_machine::InitialState;
 
 use super::prefixes::PrefixState;
-use super::staging::Staging;
-use crate::config::{MemberConfig, RestoreArguments, identity};
+use crate::config::RestoreArguments;
+use crate::member::restore::bootstrap;
+use crate::member::staging::Staging;
 
 /// Maximum revision with which a new cluster may start: it leaves half of all revisions for new writes.
 const REVISION_MAX: i64 = i64::MAX / 2;
@@ -68,28 +69,6 @@ fn bumped_revision(revision: i64, bump: u64) -> Result<i64, String> {
     revision.checked_add_unsigned(bump).filter(|raised| *raised <= REVISION_MAX).ok_or_else(|| {
         format!("--bump-revision {bump} raises revision {revision} beyond {REVISION_MAX}")
     })
-}
-
-/// The members of a new cluster, for people.
-pub(crate) fn names(bootstrap: &Founding) -> String {
-    let members = bootstrap.members.iter();
-    let names: Vec<String> = members
-        .map(|member| format!("{}={} ({})", member.name, member.peer_urls.join(","), member.id))
-        .collect();
-    names.join(", ")
-}
-
-/// Ids and members of the new cluster. `marks` identify the restored state, so that members restored from different
-/// backups, or with different settings, get different cluster ids.
-pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Founding {
-    let configured = config.bootstrap.identity(&config.name);
-    Founding {
-        cluster: identity::restored_cluster_id(configured.cluster, marks),
-        member: configured.member,
-        members: configured.initial_members,
-        bump_revision: 0,
-        mark_compacted: false,
-    }
 }
 
 /// Like [`bootstrap`], with the settings of a restore.
