@@ -106,7 +106,7 @@ helm: helm-lint ## Puts the Helm chart through its life on a real control plane,
 helm-lint: ## Checks the Helm chart (needs micromamba).
 	tools=$$(tests/kubernetes/fetch-helm) && $$tools/helm lint --strict packaging/helm --set image=kvorum
 
-kubeadm: ## Types the steps for kubeadm in docs/kubernetes.md, with the real kubeadm, as root (needs micromamba).
+kubeadm: ## Types the steps for kubeadm in docs/operate/kubernetes.md, with the real kubeadm, as root (needs micromamba).
 	$(TEST_PROGRAMS)
 	tests/kubernetes/kubeadm
 
@@ -117,7 +117,7 @@ clean-peers: ## Removes the programs that tests and benchmarks have fetched.
 
 .PHONY: operations upgrade console s3
 
-operations: ## Types the commands of docs/operations.md, without and with users and TLS, with a real etcd for the migrations.
+operations: ## Types the commands of docs/operate/operations.md, without and with users and TLS, with a real etcd for the migrations.
 	$(TEST_PROGRAMS)
 	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" $(ISOLATE) tests/operations/run
 	etcd=$$(tests/compat/fetch-etcd) && PATH="$$etcd:$$PATH" SCHEME=https $(ISOLATE) tests/operations/run

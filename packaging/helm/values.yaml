@@ -1,4 +1,4 @@
-# docs/helm.md explains these values.
+# docs/operate/helm.md explains these values.
 
 # Required: none is published. `make image IMAGE=...` builds one.
 image: ""

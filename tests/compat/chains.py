@@ -21,7 +21,7 @@ ALLOWED_HOST = "m1.peers.example.test"
 # Every leaf with a host name has this address too, so that no server asks DNS.
 LOOPBACK = element(IP, bytes([127, 0, 0, 1]))
 
-# The reasons for which only kvorum may refuse a chain, as its log has them. docs/security.md lists them.
+# The reasons for which only kvorum may refuse a chain, as its log has them. docs/operate/tls.md lists them.
 SHORT_KEY, SMALL_CURVE, LONG_CHAIN = "RSA key that is too short: 1024 bits", "curve P-224", "more than 10 certificates"
 ODD_TIME, ODD_NAME = "invalid validity", "cannot be compared with them"
 

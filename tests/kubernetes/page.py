@@ -1,4 +1,4 @@
-"""Reads the code blocks of a page in docs/, and types them into a shell."""
+"""Reads the code blocks of a page in docs/operate/, and types them into a shell."""
 
 import re
 import shlex
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from processes import attempt, expect
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = Path(__file__).resolve().parents[2] / "docs" / "operate"
 
 
 def blocks(heading: str, count: int, name: str = "kubernetes.md") -> list[str]:

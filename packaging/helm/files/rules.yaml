@@ -1,5 +1,5 @@
 # Alerts for Prometheus about things that etcd's own alerts (contrib/mixin in its repository) do not know. Load both.
-# Each row is explained in docs/metrics.md.
+# Each row is explained in docs/operate/monitoring.md.
 groups:
   - name: kvorum
     rules:

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A report holds figures and no verdict, so all members are judged alike. Nothing here needs a leader or changes
-//! the cluster. `docs/doctor.md` lists the findings.
+//! the cluster. `docs/operate/doctor.md` lists the findings.
 //!
 //! It may use `net`, `telemetry`, `tasks`, `limits` and `config`.
 

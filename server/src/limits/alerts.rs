@@ -1,6 +1,6 @@
 //! Reports that a limit on clients is reached: a metric for each time, and a warning once a minute.
 //!
-//! `docs/limits.md` lists all limits.
+//! `docs/reference/limits.md` lists all limits.
 
 use std::fmt::{self, Display};
 

@@ -21,7 +21,7 @@ use tonic::Request;
 /// Time limit for a response in these tests.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
-const DOCUMENT: &str = include_str!("../../../docs/metrics.md");
+const DOCUMENT: &str = include_str!("../../../docs/reference/metrics.md");
 
 pub(crate) async fn member() -> Server {
     let urls = vec![ServerUrl::http("127.0.0.1", 0)];
@@ -117,8 +117,8 @@ async fn the_page_is_what_the_document_lists() {
         other.map(|(name, kind)| format!("{name} {kind}")).collect::<BTreeSet<_>>()
     };
     let none = BTreeSet::new();
-    assert_eq!(only(&found, &listed), none, "on the page and not so in docs/metrics.md");
-    assert_eq!(only(&listed, &found), none, "in docs/metrics.md and not so on the page");
+    assert_eq!(only(&found, &listed), none, "on the page and not so in docs/reference/metrics.md");
+    assert_eq!(only(&listed, &found), none, "in docs/reference/metrics.md and not so on the page");
     assert!(found.keys().all(|name| {
         ["etcd_", "kvorum_", "grpc_server_", "process_", "os_fd_"]
             .iter()

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::{MIB, client_of};
 
-const DOCUMENT: &str = include_str!("../../../docs/metrics.md");
+const DOCUMENT: &str = include_str!("../../../docs/reference/metrics.md");
 
 async fn page(cluster: &Cluster) -> String {
     let url = &cluster.client_urls()[0];

@@ -13,7 +13,7 @@ use crate::Finding;
 use crate::source::Source;
 
 /// The page with the table.
-pub const PAGE: &str = "docs/logs.md";
+pub const PAGE: &str = "docs/reference/logs.md";
 
 /// Folders whose sources are checked: everything that runs in a server.
 const FOLDERS: [&str; 2] = ["crates/", "server/"];

@@ -4,7 +4,7 @@
 //!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, publishing
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
 //!  every text file -----------------------------------------> text, versions
-//!  every .rs file and docs/logs.md -------------------------> logs
+//!  every .rs file and docs/reference/logs.md -------------------------> logs
 //! ```
 //!
 //! A rule is a function from a file to findings; a finding names the file, the line and the remedy. Each rule has tests

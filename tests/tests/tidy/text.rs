@@ -86,7 +86,7 @@ pub fn docs_name_the_thing(source: &Source) -> Vec<Finding> {
         };
         if !is_continued && let Some(word) = RIDDLES.iter().find(starts_with) {
             let what = format!(
-                "a doc comment begins with {word:?}: name the thing, then say what it does (docs/style.md)"
+                "a doc comment begins with {word:?}: name the thing, then say what it does (docs/internals/style.md)"
             );
             findings.push(Finding::new(&source.path, number, what));
         }

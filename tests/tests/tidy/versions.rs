@@ -48,8 +48,8 @@ pub fn check(path: &str, content: &str) -> Vec<Finding> {
 fn a_later_version_is_found_in_pages_and_messages() {
     let next = format!("0.{}.0", parse(VERSION).expect("it is below 1")[1] + 1);
     for (path, line) in [
-        ("docs/users.md", format!("All members must be of version {next}.")),
-        ("docs/install.md", "kvorum_0.99.1_amd64.deb".to_owned()),
+        ("docs/operate/users.md", format!("All members must be of version {next}.")),
+        ("docs/start/install.md", "kvorum_0.99.1_amd64.deb".to_owned()),
         ("crates/machine/src/level.rs", format!("const FIRST: &str = {next:?};")),
     ] {
         assert_eq!(check(path, &line).len(), 1, "{line}");

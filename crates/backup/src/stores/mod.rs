@@ -1,4 +1,4 @@
-//! The real stores: a folder, and the buckets of S3, Google and Azure. `docs/buckets.md` lists their variables.
+//! The real stores: a folder, and the buckets of S3, Google and Azure. `docs/operate/buckets.md` lists their variables.
 //!
 //! | module | job |
 //! |---|---|

@@ -33,7 +33,7 @@ const MEMBERS_MAX: usize = 32;
 const SILENT_ELECTIONS: u32 = 3;
 
 const NO_LEADER: &str = "it has data, but no leader: start the other members. If a majority has lost its data, \
-                         see Disaster recovery in docs/backups.md";
+                         see Disaster recovery in docs/operate/backups.md";
 
 /// A reply that tells a newcomer to ask again. Without a reason, it is only a matter of moments.
 pub(crate) fn deferral(reason: impl Into<String>) -> JoinDeferral {

@@ -117,7 +117,7 @@ pub struct VoterSet {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LimitRefusals {
-    /// Its name in docs/limits.md.
+    /// Its name in docs/reference/limits.md.
     #[prost(string, tag = "1")]
     pub limit: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]

@@ -12,7 +12,7 @@
 //! - A request gets its line when it is answered, or when its client goes away before: it may have been carried out.
 //! - Without an audit log a request costs one branch.
 //!
-//! `docs/audit.md` describes the lines.
+//! `docs/operate/audit.md` describes the lines.
 
 mod content;
 mod file;

@@ -11,7 +11,7 @@
 //! - Pages are rendered by one task on its own thread, at most one in [`PAGE_AGE_MAX`](page::PAGE_AGE_MAX): a thousand
 //!   scrapes in a second get ten pages. A scrape that finds the channel full is answered 503, and counted.
 //!
-//! Names are etcd's if etcd has the metric, and begin with `kvorum_` otherwise. `docs/metrics.md` lists all of them,
+//! Names are etcd's if etcd has the metric, and begin with `kvorum_` otherwise. `docs/reference/metrics.md` lists all of them,
 //! and a test compares it with the page.
 
 mod alarms;

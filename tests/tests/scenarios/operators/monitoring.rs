@@ -1,4 +1,4 @@
-//! The dashboard and the alerts in `docs/monitoring`, and etcd's dashboard, read metrics that a member serves.
+//! The dashboard and the alerts in `packaging/helm/files`, and etcd's dashboard, read metrics that a member serves.
 
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -51,7 +51,7 @@ impl Versions {
         self.old_version >= numbers(first_version(level))
     }
 
-    /// Prepares a dead member for a start with another version, as `docs/upgrades.md` says.
+    /// Prepares a dead member for a start with another version, as `docs/operate/upgrades.md` says.
     pub fn replace(&self, cluster: &Cluster, member: usize, version: Version) {
         if version == Version::Old && !self.old_has_segments() {
             let mut command = Command::new(&self.new);

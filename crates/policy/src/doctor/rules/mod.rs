@@ -1,4 +1,4 @@
-//! The rules that turn the facts about a cluster into findings. `docs/doctor.md` lists them.
+//! The rules that turn the facts about a cluster into findings. `docs/operate/doctor.md` lists them.
 
 pub(crate) mod backups;
 pub(crate) mod capacity;

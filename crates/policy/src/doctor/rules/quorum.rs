@@ -39,7 +39,7 @@ fn no_leader(facts: &Facts, findings: &mut Findings) {
     let mut remedy = recovery(facts, &facts.members);
     let lacks_data = |it: &Member| it.raft().is_none() || matches!(it.state, State::Waiting(_));
     remedy.push(manual(match voters(facts).any(lacks_data) {
-        true => "delete no data, and only once you have seen that a majority of the disks is destroyed, read Disaster recovery in docs/backups.md",
+        true => "delete no data, and only once you have seen that a majority of the disks is destroyed, read Disaster recovery in docs/operate/backups.md",
         false => "if no election follows, check the disks and the logs",
     }));
     findings.add_steps((Critical, "no-leader"), None, evidence, remedy);
