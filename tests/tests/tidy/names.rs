@@ -131,7 +131,7 @@ const PARSING_FILES: &[&str] = &[
     "server/src/api/auth/jwt.rs",
     "server/src/api/auth/simple.rs",
     "server/src/config/file/yaml.rs",
-    "server/src/api/grpc/receive.rs",
+    "server/src/api/grpc/wire/receive.rs",
     "server/src/api/http/gateway/decode.rs",
     "server/src/api/http/gateway/encode.rs",
     "server/src/api/http/gateway/scalar.rs",

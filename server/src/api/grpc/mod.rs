@@ -1,13 +1,14 @@
 //! The gRPC services of the client port, on top of HTTP/2 streams.
 //!
-//! ```text
-//! request -> service -> table -> receive -> admission -> call.accept -> kv, maintenance, cluster, snapshot, .. -> reply
-//!               |         +- watch, lease.keep_alive: a stream of requests -> the hub, the member -> reply
-//!               +- reflection
-//!               +- host: services of the embedding program
-//! ```
+//! Each folder uses only those below it:
 //!
-//! Which methods there are, which access they need and who answers them stands in [`table`] alone.
+//! | folder | holds |
+//! |---|---|
+//! | [`dispatch`] | the table of methods, and the way from a request to its handler |
+//! | [`services`] | the handlers |
+//! | [`call`] | one call: its request, its reads, its end |
+//! | [`context`] | what all calls share, and the permits that lead to data |
+//! | [`wire`] | framing, compression, deadlines, status |
 //!
 //! The KV service is written by hand instead of generated, because its calls are the server's hottest path:
 //!
@@ -18,59 +19,18 @@
 //! Requests are checked in etcd's order: the message itself, a member without a vote, the client's version, a required
 //! leader, then the rules of the request.
 
-mod admission;
-mod alarm;
-mod auth;
 mod call;
-mod call_end;
-mod cluster;
-mod concurrency;
 mod context;
-mod deadline;
-mod decode;
-mod defragment;
-mod disk;
-mod doctor;
-mod downgrade;
-mod framing;
-mod gzip;
-mod health;
-mod heap;
-mod history;
-mod host;
-mod kv;
-mod leader_watch;
-mod lease;
-mod location;
-mod maintenance;
-mod meters;
-mod method;
-mod migration;
-mod prefix;
-mod queue_keys;
-mod range_stream;
-mod reads;
-mod receive;
-mod reflection;
-mod reply;
-mod requests;
-mod service;
-mod shared_runs;
-mod snapshot;
-mod space;
-mod starting;
-mod table;
-mod turns;
-mod watch;
-mod written;
-
-pub(crate) mod fuzz;
+mod dispatch;
+mod services;
+mod wire;
 
 pub(crate) use context::Context;
-pub(crate) use doctor::early_view;
-pub(crate) use framing::broken_off;
-pub(crate) use reply::ReplyBody;
-pub(crate) use service::GrpcService;
-pub(crate) use starting::{JOIN_WAIT, still_joining};
-pub(crate) use table::VIEW;
-pub(crate) use watch::Watches;
+pub(crate) use dispatch::service::GrpcService;
+pub(crate) use dispatch::starting::{JOIN_WAIT, still_joining};
+pub(crate) use dispatch::table::VIEW;
+pub(crate) use services::admin::doctor::early_view;
+pub(crate) use services::watch::Watches;
+pub(crate) use wire::framing::broken_off;
+pub(crate) use wire::fuzz;
+pub(crate) use wire::reply::ReplyBody;

@@ -21,6 +21,11 @@
 mod needs;
 mod permit;
 
+pub(super) mod meters;
+pub(super) mod queue_keys;
+mod shared_runs;
+pub(super) mod turns;
+
 mod member;
 mod public;
 mod watch_meter;

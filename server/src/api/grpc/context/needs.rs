@@ -16,9 +16,9 @@ use kvorum_proto::api::v3electionpb::{
 use kvorum_proto::api::v3lockpb::{LockRequest, UnlockRequest};
 use kvorum_types::LeaseId;
 
-use super::super::decode::decode;
 use crate::api::auth::Identity;
 use crate::api::errors::CallError;
+use crate::api::grpc::wire::decode::decode;
 
 /// The access that a call needs while authentication is on, by etcd's rules.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

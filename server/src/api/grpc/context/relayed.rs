@@ -26,11 +26,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 use tracing::warn;
 
-use super::super::decode::decode;
 use super::needs::{Access, Keys};
 use super::permit::{Origin, Permit};
 use super::shared::Context;
 use crate::api::errors::CallError;
+use crate::api::grpc::wire::decode::decode;
 use crate::api::relay::{
     Phase, Upstream, UpstreamSlot, is_migration_alarm, revision_request, wait_until,
 };

@@ -17,11 +17,11 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::error;
 
-use super::super::queue_keys::QueueKeys;
-use super::super::shared_runs::SharedRuns;
-use super::super::turns::Turns;
 use super::member::GuardedMember;
 use super::public::PublicState;
+use super::queue_keys::QueueKeys;
+use super::shared_runs::SharedRuns;
+use super::turns::Turns;
 use super::watches::GuardedHub;
 use crate::api::components::Components;
 use crate::api::errors::CallError;

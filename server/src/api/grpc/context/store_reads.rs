@@ -12,10 +12,10 @@ use kvorum_proto::errors::EtcdError;
 use kvorum_types::{KeyRange, Revision};
 use tokio::task::spawn_blocking;
 
-use super::super::meters::Allowance;
-use super::super::turns::Size;
+use super::meters::Allowance;
 use super::permit::Permit;
 use super::shared::Context;
+use super::turns::Size;
 use crate::api::errors::CallError;
 use crate::limits::fairness::{Client, Turn};
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 /// The types that lead to data without a permit, each with the only files outside this folder that may name it.
 const UNGUARDED: [(&str, &[&str]); 4] = [
-    ("CoreMember", &["grpc/watch/worker.rs"]),
-    ("Hub", &["grpc/watch/worker.rs"]),
+    ("CoreMember", &["grpc/services/watch/worker.rs"]),
+    ("Hub", &["grpc/services/watch/worker.rs"]),
     ("MachineReader", &[]),
     ("Components", &[]),
 ];

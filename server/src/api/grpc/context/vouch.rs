@@ -18,13 +18,13 @@ use kvorum_proto::api::v3electionpb::{CampaignRequest, LeaderRequest};
 use kvorum_proto::api::v3lockpb::LockRequest;
 use kvorum_proto::errors::EtcdError;
 
-use super::super::decode::decode;
 use super::needs::{Access, Keys};
 use super::permit::{Origin, Permit, Requester};
 use super::relayed::{Failure, Forward};
 use super::shared::Context;
 use crate::api::auth::Identity;
 use crate::api::errors::CallError;
+use crate::api::grpc::wire::decode::decode;
 use crate::api::relay::{Upstream, UpstreamSlot, revision_request};
 
 /// A call that changes nothing, and that the etcd refuses if the caller lacks a permission.

@@ -1,0 +1,402 @@
+//! Placement of reads: a small read runs in the call's own task, a large one on a blocking thread, so that other calls
+//! do not wait. Encoding a long response is placed the same way. A small read that needs the disk moves to a blocking
+//! thread too, with slots of its own.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvorum_machine::{RangeError, range, txn, validate};
+use kvorum_mvcc::{Read, ReadError, StoreReader, View};
+use kvorum_proto::wire::{
+    DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, request_op::Request,
+};
+use kvorum_types::KeyRange;
+use prost::Message;
+
+use crate::api::errors::CallError;
+use crate::api::grpc::context::meters::{Allowance, MeteredCharge, READ_COPIES};
+pub(crate) use crate::api::grpc::context::turns::Size;
+use crate::api::grpc::context::{Context, must_wait};
+use crate::api::grpc::wire::prefix::PREFIX_BYTES;
+use crate::api::grpc::wire::reply::frame_pooled;
+use crate::limits::fairness::Turn;
+use crate::limits::memory::{Account, COVERED_BYTES, Charge, Use};
+
+/// Maximum number of keys for a read in the call's own task: well below a millisecond.
+pub(crate) const FEW_KEYS: usize = 256;
+
+/// Maximum number of bytes to read or encode in the call's own task.
+const FEW_BYTES: usize = 1024 * 1024;
+
+/// [`FEW_BYTES`] while several clients call. A longer read then waits for its turn, so that it holds up no other client.
+const SHARED_FEW_BYTES: usize = 64 * 1024;
+
+/// The response to a write is estimated before the write if it may be longer than this.
+const LARGE_BYTES: usize = 64 * 1024;
+
+/// The values of single keys count for that estimate in a transaction of more operations than this.
+const FEW_OPERATIONS: usize = 8;
+
+/// Memory for each key of a read, beyond its record, before the copies that are reserved for both.
+const KEY_BYTES: u64 = 48;
+
+/// Estimates the cost of a range.
+pub(crate) fn size_of_range(view: &View, request: &RangeRequest) -> Size {
+    if !is_large_range(view, request) {
+        return Size::Small;
+    }
+    Size::Large { bytes: estimated_bytes(view, request) }
+}
+
+/// Estimates the cost of a read-only transaction.
+pub(crate) fn size_of_txn(view: &View, request: &TxnRequest) -> Size {
+    if !is_large_txn(view, request) {
+        return Size::Small;
+    }
+    let bytes = ranges_of(request).map(|range| estimated_bytes(view, range));
+    Size::Large { bytes: bytes.fold(0, usize::saturating_add) }
+}
+
+/// Estimated response bytes of a transaction that also writes, if they are many: ranges that it reads, and previous
+/// values of deleted ranges, in both branches and in nested transactions.
+pub(crate) fn bytes_beside_writes(store: &StoreReader, request: &TxnRequest) -> Option<usize> {
+    let pinned = OnceCell::new();
+    let view = || pinned.get_or_init(|| store.view());
+    let has_many = txn::operations(request).nth(FEW_OPERATIONS).is_some();
+    let mut bytes: usize = 0;
+    for operation in txn::operations(request) {
+        bytes = bytes.saturating_add(match operation {
+            Request::RequestRange(range) if !range.range_end.is_empty() => {
+                estimated_bytes(view(), range)
+            }
+            Request::RequestRange(range) if has_many && !range.count_only && !range.keys_only => {
+                usize::try_from(view().estimated_record_bytes(&range.key, i64::MAX))
+                    .unwrap_or(usize::MAX)
+            }
+            Request::RequestDeleteRange(request) if returns_previous_range(request) => {
+                previous_bytes_in(view(), request)
+            }
+            _ => 0,
+        });
+    }
+    Some(bytes).filter(|bytes| *bytes > LARGE_BYTES)
+}
+
+/// Estimated bytes of the values that puts keep and write again, if they are many. Their requests do not hold them.
+pub(crate) fn kept_bytes<'a>(
+    store: &StoreReader,
+    puts: impl Iterator<Item = &'a PutRequest>,
+) -> Option<usize> {
+    let pinned = OnceCell::new();
+    let keeping = puts.filter(|put| put.ignore_value);
+    let bytes = keeping
+        .map(|put| pinned.get_or_init(|| store.view()).estimated_record_bytes(&put.key, i64::MAX));
+    usize::try_from(bytes.sum::<u64>()).ok().filter(|bytes| *bytes > COVERED_BYTES)
+}
+
+/// Estimated response bytes of a deletion that returns the previous values, if they are many.
+pub(crate) fn previous_bytes(store: &StoreReader, request: &DeleteRangeRequest) -> Option<usize> {
+    let bytes = returns_previous_range(request).then(|| previous_bytes_in(&store.view(), request));
+    bytes.filter(|bytes| *bytes > LARGE_BYTES)
+}
+
+fn returns_previous_range(request: &DeleteRangeRequest) -> bool {
+    request.prev_kv && !request.range_end.is_empty()
+}
+
+fn previous_bytes_in(view: &View, request: &DeleteRangeRequest) -> usize {
+    let keys = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
+    usize::try_from(view.estimated_bytes(&keys, 0)).unwrap_or(usize::MAX)
+}
+
+/// Estimated number of bytes to read for a range, from the current keys. If the read needs more, it asks for more
+/// memory as it goes.
+pub(crate) fn estimated_bytes(view: &View, request: &RangeRequest) -> usize {
+    if request.count_only || request.range_end.is_empty() {
+        return 0;
+    }
+    let keys = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
+    let limit = read_limit(request);
+    let bytes = if range::reads_index_alone(request) {
+        view.estimated_key_bytes(&keys, limit)
+    } else {
+        let key_count = view.count(&keys, 0).unwrap_or(0);
+        let key_count = if limit == 0 { key_count } else { key_count.min(limit) };
+        view.estimated_bytes(&keys, limit) + key_count * KEY_BYTES
+    };
+    usize::try_from(bytes).unwrap_or(usize::MAX)
+}
+
+/// Maximum number of keys read for a range, 0 for all. With a filter or a custom sort order, the limit shortens only
+/// the response, not the read.
+fn read_limit(request: &RangeRequest) -> u64 {
+    if validate::range_stream(request).is_err() {
+        return 0;
+    }
+    request.limit.max(0).unsigned_abs()
+}
+
+fn ranges_of(request: &TxnRequest) -> impl Iterator<Item = &RangeRequest> {
+    txn::operations(request).filter_map(|operation| match operation {
+        Request::RequestRange(range) => Some(range),
+        _ => None,
+    })
+}
+
+/// True if a range may touch many keys, or if finding that out would take long.
+pub(crate) fn is_large_range(view: &View, request: &RangeRequest) -> bool {
+    if request.range_end.is_empty() {
+        return false;
+    }
+    let is_newest = request.revision <= 0 || request.revision >= view.revision();
+    if !is_newest {
+        // Even counting keys at an old revision walks over the whole range.
+        return true;
+    }
+    if request.count_only || (1..=FEW_KEYS as u64).contains(&read_limit(request)) {
+        return false;
+    }
+    let keys = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
+    view.count(&keys, 0).is_ok_and(|count| count > FEW_KEYS as u64)
+}
+
+/// True if a read-only transaction may touch many keys. It has no nested transactions: those count as writes.
+pub(crate) fn is_large_txn(view: &View, request: &TxnRequest) -> bool {
+    ranges_of(request).any(|range| is_large_range(view, range))
+        || request.compare.iter().any(|compare| !compare.range_end.is_empty())
+}
+
+/// Reads keys of `view` with `work` and encodes the response. A small read starts in the call's own task. If it turns
+/// out to be large, it is aborted and started again on a blocking thread, which requests memory before using it. No
+/// call holds data while it waits for more memory.
+pub(crate) async fn answer_from<M: Message + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    mut view: View,
+    size: Size,
+    work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
+) -> Result<Bytes, CallError> {
+    let size = match size {
+        Size::Small => {
+            let bytes_max = if context.turns.is_shared() { SHARED_FEW_BYTES } else { FEW_BYTES };
+            view = view.metered(Arc::new(Allowance::of(bytes_max)));
+            match answer_inline((context, account), bytes_max, work(context, &view))? {
+                InlineRead::Framed(framed) => return Ok(framed),
+                InlineRead::Waits => Size::Small,
+                InlineRead::Large { bytes } => Size::Large { bytes },
+            }
+        }
+        large => large,
+    };
+    Box::pin(answer_metered((context, account), view, size, work)).await
+}
+
+/// Result of a read in the call's own task.
+enum InlineRead {
+    Framed(Bytes),
+    /// The read needs the disk, or a repair.
+    Waits,
+    /// The read needs at least this many bytes, which must be requested first.
+    Large {
+        bytes: usize,
+    },
+}
+
+fn answer_inline<M: Message>(
+    (context, account): (&Context, &Account),
+    bytes_max: usize,
+    read: Result<M, RangeError>,
+) -> Result<InlineRead, CallError> {
+    let message = match read {
+        Ok(message) => message,
+        Err(error) if is_over_allowance(&error) => {
+            return Ok(InlineRead::Large { bytes: bytes_max });
+        }
+        Err(error) if must_wait(&error) => return Ok(InlineRead::Waits),
+        Err(error) => return Err(context.range_error(error)),
+    };
+    let bytes = message.encoded_len();
+    if bytes <= COVERED_BYTES {
+        return frame_pooled(&context.components.pool, &message).map(InlineRead::Framed);
+    }
+    // The sizes of pooled buffers are powers of two.
+    let mut charge = account.empty(Use::Response);
+    if bytes > FEW_BYTES || charge.try_grow((PREFIX_BYTES + bytes).next_power_of_two()).is_err() {
+        return Ok(InlineRead::Large { bytes });
+    }
+    Ok(InlineRead::Framed(charge.attach(frame_pooled(&context.components.pool, &message)?)))
+}
+
+/// Reads and encodes a response on a blocking thread.
+async fn answer_metered<M: Message + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    view: View,
+    size: Size,
+    work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
+) -> Result<Bytes, CallError> {
+    let encode = |context: &Context, message: M, metered: &MeteredCharge| {
+        let charge = metered.end(message.encoded_len())?;
+        Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
+    };
+    with_metered((context, account), view, size, work, encode).await
+}
+
+/// Reads about this many bytes on a blocking thread. Returns the result with the reservation for it.
+pub(crate) async fn read_metered<T: Send + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    view: View,
+    bytes: usize,
+    work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
+) -> Result<(T, Charge), CallError> {
+    with_metered((context, account), view, Size::Large { bytes }, work, |_, read, metered| {
+        Ok((read, metered.end(0)?))
+    })
+    .await
+}
+
+/// Runs `work` on a blocking thread, charging records before they are read, and then `finish`. A read that meets a damaged
+/// record begins again after the repair, and holds neither its slot nor its memory meanwhile.
+async fn with_metered<T: 'static, R: Send + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    view: View,
+    size: Size,
+    mut work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
+    finish: fn(&Context, T, &MeteredCharge) -> Result<R, CallError>,
+) -> Result<R, CallError> {
+    let bytes = match size {
+        Size::Small => 0,
+        Size::Large { bytes } => bytes.saturating_mul(READ_COPIES + 1),
+    };
+    let mut waiter = context.repair_waiter();
+    loop {
+        let (slot, charge) = enter(context, account, size, bytes).await?;
+        let (shared, view) = (context.clone(), view.clone());
+        let read = move || {
+            let metered = Arc::new(MeteredCharge::new(charge));
+            let outcome = match work(&shared, &view.metered(metered.clone())) {
+                Ok(read) => Ok(finish(&shared, read, &metered)),
+                Err(error) if is_over_allowance(&error) => Ok(Err(metered.refusal())),
+                Err(error) => Err(error),
+            };
+            (outcome, work)
+        };
+        let outcome;
+        (outcome, work) = context.run_with_slot(slot, read).await?;
+        match outcome {
+            Ok(finished) => return finished,
+            Err(error) => context.wait_for_repair(&mut waiter, error).await?,
+        }
+    }
+}
+
+/// Takes a slot for a read, and reserves its memory. A read that waits for memory holds no slot, and one that waits for a
+/// slot holds memory only if it had to wait for that before.
+async fn enter(
+    context: &Context,
+    account: &Account,
+    size: Size,
+    bytes: usize,
+) -> Result<(Turn, Charge), CallError> {
+    let slot = context.turns.read(account.client(), size).await?;
+    let mut charge = account.empty(Use::Reserved);
+    if charge.try_grow(bytes).is_ok() {
+        return Ok((slot, charge));
+    }
+    drop(slot);
+    charge.grow_to(bytes).await?;
+    Ok((context.turns.read(account.client(), size).await?, charge))
+}
+
+fn is_over_allowance(error: &RangeError) -> bool {
+    matches!(error, RangeError::Store(ReadError::MemoryLimit))
+}
+
+/// Runs `work` and encodes its result, in the call's own task or, if `size` is large, on a blocking thread.
+pub(crate) async fn answer<M: Message + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    size: Size,
+    work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
+) -> Result<Bytes, CallError> {
+    match size {
+        Size::Small => encode(context, account.empty(Use::Reserved), work(context)?).await,
+        // Boxed, so that the tasks of the many small reads stay small.
+        Size::Large { bytes } => Box::pin(answer_blocking((context, account), bytes, work)).await,
+    }
+}
+
+/// Runs `work` and encodes its result on a blocking thread, with memory for about this many bytes.
+async fn answer_blocking<M: Message + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    bytes: usize,
+    work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
+) -> Result<Bytes, CallError> {
+    let (slot, mut charge) =
+        enter(context, account, Size::Large { bytes }, answer_bytes(bytes)).await?;
+    run_with_slot(context, slot, move |context| {
+        let message = work(context)?;
+        charge.grow_now(answer_bytes(message.encoded_len()))?;
+        Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
+    })
+    .await
+}
+
+/// Encodes a response, on a blocking thread if it is long. The reservation `charge` grows if it is too small.
+pub(crate) async fn encode<M: Message + 'static>(
+    context: &Arc<Context>,
+    mut charge: Charge,
+    message: M,
+) -> Result<Bytes, CallError> {
+    let bytes = message.encoded_len();
+    if bytes <= COVERED_BYTES {
+        return frame_pooled(&context.components.pool, &message);
+    }
+    // No call holds data while it waits for more memory.
+    charge.grow_now(answer_bytes(bytes))?;
+    Box::pin(encode_charged(context, charge, bytes, message)).await
+}
+
+/// Encodes a response without values to an applied command. It can no longer be refused, and is about as long as its
+/// request.
+pub(crate) async fn encode_applied<M: Message + 'static>(
+    (context, account): (&Arc<Context>, &Account),
+    message: M,
+) -> Result<Bytes, CallError> {
+    let bytes = message.encoded_len();
+    if bytes <= COVERED_BYTES {
+        return frame_pooled(&context.components.pool, &message);
+    }
+    let mut charge = account.empty(Use::Reserved);
+    charge.resize(answer_bytes(bytes));
+    Box::pin(encode_charged(context, charge, bytes, message)).await
+}
+
+async fn encode_charged<M: Message + 'static>(
+    context: &Arc<Context>,
+    charge: Charge,
+    bytes: usize,
+    message: M,
+) -> Result<Bytes, CallError> {
+    let client = charge.account().client().clone();
+    let encode = move |context: &Context| {
+        Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
+    };
+    if bytes <= FEW_BYTES {
+        return encode(context);
+    }
+    let slot = context.turns.read(&client, Size::Large { bytes }).await?;
+    run_with_slot(context, slot, encode).await
+}
+
+/// Memory for a response: the data read, and the encoded bytes.
+pub(crate) fn answer_bytes(encoded_bytes: usize) -> usize {
+    encoded_bytes.saturating_mul(2)
+}
+
+async fn run_with_slot<T: Send + 'static>(
+    context: &Arc<Context>,
+    slot: Turn,
+    work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
+) -> Result<T, CallError> {
+    let shared = context.clone();
+    context.run_with_slot(slot, move || work(&shared)).await?
+}

@@ -1,0 +1,100 @@
+//! The description of a gRPC method: its path, its kind, the access it needs, and its handler. The [table](super::table) lists all.
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::context::{Access, Relayed};
+use crate::api::grpc::services::{kv, lease};
+use crate::api::grpc::wire::reply::{Answered, Messages};
+
+/// A gRPC method.
+pub(crate) struct Method {
+    /// The path of its requests: `/package.Service/Method`.
+    pub(crate) path: &'static str,
+    /// The access that its requests need.
+    pub(crate) access: Access,
+    /// True if a learner answers it too. KV/Range decides for itself: a learner answers serializable reads.
+    pub(super) serves_learner: bool,
+    /// True if it changes nothing and its response may be long, so that the response is refused when memory is short.
+    /// Reads of keys and leases ask for memory before they read.
+    pub(super) is_listing: bool,
+    /// True if disaster recovery needs it, and it changes nothing. Root may then send its password in place of a token, which
+    /// it cannot get without a quorum.
+    pub(super) takes_password: bool,
+    /// The way of its requests while the cluster follows an etcd.
+    pub(super) relayed: Relayed,
+    pub(super) handler: Handler,
+}
+
+/// The code that answers a method, by the kind of its streams.
+pub(super) enum Handler {
+    /// One request, one response.
+    Unary(Unary),
+    /// One request, a stream of responses.
+    ResponseStream(ResponseStreamHandler),
+    /// The Watch call, which has streams in both directions.
+    Watch,
+    /// The LeaseKeepAlive call, which has streams in both directions.
+    LeaseKeepAlive,
+}
+
+/// The handler of a unary method. Frequent ones have a name instead of a function, so that no call of theirs has to
+/// allocate its future.
+pub(super) enum Unary {
+    Range,
+    Put,
+    Txn,
+    DeleteRange,
+    Compact,
+    LeaseGrant,
+    LeaseRevoke,
+    LeaseTimeToLive,
+    LeaseLeases,
+    /// All others. Their futures are boxed, which also keeps the tasks of frequent calls small.
+    Rare(UnaryHandler),
+}
+
+pub(super) type UnaryHandler = for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<Bytes, CallError>>;
+
+pub(super) type ResponseStreamHandler =
+    for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<Messages, CallError>>;
+
+impl Method {
+    /// Returns two flags: the client streams its requests, and the server streams its responses.
+    pub(super) fn streams(&self) -> (bool, bool) {
+        match self.handler {
+            Handler::Unary(_) => (false, false),
+            Handler::ResponseStream(_) => (false, true),
+            Handler::Watch | Handler::LeaseKeepAlive => (true, true),
+        }
+    }
+
+    /// True if calls are counted by method. kvorum's own services are not.
+    pub(super) fn is_counted(&self) -> bool {
+        !self.path.starts_with("/kvorum.")
+    }
+}
+
+impl Unary {
+    /// Answers a call with a response that is charged to its connection.
+    pub(super) async fn answer(&self, call: Call<'_>) -> Result<Answered, CallError> {
+        let response = match self {
+            Unary::Range => kv::range(call).await,
+            Unary::Put => return kv::put(call).await,
+            Unary::Txn => return kv::txn(call).await,
+            Unary::DeleteRange => return kv::delete_range(call).await,
+            Unary::Compact => kv::compact(call).await,
+            Unary::LeaseGrant => lease::grant(call).await,
+            Unary::LeaseRevoke => lease::revoke(call).await,
+            Unary::LeaseTimeToLive => lease::time_to_live(call).await,
+            Unary::LeaseLeases => lease::leases(call).await,
+            Unary::Rare(handler) => {
+                let account = call.account();
+                handler(call).await.map(|response| account.hold(response))
+            }
+        };
+        response.map(Answered::One)
+    }
+}

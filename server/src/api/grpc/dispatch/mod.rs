@@ -1,0 +1,11 @@
+//! The way from a request to its handler: finds the method, receives the message, and checks the permission.
+//!
+//! Which methods there are, which access they need and who answers them stands in [`table`] alone.
+
+mod admission;
+mod host;
+mod method;
+mod reflection;
+pub(crate) mod service;
+pub(crate) mod starting;
+pub(crate) mod table;

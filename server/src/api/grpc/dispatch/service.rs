@@ -1,0 +1,436 @@
+//! Entry point of the gRPC methods: every call arrives here.
+
+use std::error::Error;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body::Body;
+use parking_lot::Mutex;
+use tonic::Code;
+
+use super::method::{Handler, Method};
+use super::reflection::{self, Reflection};
+use super::table::{self, METHODS};
+use super::{admission, host, starting};
+use crate::api::audit::Audited;
+use crate::api::auth::Credentials;
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::context::{
+    Access, CLIENT_API_VERSION, Context, Keys, Origin, Permit, Relayed, Requester,
+};
+use crate::api::grpc::services::{lease, watch};
+use crate::api::grpc::wire::decode::decoded_txn_bytes;
+use crate::api::grpc::wire::reply::{self, Answered, ReplyBody};
+use crate::api::grpc::wire::requests::Requests;
+use crate::api::grpc::wire::{deadline, gzip, receive};
+use crate::api::host_services::HostServices;
+use crate::config::version::VERSIONS;
+use crate::limits::memory::{Account, COVERED_BYTES, Charge};
+use crate::net::caller::Caller;
+use crate::telemetry::metrics::{MethodMetrics, Metrics, OpenCall};
+
+/// The header of a status response that has this member's version of kvorum. etcd's message has no field for it.
+const VERSION_HEADER: &str = "kvorum-version";
+
+/// Estimated memory of a streaming call, beyond that of its HTTP/2 stream: its state, and the task and queue of a watch.
+const STREAM_BYTES: usize = 4 << 10;
+
+/// Number of copies that a streaming call may keep of its only request.
+const REQUEST_COPIES: usize = 4;
+
+/// The service of the gRPC methods, for one client.
+#[derive(Clone)]
+pub(crate) struct GrpcService {
+    shared: Arc<Shared>,
+    caller: Caller,
+    /// The user of the last call that had one.
+    user: Arc<Mutex<Option<User>>>,
+}
+
+/// A token, and the caller as the user that it names.
+struct User {
+    token: Vec<u8>,
+    caller: Caller,
+}
+
+struct Shared {
+    context: Arc<Context>,
+    reflection: Reflection,
+    /// Services of the embedding program.
+    host: HostServices,
+    /// All methods, in the order of [`METHODS`].
+    methods: Vec<CountedMethod>,
+}
+
+/// The request message of a call, before its permission is checked.
+struct Received {
+    encoded: Bytes,
+    /// The memory of the decoded request, where that is much more than `encoded`.
+    decoded: Option<Charge>,
+}
+
+/// A method with its metrics.
+struct CountedMethod {
+    method: &'static Method,
+    /// `None` if its calls are not counted.
+    metrics: Option<MethodMetrics>,
+    /// True for reads, writes and transactions.
+    is_kv: bool,
+}
+
+impl GrpcService {
+    /// The service for clients that nothing is known about.
+    pub(crate) fn new(context: Arc<Context>, host: HostServices) -> GrpcService {
+        let calls = &context.components.metrics.calls;
+        let counted = |method: &'static Method| {
+            let is_counted = method.is_counted();
+            let metrics = is_counted.then(|| calls.method(method.path, method.streams()));
+            CountedMethod { method, metrics, is_kv: method.path.starts_with("/etcdserverpb.KV/") }
+        };
+        let methods = METHODS.iter().map(counted).collect();
+        let reflection = Reflection::new();
+        let shared = Arc::new(Shared { context, reflection, host, methods });
+        GrpcService { shared, caller: Caller::default(), user: Arc::default() }
+    }
+
+    /// The service for the requests of `caller`.
+    pub(crate) fn with_caller(&self, caller: Caller) -> GrpcService {
+        let caller = caller.with_client(self.context().components.clients.named(caller.name()));
+        GrpcService { shared: self.shared.clone(), caller, user: Arc::default() }
+    }
+
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    pub(crate) fn context(&self) -> &Arc<Context> {
+        &self.shared.context
+    }
+
+    /// Lets the connection leave the share of clients that have not signed in, if a request names a user.
+    pub(crate) fn note_user(&self, headers: &HeaderMap) {
+        let GrpcService { shared, caller, .. } = self;
+        let (components, auth) = (&shared.context.components, shared.context.reader().auth());
+        components.memory_limit.set_has_users(auth.is_enabled());
+        if caller.account.is_anonymous()
+            && let Ok(Some(_)) =
+                components.authenticator.identify(&Credentials::of(headers, caller), &auth.rules())
+        {
+            caller.account.sign_in();
+        }
+    }
+
+    /// The caller as the user that a request's token names. None without a valid token.
+    fn as_user(&self, headers: &HeaderMap) -> Option<Caller> {
+        let (components, auth) = (&self.context().components, self.context().reader().auth());
+        let credentials = auth.is_enabled().then(|| Credentials::of(headers, &self.caller))?;
+        let (token, mut last) = (credentials.token()?, self.user.lock());
+        if last.as_ref().is_none_or(|last| last.token != token) {
+            let user = components.authenticator.identify(&credentials, &auth.rules()).ok()??;
+            let client = components.clients.named(format!("user {}", user.name()));
+            *last = Some(User { token: token.to_vec(), caller: self.caller.with_client(client) });
+        }
+        last.as_ref().map(|last| last.caller.clone())
+    }
+
+    /// Answers one gRPC request, also one that the JSON gateway has made. A panic in its handler fails only this
+    /// request.
+    ///
+    /// Dropping the future cancels the call; commands that it has proposed may still be applied.
+    pub(crate) async fn call<B>(&self, request: Request<B>) -> Response<ReplyBody>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let GrpcService { shared, caller, .. } = self;
+        let (head, body) = request.into_parts();
+        self.note_user(&head.headers);
+        if Reflection::takes(head.uri.path()) {
+            let answer = shared.reflection.answer(Request::from_parts(head, body));
+            return Box::pin(charged(&caller.account, reflection::CALL_BYTES, answer)).await;
+        }
+        if let Some(service) = shared.host.find(head.uri.path()) {
+            let answer = host::answer(&shared.context, service, Request::from_parts(head, body));
+            return Box::pin(charged(&caller.account, STREAM_BYTES, answer)).await;
+        }
+        let user = self.as_user(&head.headers);
+        let caller = user.as_ref().unwrap_or(caller);
+        let answered =
+            AssertUnwindSafe(shared.call(head.uri.path(), (&head.headers, caller), body));
+        let answered = answered.catch_unwind().await;
+        let answered = answered.unwrap_or_else(|_| Err(shared.context.note_panic()));
+        match answered {
+            Ok(response) if gzip::is_used(&head.headers) => {
+                reply::compressed(response, &caller.account)
+            }
+            Ok(response) => response,
+            Err(error) => reply::with_error(error),
+        }
+    }
+}
+
+/// Answers a call of a service built with tonic, which is charged `bytes` until its response ends.
+async fn charged(
+    account: &Account,
+    bytes: usize,
+    answer: impl Future<Output = Response<ReplyBody>>,
+) -> Response<ReplyBody> {
+    let charge = match account.lasting(bytes) {
+        Ok(charge) => charge,
+        Err(shortage) => return reply::with_error(shortage.into()),
+    };
+    let mut response = answer.await;
+    response.body_mut().keep(charge);
+    response
+}
+
+impl Shared {
+    async fn call<B>(
+        &self,
+        path: &str,
+        (headers, caller): (&HeaderMap, &Caller),
+        body: B,
+    ) -> Result<Response<ReplyBody>, CallError>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+    {
+        let timeout = deadline::timeout(headers)?;
+        let found = self.methods.iter().find(|counted| counted.method.path == path);
+        let counted = found.ok_or_else(|| table::unknown(path))?;
+        let tracer = self.context.components.tracer.as_ref();
+        match tracer.and_then(|tracer| tracer.begin(counted.method.path, headers)) {
+            None => self.answer(counted, (headers, caller), body, timeout).await,
+            Some(trace) => {
+                // Boxed, to keep the tasks of other calls small.
+                let call = Box::pin(self.answer(counted, (headers, caller), body, timeout));
+                let answered = trace.follow(call).await;
+                trace.end(answered.as_ref().err().map_or(Code::Ok, CallError::code));
+                answered
+            }
+        }
+    }
+
+    async fn answer<B>(
+        &self,
+        counted: &CountedMethod,
+        (headers, caller): (&HeaderMap, &Caller),
+        body: B,
+        timeout: Option<Duration>,
+    ) -> Result<Response<ReplyBody>, CallError>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+    {
+        let path = counted.method.path;
+        let open = counted.begin_call(&self.context.components.metrics, headers);
+        self.context.components.clients.count_call(caller.account.client(), open.since());
+        let client = || (Credentials::of(headers, caller), caller.address);
+        let audited =
+            Audited::begin(self.context.components.audit.as_ref(), counted.method.path, client);
+        let answered = tokio::select! {
+            biased;
+            answered = self.dispatch(counted, (headers, caller), body, (&open, &audited)) => answered,
+            () = deadline::passed(timeout) => Err(CallError::DeadlineExceeded),
+        };
+        audited.end(answered.as_ref().err());
+        match answered {
+            Ok(Answered::One(message)) => {
+                let took = open.took();
+                self.context.components.slow_requests.call(path, took, message.len());
+                caller.account.client().count_bytes(message.len());
+                if counted.is_kv {
+                    self.context.components.doctor.observe_call(took);
+                }
+                open.answered(&message);
+                let mut response = reply::with_message(message);
+                if path == table::STATUS {
+                    response
+                        .headers_mut()
+                        .insert(VERSION_HEADER, HeaderValue::from_static(VERSIONS.kvorum));
+                }
+                Ok(response)
+            }
+            Ok(Answered::Many(messages)) => {
+                Ok(reply::with_messages(Box::pin(open.messages(messages, CallError::code))))
+            }
+            Err(error) => {
+                if let Some(limit) = admission::uncounted_limit(counted.method, &error) {
+                    self.context.components.metrics.limits.count(limit);
+                }
+                open.failed(error.code());
+                Err(error)
+            }
+        }
+    }
+
+    async fn dispatch<B>(
+        &self,
+        counted: &CountedMethod,
+        (headers, caller): (&HeaderMap, &Caller),
+        body: B,
+        records: (&OpenCall, &Audited),
+    ) -> Result<Answered, CallError>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+    {
+        let (context, method) = (&self.context, counted.method);
+        if starting::must_wait(context, headers, method.serves_learner) {
+            // Boxed, to keep the tasks of other calls small.
+            Box::pin(starting::wait(context)).await?;
+        }
+        if context.awaits_auth() {
+            return Box::pin(starting::answer_before_auth(context, method.path)).await;
+        }
+        let requester = || Requester::new((method.path, method.access), headers, caller);
+        let account = &caller.account;
+        match &method.handler {
+            Handler::Unary(handler) => {
+                let message = self.receive(method, (headers, caller), body, records).await?;
+                if context.components.relay.is_armed() && method.relayed != Relayed::Never {
+                    let relaying =
+                        self.relay(method, (headers, caller), &message.encoded, records.1);
+                    if let Some(response) = Box::pin(relaying).await? {
+                        return Ok(Answered::One(response));
+                    }
+                }
+                let call = self.permit(method, (headers, caller), message, records.1).await?;
+                let answered = handler.answer(call).await?;
+                if method.is_listing
+                    && let Answered::One(response) = &answered
+                {
+                    account.admit_response(response.len())?;
+                }
+                Ok(answered)
+            }
+            Handler::ResponseStream(handler) => {
+                let message = self.receive(method, (headers, caller), body, records).await?;
+                let call = self.permit(method, (headers, caller), message, records.1).await?;
+                let charge = account.lasting(STREAM_BYTES + call.encoded.len() * REQUEST_COPIES)?;
+                Ok(Answered::stream(handler(call).await?, charge))
+            }
+            Handler::Watch => {
+                let charge = account.lasting(STREAM_BYTES)?;
+                let requests = self.requests(counted, (headers, account), body);
+                Ok(Answered::stream(
+                    watch::watch(context.clone(), headers, requests, requester())?,
+                    charge,
+                ))
+            }
+            Handler::LeaseKeepAlive => {
+                let charge = account.lasting(STREAM_BYTES)?;
+                let requests = self.requests(counted, (headers, account), body);
+                Ok(Answered::stream(
+                    lease::keep_alive(context.clone(), headers, requests, requester())?,
+                    charge,
+                ))
+            }
+        }
+    }
+
+    /// The requests of a call that streams them.
+    fn requests<B>(
+        &self,
+        counted: &CountedMethod,
+        (headers, account): (&HeaderMap, &Account),
+        body: B,
+    ) -> Requests<B>
+    where
+        B: Body<Data = Bytes> + Unpin,
+    {
+        let components = &self.context.components;
+        let requests = Requests::new(
+            body,
+            headers,
+            components.config.clients.limits.message_bytes_max(),
+            account,
+        );
+        requests.counted(counted.metrics.as_ref(), &components.traffic)
+    }
+
+    /// Receives the only request message of a call.
+    async fn receive<B>(
+        &self,
+        method: &'static Method,
+        (headers, caller): (&HeaderMap, &Caller),
+        body: B,
+        (open, audited): (&OpenCall, &Audited),
+    ) -> Result<Received, CallError>
+    where
+        B: Body<Data = Bytes> + Unpin,
+    {
+        let context = &self.context;
+        context.components.traffic.note();
+        let bytes_max = context.components.config.clients.limits.message_bytes_max();
+        let encoded = receive::message(body, headers, bytes_max, &caller.account).await?;
+        let is_txn = method.access == Access::Keys(Keys::Txn);
+        let decoded = match is_txn.then(|| decoded_txn_bytes(&encoded)) {
+            Some(bytes) if bytes > 2 * COVERED_BYTES => {
+                Some(Box::pin(caller.account.reserve(bytes)).await?)
+            }
+            _ => None,
+        };
+        open.count_received(encoded.len());
+        caller.account.client().count_bytes(encoded.len());
+        audited.received(|| encoded.clone());
+        Ok(Received { encoded, decoded })
+    }
+
+    /// Passes a request on to the etcd that the cluster follows, and returns its response. None: this member answers.
+    async fn relay(
+        &self,
+        method: &'static Method,
+        (headers, caller): (&HeaderMap, &Caller),
+        encoded: &Bytes,
+        audited: &Audited,
+    ) -> Result<Option<Bytes>, CallError> {
+        let credentials = Credentials::of(headers, caller);
+        let route = (method.path, method.access, method.relayed);
+        let relayed = self.context.relay(route, Origin::Client(&credentials), encoded).await;
+        let Some(response) = relayed.transpose() else { return Ok(None) };
+        // The etcd decides. The line of a request that it refuses tells the denial by its error.
+        audited.permitted(|| None);
+        let response = response?;
+        if method.access != Access::Open && credentials.token().is_some() {
+            caller.account.sign_in();
+        }
+        if method.relayed != Relayed::Write {
+            caller.account.admit_response(response.len())?;
+        }
+        Ok(Some(caller.account.hold(reply::frame_encoded(&response)?)))
+    }
+
+    /// Checks that the client may send a request.
+    async fn permit<'a>(
+        &'a self,
+        method: &'static Method,
+        (headers, caller): (&'a HeaderMap, &'a Caller),
+        Received { encoded, decoded }: Received,
+        audited: &Audited,
+    ) -> Result<Call<'a>, CallError> {
+        let context = &self.context;
+        let permit = match Permit::while_open(context) {
+            Some(permit) => permit,
+            // Boxed, to keep the tasks small where authentication is off.
+            None => {
+                Box::pin(admission::admit(context, method, (headers, caller), &encoded)).await?
+            }
+        };
+        audited.permitted(|| permit.user());
+        let serves_learner = method.serves_learner;
+        Ok(Call { context, serves_learner, headers, caller, encoded, permit, _decoded: decoded })
+    }
+}
+
+impl CountedMethod {
+    /// Counts the start of a call.
+    fn begin_call(&self, metrics: &Metrics, headers: &HeaderMap) -> OpenCall {
+        let Some(method) = &self.metrics else { return OpenCall::uncounted() };
+        let version = headers.get(CLIENT_API_VERSION).map(|version| version.as_bytes());
+        metrics.calls.count_client(method.is_stream(), version);
+        method.begin()
+    }
+}

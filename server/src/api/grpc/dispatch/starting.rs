@@ -1,0 +1,98 @@
+//! Lets calls wait on a member that would refuse them only because it is starting, or in the moment of an election.
+//!
+//! etcd takes no call before it is ready, so its clients wait. `no leader` ends a watch for good, and the refusal of a
+//! learner makes a client give the endpoint up.
+//!
+//! A member with autopilot stays among its clients' endpoints while it joins, which may take minutes. It sends them on.
+
+use std::time::Duration;
+
+use http::{HeaderMap, Response};
+use kvorum_consensus::ReadBarrierError;
+use kvorum_proto::errors::EtcdError;
+
+use super::table;
+use crate::api::errors::CallError;
+use crate::api::grpc::context::{Context, requires_leader};
+use crate::api::grpc::services::admin::doctor;
+use crate::api::grpc::wire::reply::{self, Answered, ReplyBody};
+
+/// The longest wait of a call without a deadline. Clients repeat a call that has timed out.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The wait of a call at a member that joins by autopilot. It paces the retries of a client with no other endpoint.
+pub(crate) const JOIN_WAIT: Duration = Duration::from_millis(100);
+
+/// A call that requires a leader waits for an election timeout divided by this, counted from the loss of the last one.
+const ELECTION_PART: u32 = 4;
+
+/// True if a call has to wait until the member has caught up, or has a new leader.
+pub(super) fn must_wait(context: &Context, headers: &HeaderMap, serves_learner: bool) -> bool {
+    if context.components.member.has_caught_up() {
+        return requires_leader(headers) && election_time_left(context).is_some();
+    }
+    requires_leader(headers) || (!serves_learner && (is_unlisted(context) || is_newcomer(context)))
+}
+
+fn is_unlisted(context: &Context) -> bool {
+    context.is_learner() && context.known(context.member_id).is_none()
+}
+
+/// True for a member with autopilot that has no vote. A replacement is listed as a voter before its vote counts.
+fn is_newcomer(context: &Context) -> bool {
+    let components = &context.components;
+    components.config.role.autopilot.is_some()
+        && (context.is_learner() || (components.is_joining && !components.member.has_vote()))
+}
+
+/// The response of a member that still asks its peers to join.
+pub(crate) fn still_joining() -> Response<ReplyBody> {
+    reply::with_error(CallError::Joining)
+}
+
+/// Answers a call while authentication has yet to be enabled. Clients are sent on to another member, after a pause.
+pub(super) async fn answer_before_auth(
+    context: &Context,
+    path: &str,
+) -> Result<Answered, CallError> {
+    if path == table::VIEW {
+        let reason = "the member waits for a quorum that enables authentication, as --root-password-file asks";
+        return doctor::waiting(&context.components.config.name, reason.to_owned())
+            .map(Answered::One);
+    }
+    tokio::time::sleep(JOIN_WAIT).await;
+    Err(CallError::Joining)
+}
+
+fn election_time_left(context: &Context) -> Option<Duration> {
+    let time_max = context.components.config.raft.election_timeout / ELECTION_PART;
+    time_max.checked_sub(context.components.member.leaderless_time()?)
+}
+
+/// Waits until the member has caught up, and an election that has just begun is over.
+pub(super) async fn wait(context: &Context) -> Result<(), CallError> {
+    if let Some(time_left) = election_time_left(context) {
+        let mut leadership = context.components.member.watch_status();
+        drop(
+            tokio::time::timeout(time_left, leadership.wait_for(|now| now.leader.is_some())).await,
+        );
+    }
+    let catching_up = async {
+        loop {
+            match context.components.member.caught_up().await {
+                Err(ReadBarrierError::Timeout) => {}
+                done => return Ok(done?),
+            }
+        }
+    };
+    let mut is_closing = context.is_closing.clone();
+    let (wait_max, error) = match is_newcomer(context) {
+        true => (JOIN_WAIT, CallError::Joining),
+        false => (WAIT_MAX, EtcdError::Timeout.into()),
+    };
+    tokio::select! {
+        done = catching_up => done,
+        _ = is_closing.wait_for(|is_closing| *is_closing) => Err(EtcdError::Stopped.into()),
+        () = tokio::time::sleep(wait_max) => Err(error),
+    }
+}

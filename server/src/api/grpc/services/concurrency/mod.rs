@@ -1,0 +1,83 @@
+//! The Lock and Election services: etcd's recipes for mutual exclusion, built on this member's keys, leases and
+//! watches.
+//!
+//! A client that wants a lock or a leadership creates its own key below the name, bound to a lease. The oldest existing
+//! key holds the lock; the others wait until all keys created before theirs are gone.
+//!
+//! ```text
+//!   name/33a1   created at 7    holds it
+//!   name/1f02   created at 9    waits for name/33a1
+//!   name/5c44   created at 12   waits for name/1f02
+//! ```
+//!
+//! - A position in the queue is a key that exists and was created by the waiting client. After every wait the key is
+//!   checked again, in the same view as the keys before it: if the lease has expired meanwhile, the client gets an
+//!   error and not the lock.
+//! - The work of a call runs in its own task, which continues after the call for as long as its cleanup takes: a client
+//!   that goes away while it waits has its key deleted.
+//! - With lease 0 the server creates a lease of [`session::TTL`] seconds. It is kept alive while the call waits, but
+//!   not after that.
+//!
+//! Holding a lock does not make writes safe by itself: the lease may expire while the holder still believes in it. The
+//! create revision of the key grows with every holder, and a transaction that compares it makes a write safe.
+//!
+//! Errors of the underlying services are returned as by etcd's servers: with their own text, and as `Unknown`.
+
+mod candidate;
+mod election;
+mod key_watch;
+mod lock;
+mod observe;
+mod queue_range;
+mod session;
+mod task;
+
+use bytes::Bytes;
+
+pub(crate) use self::observe::observe;
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::wire::reply::frame;
+
+/// Waits for a lock.
+pub(crate) async fn lock(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request = call.accept()?;
+    frame(
+        &task::run(&call.permitted(), |context, ended| lock::lock(context, request, ended)).await?,
+    )
+}
+
+pub(crate) async fn unlock(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request = call.accept()?;
+    frame(&lock::unlock(&call.permitted(), request).await?)
+}
+
+/// Waits for a leadership.
+pub(crate) async fn campaign(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request = call.accept()?;
+    let campaign = |context, ended| election::campaign(context, request, ended);
+    frame(&task::run(&call.permitted(), campaign).await?)
+}
+
+pub(crate) async fn proclaim(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request = call.accept()?;
+    frame(&election::proclaim(&call.permitted(), request).await?)
+}
+
+pub(crate) async fn leader(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request = call.accept()?;
+    frame(&election::leader(&call.permitted(), &request).await?)
+}
+
+pub(crate) async fn resign(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request = call.accept()?;
+    frame(&election::resign(&call.permitted(), request).await?)
+}
+
+/// Wraps an error of an underlying service, which etcd's servers send as `Unknown`.
+fn relayed(error: CallError) -> CallError {
+    match error {
+        CallError::Relayed(_) | CallError::DataLoss(_) => error,
+        error => CallError::Relayed(Box::new(error)),
+    }
+}

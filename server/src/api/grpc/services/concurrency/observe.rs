@@ -1,0 +1,172 @@
+//! The Observe call: streams the leader of an election and its value whenever they change.
+//!
+//! ```text
+//!   find the oldest key --(found)--> send it --> watch it: send each put --(deleted)--+
+//!     ^    |                           ^                                              |
+//!     |    +--(none)--> watch all keys: the first put                                 |
+//!     +-------------------------------------------------------------------------------+
+//! ```
+//!
+//! Every response describes the leader at its revision. Changes between two lookups may be skipped, but never the
+//! newest.
+
+use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
+
+use bytes::Bytes;
+use futures_util::{FutureExt, stream};
+use kvorum_proto::api::mvccpb::event::EventType;
+use kvorum_proto::api::v3electionpb::{LeaderRequest, LeaderResponse};
+use kvorum_proto::wire::Event;
+use kvorum_watch::{Filters, Reply};
+use tokio::sync::watch;
+
+use super::election::leader_response;
+use super::key_watch::KeyWatch;
+use super::queue_range::QueueRange;
+use super::relayed;
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::call::end::CallEnd;
+use crate::api::grpc::context::Permitted;
+use crate::api::grpc::wire::reply::{Messages, frame};
+
+/// Starts a call.
+pub(crate) async fn observe(call: Call<'_>) -> Result<Messages, CallError> {
+    let request: LeaderRequest = call.accept()?;
+    let context = call.permitted();
+    let rules_changed = context.rules_changed.clone();
+    let end = CallEnd::watch(&context, call.headers);
+    let queue = QueueRange::below(&request.name);
+    let observing = Observing {
+        context,
+        rules_changed,
+        queue,
+        phase: Phase::Looking,
+        found: VecDeque::new(),
+        end,
+        is_over: false,
+    };
+    Ok(Box::pin(stream::unfold(observing, |mut observing| async move {
+        if observing.is_over {
+            return None;
+        }
+        let next = AssertUnwindSafe(observing.next()).catch_unwind().await;
+        let next = next.unwrap_or_else(|_| Err(observing.context.note_panic()));
+        observing.is_over = next.is_err();
+        Some((next, observing))
+    })))
+}
+
+/// A running call.
+struct Observing {
+    context: Permitted,
+    /// Changes with users, roles and permissions.
+    rules_changed: watch::Receiver<()>,
+    queue: QueueRange,
+    phase: Phase,
+    /// Responses to send.
+    found: VecDeque<LeaderResponse>,
+    end: CallEnd,
+    is_over: bool,
+}
+
+enum Phase {
+    /// The leader is unknown: look it up.
+    Looking,
+    /// There is no leader: the first put creates one.
+    Vacant(KeyWatch),
+    /// There is a leader, and its key is watched.
+    Led(KeyWatch),
+}
+
+impl Observing {
+    async fn next(&mut self) -> Result<Bytes, CallError> {
+        while self.found.is_empty() {
+            let Observing { context, rules_changed, queue, phase, end, .. } = self;
+            let replies = async {
+                context.account().wait_for_reader().await;
+                match phase {
+                    Phase::Looking => look(context, queue).await,
+                    Phase::Vacant(key_watch) | Phase::Led(key_watch) => {
+                        Ok(Step::Replies(key_watch.next().await.map_err(relayed)?))
+                    }
+                }
+            };
+            let step = tokio::select! {
+                biased;
+                error = end.wait() => return Err(error),
+                Ok(()) = rules_changed.changed() => {
+                    context.confirm().map_err(relayed)?;
+                    continue;
+                }
+                step = replies => step?,
+            };
+            context.confirm().map_err(relayed)?;
+            match step {
+                Step::Found(found, phase) => {
+                    self.found.extend(found);
+                    self.phase = phase;
+                }
+                Step::Replies(replies) => self.take(replies)?,
+            }
+        }
+        match self.found.pop_front() {
+            Some(found) => Ok(self.context.account().hold(frame(&found)?)),
+            None => Err(CallError::Internal),
+        }
+    }
+
+    /// Turns watch replies into responses, up to the event that ends this leadership.
+    fn take(&mut self, replies: Vec<Reply>) -> Result<(), CallError> {
+        for reply in replies {
+            if reply.canceled {
+                self.phase = Phase::Looking;
+                return Ok(());
+            }
+            for event in reply.events.iter() {
+                let put = Some(event).filter(|event| event.kind() == EventType::Put);
+                let Some(kv) = put.as_ref().and_then(Event::kv) else {
+                    self.phase = Phase::Looking;
+                    return Ok(());
+                };
+                if matches!(self.phase, Phase::Vacant(_)) {
+                    let revision = kv.mod_revision();
+                    self.found.push_back(leader_response(&self.context, &kv, revision)?);
+                    let key = Bytes::copy_from_slice(kv.key());
+                    self.phase = Phase::Led(follow_leader(&self.context, key, revision)?);
+                    return Ok(());
+                }
+                self.found.push_back(leader_response(&self.context, &kv, reply.revision)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+enum Step {
+    /// Result of a lookup: the leader, if there is one, and the next state.
+    Found(Option<LeaderResponse>, Phase),
+    Replies(Vec<Reply>),
+}
+
+async fn look(context: &Permitted, queue: &QueueRange) -> Result<Step, CallError> {
+    let (found, revision) = queue.find_first(context).await?;
+    let Some(found) = found else {
+        let key_watch = KeyWatch::open(context).map_err(relayed)?;
+        let puts = Filters { no_put: false, no_delete: true };
+        let QueueRange { first, end } = queue.clone();
+        key_watch.watch(first, end, revision.saturating_add(1), puts);
+        return Ok(Step::Found(None, Phase::Vacant(key_watch)));
+    };
+    let key = Bytes::copy_from_slice(found.key());
+    let key_watch = follow_leader(context, key, revision)?;
+    Ok(Step::Found(Some(leader_response(context, &found, revision)?), Phase::Led(key_watch)))
+}
+
+/// Watches the leader's key for changes after `revision`.
+fn follow_leader(context: &Permitted, key: Bytes, revision: i64) -> Result<KeyWatch, CallError> {
+    let key_watch = KeyWatch::open(context).map_err(relayed)?;
+    key_watch.watch(key, Bytes::new(), revision.saturating_add(1), Filters::default());
+    Ok(key_watch)
+}

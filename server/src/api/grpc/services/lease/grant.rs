@@ -1,0 +1,112 @@
+//! Grants and revocations of leases.
+
+use bytes::Bytes;
+use kvorum_machine::Reply;
+use kvorum_proto::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
+use kvorum_proto::entry::CommandKind;
+use kvorum_proto::errors::EtcdError;
+use kvorum_proto::wire::LeaseGrantResponse;
+use prost::Message;
+
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::context::Permitted;
+use crate::api::grpc::wire::reply::frame;
+use crate::limits::alerts::Limit;
+use crate::limits::leases;
+
+/// Number of random ids tried when the id is taken. With 2^63 ids the second attempt is practically never needed.
+const CHOICES_MAX: usize = 4;
+
+/// Grants a lease.
+pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request: LeaseGrantRequest = call.accept()?;
+    let context = &call.permitted();
+    let mut response = if request.id == 0 {
+        grant_any(context, request.ttl).await?
+    } else {
+        grant_as(context, request.id, request.ttl).await?
+    };
+    context.fill(&mut response.header);
+    frame(&response)
+}
+
+/// Grants a lease with a random free id.
+pub(crate) async fn grant_any(
+    context: &Permitted,
+    ttl: i64,
+) -> Result<LeaseGrantResponse, CallError> {
+    let taken = CallError::Etcd(EtcdError::LeaseExist);
+    for _ in 1..CHOICES_MAX {
+        match grant_as(context, random_id(), ttl).await {
+            Err(error) if error == taken => {}
+            granted => return granted,
+        }
+    }
+    grant_as(context, random_id(), ttl).await
+}
+
+async fn grant_as(context: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
+    let ttl = ttl.max(context.components.config.raft.lease_ttl_min());
+    let request = LeaseGrantRequest { id, ttl }.encode_to_vec();
+    check_limit(context)?;
+    context.components.memory_limit.admit_put()?;
+    context.admit_bytes(request.len()).await?;
+    match context.propose(CommandKind::LeaseGrant, request.into()).await? {
+        Reply::LeaseGrant(response) => {
+            context.components.metrics.operations.count_granted(response.ttl);
+            Ok(response)
+        }
+        _ => Err(CallError::Internal),
+    }
+}
+
+/// Fails if the user has as many leases as it may have.
+fn check_limit(context: &Permitted) -> Result<(), CallError> {
+    let Some((user, rules)) = context.permit().user() else { return Ok(()) };
+    let count = context.components.member.lease_count_of(context.permit(), &user);
+    match leases::limit_of(&context.components.config, &rules, &user) {
+        Some(limit) if count >= limit => {
+            let user = user.escape_debug();
+            context.components.memory_limit.alerts().reached(Limit::Leases, || &user);
+            Err(CallError::Quota(format!(
+                "user \"{user}\" has reached the limit of {limit} leases: revoke some, or raise --max-leases-per-user"
+            )))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// A random positive number.
+/// Draws an id that has a letter in hexadecimal, so that `kvorumctl txn` cannot take its printed form for a decimal one.
+fn random_id() -> i64 {
+    loop {
+        let id = rand::random_range(1..=i64::MAX);
+        if format!("{id:x}").contains(char::is_alphabetic) {
+            return id;
+        }
+    }
+}
+
+/// Revokes a lease, and deletes its keys.
+pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
+    let LeaseRevokeRequest { .. } = call.accept()?;
+    let context = call.permitted();
+    match context.propose(CommandKind::LeaseRevoke, call.encoded).await? {
+        Reply::LeaseRevoke(mut response) => {
+            context.fill(&mut response.header);
+            frame(&response)
+        }
+        _ => Err(CallError::Internal),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::random_id;
+
+    #[test]
+    fn no_printed_id_is_a_decimal_number() {
+        assert!((0..50_000).all(|_| format!("{:x}", random_id()).parse::<i64>().is_err()));
+    }
+}

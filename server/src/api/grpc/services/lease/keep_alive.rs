@@ -1,0 +1,220 @@
+//! The LeaseKeepAlive call: a stream of requests, answered in order.
+//!
+//! A client need not wait for a response before it sends the next request: up to [`PENDING_MAX`] requests are processed
+//! at the same time, and mostly answered together. A request for a lease that is about to expire delays those behind
+//! it; that is the price of the order.
+//!
+//! The header of a response has the revision at which its request was received, so it never shows a revision at which
+//! the lease was already gone.
+
+use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{self, Poll};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::Stream;
+use futures_util::stream::FuturesOrdered;
+use http::HeaderMap;
+use http_body::Body;
+use kvorum_proto::api::etcdserverpb::{
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader,
+};
+use kvorum_types::LeaseId;
+use prost::Message;
+
+use super::renew::{renew, renew_now};
+use crate::api::audit::Audited;
+use crate::api::errors::CallError;
+use crate::api::grpc::call::end::CallEnd;
+use crate::api::grpc::context::{Context, Permit, Requester};
+use crate::api::grpc::wire::decode::decode;
+use crate::api::grpc::wire::prefix::{PREFIX_BYTES, prefix};
+use crate::api::grpc::wire::reply::Messages;
+use crate::api::grpc::wire::requests::Requests;
+use crate::limits::memory::{COVERED_BYTES, Charge, Use};
+
+/// Maximum number of pending requests of a call; the next one is read when the first has been answered.
+const PENDING_MAX: usize = 1024;
+
+/// Estimated memory of a pending request.
+const PENDING_BYTES: usize = 1024;
+
+/// Maximum number of requests read before other calls of the connection are polled.
+const REQUESTS_PER_TURN_MAX: usize = 256;
+
+/// Usual size of a response.
+const ANSWER_BYTES: usize = PREFIX_BYTES + 64;
+
+type Answer = Pin<Box<dyn Future<Output = Result<LeaseKeepAliveResponse, CallError>> + Send>>;
+
+/// Starts a call.
+pub(crate) fn keep_alive<B>(
+    context: Arc<Context>,
+    headers: &HeaderMap,
+    requests: Requests<B>,
+    requester: Requester,
+) -> Result<Messages, CallError>
+where
+    B: Body<Data = Bytes> + Send + Unpin + 'static,
+{
+    context.admit(headers, false)?;
+    Ok(Box::pin(Call {
+        charge: requests.account().empty(Use::Reserved),
+        requests: Some(requests),
+        requester,
+        pending: FuturesOrdered::new(),
+        end: CallEnd::watch(&context, headers),
+        last_error: None,
+        is_over: false,
+        context,
+    }))
+}
+
+/// A running call.
+struct Call<B> {
+    /// `None` once no more requests are read.
+    requests: Option<Requests<B>>,
+    /// The client, whose permission each request needs.
+    requester: Requester,
+    /// Pending responses, in the order of their requests.
+    pending: FuturesOrdered<Answer>,
+    end: CallEnd,
+    /// The error that ends the call after the pending responses.
+    last_error: Option<CallError>,
+    is_over: bool,
+    context: Arc<Context>,
+    /// The memory of `pending`.
+    charge: Charge,
+}
+
+impl<B: Body<Data = Bytes> + Send + Unpin> Stream for Call<B> {
+    type Item = Result<Bytes, CallError>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
+        let call = self.get_mut();
+        if call.is_over {
+            return Poll::Ready(None);
+        }
+        let polled = catch_unwind(AssertUnwindSafe(|| call.poll_answers(cx)))
+            .unwrap_or_else(|_| Poll::Ready(Some(Err(call.context.note_panic()))));
+        call.is_over = matches!(polled, Poll::Ready(None | Some(Err(_))));
+        polled
+    }
+}
+
+impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
+    /// All responses that are ready in order, or the final status of the call.
+    fn poll_answers(
+        &mut self,
+        cx: &mut task::Context<'_>,
+    ) -> Poll<Option<Result<Bytes, CallError>>> {
+        let mut answers = BytesMut::new();
+        // Read requests first: those read in one turn share one round to the leader.
+        if let Err(error) = self.take_requests(cx, &mut answers) {
+            self.requests = None;
+            self.last_error = Some(error);
+        }
+        if let Err(error) = self.drain(cx, &mut answers) {
+            self.requests = None;
+            self.pending = FuturesOrdered::new();
+            self.last_error = Some(error);
+        }
+        self.charge.resize(self.pending.len().saturating_sub(1) * PENDING_BYTES);
+        if !answers.is_empty() {
+            return Poll::Ready(Some(Ok(self.charge.account().hold(answers.freeze()))));
+        }
+        if self.requests.is_none() && self.pending.is_empty() {
+            return Poll::Ready(self.last_error.take().map(Err));
+        }
+        self.end.poll(cx).map(|error| Some(Err(error)))
+    }
+
+    /// Reads requests while there is capacity for more. A request that needs no waiting is answered at once.
+    fn take_requests(
+        &mut self,
+        cx: &mut task::Context<'_>,
+        answers: &mut BytesMut,
+    ) -> Result<(), CallError> {
+        // Leases must not expire because other responses are unread. So these only get shorter.
+        let is_slowed = self.charge.account().is_slowed();
+        for _ in 0..if is_slowed { COVERED_BYTES / ANSWER_BYTES } else { REQUESTS_PER_TURN_MAX } {
+            let Some(requests) = &mut self.requests else { return Ok(()) };
+            // The call's own charge covers one pending request, so it goes on when memory is short.
+            let pending_count = self.pending.len();
+            if pending_count >= PENDING_MAX
+                || self.charge.try_grow(pending_count * PENDING_BYTES).is_err()
+            {
+                return Ok(());
+            }
+            match requests.poll_next(cx)? {
+                Poll::Ready(Some(encoded)) => {
+                    let LeaseKeepAliveRequest { id } = decode(&encoded)?;
+                    let header = self.context.header(self.context.reader().store().revision());
+                    let audited = self
+                        .requester
+                        .audit(self.context.components.audit.as_ref(), || encoded.clone());
+                    let checked = self.requester.permit_now(&self.context, &encoded);
+                    let next = checked.as_ref().filter(|_| self.pending.is_empty());
+                    match next.and_then(|permit| renew_now(&self.context, permit, LeaseId(id))) {
+                        Some(ttl) => {
+                            audited.end(None);
+                            put(&LeaseKeepAliveResponse { header, id, ttl }, answers)?;
+                        }
+                        None => {
+                            let checked = checked.ok_or_else(|| (self.requester.clone(), encoded));
+                            let context = self.context.clone();
+                            let answer = answer(context, checked, (header, id), audited);
+                            self.pending.push_back(Box::pin(answer));
+                        }
+                    }
+                }
+                Poll::Ready(None) => self.requests = None,
+                Poll::Pending => return Ok(()),
+            }
+        }
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+
+    /// Appends the responses that are ready, up to the first pending one.
+    fn drain(
+        &mut self,
+        cx: &mut task::Context<'_>,
+        answers: &mut BytesMut,
+    ) -> Result<(), CallError> {
+        while let Poll::Ready(Some(answer)) = Pin::new(&mut self.pending).poll_next(cx) {
+            put(&answer?, answers)?;
+        }
+        Ok(())
+    }
+}
+
+/// Encodes and appends a response.
+fn put(answer: &LeaseKeepAliveResponse, answers: &mut BytesMut) -> Result<(), CallError> {
+    answers.reserve(ANSWER_BYTES);
+    answers.put_slice(&prefix(answer.encoded_len())?);
+    answer.encode_raw(answers);
+    Ok(())
+}
+
+/// Answers a request. One without a permit is checked first.
+async fn answer(
+    context: Arc<Context>,
+    checked: Result<Permit, (Requester, Bytes)>,
+    (header, id): (Option<ResponseHeader>, i64),
+    audited: Audited,
+) -> Result<LeaseKeepAliveResponse, CallError> {
+    let renewing = async {
+        let permit = match checked {
+            Ok(permit) => permit,
+            Err((requester, request)) => requester.check(&context, &request).await?,
+        };
+        audited.permitted(|| None);
+        renew(&context, &permit, LeaseId(id)).await
+    };
+    let renewed = renewing.await;
+    audited.end(renewed.as_ref().err());
+    Ok(LeaseKeepAliveResponse { header, id, ttl: renewed? })
+}

@@ -1,0 +1,68 @@
+//! Read-only calls about leases.
+
+use bytes::Bytes;
+use kvorum_proto::api::etcdserverpb::{
+    LeaseLeasesRequest, LeaseLeasesResponse, LeaseStatus, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+};
+use kvorum_types::LeaseId;
+
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::call::reads::{self, FEW_KEYS, Size};
+use crate::api::grpc::wire::reply::frame;
+
+/// The TTL that etcd reports for a lease that does not exist.
+const NO_LEASE: i64 = -1;
+
+/// The remaining TTL of a lease, and its keys.
+pub(crate) async fn time_to_live(call: Call<'_>) -> Result<Bytes, CallError> {
+    let LeaseTimeToLiveRequest { id, keys: wants_keys } = call.accept()?;
+    let context = call.context;
+    let Some(found) = context.components.member.time_to_live(&call.permit, LeaseId(id)).await?
+    else {
+        return frame(&LeaseTimeToLiveResponse {
+            header: context.header(context.reader().store().revision()),
+            id,
+            ttl: NO_LEASE,
+            ..LeaseTimeToLiveResponse::default()
+        });
+    };
+    if wants_keys {
+        call.permit.check_reads(found.keys())?;
+    }
+    call.permit.confirm(context)?;
+    let is_large = wants_keys && found.keys().nth(FEW_KEYS).is_some();
+    reads::answer((context, call.account()), Size::of(is_large), move |context| {
+        let keys = if wants_keys {
+            found.keys().map(Bytes::copy_from_slice).collect()
+        } else {
+            Vec::new()
+        };
+        Ok(LeaseTimeToLiveResponse {
+            header: context.header(context.reader().store().revision()),
+            id,
+            ttl: found.ttl,
+            granted_ttl: found.granted_ttl,
+            keys,
+        })
+    })
+    .await
+}
+
+/// All leases that this member knows, sorted by expiry if it is the leader.
+pub(crate) async fn leases(call: Call<'_>) -> Result<Bytes, CallError> {
+    let LeaseLeasesRequest {} = call.accept()?;
+    let context = call.context;
+    context.admit_read(true).await?;
+    call.permit.confirm(context)?;
+    let is_large = context.reader().lease_count() > FEW_KEYS;
+    let permit = call.permit.clone();
+    reads::answer((context, call.account()), Size::of(is_large), move |context| {
+        let leases = context.components.member.leases(&permit);
+        let leases = leases.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
+        let header = context.header(context.reader().store().revision());
+        Ok(LeaseLeasesResponse { header, leases })
+    })
+    .await
+}

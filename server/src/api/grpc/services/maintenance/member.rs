@@ -1,0 +1,178 @@
+//! The status, hashes and leadership of this member.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use kvorum_mvcc::{HashResult, Read, View};
+use kvorum_proto::admin::{CompareRequest, CompareResponse, MemberData};
+use kvorum_proto::api::etcdserverpb::{
+    DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
+    MoveLeaderResponse, StatusRequest, StatusResponse,
+};
+use kvorum_proto::errors::EtcdError;
+use kvorum_types::MemberId;
+
+use super::alarm;
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::context::{Context, Permit};
+use crate::api::grpc::wire::reply::frame;
+use crate::config::version::{self, VERSIONS};
+use crate::tasks::corruption::Comparison;
+
+/// The status of this member. Works without a leader.
+pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
+    let StatusRequest {} = call.accept()?;
+    let context = call.context;
+    let status = context.components.member.status();
+    let store = context.reader().store();
+    let sizes = context.reader().sizes();
+    let in_use_bytes = i64::try_from(sizes.in_use_bytes).unwrap_or(i64::MAX);
+    // Never 0, because tools divide by it. Both sizes are without compression, so their difference is what a
+    // defragmentation frees.
+    let db_size = i64::try_from(sizes.stored_bytes).unwrap_or(i64::MAX).max(1);
+    let no_leader = status.leader.is_none().then(|| EtcdError::NoLeader.message().to_owned());
+    let alarms = context.reader().alarms();
+    let full_disks = context.components.member.full_disks();
+    let full_disks = full_disks.iter().map(|id| format!("member {id} has a full disk"));
+    let errors = no_leader.into_iter().chain(catching_up(context));
+    let errors = errors.chain(alarms.iter().map(alarm::in_words)).chain(full_disks).collect();
+    let downgrade = context.reader().downgrade();
+    frame(&StatusResponse {
+        header: context.header(store.revision()),
+        version: VERSIONS.server.to_owned(),
+        db_size,
+        // An empty store takes some space too.
+        db_size_in_use: if in_use_bytes == 0 { db_size } else { in_use_bytes },
+        leader: status.leader.map_or(0, |leader| leader.0),
+        raft_index: index_to_proto(status.committed_index),
+        raft_term: status.term,
+        raft_applied_index: index_to_proto(status.applied_index),
+        errors,
+        is_learner: context.is_learner(),
+        storage_version: version::reported(downgrade.is_some()).storage.to_owned(),
+        db_size_quota: quota_bytes(context),
+        downgrade_info: Some(DowngradeInfo {
+            enabled: downgrade.is_some(),
+            target_version: downgrade.as_deref().unwrap_or_default().to_owned(),
+        }),
+    })
+}
+
+/// The error that `Status` reports while a restarted member does not answer reads yet.
+fn catching_up(context: &Context) -> Option<String> {
+    let is_behind = !context.components.member.has_caught_up();
+    is_behind
+        .then(|| "kvorum: started and still catching up: reads are not answered yet".to_owned())
+}
+
+/// The quota in bytes; 0 if there is none.
+fn quota_bytes(context: &Context) -> i64 {
+    let quota = context.components.space.quota_bytes();
+    quota.map_or(0, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
+}
+
+/// A log index as in etcd, counted from 1; 0 for none.
+fn index_to_proto(index: Option<u64>) -> u64 {
+    index.map_or(0, |index| index.saturating_add(1))
+}
+
+/// Transfers the leadership. Only the leader does that, and only to a voter.
+pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
+    let MoveLeaderRequest { target_id } = call.accept()?;
+    let context = call.context;
+    let (own, target) = (context.member_id, MemberId(target_id));
+    if context.leader() != Some(own) {
+        return Err(EtcdError::NotLeader.into());
+    }
+    if context.known(target).is_none_or(|member| member.is_learner) {
+        return Err(EtcdError::BadLeaderTransferee.into());
+    }
+    // A transfer from the leader to itself is already done.
+    if target != own {
+        let (member, permit) = (context.components.member.clone(), call.permit.clone());
+        context.on_core(async move { member.transfer_leadership(&permit, target).await }).await?;
+        // The new leader has won its election. Wait until a majority has confirmed it, so that the next call finds a
+        // usable leader. If that takes too long, it leads nevertheless.
+        let _ = context.read_barrier().await;
+    }
+    frame(&MoveLeaderResponse::default())
+}
+
+/// The hash of all keys and their history since the last compaction. etcd hashes its database file, which cannot be
+/// compared between members; this hash is equal on members with the same history.
+pub(crate) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
+    let HashRequest {} = call.accept()?;
+    let context = call.context;
+    context.admit_read(true).await?;
+    let view = context.view(&call.permit)?;
+    let (header, since) = (context.header(view.revision()), Instant::now());
+    let found = hashed(context, view, 0).await?;
+    context.components.metrics.operations.hash.observe(since.elapsed());
+    frame(&HashResponse { header, hash: found.hash })
+}
+
+/// Compares the data of all members.
+pub(crate) async fn compare(call: Call<'_>) -> Result<Bytes, CallError> {
+    let CompareRequest {} = call.accept()?;
+    let context = call.context;
+    // Returns the precise error where nothing can be compared.
+    context.read_barrier().await?;
+    let Comparison { revision, members, .. } =
+        compare_members(context, &call.permit).await.ok_or(EtcdError::Timeout)?;
+    let members = members.iter().map(|member| {
+        let (hash, compact_revision) = member.hash.unwrap_or_default();
+        MemberData {
+            member_id: member.id.0,
+            is_missing: !member.is_comparable,
+            is_corrupt: member.is_corrupt,
+            hash,
+            compact_revision,
+        }
+    });
+    frame(&CompareResponse { revision, members: members.collect() })
+}
+
+/// Compares the data of all members; concurrent callers share one comparison. `None` if it is impossible now.
+async fn compare_members(context: &Context, permit: &Permit) -> Option<Comparison> {
+    let (member, transport) =
+        (context.components.member.clone(), context.components.transport.clone());
+    let (core, permit) = (context.core.clone(), permit.clone());
+    let comparing = async move {
+        let comparing = core.spawn(async move { member.compare(&permit, &transport).await });
+        comparing.await.ok().flatten()
+    };
+    context.comparisons.join(comparing).await.flatten()
+}
+
+/// The hash of the keys up to a revision. Members with the same history have the same hash. At the revision of one of
+/// the last compactions it is the hash from before that.
+pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
+    let HashKvRequest { revision } = call.accept()?;
+    let context = call.context;
+    context.admit_read(true).await?;
+    if let Some(found) = context.components.compaction_hashes.find(revision).await {
+        return frame(&hash_kv_response(context, context.reader().store().revision(), found));
+    }
+    let view = context.view(&call.permit)?;
+    let (newest_revision, since) = (view.revision(), Instant::now());
+    let found = hashed(context, view, revision).await?;
+    context.components.metrics.operations.hash_of_revision.observe(since.elapsed());
+    frame(&hash_kv_response(context, newest_revision, found))
+}
+
+fn hash_kv_response(context: &Context, revision: i64, found: HashResult) -> HashKvResponse {
+    HashKvResponse {
+        header: context.header(revision),
+        hash: found.hash,
+        compact_revision: found.compact_revision,
+        hash_revision: found.revision,
+    }
+}
+
+/// The hash of history up to `revision`. Aborted when the member stops.
+async fn hashed(context: &Context, view: View, revision: i64) -> Result<HashResult, CallError> {
+    let member = context.components.member.clone();
+    let hash = move |view: &View| Ok(view.hash_while(revision, || !member.is_stopped())?);
+    context.read(view, true, hash).await?.ok_or(EtcdError::Stopped.into())
+}

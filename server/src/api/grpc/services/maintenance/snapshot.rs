@@ -1,0 +1,218 @@
+//! The Snapshot call: a backup of this member's state, as a stream.
+//!
+//! As in etcd, the state is sent in messages of 32 KiB, followed by its digest in a message of its own. A slow client
+//! holds up nothing.
+//!
+//! A client may name the format in a header, as kvorum's own does. Without it the format is etcd's, for etcd's tools. The
+//! exception is the `user-agent` of kvorum's released clients, since the first of them send no header.
+//!
+//! An increment, which has only what changed since an earlier backup, is made and sent in the same way.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures_util::{FutureExt, stream};
+use http::header::USER_AGENT;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use kvorum_consensus::{Backup, BackupFormat, BackupRules};
+use kvorum_machine::BackupBase;
+use kvorum_proto::admin::IncrementRequest;
+use kvorum_proto::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use kvorum_proto::errors::EtcdError;
+use tracing::{info, warn};
+
+use crate::api::errors::CallError;
+use crate::api::grpc::call::Call;
+use crate::api::grpc::context::{Context, Permit};
+use crate::api::grpc::wire::reply::{Messages, frame};
+use crate::config::version::VERSIONS;
+use crate::limits::memory::Charge;
+
+/// Bytes of state in one message.
+const PIECE_BYTES: usize = 32 * 1024;
+/// Bytes read at a time.
+const READ_BYTES: usize = 8 * PIECE_BYTES;
+/// Length of the digest at the end of a backup.
+const DIGEST_BYTES: u64 = 32;
+
+/// The header that names the format of the backup, and its values.
+const FORMAT: HeaderName = HeaderName::from_static("kvorum-snapshot-format");
+const FORMAT_KVORUM: &[u8] = b"kvorum";
+const FORMAT_ETCD: &[u8] = b"etcd";
+/// The beginnings of the `user-agent` of kvorum's released clients.
+const KVORUM_AGENTS: [&[u8]; 2] = [b"kvorum-client/", b"tonic/"];
+
+/// The format in which a client wants its backup.
+pub(crate) fn wanted_format(headers: &HeaderMap) -> Result<BackupFormat, CallError> {
+    match headers.get(FORMAT).map(HeaderValue::as_bytes) {
+        Some(FORMAT_KVORUM) => Ok(BackupFormat::Kvorum),
+        Some(FORMAT_ETCD) => Ok(BackupFormat::Etcd),
+        Some(_) => Err(CallError::BadSetting(format!("{FORMAT} must be kvorum or etcd"))),
+        None => {
+            let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
+            let is_kvorums = KVORUM_AGENTS.iter().any(|known| agent.starts_with(known));
+            Ok(if is_kvorums { BackupFormat::Kvorum } else { BackupFormat::Etcd })
+        }
+    }
+}
+
+/// Makes a backup, and starts to stream it.
+pub(crate) async fn snapshot(call: Call<'_>) -> Result<Messages, CallError> {
+    let SnapshotRequest {} = call.accept()?;
+    let format = wanted_format(call.headers)?;
+    if format == BackupFormat::Etcd {
+        log_omissions(&call);
+    }
+    send(call, BackupRules { format, ..BackupRules::default() }).await
+}
+
+/// Logs what etcd's format cannot hold. The protocol has no way to tell the client.
+fn log_omissions(call: &Call<'_>) {
+    let components = &call.context.components;
+    info!(
+        "making a backup in etcd's format, without the times of changes and the owners of leases"
+    );
+    let quota_count = components.member.quotas(&call.permit).iter().len();
+    if quota_count > 0
+        && let Some(suppressed) = components.warnings.pass("backup without quotas")
+    {
+        warn!(
+            quota_count,
+            suppressed,
+            "a backup in etcd's format has no quotas: set them again after a restore, or use kvorum's format"
+        );
+    }
+}
+
+/// Makes a backup of what has changed since another one, and starts to stream it.
+pub(crate) async fn increment(call: Call<'_>) -> Result<Messages, CallError> {
+    let IncrementRequest { header, digest } = call.accept()?;
+    let base =
+        BackupBase::parse(&header, &digest).map_err(|error| CallError::bad_setting(&error))?;
+    send(call, BackupRules { since: Some(base), ..BackupRules::default() }).await
+}
+
+async fn send(call: Call<'_>, rules: BackupRules) -> Result<Messages, CallError> {
+    let context = call.context.clone();
+    let (charge, since) = (call.account().reserve(READ_BYTES).await?, Instant::now());
+    let backup = back_up(&context, &call.permit, rules).await?;
+    let (read, sent_bytes) = (Bytes::new(), 0);
+    let permit = call.permit.clone();
+    let streaming = Streaming { context, permit, backup, since, read, sent_bytes, charge };
+    Ok(Box::pin(stream::unfold(Some(streaming), |streaming| async move {
+        let mut streaming = streaming?;
+        let next = AssertUnwindSafe(streaming.next()).catch_unwind().await;
+        let message = next.unwrap_or_else(|_| Some(Err(streaming.context.note_panic())))?;
+        // After an error there is nothing more to send.
+        let rest = message.is_ok().then_some(streaming);
+        Some((message, rest))
+    })))
+}
+
+/// Makes a backup of the state. A member that was just started catches up first; without a leader it backs up the state
+/// it has, which may be all there is.
+async fn back_up(
+    context: &Context,
+    permit: &Permit,
+    rules: BackupRules,
+) -> Result<Backup, CallError> {
+    while let Err(error) = context.admit_read(true).await {
+        if error == EtcdError::Stopped.into() {
+            return Err(error);
+        }
+        if context.leader().is_none() {
+            if let Some(suppressed) = context.components.warnings.pass("backup without a leader") {
+                warn!(
+                    member = %context.member_id,
+                    revision = context.reader().store().revision(),
+                    suppressed,
+                    "no leader to catch up with since this member's start: the backup may lack the latest writes; \
+                     prefer one from a cluster with a leader"
+                );
+            }
+            break;
+        }
+    }
+    let (left_bytes, rate) = (context.left_bytes().await?, context.components.backup_rate);
+    let rules = BackupRules { left_bytes, rate, ..rules };
+    Ok(context.components.member.backup(permit, rules).await?)
+}
+
+/// A backup being sent.
+struct Streaming {
+    context: Arc<Context>,
+    permit: Permit,
+    backup: Backup,
+    since: Instant,
+    /// Data read and not sent yet.
+    read: Bytes,
+    sent_bytes: u64,
+    /// The memory of `read`.
+    charge: Charge,
+}
+
+impl Streaming {
+    async fn next(&mut self) -> Option<Result<Bytes, CallError>> {
+        self.context.components.traffic.note();
+        if let Err(error) = self.permit.confirm(&self.context) {
+            return Some(Err(error));
+        }
+        let state_bytes = self.backup.bytes() - DIGEST_BYTES;
+        let left = self.backup.bytes() - self.sent_bytes;
+        if left == 0 {
+            self.context.components.metrics.operations.count_backup(self.since);
+            return None;
+        }
+        if self.read.is_empty() {
+            self.read = match self.backup.read_at(self.sent_bytes, READ_BYTES).await {
+                Ok(read) if read.is_empty() => return Some(Err(CallError::Internal)),
+                Ok(read) => read,
+                Err(error) => return Some(Err(error.into())),
+            };
+        }
+        // The digest is sent in its own message.
+        let state_left = state_bytes.saturating_sub(self.sent_bytes);
+        let chunk_bytes = match usize::try_from(state_left).unwrap_or(usize::MAX) {
+            0 => PIECE_BYTES,
+            state_left => PIECE_BYTES.min(state_left),
+        };
+        let blob = self.read.split_to(chunk_bytes.min(self.read.len()));
+        self.sent_bytes += blob.len() as u64;
+        let framed = frame(&SnapshotResponse {
+            header: self.context.header(self.backup.revision()),
+            remaining_bytes: state_bytes.saturating_sub(self.sent_bytes),
+            blob,
+            version: VERSIONS.storage.to_owned(),
+        });
+        Some(framed.map(|framed| self.charge.account().hold(framed)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_kvorums_clients_and_those_who_ask_get_kvorums_format() {
+        let wanted = |agent: &'static str, format: &'static str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(USER_AGENT, HeaderValue::from_static(agent));
+            if !format.is_empty() {
+                headers.insert(FORMAT, HeaderValue::from_static(format));
+            }
+            wanted_format(&headers)
+        };
+        assert_eq!(wanted("grpc-go/1.79.3", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("grpc-python/1.60.0 grpc-c/37.0.0", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("backup-job/1.0 grpc-go/1.80.0", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("backup-job/1.0 tonic/0.14.2", ""), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("kvorum-client/0.2.0", ""), Ok(BackupFormat::Kvorum));
+        assert_eq!(wanted("tonic/0.14.2", ""), Ok(BackupFormat::Kvorum));
+        assert_eq!(wanted("tonic/0.14.2", "etcd"), Ok(BackupFormat::Etcd));
+        assert_eq!(wanted("grpc-go/1.79.3", "kvorum"), Ok(BackupFormat::Kvorum));
+        assert!(wanted("tonic/0.14.2", "bbolt").is_err());
+        assert_eq!(wanted_format(&HeaderMap::new()), Ok(BackupFormat::Etcd));
+    }
+}

@@ -1,0 +1,126 @@
+//! The request side of a Watch call, which also handles the end of the call: everything that must continue while the
+//! client does not read.
+//!
+//! A response is polled only while the client has capacity for it. So requests are read by a separate task: a
+//! client that cancels watchers, or loses its leader or its deadline, frees the resources of its call even if it never
+//! reads again.
+
+use std::convert::Infallible;
+use std::future::{Future, pending, poll_fn};
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use http_body::Body;
+use kvorum_http2::StreamReset;
+use tokio::time::sleep;
+
+use super::request;
+use super::shared::Shared;
+use crate::api::errors::CallError;
+use crate::api::grpc::context::Context;
+use crate::api::grpc::wire::requests::Requests;
+
+/// Maximum number of requests read before other tasks run.
+const REQUESTS_PER_TURN_MAX: usize = 256;
+
+/// The request side of a call.
+pub(super) struct RequestTask<B> {
+    pub(super) shared: Arc<Shared>,
+    pub(super) requests: Requests<B>,
+    /// Time that the client has to read the end of its call before the stream is reset.
+    pub(super) reset_delay: Duration,
+    pub(super) reset: StreamReset,
+    pub(super) context: Arc<Context>,
+}
+
+impl<B: Body<Data = Bytes> + Send + Unpin> RequestTask<B> {
+    /// Reads requests until the call ends: by `leader_lost`, by the client's deadline in `time_left`, or by an invalid
+    /// request. Then all resources of the call are freed, and the client is told the reason: in the trailers of its
+    /// stream if it still reads, otherwise by a reset.
+    pub(super) async fn run(
+        self,
+        leader_lost: impl Future<Output = CallError>,
+        time_left: Option<Duration>,
+    ) {
+        let RequestTask { shared, requests, reset_delay, reset, context } = self;
+        let ended = async {
+            let deadline = async {
+                match time_left {
+                    Some(time) => sleep(time).await,
+                    None => pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                error = leader_lost => error,
+                () = deadline => CallError::DeadlineExceeded,
+                error = read_requests(requests, &shared, &context) => error,
+                never = wake_for_rules(&shared, &context) => match never {},
+            }
+        };
+        let ended = AssertUnwindSafe(ended).catch_unwind().await;
+        let error = ended.unwrap_or_else(|_| context.note_panic());
+        shared.end.get_or_init(|| error);
+        shared.stream.close();
+        shared.wakers.responses.wake();
+        sleep(reset_delay).await;
+        reset.reset();
+    }
+}
+
+/// Passes requests to the hub, as long as it has capacity for them. Returns only on an error: a client that has closed its
+/// side still receives events.
+async fn read_requests<B>(
+    mut requests: Requests<B>,
+    shared: &Shared,
+    context: &Context,
+) -> CallError
+where
+    B: Body<Data = Bytes> + Send + Unpin,
+{
+    // New watchers start after the member's applied revision, so a restarted member must catch up first.
+    if let Err(error) = context.admit_read(true).await {
+        return error;
+    }
+    loop {
+        for _ in 0..REQUESTS_PER_TURN_MAX {
+            wait_for_capacity(shared).await;
+            let request = match poll_fn(|cx| requests.poll_next(cx)).await {
+                Ok(Some(request)) => request,
+                Ok(None) => pending().await,
+                Err(error) => return error,
+            };
+            if let Err(error) = request::forward(&request, shared, context).await {
+                return error;
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Wakes the response side when users, roles or permissions change, so that it ends watchers that lose their permission.
+async fn wake_for_rules(shared: &Shared, context: &Context) -> Infallible {
+    let mut changes = context.rules_changed.clone();
+    while changes.changed().await.is_ok() {
+        shared.wakers.responses.wake();
+    }
+    pending().await
+}
+
+/// Waits until the hub has capacity for a request.
+async fn wait_for_capacity(shared: &Shared) {
+    let looked = poll_fn(|cx| {
+        if shared.stream.has_room() {
+            return Poll::Ready(());
+        }
+        shared.wakers.requests.register(cx.waker());
+        // There may have been capacity before the waker was registered.
+        if shared.stream.has_room() { Poll::Ready(()) } else { Poll::Pending }
+    });
+    pin!(looked).await;
+}
