@@ -85,5 +85,9 @@ pub use kvorum_wal::Options as WalOptions;
 pub use limits::memory::{MemoryError, RulesError, SettingsFileError};
 pub use member::error::{FatalError, StartError};
 pub use member::join::JoinError;
-pub use tasks::corruption::CorruptionFigures;
+pub use tasks::corruption::CorruptionStats;
 pub use telemetry::metrics::MetricsError;
+
+/// The former name of [`CorruptionStats`].
+#[deprecated(since = "0.4.0", note = "use `CorruptionStats`")]
+pub type CorruptionFigures = CorruptionStats;

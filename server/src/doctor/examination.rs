@@ -9,6 +9,7 @@ use kvorum_machine::quota::Excess;
 use kvorum_machine::{Alarm, Member};
 use kvorum_metrics::Histogram;
 use kvorum_peer::ask_report;
+use kvorum_policy::hashes::{SELF_CHECK_INTERVAL, SelfCheck};
 use kvorum_proto::admin::{ActivityResponse, ClientActivity};
 use kvorum_proto::peer::{ClusterView, LeaseCount, Report, ReportRequest};
 use parking_lot::Mutex;
@@ -16,17 +17,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{error, info};
 
-use super::comparison::Comparison;
 use super::report::Sources;
 use super::samples::{self, Samples};
 use crate::limits::fairness::ClientLoad;
 use crate::limits::leases;
 
-/// The interval between two looks at the member's clock, which may jump.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The least time between two comparisons.
-const COMPARISON_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval at which the member's clock is read, since it may jump.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const BUSIEST_COUNT: usize = 10;
 
@@ -38,7 +35,7 @@ pub(crate) struct Doctor {
     calls: Histogram,
     samples: Mutex<Samples>,
     busiest: Mutex<Vec<ClientLoad>>,
-    comparison: Mutex<Comparison>,
+    comparison: Mutex<SelfCheck>,
 }
 
 impl Doctor {
@@ -46,9 +43,15 @@ impl Doctor {
         // From 50 microseconds to 13 seconds, two buckets for each doubling.
         let bounds: Vec<f64> =
             (0..37).map(|step| 50e-6 * 2_f64.powf(f64::from(step) / 2.0)).collect();
-        let (started_at, (busiest, comparison)) = (sources.clock.now(), Default::default());
-        let (calls, samples) = (Histogram::new(&bounds), Mutex::new(Samples::new(started_at)));
-        Arc::new(Doctor { sources, started_at, calls, samples, busiest, comparison })
+        let started_at = sources.clock.now();
+        Arc::new(Doctor {
+            sources,
+            started_at,
+            calls: Histogram::new(&bounds),
+            samples: Mutex::new(Samples::new(started_at)),
+            busiest: Mutex::default(),
+            comparison: Mutex::default(),
+        })
     }
 
     /// Records the duration of a read, a write or a transaction.
@@ -146,10 +149,6 @@ impl Doctor {
         })
     }
 
-    async fn report_of(&self, member: &Member) -> Option<Report> {
-        self.ask(member, ReportRequest::default()).await
-    }
-
     async fn ask(&self, member: &Member, request: ReportRequest) -> Option<Report> {
         if member.id == self.sources.member.status().id {
             return Some(self.answer(request).await);
@@ -159,9 +158,9 @@ impl Doctor {
 
     async fn sample(&self) {
         loop {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
             let mut samples = self.samples.lock();
-            if self.sources.clock.now() + LOOK_INTERVAL / 2 >= samples.last_at + samples::INTERVAL {
+            if self.sources.clock.now() + POLL_INTERVAL / 2 >= samples.last_at + samples::INTERVAL {
                 samples.add(self.sources.gauges(), self.sources.totals(&self.calls));
                 *self.busiest.lock() = self.sources.clients.take_busiest(BUSIEST_COUNT);
             }
@@ -170,14 +169,15 @@ impl Doctor {
 
     async fn compare(&self) {
         loop {
-            sleep(COMPARISON_INTERVAL).await;
+            sleep(SELF_CHECK_INTERVAL).await;
             let own = self.sources.hashes();
             if !self.comparison.lock().is_due(&own) {
                 continue;
             }
             let members = self.sources.member.reader().members();
             let voters = members.iter().filter(|member| !member.is_learner);
-            let reports = join_all(voters.map(|member| self.report_of(member))).await;
+            let reports =
+                join_all(voters.map(|member| self.ask(member, ReportRequest::default()))).await;
             let hashes: Vec<_> =
                 reports.into_iter().map(|it| it.unwrap_or_default().hashes).collect();
             let mut comparison = self.comparison.lock();

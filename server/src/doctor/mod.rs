@@ -5,13 +5,12 @@
 //!                                                             \--> comparison: each member, after each compaction
 //! ```
 //!
-//! A report holds figures and no verdict, so all members are judged alike. Nothing here needs a leader or changes
+//! A report holds stats and no verdict, so all members are judged alike. Nothing here needs a leader or changes
 //! the cluster. `docs/operate/doctor.md` lists the findings.
 //!
 //! It may use `net`, `telemetry`, `tasks`, `limits` and `config`.
 
 mod backups;
-mod comparison;
 mod examination;
 mod report;
 mod samples;

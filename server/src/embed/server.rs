@@ -12,7 +12,7 @@ use super::builder::Builder;
 use crate::member::error::{FatalError, StartError};
 use crate::member::lifecycle::{self, Started, Stop};
 use crate::member::spec::MemberSpec;
-use crate::tasks::corruption::CorruptionFigures;
+use crate::tasks::corruption::CorruptionStats;
 use crate::telemetry::metrics::MetricsError;
 
 /// Result of a member that has ended; `None` while it runs.
@@ -136,7 +136,7 @@ impl Server {
     }
 
     /// Number of successful corruption checks.
-    pub fn corruption_figures(&self) -> CorruptionFigures {
+    pub fn corruption_figures(&self) -> CorruptionStats {
         self.started.checks_done.stats()
     }
 

@@ -13,7 +13,7 @@
 //!   got its state as a snapshot, has no such hash; neither has one of version 0.1.0. They answer with the hash of what
 //!   is left, and with a higher compaction revision: hashes are comparable only if that is equal.
 //! - The hash comes from the key tables, so a compaction does not read the values. The scrubber finds damage in those.
-//! - Members compare these hashes with each other in `doctor/comparison.rs`. The checks that raise an alarm compute their own.
+//! - Members compare these hashes with each other in `doctor/examination.rs`. The checks that raise an alarm compute their own.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

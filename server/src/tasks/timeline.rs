@@ -10,6 +10,7 @@ use kvorum_consensus::{Clock, WallClock};
 use kvorum_metrics::Gauge;
 use kvorum_mvcc::{StoreReader, View};
 use kvorum_peer::CoreMember;
+use kvorum_policy::compaction::periodic;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -60,15 +61,14 @@ impl Timeline {
         }
     }
 
-    /// Records the uptime, and returns the newest revision that is older than the retention by both the time marks and the
-    /// uptime. Neither is believed alone: a wall clock may jump, and the catalog is no authority.
-    pub(crate) fn expired_revision(&self) -> Option<i64> {
+    /// Records the uptime, and finds the newest revisions that are older than the retention.
+    pub(crate) fn expired_revisions(&self) -> Option<periodic::Timeline> {
         let by_uptime = self.record_uptime()?;
         // A mark stands for a whole second, and all of it must be old enough.
         let age = self.retention?.as_millis().div_ceil(1000) + 1;
         let second = self.wall_clock.unix_seconds().checked_sub(u64::try_from(age).ok()?)?;
         let by_marks = self.revision_at(&self.store.view(), second).ok()?;
-        Some(by_marks.min(by_uptime)).filter(|expired| *expired > self.oldest_revision())
+        Some(periodic::Timeline { by_marks, by_uptime, oldest_revision: self.oldest_revision() })
     }
 
     /// Keeps the catalog's index up to date until the member stops. While nothing changes, the catalog is not touched.

@@ -17,8 +17,8 @@ use tokio::time::sleep;
 const FIRST_SAMPLE_AFTER: Duration = Duration::from_secs(60);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// The interval between two looks at the member's clock, which may jump.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which the member's clock is read, since it may jump.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The levels of folders in a sample, the most folders, and the longest name.
 const SAMPLE_DEPTH: usize = 4;
@@ -50,7 +50,7 @@ impl UsageLog {
         let Some(catalog) = &self.catalog else { return };
         let (mut due_at, mut sampled) = (self.clock.now() + FIRST_SAMPLE_AFTER, (1, -1));
         loop {
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
             let revisions = (self.store.revision(), self.store.compact_revision());
             if self.clock.now() < due_at || revisions == sampled {
                 continue;

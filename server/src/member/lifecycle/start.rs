@@ -256,7 +256,10 @@ impl Running {
         }
         if checks.at_start {
             let checked = corruption::check_at_start(&self.member, transport).await;
-            checked.map_err(|others| StartError::Corrupt { others })?;
+            checked.map_err(|others| {
+                let others: Vec<String> = others.iter().map(ToString::to_string).collect();
+                StartError::Corrupt { others: others.join(", ") }
+            })?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use kvorum_disk::RealDisk;
 use kvorum_machine::{BackupCheck, BackupFile, Checkpoints, Founding, MemberSeed};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_server::config::CorruptionChecks;
-use kvorum_server::{Builder, CorruptionFigures};
+use kvorum_server::{Builder, CorruptionStats};
 use kvorum_testkit::{Cluster, Endpoint, eventually, executable};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -209,7 +209,7 @@ async fn members_under_load_and_compactions_raise_no_alarm() {
         });
     }
     // The members must have been compared many times by now, or the test would show nothing.
-    let mut done = CorruptionFigures::default();
+    let mut done = CorruptionStats::default();
     eventually("checks under load", async || {
         let revision = endpoint.put("now", "x").await.unwrap().header.unwrap().revision;
         endpoint.compact(revision - 1).await.unwrap();
@@ -226,9 +226,9 @@ async fn members_under_load_and_compactions_raise_no_alarm() {
 }
 
 /// The checks that all members have completed as leaders without a finding.
-fn figures(cluster: &Cluster) -> CorruptionFigures {
+fn figures(cluster: &Cluster) -> CorruptionStats {
     let each = (0..cluster.len()).map(|member| cluster.server(member).corruption_figures());
-    each.fold(CorruptionFigures::default(), |sum, one| CorruptionFigures {
+    each.fold(CorruptionStats::default(), |sum, one| CorruptionStats {
         checks: sum.checks + one.checks,
         compaction_checks: sum.compaction_checks + one.compaction_checks,
     })

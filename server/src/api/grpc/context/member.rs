@@ -11,6 +11,7 @@ use kvorum_machine::Member;
 use kvorum_machine::quota::Quotas;
 use kvorum_mvcc::{RangeOptions, Read, ReadError, StoreReader};
 use kvorum_peer::{CoreMember, PeerTransport};
+use kvorum_proto::admin::CompareResponse;
 use kvorum_proto::admin::UserLeases;
 use kvorum_types::{KeyRange, LeaseId, MemberId};
 use tokio::sync::watch;
@@ -19,7 +20,7 @@ use super::permit::Permit;
 use super::public::PublicState;
 use crate::config::MemberConfig;
 use crate::limits::leases;
-use crate::tasks::corruption::{self, Comparison};
+use crate::tasks::corruption;
 
 /// The member, which only the files of this folder can take out.
 #[derive(Clone)]
@@ -146,7 +147,7 @@ impl GuardedMember {
         &self,
         _: &Permit,
         transport: &PeerTransport,
-    ) -> Option<Comparison> {
+    ) -> Option<CompareResponse> {
         corruption::compare(&self.0, transport).await
     }
 

@@ -8,6 +8,7 @@ use kvorum_consensus::{FatalError, Leadership};
 use kvorum_machine::{Alarm, AlarmKind, Member, RangeError};
 use kvorum_mvcc as mvcc;
 use kvorum_mvcc::StoreError;
+use kvorum_proto::admin::CompareResponse;
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::peer::ClusterView;
 use kvorum_proto::wire::ResponseHeader;
@@ -25,7 +26,6 @@ use super::turns::Turns;
 use super::watches::GuardedHub;
 use crate::api::components::Components;
 use crate::api::errors::CallError;
-use crate::tasks::corruption::Comparison;
 use crate::telemetry::metrics::Pages;
 use crate::telemetry::traces;
 
@@ -50,7 +50,7 @@ pub(crate) struct Context {
     /// Defragmentations; concurrent calls share one.
     pub(in super::super) defragmentations: SharedRuns<Result<(), CallError>>,
     /// Comparisons of all members' data; concurrent calls share one.
-    pub(in super::super) comparisons: SharedRuns<Option<Comparison>>,
+    pub(in super::super) comparisons: SharedRuns<Option<CompareResponse>>,
     /// Examinations of the cluster; concurrent calls share one.
     pub(in super::super) examinations: SharedRuns<Option<ClusterView>>,
     /// The queue keys of this member's calls that wait for a lock or a leadership.

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use kvorum_mvcc::{HashResult, Read, View};
-use kvorum_proto::admin::{CompareRequest, CompareResponse, MemberData};
+use kvorum_proto::admin::{CompareRequest, CompareResponse};
 use kvorum_proto::api::etcdserverpb::{
     DowngradeInfo, HashKvRequest, HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest,
     MoveLeaderResponse, StatusRequest, StatusResponse,
@@ -18,7 +18,6 @@ use crate::api::grpc::call::Call;
 use crate::api::grpc::context::{Context, Permit};
 use crate::api::grpc::wire::reply::frame;
 use crate::config::version::{self, VERSIONS};
-use crate::tasks::corruption::Comparison;
 
 /// The status of this member. Works without a leader.
 pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -118,23 +117,11 @@ pub(crate) async fn compare(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     // Returns the precise error where nothing can be compared.
     context.read_barrier().await?;
-    let Comparison { revision, members, .. } =
-        compare_members(context, &call.permit).await.ok_or(EtcdError::Timeout)?;
-    let members = members.iter().map(|member| {
-        let (hash, compact_revision) = member.hash.unwrap_or_default();
-        MemberData {
-            member_id: member.id.0,
-            is_missing: !member.is_comparable,
-            is_corrupt: member.is_corrupt,
-            hash,
-            compact_revision,
-        }
-    });
-    frame(&CompareResponse { revision, members: members.collect() })
+    frame(&compare_members(context, &call.permit).await.ok_or(EtcdError::Timeout)?)
 }
 
 /// Compares the data of all members; concurrent callers share one comparison. `None` if it is impossible now.
-async fn compare_members(context: &Context, permit: &Permit) -> Option<Comparison> {
+async fn compare_members(context: &Context, permit: &Permit) -> Option<CompareResponse> {
     let (member, transport) =
         (context.components.member.clone(), context.components.transport.clone());
     let (core, permit) = (context.core.clone(), permit.clone());

@@ -1,0 +1,163 @@
+//! `--compact-near-quota`: the leader compacts before the data reaches the quota.
+//!
+//! At the quota even the write is refused with which Kubernetes begins its own compaction, so a full store would stay full.
+//! Measuring what a compaction frees walks over all history. So there are two steps: [`NearQuota::poll`] says when to measure,
+//! and [`NearQuota::decide`] judges the result.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The time between two calls of [`NearQuota::poll`].
+pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The time for which history stays in any case.
+const RETENTION: Duration = Duration::from_secs(10);
+
+/// The pause after a measurement that found nothing to compact.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Percent of the quota: the size at which a compaction is due, the size after it, and the least that it must free.
+const DUE_PERCENT: u64 = 90;
+const TARGET_PERCENT: u64 = 75;
+const GAIN_PERCENT_MIN: u64 = 2;
+
+/// The state of a member.
+#[derive(Clone, Copy, Debug)]
+pub struct Facts {
+    /// The newest revision.
+    pub revision: i64,
+    /// The size that counts against the quota.
+    pub in_use_bytes: u64,
+    /// True when the last compaction has freed its space.
+    pub is_swept: bool,
+    /// True on the leader, except during a live migration.
+    pub may_compact: bool,
+}
+
+/// The next step of a member.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Step {
+    /// Do nothing.
+    Idle,
+    /// Sweep the last compaction without a throttle, until the next poll.
+    HurrySweep,
+    /// Measure the [`Gain`].
+    Measure {
+        /// The space to free.
+        target_bytes: u64,
+        /// The newest revision that is old enough to be compacted.
+        revision_max: i64,
+    },
+}
+
+/// The oldest compaction that frees the target, or else the newest that is allowed.
+#[derive(Clone, Copy, Debug)]
+pub struct Gain {
+    /// Its revision.
+    pub revision: i64,
+    /// The space that it frees.
+    pub bytes: u64,
+    /// The space that it would free if all history were old enough.
+    pub possible_bytes: u64,
+}
+
+/// The decision for a store near its quota.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Action {
+    /// Compact at this revision.
+    Compact(i64),
+    /// The history that would help is not old enough yet.
+    Wait,
+    /// No compaction helps: warn that live data fills the store.
+    WarnOfLiveData,
+}
+
+/// The state of one run of a member.
+#[derive(Debug, Default)]
+pub struct NearQuota {
+    quota_bytes: u64,
+    /// The time and the revision of each poll within the retention.
+    recent: VecDeque<(Duration, i64)>,
+    /// The newest revision that is older than the retention.
+    old_revision: i64,
+    retry_at: Duration,
+}
+
+impl NearQuota {
+    /// The state at the start of a member with this quota.
+    pub fn new(quota_bytes: u64) -> NearQuota {
+        NearQuota { quota_bytes, ..NearQuota::default() }
+    }
+
+    /// Records the age of the revision, and returns the next step.
+    pub fn poll(&mut self, facts: Facts, now: Duration) -> Step {
+        self.recent.push_back((now, facts.revision));
+        while let Some((_, revision)) = self.recent.pop_front_if(|(at, _)| *at + RETENTION <= now) {
+            self.old_revision = revision;
+        }
+        if facts.in_use_bytes < self.percent(DUE_PERCENT) {
+            return Step::Idle;
+        }
+        // The last compaction may be enough, but its space counts as free only after the sweep.
+        if !facts.is_swept {
+            return Step::HurrySweep;
+        }
+        if now < self.retry_at || !facts.may_compact {
+            return Step::Idle;
+        }
+        let target_bytes = facts.in_use_bytes - self.percent(TARGET_PERCENT);
+        Step::Measure { target_bytes, revision_max: self.old_revision }
+    }
+
+    /// Judges the measurement that the poll with these facts has asked for.
+    pub fn decide(&mut self, facts: Facts, gain: Gain, now: Duration) -> Action {
+        // History is given up only if that can take the store away from the quota.
+        let least_bytes = facts.in_use_bytes.saturating_sub(gain.possible_bytes);
+        let can_help = least_bytes < self.percent(DUE_PERCENT - GAIN_PERCENT_MIN);
+        if can_help && gain.bytes >= self.percent(GAIN_PERCENT_MIN).max(1) {
+            return Action::Compact(gain.revision);
+        }
+        self.retry_at = now + RETRY_INTERVAL;
+        if can_help { Action::Wait } else { Action::WarnOfLiveData }
+    }
+
+    fn percent(&self, percent: u64) -> u64 {
+        self.quota_bytes / 100 * percent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEAR: Facts = Facts { revision: 9, in_use_bytes: 90, is_swept: true, may_compact: true };
+
+    #[test]
+    fn only_a_swept_leader_near_the_quota_measures_its_old_history() {
+        let measure = |revision_max| Step::Measure { target_bytes: 15, revision_max };
+        let mut policy = NearQuota::new(100);
+        for (second, facts, expected) in [
+            (0, Facts { revision: 5, in_use_bytes: 89, ..NEAR }, Step::Idle),
+            (1, Facts { may_compact: false, ..NEAR }, Step::Idle),
+            (2, Facts { may_compact: false, is_swept: false, ..NEAR }, Step::HurrySweep),
+            (9, NEAR, measure(0)),
+            (10, NEAR, measure(5)),
+        ] {
+            assert_eq!(policy.poll(facts, Duration::from_secs(second)), expected, "{second}");
+        }
+    }
+
+    #[test]
+    fn history_is_compacted_only_if_that_helps() {
+        for (bytes, possible_bytes, expected, pauses) in [
+            (2, 3, Action::Compact(5), false),
+            (1, 15, Action::Wait, true),
+            (2, 2, Action::WarnOfLiveData, true),
+        ] {
+            let mut policy = NearQuota::new(100);
+            let gain = Gain { revision: 5, bytes, possible_bytes };
+            assert_eq!(policy.decide(NEAR, gain, Duration::ZERO), expected);
+            assert_eq!(policy.poll(NEAR, POLL_INTERVAL) == Step::Idle, pauses);
+        }
+    }
+}
