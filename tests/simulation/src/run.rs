@@ -123,7 +123,7 @@ impl Plan {
             let faults = faults::draw(&profile, random);
             let mut mix = Mix::draw(random);
             let Some(trial) = trial else {
-                profile.switches.follows_doctor = random(2) == 0;
+                profile.switches.draw_maintenance(random);
                 return (profile, faults, mix);
             };
             trial.arrange(&mut profile, &mut mix, random);
@@ -220,6 +220,8 @@ impl Plan {
         let last = workload::start(&world, self.cut.mix, recorder);
         let administrator = administrator::run(world.clone(), self.profile.switches);
         world.spawn(administrator.boxed());
+        world.start_compactions(recorder);
+        world.start_hash_checks();
         if let Some(trial) = self.trial {
             world.spawn(trial.run(world.clone(), recorder.clone()).boxed());
         }

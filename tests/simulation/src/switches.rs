@@ -1,6 +1,9 @@
 //! The features that a seed switches on, each independently of the others.
 
+use std::time::Duration;
+
 use kvorum_consensus::DEFAULT_LEADER_PRIORITY;
+use kvorum_policy::compaction::periodic::Retention;
 
 use crate::machine_id::MachineId;
 
@@ -19,6 +22,19 @@ pub struct Switches {
     pub has_users: bool,
     /// Some faults come back at the end, and an operator mends them by the doctor's remedies.
     pub follows_doctor: bool,
+    /// The leader compacts by itself, and the clients do not.
+    pub compaction: Option<CompactionSwitch>,
+    /// The members compare their hashes.
+    pub compares_hashes: bool,
+}
+
+/// The reason for which a leader compacts.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum CompactionSwitch {
+    /// Auto-compaction.
+    Periodic(Retention),
+    /// The data is near a quota of so many bytes.
+    NearQuota(u64),
 }
 
 /// The settings of a cluster with autopilot.
@@ -42,9 +58,21 @@ impl Switches {
             priorities: (random(4) == 0).then(|| random(u64::MAX)),
             has_quotas: random(5) == 0,
             has_users: random(5) == 0,
-            // The plan draws it, after the faults.
-            follows_doctor: false,
+            ..Switches::default()
         }
+    }
+
+    /// Draws the switches that only seeds without a trial have.
+    pub fn draw_maintenance(&mut self, mut random: impl FnMut(u64) -> u64) {
+        self.follows_doctor = random(2) == 0;
+        let age = Duration::from_secs(1 + random(6));
+        self.compaction = match random(12) {
+            0 | 1 => Some(CompactionSwitch::Periodic(Retention::Age(age))),
+            2 => Some(CompactionSwitch::Periodic(Retention::Revisions(1 + random(100) as i64))),
+            3 => Some(CompactionSwitch::NearQuota((32 << 10) << random(3))),
+            _ => None,
+        };
+        self.compares_hashes = random(3) == 0;
     }
 
     /// The leader priority of the member on a machine.

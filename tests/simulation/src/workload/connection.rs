@@ -44,6 +44,9 @@ pub trait ClientWorld: Clone + Send + Sync + 'static {
     /// True if clients should stop.
     fn is_over(&self) -> bool;
 
+    /// True if the leader compacts, so that clients have to leave it some history.
+    fn compacts_by_itself(&self) -> bool;
+
     /// Called for each member that works again in the last phase, after a write and a linearizable read.
     fn has_served(&self, _: MachineId) {}
 }

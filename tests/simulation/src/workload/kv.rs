@@ -29,6 +29,7 @@ pub async fn run<S: ClientWorld>(mut client: Client<S>) {
             70..82 => look_around(&mut client).await,
             82..93 => remove(&mut client, &key).await,
             93..98 => remove_some(&mut client).await,
+            _ if client.world.compacts_by_itself() => {}
             98 => compact(&mut client).await,
             _ => compact_at_deletion(&mut client, &key).await,
         }

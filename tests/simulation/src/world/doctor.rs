@@ -24,8 +24,7 @@ use crate::profile::SILENCE_MAX;
 use crate::runtime::SimRuntime;
 use crate::workload::connection::ClientWorld;
 
-/// The time limits of a peer's report and of a view, as in the programs.
-const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
+/// The time limit of a view, as in `kvorumctl`.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// A write without an answer in this time has failed. One that takes longer than the doctor waits is no clear success.
@@ -143,14 +142,9 @@ pub(super) fn describe(findings: &[Finding]) -> Vec<String> {
 }
 
 async fn view(world: World, machine: MachineId, member: SimMember) -> ClusterView {
-    let status = member.status();
-    let endpoint = Endpoint { machine, me: status.id, cluster: status.cluster, world };
+    let endpoint = Endpoint::of(&world, machine, &member);
     let ask = async |peer: machine::Member| {
-        if peer.id == endpoint.me {
-            return Some(member.checked_report().await);
-        }
-        let asking = endpoint.ask_report(peer.id, peer.peer_urls.first()?);
-        SimRuntime::timeout(REPORT_TIME_MAX, asking.boxed()).await.ok()?
+        endpoint.ask(&peer, |_, member| async move { member.checked_report().await }).await
     };
     let known = member.known_members();
     let reports = join_all(known.clone().into_iter().map(ask)).await;

@@ -6,10 +6,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kvorum_consensus::{Lane, Transport};
-use kvorum_proto::peer::{JoinReply, Newcomer, Report};
+use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
-use tokio::sync::oneshot;
 
 use super::network::{Route, Rx, Tx};
 use super::{SimMember, World};
@@ -18,6 +17,9 @@ use crate::runtime::SimRuntime;
 
 /// The time limit for the answer to a newcomer.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The time limit for a report or a hash.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The transport of one run of a member.
 pub struct Endpoint {
@@ -44,13 +46,30 @@ impl Endpoint {
         Ok(member)
     }
 
-    /// Asks a peer for a checked report, without a time limit.
-    pub(super) async fn ask_report(&self, to: MemberId, url: &str) -> Option<Report> {
-        let at = self.world.reach(self.machine, url).await.ok()?;
-        let member = self.shake_hands(at, to).ok().filter(|it| !it.has_removed(self.me))?;
-        let report = self.world.run_on(at, async move { member.checked_report().await }).await;
-        self.world.travel((at, self.machine), (self.machine, at)).await;
-        report
+    /// The transport of the member on a machine.
+    pub(super) fn of(world: &World, machine: MachineId, member: &SimMember) -> Endpoint {
+        let status = member.status();
+        Endpoint { machine, me: status.id, cluster: status.cluster, world: world.clone() }
+    }
+
+    /// Sends a request that the server answers, not consensus: `answer` runs in the peer's process.
+    pub(super) async fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        peer: &kvorum_machine::Member,
+        answer: impl FnOnce(MachineId, SimMember) -> F + Send,
+    ) -> Option<T> {
+        if peer.id == self.me {
+            return Some(answer(self.machine, self.world.member(self.machine)?).await);
+        }
+        let asking = async {
+            let at = self.world.reach(self.machine, peer.peer_urls.first()?).await.ok()?;
+            let member =
+                self.shake_hands(at, peer.id).ok().filter(|it| !it.has_removed(self.me))?;
+            let reply = self.world.run_on(at, answer(at, member)).await;
+            self.world.travel((at, self.machine), (self.machine, at)).await;
+            reply
+        };
+        SimRuntime::timeout(ANSWER_TIME_MAX, asking.boxed()).await.ok()?
     }
 
     async fn connect_at(&self, to: MemberId, url: &str, lane: Lane) -> io::Result<(Tx, Rx)> {
@@ -81,22 +100,13 @@ impl World {
             }
             let lobby = self.state().nodes.get(&at).and_then(|node| node.lobby.clone());
             let reply = match (lobby, self.member(at)) {
-                (Some(lobby), _) => {
-                    let (reply, replied) = oneshot::channel();
-                    let answering = async move { drop(reply.send(lobby.answer(&newcomer))) };
-                    self.spawn_on(at, answering.boxed());
-                    replied
-                }
+                (Some(lobby), _) => self.run_on(at, async move { lobby.answer(&newcomer) }).await,
                 (None, Some(member)) => {
-                    let (reply, replied) = oneshot::channel();
-                    let answering =
-                        async move { drop(reply.send(member.answer_newcomer(newcomer).await)) };
-                    self.spawn_on(at, answering.boxed());
-                    replied
+                    self.run_on(at, async move { member.answer_newcomer(newcomer).await }).await
                 }
                 (None, None) => return Err(io::ErrorKind::ConnectionRefused.into()),
             };
-            let reply = reply.await.map_err(io::Error::other)?;
+            let reply = reply.ok_or_else(|| io::Error::other("the process has ended"))?;
             self.travel((at, me), (me, at)).await;
             Ok(reply)
         };

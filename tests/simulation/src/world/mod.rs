@@ -15,6 +15,7 @@
 mod answered;
 mod apart;
 mod autopilot;
+mod compaction;
 mod copies;
 mod custody;
 mod damaged_files;
@@ -24,6 +25,7 @@ mod doctor;
 mod excuse;
 mod flags;
 mod handshake;
+mod hashes;
 mod hold;
 mod losses;
 mod members;
@@ -390,6 +392,27 @@ impl World {
         received.await.ok()
     }
 
+    /// Starts a task in each run of each member, until the world is over.
+    fn spawn_on_each_run(
+        &self,
+        task: impl Fn(MachineId, SimMember) -> BoxFuture<'static, ()> + Send + 'static,
+    ) {
+        let world = self.clone();
+        let spawning = async move {
+            let mut runs = BTreeMap::new();
+            while !world.is_over() {
+                for id in world.machines() {
+                    let Some(member) = world.member(id) else { continue };
+                    if runs.insert(id, world.group(id)) != Some(world.group(id)) {
+                        world.spawn_on(id, task(id, member));
+                    }
+                }
+                world.sleep(Duration::from_millis(50)).await;
+            }
+        };
+        self.spawn(spawning.boxed());
+    }
+
     /// The group of a member's current or last run.
     fn group(&self, id: MachineId) -> GroupId {
         self.state().nodes.get(&id).map(|node| node.group).unwrap_or_default()
@@ -476,6 +499,10 @@ impl ClientWorld for World {
 
     fn clock_rates(&self) -> (u64, u64) {
         self.profile().clock_rates
+    }
+
+    fn compacts_by_itself(&self) -> bool {
+        self.profile().switches.compaction.is_some()
     }
 
     fn is_over(&self) -> bool {

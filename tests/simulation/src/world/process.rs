@@ -69,6 +69,15 @@ impl Node {
         settings
     }
 
+    /// The monotonic clock of the current run.
+    pub fn clock(&self) -> Clock {
+        let group = self.group;
+        let leapt = self.leapt.clone();
+        Clock::new(move || {
+            scheduler::shown(group) + Duration::from_nanos(leapt.load(Ordering::Relaxed))
+        })
+    }
+
     pub fn start_with(
         &self,
         identity: Identity,
@@ -82,10 +91,6 @@ impl Node {
             cluster: identity.cluster,
             world: world.clone(),
         };
-        let (group, leapt) = (self.group, self.leapt.clone());
-        let clock = Clock::new(move || {
-            scheduler::shown(group) + Duration::from_nanos(leapt.load(Ordering::Relaxed))
-        });
         Start {
             settings: Settings { autopilot, ..self.settings(identity, profile) },
             disk: Arc::new(self.disk.clone()),
@@ -95,7 +100,7 @@ impl Node {
             wal: profile.wal.clone(),
             transport: Arc::new(endpoint),
             pool: BufferPool::new(POOL_BYTES),
-            clock: Some(clock),
+            clock: Some(self.clock()),
         }
     }
 }

@@ -22,7 +22,7 @@ const JOBS: NonZeroUsize = NonZeroUsize::new(2).unwrap();
 const SHRINK_RUNS: usize = 20;
 
 /// Signs that the members do all of their work. Each must show in some of the default seeds.
-const SIGNS: [&str; 14] = [
+const SIGNS: &[&str] = &[
     "seen: replaced segments",
     "seen: dropped tombstones",
     "seen: compressed segments",
@@ -32,6 +32,12 @@ const SIGNS: [&str; 14] = [
     "seen: users",
     "autopilot: Replace",
     "autopilot: Promote",
+    "compaction: by age",
+    "compaction: by number",
+    "compaction: near the quota",
+    "hashes: no alarm",
+    "hashes: member named",
+    "hashes: self-check fails",
     "doctor: outage",
     "doctor: partial outage",
     "remedy: start",
