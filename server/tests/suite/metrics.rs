@@ -1,6 +1,6 @@
 //! Tests of the metrics page: its URLs, its content, and the cost of many scrapes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_proto::api::etcdserverpb::cluster_client::ClusterClient;
@@ -21,7 +21,7 @@ use tonic::Request;
 /// Time limit for a response in these tests.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
-const DOCUMENT: &str = include_str!("../../../docs/reference/metrics.md");
+const DOCUMENT: &str = include_str!("../../../docs/operate/monitoring.md");
 
 pub(crate) async fn member() -> Server {
     let urls = vec![ServerUrl::http("127.0.0.1", 0)];
@@ -96,36 +96,6 @@ fn metrics(page: &str) -> BTreeMap<String, String> {
     named.collect()
 }
 
-#[tokio::test]
-async fn the_page_is_what_the_document_lists() {
-    let server = member().await;
-    let found = metrics(&page(&server).await);
-    let (tables, _) = DOCUMENT.split_once("## What differs from etcd's").unwrap();
-    let rows = tables.lines().filter_map(|line| line.strip_prefix("| `"));
-    let listed: BTreeMap<String, String> = rows
-        // The allocator's metrics are missing here: the test process has its own allocator.
-        .filter(|row| !row.starts_with("kvorum_heap_"))
-        .filter_map(|row| {
-            let (name, rest) = row.split_once('`')?;
-            let kind = rest.split('|').nth(1)?.trim();
-            let name = name.split('{').next()?;
-            Some((name.to_owned(), kind.to_owned()))
-        })
-        .collect();
-    let only = |these: &BTreeMap<String, String>, those: &BTreeMap<String, String>| {
-        let other = these.iter().filter(|(name, kind)| those.get(*name) != Some(*kind));
-        other.map(|(name, kind)| format!("{name} {kind}")).collect::<BTreeSet<_>>()
-    };
-    let none = BTreeSet::new();
-    assert_eq!(only(&found, &listed), none, "on the page and not so in docs/reference/metrics.md");
-    assert_eq!(only(&listed, &found), none, "in docs/reference/metrics.md and not so on the page");
-    assert!(found.keys().all(|name| {
-        ["etcd_", "kvorum_", "grpc_server_", "process_", "os_fd_"]
-            .iter()
-            .any(|prefix| name.starts_with(prefix))
-    }));
-}
-
 /// Names of etcd 3.7's metrics: first those after `etcd_debugging_`, then those after `etcd_`.
 const ETCD_DEBUGGING: &str = "auth_revision disk_backend_commit_rebalance_duration_seconds \
     disk_backend_commit_spill_duration_seconds disk_backend_commit_write_duration_seconds lease_granted_total \
@@ -166,10 +136,9 @@ async fn each_name_of_etcds_is_on_the_page_or_the_document_says_why_not() {
     let server = member().await;
     let found = metrics(&page(&server).await);
     let (_, differences) = DOCUMENT.split_once("These names of etcd's are not there:").unwrap();
-    let missing: Vec<&str> = differences
-        .lines()
-        .filter_map(|line| Some(line.strip_prefix("| `")?.split_once('`')?.0))
-        .collect();
+    let first_cells = differences.lines().filter_map(|line| line.split('|').nth(1));
+    let missing: Vec<&str> =
+        first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     let is_missing = |name: &str| {
         missing.iter().any(|missing| match missing.strip_suffix('*') {
             Some(first) => name.starts_with(first),

@@ -1,15 +1,11 @@
 //! Memory figures on the metrics page.
 
-use std::collections::BTreeSet;
-
 use kvorum_client::admin::{SetRequest, Settings};
 use kvorum_testkit::{Cluster, Endpoint, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::{MIB, client_of};
-
-const DOCUMENT: &str = include_str!("../../../docs/reference/metrics.md");
 
 async fn page(cluster: &Cluster) -> String {
     let url = &cluster.client_urls()[0];
@@ -66,21 +62,9 @@ async fn page_with_counts_of(cluster: &Cluster, grows: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_allocators_metrics_are_those_that_the_document_lists() {
+async fn the_allocators_metrics_are_on_the_page() {
     let cluster = Cluster::of(1).as_processes().start().await;
     let page = page(&cluster).await;
-    let is_ours = |(name, _): &(String, String)| name.starts_with("kvorum_heap_");
-    let found = page.lines().filter_map(|line| {
-        let (name, kind) = line.strip_prefix("# TYPE ")?.split_once(' ')?;
-        Some((name.to_owned(), kind.trim().to_owned()))
-    });
-    let listed = DOCUMENT.lines().filter_map(|line| {
-        let (name, rest) = line.strip_prefix("| `")?.split_once('`')?;
-        let kind = rest.split('|').nth(1)?.trim();
-        Some((name.split('{').next()?.to_owned(), kind.to_owned()))
-    });
-    let found: BTreeSet<_> = found.filter(is_ours).collect();
-    assert_eq!(found, listed.filter(is_ours).collect());
     assert!(value(&page, "kvorum_heap_allocated_bytes") > Some(0.0), "{page}");
     assert!(value(&page, "kvorum_heap_arenas") > Some(0.0), "{page}");
 }

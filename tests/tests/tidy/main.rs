@@ -3,8 +3,8 @@
 //! ```text
 //!  every .rs file --> Source (syntax, tokens, test lines) --> shape, names, text, circles, publishing
 //!  every Cargo.toml -> Manifest ----------------------------> manifests, publishing
-//!  every text file -----------------------------------------> text, versions
-//!  every .rs file and docs/reference/logs.md -------------------------> logs
+//!  every text file -----------------------------------------> text, versions, links
+//!  all Sources, and the pages that quote their messages ----> logs
 //! ```
 //!
 //! A rule is a function from a file to findings; a finding names the file, the line and the remedy. Each rule has tests
@@ -16,6 +16,7 @@
 //! Not checked here, because cargo does it better: formatting, clippy's lints, missing documentation, unsafe code.
 
 mod circles;
+mod links;
 mod logs;
 mod manifests;
 mod names;
@@ -64,16 +65,16 @@ fn the_tree_is_tidy() {
     let mut findings = BTreeSet::new();
     let mut sources = Vec::new();
     let mut manifests = Vec::new();
-    let mut log_page = String::new();
+    let mut tree = links::Tree::new();
     for path in &files {
-        let Ok(content) = std::fs::read_to_string(root.join(path)) else {
+        let content = std::fs::read_to_string(root.join(path)).ok();
+        tree.insert(path.clone(), content.clone());
+        let Some(content) = content else {
             continue; // Not text: a pinned example of a byte format, say.
         };
         findings.extend(text::names_nothing_outside(path, &content));
         findings.extend(versions::check(path, &content));
-        if path == logs::PAGE {
-            log_page = content;
-        } else if path.ends_with(".rs") && !source::is_generated(&content) {
+        if path.ends_with(".rs") && !source::is_generated(&content) {
             match Source::parse(path, content) {
                 Ok(source) => sources.push(source),
                 Err(finding) => _ = findings.insert(finding),
@@ -99,7 +100,8 @@ fn the_tree_is_tidy() {
     }
     findings.extend(publishing::check_dependencies(&manifests));
     findings.extend(names::listed_files_exist(&files));
-    findings.extend(logs::check(&sources, &log_page));
+    findings.extend(links::check(&tree));
+    findings.extend(logs::check(&sources, &root));
     assert!(sources.len() > 10 && manifests.len() > 10, "the walk found next to nothing");
     report(&findings);
 }

@@ -7,6 +7,5 @@ mod leftovers;
 mod names;
 pub mod node;
 mod opening;
-mod page;
 mod pods;
 mod units;

@@ -10,7 +10,7 @@ use crate::first_light::api::*;
 /// The number of attempts to pause a leader until one answers the read that waits for it.
 const PAUSES_MAX: usize = 10;
 
-/// The example of the README.
+/// The example in `docs/develop/embedding.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_outlives_the_leader() {
     let mut cluster = Cluster::of(3).start().await;

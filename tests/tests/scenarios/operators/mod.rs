@@ -14,6 +14,7 @@ mod leases;
 mod monitoring;
 mod outages;
 mod quotas;
+mod reference;
 mod top;
 
 use std::process::{Command, Output};

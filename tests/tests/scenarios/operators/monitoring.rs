@@ -22,7 +22,7 @@ const ETCD_DASHBOARD: &str = "etcd_server_has_leader grpc_server_started_total g
     etcd_network_peer_round_trip_time_seconds_bucket";
 
 /// The metrics page of the cluster's first member.
-async fn page(cluster: &Cluster) -> String {
+pub async fn page(cluster: &Cluster) -> String {
     let url = cluster.client_urls().remove(0);
     let mut stream = TcpStream::connect(url.trim_start_matches("http://")).await.unwrap();
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").await.unwrap();
