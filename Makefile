@@ -19,7 +19,7 @@ help:
 
 ##@ Before a commit
 
-.PHONY: quick check fmt-check clippy test doc fmt lint deny semver
+.PHONY: quick check fmt-check clippy test doc book reference fmt lint deny semver
 
 quick: PACKAGE = $(if $(filter kvorum-% base2histogram,$(C)),$(C),kvorum-$(C))
 quick: ## Formats one crate, and runs clippy and its tests (C=mvcc).
@@ -42,6 +42,14 @@ test: ## All tests, as the README says.
 
 doc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
+
+book: ## Builds docs/ into target/book, and checks its links (needs micromamba).
+	tools=$$(.ci/fetch-mdbook) && $$tools/mdbook build
+	.ci/book-links check docs target/book
+
+reference: ## Generates the pages on flags, commands, metrics and log lines from the code.
+	$(TEST_PROGRAMS)
+	UPDATE_GENERATED=1 $(CARGO) test --workspace --test scenarios --test tidy -- operators::reference the_tree_is_tidy
 
 fmt: ## Formats the tree.
 	$(CARGO) fmt --all
