@@ -4,3 +4,4 @@
 pub mod compaction;
 pub mod doctor;
 pub mod hashes;
+pub mod migration;
