@@ -255,7 +255,7 @@ async fn serve_member(
             });
         }
         never = systemd::run_watchdog(&server) => match never {},
-        ended = live::run(&server, (config, from), (&relay, orders)) => Some(ended),
+        ended = live::run(&server, config, from, &relay, orders) => Some(ended),
         name = signals.next() => {
             info!(signal = name, "stopping");
             systemd::stopping();

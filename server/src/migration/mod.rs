@@ -2,7 +2,6 @@
 //!
 //! It may use `embed` and the folders below it.
 
-mod first_copy;
+pub(crate) mod conversion;
 pub(crate) mod live;
 pub(crate) mod offline;
-pub(crate) mod progress_bar;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::{EtcdData, ReadOptions};
 
-use super::progress_bar::WithProgress;
+use super::conversion::Conversion;
 use crate::config::ConvertArguments;
 use crate::member::etcd_data::{Source, compare, marks, members_flag, open};
 use crate::member::restore::{bootstrap, names};
@@ -45,7 +45,7 @@ fn migrate(settings: &ConvertArguments) -> Result<(), String> {
     let bootstrap = bootstrap(config, &marks(&data)?);
     let members = names(&bootstrap);
     let source = Source(data);
-    staging.finish(&WithProgress::new(&source), bootstrap)?;
+    staging.finish(&Conversion::new(&source), bootstrap)?;
     errln!("migrated {}", from.display());
     errln!("  into       {}", data_dir.display());
     errln!("  member     {}", config.name);

@@ -10,7 +10,10 @@ mod state;
 mod upstream;
 
 pub(crate) use accounts::Accounts;
-pub(crate) use phase::{FOLLOWING, PAUSED, Phase, is_migration_alarm, wait_until};
+pub(crate) use kvorum_policy::migration::Phase;
+pub(crate) use phase::{
+    corrupt_alarm, has_other_alarm, is_migration_alarm, is_suspended, phase_of, wait_until,
+};
 pub(crate) use requests::{API_VERSION, EVERY_KEY, revision_request};
 pub(crate) use state::{Order, OrderKind, Refusal, Relay, UpstreamSlot};
 pub(crate) use upstream::Upstream;

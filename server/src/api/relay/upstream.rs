@@ -21,8 +21,12 @@ pub(crate) struct Upstream {
 
 impl Upstream {
     pub(crate) fn new(client: &Client, cluster: u64) -> Upstream {
-        let (rules, state) = Default::default();
-        Upstream { client: client.failing_fast(), cluster, rules, state }
+        Upstream {
+            client: client.failing_fast(),
+            cluster,
+            rules: Mutex::default(),
+            state: Default::default(),
+        }
     }
 
     /// The etcd's users and roles, without passwords. None before they were read.

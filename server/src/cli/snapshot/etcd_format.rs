@@ -10,8 +10,8 @@ use crate::config::RestoreArguments;
 use crate::member::etcd_data::{Source, marks, open};
 use crate::member::restore::names;
 use crate::member::staging::Staging;
+use crate::migration::conversion::Conversion;
 use crate::migration::offline::report_alarm;
-use crate::migration::progress_bar::WithProgress;
 
 /// Restores a backup in etcd's format as `kvorum snapshot restore` does with one in kvorum's.
 pub(crate) fn restore(settings: &RestoreArguments, staging: Staging) -> Result<(), String> {
@@ -25,7 +25,7 @@ pub(crate) fn restore(settings: &RestoreArguments, staging: Staging) -> Result<(
     let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();
     let source = Source(data);
     let restored =
-        new_cluster::restore(settings, staging, &WithProgress::new(&source), &marks, None)?;
+        new_cluster::restore(settings, staging, &Conversion::new(&source), &marks, None)?;
     errln!("restored {}, a backup in etcd's format", settings.path.display());
     errln!("  member     {}", settings.member.name);
     errln!("  cluster    {}", names(&restored.bootstrap));

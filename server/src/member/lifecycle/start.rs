@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_metrics::Registry;
+use kvorum_peer::Acceptor;
 use kvorum_peer::socket::BoundListener;
-use kvorum_peer::{Acceptor, CoreMember};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -17,7 +17,7 @@ use super::peer_service::PeerService;
 use super::{Running, Started};
 use crate::api::components::Components;
 use crate::api::grpc::{Context, Watches};
-use crate::api::relay::Phase;
+use crate::api::relay::is_suspended;
 use crate::limits::descriptors::Descriptors;
 use crate::limits::memory::{Memory, MemoryLimit, MemoryMonitor};
 use crate::limits::space;
@@ -191,16 +191,13 @@ impl Running {
         self.tasks.spawn(components.compaction_hashes.clone().run(member()));
         let indexed_revision = components.metrics.catalog.indexed_revision.clone();
         self.tasks.spawn(timeline.clone().run(member(), indexed_revision));
-        // A cluster that follows an etcd is compacted as that is.
-        let is_migrating =
-            |member: &CoreMember| Phase::of(&member.reader().alarms()).is_migrating();
         let policy = config.maintenance.auto_compaction;
         if let Some(quota_bytes) =
             space.quota_bytes().filter(|_| config.maintenance.compact_near_quota)
         {
-            self.tasks.spawn(near_quota::run(member(), clock.clone(), quota_bytes, is_migrating));
+            self.tasks.spawn(near_quota::run(member(), clock.clone(), quota_bytes, is_suspended));
         }
-        self.tasks.spawn(auto_compaction::run(member(), timeline, clock, policy, is_migrating));
+        self.tasks.spawn(auto_compaction::run(member(), timeline, clock, policy, is_suspended));
         self.tasks.spawn(space::watch(member(), space, config.storage.auto_disarm));
         self.tasks.spawn(components.scrubber.clone().run());
         self.tasks.spawn(components.eraser.clone().run(config.maintenance.erase_interval));

@@ -1,5 +1,7 @@
 //! The changes of a running cluster, revision by revision.
 
+use std::vec::IntoIter;
+
 use futures_util::FutureExt;
 use kvorum_client::{Error, Watch, WatchOptions, WatchUpdate};
 use kvorum_proto::api::mvccpb::Event;
@@ -36,11 +38,14 @@ impl Revision {
     }
 }
 
-/// A watch of all keys. It goes on at another member when one fails.
+/// A watch of all keys. It resumes at another member when one fails.
 pub(super) struct Changes {
     source: Remote,
     watch: Watch,
-    /// The last revision that was returned.
+    batch_max: usize,
+    /// Revisions that were received and not returned yet.
+    received: IntoIter<Revision>,
+    /// The last revision that was received.
     last: i64,
     /// The end of the watch, if it came together with revisions.
     end: Option<Error>,
@@ -48,15 +53,24 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Receives everything after revision `last`.
-    pub(super) fn after(source: &Remote, last: i64) -> Changes {
+    pub(super) fn after(source: &Remote, last: i64, batch_max: usize) -> Changes {
         let options = WatchOptions::new().from_key().start_revision(last.saturating_add(1));
         let options = options.fragment().queue_bytes(BUFFER_BYTES_MAX);
         let watch = source.client.requiring_leader().watch(EVERY_KEY, options);
-        Changes { source: source.clone(), watch, last, end: None }
+        let received = IntoIter::default();
+        Changes { source: source.clone(), watch, batch_max, received, last, end: None }
     }
 
-    /// All revisions that were received since the last call, without gaps. Nothing is lost if the future is dropped.
+    /// The next revisions, without gaps, and at most `batch_max`. Nothing is lost if the future is dropped.
     pub(super) async fn next(&mut self) -> Result<Vec<Revision>> {
+        if self.received.as_slice().is_empty() {
+            self.received = self.receive().await?.into_iter();
+        }
+        Ok(self.received.by_ref().take(self.batch_max).collect())
+    }
+
+    /// Waits for a revision, and returns all that have arrived.
+    async fn receive(&mut self) -> Result<Vec<Revision>> {
         let mut revisions = Vec::new();
         while self.end.is_none() {
             let update = match revisions.is_empty() {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kvorum_machine::txn::has_put;
 use kvorum_machine::{Alarm, BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, OWN_REVISION};
 use kvorum_mvcc::Read;
+use kvorum_policy::migration::{Phase, REPLAYING_ALARM};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
@@ -15,8 +16,8 @@ use kvorum_types::{KeyRange, key_after};
 use prost::Message;
 
 use super::changes::Revision;
-use super::leases::Grant;
-use crate::api::relay::{FOLLOWING, PAUSED, Phase};
+use super::replica::Grant;
+use crate::api::relay::corrupt_alarm;
 
 /// A command of the member itself, which needs no permission.
 pub(super) fn command(kind: CommandKind, request: &impl Message) -> Command {
@@ -31,7 +32,8 @@ pub(super) fn command(kind: CommandKind, request: &impl Message) -> Command {
 
 /// The command that raises or ends an alarm.
 pub(super) fn change_alarm(alarm: Alarm, action: AlarmAction) -> Command {
-    let (member_id, alarm) = (alarm.member.0, alarm.kind.number());
+    let member_id = alarm.member.0;
+    let alarm = alarm.kind.number();
     command(CommandKind::Alarm, &pb::AlarmRequest { action: action.into(), member_id, alarm })
 }
 
@@ -47,25 +49,20 @@ pub(super) fn revoke(id: i64) -> Command {
 
 /// An entry with these commands, which are applied although the alarms of a phase stand. It leaves the cluster in `phase`.
 pub(super) fn entry(commands: Vec<Command>, phase: Phase) -> Bytes {
-    let end = [FOLLOWING, PAUSED].map(|alarm| change_alarm(alarm, AlarmAction::Deactivate));
-    let raise = phase.alarms().map(|alarm| change_alarm(alarm, AlarmAction::Activate));
-    encode(end.into_iter().chain(commands).chain(raise).collect())
+    let change = |id, action| change_alarm(corrupt_alarm(id), action);
+    let end = Phase::SWITCHING.alarms().map(|id| change(id, AlarmAction::Deactivate));
+    let raise = phase.alarms().map(|id| change(id, AlarmAction::Activate));
+    encode(end.chain(commands).chain(raise).collect())
 }
 
 /// An entry that changes nothing.
 pub(super) fn no_change() -> Bytes {
-    encode(vec![change_alarm(FOLLOWING, AlarmAction::Get)])
+    encode(vec![change_alarm(corrupt_alarm(REPLAYING_ALARM), AlarmAction::Get)])
 }
 
 fn encode(commands: Vec<Command>) -> Bytes {
     // Nobody waits for the outcomes, so the batch names no member.
-    let batch = Batch {
-        origin: 0,
-        incarnation: 0,
-        sequence: 0,
-        commands,
-        format_version: BATCH_FORMAT_VERSION,
-    };
+    let batch = Batch { commands, format_version: BATCH_FORMAT_VERSION, ..Batch::default() };
     Entry { batches: vec![batch], second: None }.encode_to_vec().into()
 }
 
@@ -185,7 +182,6 @@ mod tests {
     use kvorum_types::Position;
 
     use super::*;
-    use crate::migration::live::lead::FOLLOWS;
 
     /// A state machine that applies one entry after the other.
     struct Cluster {
@@ -194,12 +190,12 @@ mod tests {
     }
 
     impl Cluster {
-        /// One that follows an etcd.
-        fn held() -> Cluster {
+        /// One that replays an etcd.
+        fn replaying() -> Cluster {
             let disk = Arc::new(FaultyDisk::new());
             let opened = open(disk, Path::new("/data"), Default::default(), LogExtent::default());
             let mut cluster = Cluster { machine: opened.unwrap().machine, index: 0 };
-            cluster.apply(entry(Vec::new(), FOLLOWS));
+            cluster.apply(entry(Vec::new(), Phase::REPLAYING));
             cluster
         }
 
@@ -247,11 +243,12 @@ mod tests {
 
     #[test]
     fn only_the_revisions_of_the_etcd_are_applied_until_the_take_over() {
-        let mut cluster = Cluster::held();
+        let mut cluster = Cluster::replaying();
         let write = || replay(&revision(2, vec![put("a", 1)]));
         cluster.send(write());
         assert_eq!(cluster.revision(), 1);
-        cluster.apply(entry(vec![write(), replay(&revision(3, vec![put("a", 2)]))], FOLLOWS));
+        cluster
+            .apply(entry(vec![write(), replay(&revision(3, vec![put("a", 2)]))], Phase::REPLAYING));
         assert_eq!((cluster.revision(), cluster.version("a")), (3, 2));
         cluster.send(replay(&revision(4, vec![put("a", 3)])));
         assert_eq!(cluster.revision(), 3);
@@ -262,36 +259,39 @@ mod tests {
 
     #[test]
     fn a_difference_changes_nothing() {
-        let mut cluster = Cluster::held();
+        let mut cluster = Cluster::replaying();
         for events in [vec![put("a", 2)], vec![delete("a")], vec![put("b", 1), put("a", 7)]] {
-            cluster.apply(entry(vec![replay(&revision(2, events))], FOLLOWS));
+            cluster.apply(entry(vec![replay(&revision(2, events))], Phase::REPLAYING));
             assert_eq!(cluster.revision(), 1);
         }
     }
 
     #[test]
     fn a_key_that_is_put_and_deleted_in_one_revision_leaves_both_changes() {
-        let mut cluster = Cluster::held();
+        let mut cluster = Cluster::replaying();
         let twice = vec![put("a", 1), put("b", 1), delete("b")];
-        cluster.apply(entry(vec![replay(&revision(2, twice))], FOLLOWS));
+        cluster.apply(entry(vec![replay(&revision(2, twice))], Phase::REPLAYING));
         assert_eq!((cluster.revision(), cluster.version("a"), cluster.version("b")), (2, 1, 0));
         // The same revision again: no key has the version from before.
-        cluster.apply(entry(vec![replay(&revision(2, vec![put("a", 1), put("b", 1)]))], FOLLOWS));
+        cluster.apply(entry(
+            vec![replay(&revision(2, vec![put("a", 1), put("b", 1)]))],
+            Phase::REPLAYING,
+        ));
         assert_eq!(cluster.revision(), 2);
     }
 
     #[test]
     fn many_deletions_leave_the_keys_between_them() {
-        let mut cluster = Cluster::held();
+        let mut cluster = Cluster::replaying();
         let name = |number: usize| format!("{number:04}");
         let puts = (0..2000).map(|number| put(&name(number), 1)).collect();
-        cluster.apply(entry(vec![replay(&revision(2, puts))], FOLLOWS));
+        cluster.apply(entry(vec![replay(&revision(2, puts))], Phase::REPLAYING));
         let deletions = (0..2000).filter(|number| number % 700 != 3).map(|n| delete(&name(n)));
         let deletions = revision(3, deletions.collect());
         assert!(deletions.is_large_deletion());
         let command = replay_deletions(&deletions, &cluster.reader().store().view());
         assert!(command.request.len() < 300, "{} bytes", command.request.len());
-        cluster.apply(entry(vec![command], FOLLOWS));
+        cluster.apply(entry(vec![command], Phase::REPLAYING));
         let left = cluster.reader().store().view().count(&KeyRange::all(), 0).unwrap();
         assert_eq!((cluster.revision(), left, cluster.version("0703")), (3, 3, 1));
     }
@@ -299,8 +299,8 @@ mod tests {
     /// Deletions are allowed while NOSPACE stands. Without the puts before them they would get other revisions.
     #[test]
     fn a_full_quota_refuses_all_revisions_of_an_entry_alike() {
-        let mut cluster = Cluster::held();
-        cluster.apply(entry(vec![replay(&revision(2, vec![put("a", 1)]))], FOLLOWS));
+        let mut cluster = Cluster::replaying();
+        cluster.apply(entry(vec![replay(&revision(2, vec![put("a", 1)]))], Phase::REPLAYING));
         let full = pb::AlarmRequest {
             action: AlarmAction::Activate.into(),
             member_id: 0,
@@ -308,7 +308,7 @@ mod tests {
         };
         cluster.send(command(CommandKind::Alarm, &full));
         let revisions = [revision(3, vec![put("b", 1)]), revision(4, vec![delete("a")])];
-        cluster.apply(entry(revisions.iter().map(replay).collect(), FOLLOWS));
+        cluster.apply(entry(revisions.iter().map(replay).collect(), Phase::REPLAYING));
         assert_eq!((cluster.revision(), cluster.version("a")), (2, 1));
     }
 }

@@ -13,33 +13,11 @@ use kvorum_types::key_after;
 
 use super::error::{MigrateError, Result};
 use super::remote::Remote;
+use super::replica::Replica;
 use crate::api::relay::EVERY_KEY;
 
 /// Number of attempts. One fails if a side is compacted meanwhile.
 const ATTEMPTS_MAX: usize = 5;
-
-/// The cluster that replays the revisions of another one. Reads return None if their revision was compacted.
-pub(super) trait Replica {
-    /// The last revision that was replayed.
-    fn revision(&self) -> i64;
-
-    /// Drops the history up to a revision, unless that has been done.
-    async fn compact(&self, revision: i64) -> Result<()>;
-
-    /// The hash of all data up to a revision, and the compaction revision at that time.
-    async fn hash(&self, revision: i64) -> Result<Option<(u32, i64)>>;
-
-    /// Some keys at a revision, from `start` on.
-    async fn page(&self, revision: i64, start: Bytes) -> Result<Option<Page>>;
-}
-
-/// Some keys of a replica, in order.
-#[derive(Debug, Default)]
-pub(super) struct Page {
-    pub(super) keys: Vec<KeyValue>,
-    /// True if no key comes after them.
-    pub(super) is_last: bool,
-}
 
 /// The result of comparing two hashes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -1,9 +1,10 @@
-//! Requests to the process that follows an etcd, over a Unix socket in its data directory.
+//! Requests to the process that replays an etcd, over a Unix socket in its data directory.
 //!
 //! A request is one line: `status`, or `take-over` with the words `force` and `stop` as options. The answer is lines for the
 //! operator, and a last one that is `done` or begins with `failed: `. At the line `stop` the asking process runs the command
 //! that stops the etcd, with the operator's rights, and then writes a line.
 
+use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::AsRawFd;
@@ -14,6 +15,7 @@ use std::process::{Command, ExitCode, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_policy::migration::take_over::Options;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
@@ -42,101 +44,93 @@ const STOP: &str = "stop";
 /// The exit code after a take-over whose command that stops the etcd has failed.
 const STOP_FAILED: u8 = 3;
 
-/// The options of a take-over.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Options {
-    pub(super) is_forced: bool,
-    pub(super) stops_etcd: bool,
-}
-
 /// A request to take over. If it is dropped before its end, the operator is told to repeat it.
-pub(super) struct TakeOver {
+pub(super) struct Request {
     pub(super) options: Options,
-    /// None after the end.
-    operator: Option<Reporter>,
+    lines: mpsc::Sender<String>,
+    /// The line that is sent when this is dropped.
+    last_line: String,
     /// Receives when the etcd was stopped. Closed if the asking process is gone.
     stopped: oneshot::Receiver<()>,
 }
 
-/// Sends lines to the operator.
-#[derive(Clone)]
-pub(super) struct Reporter(mpsc::Sender<String>);
-
-/// The requests to take over that wait for the task.
-pub(super) struct TakeOvers {
-    sender: mpsc::Sender<TakeOver>,
-    receiver: mpsc::Receiver<TakeOver>,
+/// The requests that wait for the task.
+pub(super) struct Requests {
+    sender: mpsc::Sender<Request>,
+    receiver: mpsc::Receiver<Request>,
 }
 
-impl Reporter {
-    pub(super) fn report(&self, line: impl Into<String>) {
-        let line = line.into();
+impl Request {
+    /// Sends a line to the operator.
+    pub(super) fn report(&self, line: impl Display) {
         tracing::info!("take-over: {line}");
         // The operator may have gone away, or may not read.
-        let _ = self.0.try_send(line);
-    }
-}
-
-impl TakeOver {
-    pub(super) fn reporter(&self) -> Reporter {
-        self.operator.clone().expect("the request has not ended")
+        let _ = self.lines.try_send(line.to_string());
     }
 
-    /// True if the asking process is gone. Call it before [`TakeOver::stop_etcd`].
-    pub(super) fn is_abandoned(&mut self) -> bool {
-        self.stopped.try_recv() != Err(oneshot::error::TryRecvError::Empty)
+    /// Fails if the asking process is gone. Call it before [`Request::stop_etcd`].
+    pub(super) fn check_connected(&mut self) -> Result<()> {
+        let is_waiting = self.stopped.try_recv() == Err(oneshot::error::TryRecvError::Empty);
+        if is_waiting { Ok(()) } else { Err(MigrateError::Abandoned) }
     }
 
     /// Has the asking process run its command. Returns when that has ended, or the process is gone.
     pub(super) async fn stop_etcd(&mut self) {
-        self.reporter().report(STOP);
+        self.report(STOP);
         let _ = (&mut self.stopped).await;
     }
 
-    pub(super) fn finish(mut self, result: Result<()>) {
-        self.end(result.as_ref().copied());
+    pub(super) fn succeed(mut self) {
+        self.last_line = DONE.to_owned();
     }
 
-    fn end(&mut self, result: Result<(), &MigrateError>) {
-        if let Some(operator) = self.operator.take() {
-            operator.report(
-                result.map_or_else(|error| format!("{FAILED}{error}"), |()| DONE.to_owned()),
-            );
-        }
+    pub(super) fn fail(mut self, error: &MigrateError) {
+        self.last_line = format!("{FAILED}{error}");
     }
 }
 
-impl Drop for TakeOver {
+impl Drop for Request {
     fn drop(&mut self) {
-        self.end(Err(&MigrateError::Interrupted));
+        self.report(&self.last_line);
     }
 }
 
-impl TakeOvers {
-    pub(super) fn new() -> TakeOvers {
+impl Requests {
+    pub(super) fn new() -> Requests {
         let (sender, receiver) = mpsc::channel(1);
-        TakeOvers { sender, receiver }
+        Requests { sender, receiver }
     }
 
-    pub(super) async fn next(&mut self) -> TakeOver {
+    pub(super) async fn next(&mut self) -> Request {
         self.receiver.recv().await.expect("this holds a sender")
     }
 
     /// Makes a request the next one.
-    pub(super) fn put_back(&self, request: TakeOver) {
+    pub(super) fn put_back(&self, request: Request) {
         enqueue(&self.sender, request);
     }
 
     pub(super) fn refuse_waiting(&mut self, error: &MigrateError) {
-        if let Ok(mut request) = self.receiver.try_recv() {
-            request.end(Err(error));
+        if let Ok(request) = self.receiver.try_recv() {
+            request.fail(error);
+        }
+    }
+
+    /// Refuses further requests until `work` is done.
+    pub(super) async fn refuse_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = Box::pin(work);
+        loop {
+            tokio::select! {
+                done = &mut work => return done,
+                request = self.next() => request.fail(&MigrateError::Busy),
+            }
         }
     }
 }
 
-fn enqueue(requests: &mpsc::Sender<TakeOver>, request: TakeOver) {
+fn enqueue(requests: &mpsc::Sender<Request>, request: Request) {
     if let Err(error) = requests.try_send(request) {
-        error.into_inner().finish(Err(MigrateError::Busy));
+        error.into_inner().fail(&MigrateError::Busy);
     }
 }
 
@@ -154,9 +148,9 @@ impl Control {
     pub(super) fn open(
         data_dir: &Path,
         status: Status,
-        take_overs: &TakeOvers,
+        requests: &Requests,
     ) -> io::Result<Control> {
-        let requests = take_overs.sender.clone();
+        let requests = requests.sender.clone();
         let socket = SocketPath::of(data_dir)?;
         // The lock on the data directory is held, so this is left from an earlier process.
         match fs::remove_file(&socket.path) {
@@ -186,7 +180,7 @@ impl Drop for Control {
     }
 }
 
-async fn answer(mut stream: UnixStream, status: Status, requests: mpsc::Sender<TakeOver>) {
+async fn answer(mut stream: UnixStream, status: Status, requests: mpsc::Sender<Request>) {
     let (mut from_operator, mut to_operator) = stream.split();
     let request = timeout(REQUEST_TIME_MAX, read_line(&mut from_operator)).await;
     let request = request.ok().flatten().unwrap_or_default();
@@ -197,7 +191,8 @@ async fn answer(mut stream: UnixStream, status: Status, requests: mpsc::Sender<T
         Some((&"take-over", words)) => {
             let options =
                 Options { is_forced: words.contains(&"force"), stops_etcd: words.contains(&STOP) };
-            enqueue(&requests, TakeOver { options, operator: Some(Reporter(sender)), stopped });
+            let last_line = format!("{FAILED}{}", MigrateError::Interrupted);
+            enqueue(&requests, Request { options, lines: sender, last_line, stopped });
         }
         _ => {
             let answer = match request.as_str() {
@@ -250,7 +245,7 @@ impl SocketPath {
     }
 }
 
-/// Sends a request to the process that follows an etcd, and prints its answer.
+/// Sends a request to the process that replays an etcd, and prints its answer.
 pub(crate) fn ask(request: &FollowRequest) -> ExitCode {
     match send_request(request) {
         Ok(Some(stop)) if !stop.as_ref().is_ok_and(ExitStatus::success) => {

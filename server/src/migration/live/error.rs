@@ -8,13 +8,13 @@ use bytes::Bytes;
 use kvorum_client::EtcdError;
 use kvorum_consensus::RepairError;
 use kvorum_mvcc::ReadError;
+use kvorum_policy::migration::REPLAYING_ALARM;
 
 use super::progress::Progress;
-use crate::api::relay::FOLLOWING;
 
 pub(super) type Result<T, E = MigrateError> = std::result::Result<T, E>;
 
-/// An error of following, of a take-over, or of the way back.
+/// An error of the replay, of a take-over, or of the way back.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MigrateError {
     /// A call at a cluster has failed. It may succeed later.
@@ -34,9 +34,8 @@ pub(crate) enum MigrateError {
     )]
     StartAllAgain(Box<MigrateError>),
     #[error(
-        "the alarm CORRUPT of member {} was disarmed in the new cluster, which took writes of its own since: delete the \
-         new data directory and start again",
-        FOLLOWING.member.0
+        "the alarm CORRUPT of member {REPLAYING_ALARM} was disarmed in the new cluster, which took writes of its own since: delete the \
+         new data directory and start again"
     )]
     Disarmed,
     #[error("members of the new cluster hold different data (kvorumctl alarm list)")]
@@ -99,7 +98,7 @@ pub(crate) enum MigrateError {
     #[error("another take-over is in progress")]
     Busy,
     #[error("this cluster follows no etcd: see `kvorum migrate status`")]
-    NotFollowing,
+    NotReplaying,
     #[error(
         "this member is a learner: take over at a voter, or promote it first (kvorumctl member promote)"
     )]

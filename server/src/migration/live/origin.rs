@@ -16,7 +16,7 @@ use super::error::{MigrateError, Result};
 pub(super) const FILE: &str = "followed-etcd";
 pub(super) const UNFINISHED: &str = "followed-etcd.tmp";
 
-const UPSTREAM: &str = "upstream";
+pub(super) const UPSTREAM: &str = "upstream";
 /// The magic, and the format version 1.
 const UPSTREAM_HEADER: &[u8] = b"kvupstrm\x01\0\0\0";
 
@@ -66,11 +66,11 @@ pub(super) fn read_upstream(data_dir: &Path) -> Result<Option<SetUpstreamRequest
     order.map(Some).ok_or_else(|| MigrateError::of_file(&path)(io::Error::other(damaged)))
 }
 
-pub(super) fn remove_upstream(data_dir: &Path) -> Result<()> {
-    let path = data_dir.join(UPSTREAM);
-    match RealDisk::new().remove(&path) {
+/// Deletes a file, if it exists.
+pub(super) fn remove(path: &Path) -> Result<()> {
+    match RealDisk::new().remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(MigrateError::of_file(&path)),
+        removed => removed.map_err(MigrateError::of_file(path)),
     }
 }
 
@@ -106,8 +106,8 @@ mod tests {
                 assert!(read_upstream(dir.path()).is_err(), "byte {at}");
             }
         }
-        remove_upstream(dir.path()).unwrap();
-        remove_upstream(dir.path()).unwrap();
+        remove(&path).unwrap();
+        remove(&path).unwrap();
     }
 
     #[test]

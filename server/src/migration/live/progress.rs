@@ -16,6 +16,7 @@ const MEASURED_MIN: Duration = Duration::from_millis(900);
 const NEAR_MAX: i64 = 50;
 
 /// The revisions of both sides, as they were seen last.
+#[derive(Default)]
 pub(super) struct ProgressTracker(Mutex<State>);
 
 #[derive(Default)]
@@ -41,8 +42,8 @@ struct Sample {
 pub(crate) enum Progress {
     /// Nothing is known yet.
     Connecting,
-    /// The new cluster follows the etcd.
-    Following {
+    /// The new cluster replays the etcd.
+    Replaying {
         /// Its newest revision.
         revision: i64,
         /// Number of revisions of the etcd that it lacks.
@@ -67,10 +68,6 @@ pub(crate) enum TimeLeft {
 }
 
 impl ProgressTracker {
-    pub(super) fn new() -> ProgressTracker {
-        ProgressTracker(Mutex::default())
-    }
-
     /// Records the newest revisions of the etcd and of the new cluster.
     pub(super) fn record(&self, source: i64, target: i64) {
         self.record_at(Instant::now(), source, target);
@@ -90,10 +87,10 @@ impl ProgressTracker {
         self.0.lock().is_lost = true;
     }
 
-    pub(super) fn set_following(&self, is_following: bool) {
+    pub(super) fn set_replaying(&self, is_replaying: bool) {
         let mut state = self.0.lock();
-        state.has_taken_over = !is_following;
-        if !is_following {
+        state.has_taken_over = !is_replaying;
+        if !is_replaying {
             state.samples.clear();
         }
     }
@@ -110,14 +107,15 @@ impl ProgressTracker {
             return Progress::Lost(last.target);
         }
         let lag = |sample: &Sample| sample.source.saturating_sub(sample.target);
-        let (time, closed) = (last.at.duration_since(first.at), lag(first) - lag(last));
+        let time = last.at.duration_since(first.at);
+        let closed = lag(first) - lag(last);
         let time_left = match lag(last) {
             0 => TimeLeft::About(Duration::ZERO),
             _ if time < MEASURED_MIN => TimeLeft::Unknown,
             left if closed > 0 => TimeLeft::About(time.mul_f64(left as f64 / closed as f64)),
             _ => TimeLeft::Endless,
         };
-        Progress::Following { revision: last.target, lag: lag(last), time_left }
+        Progress::Replaying { revision: last.target, lag: lag(last), time_left }
     }
 }
 
@@ -132,10 +130,10 @@ impl fmt::Display for Progress {
                     "the old cluster does not answer, trying again: revision {revision} is here"
                 )
             }
-            Progress::Following { revision, lag: 0..=NEAR_MAX, .. } => {
+            Progress::Replaying { revision, lag: 0..=NEAR_MAX, .. } => {
                 write!(f, "following: revision {revision}, nothing left, ready to take over")
             }
-            Progress::Following { revision, lag, time_left } => {
+            Progress::Replaying { revision, lag, time_left } => {
                 write!(f, "following: revision {revision}, {lag} behind")?;
                 match time_left {
                     TimeLeft::Unknown => Ok(()),
@@ -153,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_time_left_follows_from_the_speed() {
-        let (progress, begun) = (ProgressTracker::new(), Instant::now());
+        let (progress, begun) = (ProgressTracker::default(), Instant::now());
         assert_eq!(progress.current(), Progress::Connecting);
         let record = |second: u64, source, target| {
             progress.record_at(begun + Duration::from_secs(second), source, target);
@@ -164,19 +162,19 @@ mod tests {
         let left = TimeLeft::About(Duration::from_secs(7));
         assert_eq!(
             record(2, 1100, 400),
-            Progress::Following { revision: 400, lag: 700, time_left: left }
+            Progress::Replaying { revision: 400, lag: 700, time_left: left }
         );
         assert_eq!(progress.current().to_string(), "following: revision 400, 700 behind, 7 s left");
         assert!(record(3, 1100, 1100).to_string().contains("ready to take over"));
         // The etcd was asked before the new cluster applied its newest revision.
         assert!(record(4, 1100, 1105).to_string().contains("nothing left"));
-        progress.set_following(false);
+        progress.set_replaying(false);
         assert_eq!(progress.current(), Progress::TakenOver);
     }
 
     #[test]
     fn a_new_member_that_is_too_slow_is_told_so() {
-        let (progress, begun) = (ProgressTracker::new(), Instant::now());
+        let (progress, begun) = (ProgressTracker::default(), Instant::now());
         progress.record_at(begun, 1000, 100);
         progress.record_at(begun + Duration::from_secs(1), 2000, 200);
         let said = progress.current().to_string();
@@ -185,7 +183,7 @@ mod tests {
 
     #[test]
     fn an_etcd_that_does_not_answer_cannot_be_taken_over() {
-        let progress = ProgressTracker::new();
+        let progress = ProgressTracker::default();
         progress.record(7, 7);
         assert!(progress.current().to_string().contains("ready to take over"));
         progress.record_outage();

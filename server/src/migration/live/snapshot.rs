@@ -4,11 +4,13 @@ use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_client::{Error, SnapshotFormat};
 use kvorum_consensus::remove_member_files;
 use kvorum_disk::{Disk, RealDisk};
+use kvorum_etcd_data::ReadOptions;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::info;
@@ -16,26 +18,25 @@ use tracing::info;
 use super::error::{MigrateError, Result};
 use super::origin;
 use super::remote::{Remote, WORK_TIME_MAX};
-use crate::api::relay::FOLLOWING;
 use crate::config::{ClusterState, FollowArguments, MemberConfig};
 use crate::member::dirs::Dirs;
-use crate::migration::first_copy::convert_followed;
+use crate::member::etcd_data::{self, MEMBER, NEW, Source};
+use crate::member::restore::bootstrap;
+use crate::migration::conversion::Conversion;
 use crate::net::sockets::check_free;
 
 /// A backup of the etcd, in the new data directory until it is read.
 pub(super) const BACKUP: &str = "etcd-backup.db";
-/// The directory of the member once it is complete.
-const MEMBER: &str = "member";
 /// The directory of a member that starts again, until it is deleted.
-const FORGOTTEN: &str = "member.deleted";
+const DELETED: &str = "member.deleted";
 /// Files and directories that an interrupted run may leave.
-const LEFT: [&str; 8] = [
+const LEFTOVERS: [&str; 8] = [
     BACKUP,
-    FORGOTTEN,
-    // The name of `FORGOTTEN` up to version 0.3.0.
+    DELETED,
+    // The name of `DELETED` up to version 0.3.0.
     "member.old",
     "LOCK",
-    "member.new",
+    NEW,
     "migrate.sock",
     origin::FILE,
     origin::UNFINISHED,
@@ -75,40 +76,58 @@ pub(crate) async fn prepare(settings: &FollowArguments) -> Result<()> {
             "{dir}: another process has just created a member here"
         )));
     }
-    delete(&data_dir.join(FORGOTTEN))?;
-    // Before there is a member, so that every member which follows has this record.
+    delete(&data_dir.join(DELETED))?;
+    // Before there is a member, so that every member which replays an etcd has this record.
     origin::record(data_dir, cluster)?;
     let backup = data_dir.join(BACKUP);
     receive(&source, &backup).await?;
     info!("converting the backup");
-    let (file, config) = (backup.clone(), config.clone());
-    let converted = spawn_blocking(move || convert_followed(&file, &config, FOLLOWING)).await;
-    let revision = converted.map_err(MigrateError::setup)?.map_err(MigrateError::Setup)?;
-    fs::remove_file(&backup).map_err(MigrateError::of_file(&backup))?;
+    let config = config.clone();
+    let revision =
+        spawn_blocking(move || convert(&backup, &config)).await.map_err(MigrateError::setup)??;
     info!(revision, data_dir = %data_dir.display(), "converted the backup of the etcd");
     Ok(())
+}
+
+/// Replaces the backup by the directory of a member, and returns its revision.
+fn convert(backup: &Path, config: &MemberConfig) -> Result<i64> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
+    let data_dir = &config.storage.data_dir;
+    let opened = etcd_data::open(disk.clone(), backup, &ReadOptions::default());
+    let (data, _lock) = opened.map_err(MigrateError::setup)?;
+    if data.digest().is_none() {
+        let error = io::Error::other("the end with its digest is missing");
+        return Err(MigrateError::of_file(backup)(error));
+    }
+    let bootstrap = bootstrap(config, &etcd_data::marks(&data).map_err(MigrateError::setup)?);
+    let source = Source(data);
+    let mut state = Conversion::new(&source);
+    state.is_live = true;
+    etcd_data::convert(&disk, &state, data_dir, bootstrap)
+        .map_err(|error| MigrateError::setup(etcd_data::describe(&error, data_dir)))?;
+    disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
+        .map_err(MigrateError::of_file(data_dir))?;
+    origin::remove(backup)?;
+    Ok(source.0.revision())
 }
 
 /// Deletes what an earlier run has left.
 async fn resume(config: &MemberConfig) -> Result<()> {
     let data_dir = &config.storage.data_dir;
     let _locks = Dirs::of(config).lock(&RealDisk::new()).await.map_err(MigrateError::setup)?;
-    delete(&data_dir.join(FORGOTTEN))?;
-    let backup = data_dir.join(BACKUP);
-    match fs::remove_file(&backup) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(MigrateError::of_file(&backup)),
-    }
+    delete(&data_dir.join(DELETED))?;
+    origin::remove(&data_dir.join(BACKUP))
 }
 
 /// Deletes the data of the new member, so that [`prepare`] begins again.
 pub(crate) fn delete_member(settings: &FollowArguments) -> Result<()> {
     let data_dir = &settings.member.storage.data_dir;
-    let (member, forgotten) = (data_dir.join(MEMBER), data_dir.join(FORGOTTEN));
-    delete(&forgotten)?;
+    let member = data_dir.join(MEMBER);
+    let deleted = data_dir.join(DELETED);
+    delete(&deleted)?;
     // Half a member would start as an empty one if this process were killed now.
-    RealDisk::new().rename(&member, &forgotten).map_err(MigrateError::of_file(&member))?;
-    delete(&forgotten)
+    RealDisk::new().rename(&member, &deleted).map_err(MigrateError::of_file(&member))?;
+    delete(&deleted)
 }
 
 /// Deletes a member's files in a directory, and the directory unless it has others.
@@ -142,7 +161,7 @@ fn check(config: &MemberConfig) -> Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(MigrateError::of_file(data_dir))?.flatten(),
     };
-    match entries.all(|entry| LEFT.iter().any(|name| entry.file_name() == *name)) {
+    match entries.all(|entry| LEFTOVERS.iter().any(|name| entry.file_name() == *name)) {
         true => Ok(()),
         false => Err(MigrateError::Setup(format!("data-dir {} is not empty", data_dir.display()))),
     }
@@ -156,7 +175,8 @@ pub(super) async fn receive(source: &Remote, path: &Path) -> Result<()> {
     // A kvorum makes the whole backup first.
     let opened = timeout(WORK_TIME_MAX, source.client.snapshot_in(SnapshotFormat::Etcd)).await;
     let mut chunks = source.checked(opened.unwrap_or(Err(Error::DeadlineExceeded)))?;
-    let (begun, mut reported) = (Instant::now(), Instant::now());
+    let begun = Instant::now();
+    let mut reported = begun;
     let mut received_bytes = 0_u64;
     loop {
         let chunk =

@@ -4,24 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_peer::CoreMember;
+use kvorum_policy::migration::{Phase, is_fence_for};
 use kvorum_proto::api::mvccpb::KeyValue;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
+use super::back::Guard;
 use super::error::{MigrateError, Result};
-use super::fence;
 use super::progress::ProgressTracker;
 use super::remote::Remote;
 use super::target::read_page;
-use crate::api::relay::{EVERY_KEY, Phase, Upstream, revision_request};
+use crate::api::relay::{EVERY_KEY, Upstream, UpstreamSlot, phase_of, revision_request};
 
 /// Interval at which the etcd is asked for its revision and its users.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of polls between two messages in the log.
 const POLLS_PER_REPORT: u64 = 10;
 
-/// An etcd that the cluster follows, or is about to.
+/// An etcd that the cluster replays, or is about to.
 pub(super) struct Source {
     pub(super) remote: Remote,
     /// The id of the etcd cluster. None on a member that has joined.
@@ -41,21 +42,32 @@ impl Source {
         self.poller.is_some()
     }
 
+    /// Returns the etcd's guard, and the etcd as a user who may write there.
+    pub(super) async fn sign_in(&self) -> Result<(Guard, Remote)> {
+        match self.is_way_back {
+            true => Guard::find(&self.remote).await,
+            false => Ok((Guard::Open, self.remote.clone())),
+        }
+    }
+
     /// Checks that `etcd`, which is this source as some user, is the cluster whose data the member has. Returns its id.
     pub(super) async fn check(&self, etcd: &Remote, member: &CoreMember) -> Result<u64> {
-        let (endpoints, found) = (etcd.endpoints(), etcd.cluster().await?);
+        let endpoints = etcd.endpoints();
+        let found = etcd.cluster().await?;
         if let Some(followed) = self.cluster.filter(|followed| *followed != found) {
             return Err(MigrateError::OtherCluster { endpoints, found, followed });
         }
         let own = member.status().cluster;
-        if etcd.corrupt_alarms().await?.into_iter().any(|alarm| !fence::is_of(own, alarm)) {
+        if etcd.corrupt_alarms().await?.into_iter().any(|alarm| !is_fence_for(own.0, alarm)) {
             return Err(MigrateError::ForeignAlarm(endpoints));
         }
-        // A member that has joined knows only by the data whether its leader follows the same etcd.
+        // A member that has joined knows only by the data whether its leader replays the same etcd.
         let own_revision = member.reader().store().revision();
         let revision = own_revision.min(etcd.revision(true).await?);
-        let is_behind =
-            revision < own_revision && Phase::of(&member.reader().alarms()).is_following;
+        let phase = phase_of(member.reader());
+        // The leader undoes an unfinished hand-over to an etcd that is behind.
+        let is_unfinished = self.is_way_back && phase.is_paused;
+        let is_behind = revision < own_revision && phase.is_replaying && !is_unfinished;
         let ours = read_page(member, revision, EVERY_KEY).await?;
         let differs = etcd.sample(revision).await?.zip(ours).is_some_and(|((_, theirs), ours)| {
             let head = |kv: &KeyValue| (kv.key.clone(), kv.create_revision, kv.mod_revision);
@@ -77,10 +89,10 @@ impl Source {
         cluster: u64,
         member: &CoreMember,
         progress: &Arc<ProgressTracker>,
-    ) -> Arc<Upstream> {
+    ) -> UpstreamSlot {
         let upstream = Arc::new(Upstream::new(&self.remote.client, cluster));
         self.poller = Some(tokio::spawn(poll(upstream.clone(), member.clone(), progress.clone())));
-        upstream
+        UpstreamSlot::Ready(upstream)
     }
 }
 
@@ -90,12 +102,11 @@ impl Drop for Source {
     }
 }
 
-/// Reads the etcd's revision and its users, while the cluster follows it.
+/// Reads the etcd's revision and its users, while the cluster replays it.
 async fn poll(upstream: Arc<Upstream>, member: CoreMember, progress: Arc<ProgressTracker>) {
     let first = member.reader().store().revision();
     for count in 0_u64.. {
-        let phase = Phase::of(&member.reader().alarms());
-        if phase.is_following && !phase.is_paused {
+        if phase_of(member.reader()) == Phase::REPLAYING {
             drop(upstream.refresh_rules().await);
             let found = upstream.client.range(revision_request(true)).await;
             let revision = member.reader().store().revision();

@@ -1,192 +1,194 @@
-//! The take-over: the etcd stops taking writes, and this cluster begins.
+//! Takes the steps of a [take-over](kvorum_policy::migration::take_over), and reports them to the operator.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tokio::time::timeout;
+use kvorum_policy::migration::take_over::{LAG_MAX, Step, TakeOver};
+use kvorum_policy::migration::{Outcome, PAUSE_MAX, Phase, StepResult, fence_id};
 use tracing::warn;
 
-use super::changes::Changes;
-use super::compare::{History, Replica, compare_all, compare_history, compare_keys};
-use super::control::{Options, Reporter, TakeOver};
+use super::compare::{History, compare_all, compare_history, compare_keys};
+use super::control::{Request, Requests};
 use super::error::{MigrateError, Result};
-use super::follower::Follower;
-use super::{clients, fence, users};
-use crate::api::relay::{Accounts, Phase};
+use super::leader::Leader;
+use super::progress::ProgressTracker;
+use super::replica::{Replay, Replica};
+use super::steps::Steps;
+use super::target::Target;
+use super::{clients, users};
+use crate::api::relay::Accounts;
 
-/// Time limit for the steps during which nobody takes writes. After it the old side goes on.
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// If a comparison before the pause took no longer than this, it is repeated during the pause.
-pub(super) const COMPARISON_IN_PAUSE_MAX: Duration = Duration::from_millis(300);
-/// Time for which requests wait for the command that stops the etcd.
-const STOP_TIME_MAX: Duration = Duration::from_secs(10);
-/// Time after which the etcd's clients are looked for again.
-const CLIENTS_AGE_MAX: Duration = Duration::from_secs(5);
-/// Number of revisions that may be missing when the pause begins, and the time to get there.
-const LAG_MAX: i64 = 1000;
-const LAG_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// The results of the steps before the pause.
-pub(super) struct Prepared {
-    /// True if the data is so small that it can be compared in the pause.
-    is_small: bool,
-    /// The etcd's users and roles, which this cluster has too.
-    accounts: Accounts,
-}
-
-/// Looks for clients of the etcd, compares all keys, and copies the users. The etcd takes writes meanwhile.
-pub(super) async fn prepare(
-    follower: &Follower<'_>,
-    options: Options,
-    operator: Reporter,
-) -> Result<Prepared> {
-    let Follower { source, target, progress, data_dir } = *follower;
-    progress.record(source.revision(false).await?, target.revision());
-    operator.report(progress.current().to_string());
-    target.check_alarms()?;
-    let check_clients = async || {
-        if options.is_forced || options.stops_etcd {
-            return Ok(());
-        }
-        operator.report("looking for clients of the etcd");
-        for warning in clients::check(source).await? {
-            operator.report(format!("warning: {warning}; make sure that no client uses it"));
-        }
-        Ok::<_, MigrateError>(())
-    };
-    check_clients().await?;
-    let begun = Instant::now();
-    operator.report("comparing all keys");
-    compare_keys(source, target).await?;
-    // The etcd needs about as long for its hash.
-    target.hash(target.revision()).await?;
-    let comparison = begun.elapsed();
-    operator.report(format!("both sides are equal, compared in {} ms", comparison.as_millis()));
-    let accounts = users::copy(source, target, data_dir, &operator).await?;
-    if begun.elapsed() > CLIENTS_AGE_MAX {
-        check_clients().await?;
-    }
-    Ok(Prepared { is_small: comparison <= COMPARISON_IN_PAUSE_MAX, accounts })
-}
-
-impl Follower<'_> {
-    /// Takes over. After an error the cluster may be paused, and the next [`Follower::run`] ends that.
-    pub(super) async fn take_over(
-        &self,
-        changes: &mut Changes,
-        request: &mut TakeOver,
-        prepared: Prepared,
-    ) -> Result<()> {
-        let (target, operator) = (self.target, request.reporter());
-        let nearing = timeout(LAG_TIME_MAX, self.reduce_lag(changes)).await;
-        nearing.map_err(|_| MigrateError::TooSlow(self.progress.current()))??;
-        if request.is_abandoned() {
-            return Err(MigrateError::Abandoned);
-        }
-        let (begun, fence) = (Instant::now(), fence::new_id(target.cluster()));
-        let finishing = timeout(PAUSE_MAX, self.finish(changes, fence, &prepared)).await;
-        let history = match finishing.unwrap_or(Err(MigrateError::TimedOut(PAUSE_MAX))) {
-            Ok(history) => history,
-            // Only this attempt could make use of its fence, so it may be lifted without a quorum.
-            Err(error) if self.source.end_alarm(fence).await.is_ok() => {
-                return Err(match error {
-                    MigrateError::NotLeader => MigrateError::Interrupted,
-                    error => MigrateError::RolledBack(Box::new(error)),
-                });
-            }
-            Err(error) => return Err(MigrateError::StillFenced(Box::new(error))),
+/// Replays the etcd, and takes over on request. Returns once an attempt has interrupted the replay, with any outcome.
+pub(super) async fn serve(
+    leader: &Leader<'_>,
+    requests: &mut Requests,
+    progress: &ProgressTracker,
+    data_dir: &Path,
+) -> Result<()> {
+    let mut replay = Replay::new(leader.etcd, &leader.target, usize::MAX);
+    loop {
+        let request = leader.replay_during(&mut replay, requests.next()).await?;
+        let mut policy = TakeOver::new(request.options);
+        let mut steps = Steps::begin();
+        let fence = fence_id(leader.target.cluster(), rand::random());
+        let mut attempt = Attempt {
+            leader,
+            progress,
+            data_dir,
+            request,
+            fence,
+            accounts: None,
+            revision: 0,
+            history: None,
         };
-        let revision = target.revision();
-        // From here on this cluster may take writes, so the etcd must not, whatever happens.
-        let stops_etcd = request.options.stops_etcd;
-        self.stop_following(Phase { is_following: false, is_paused: stops_etcd }).await?;
-        if stops_etcd {
-            if timeout(STOP_TIME_MAX, request.stop_etcd()).await.is_err() {
-                operator.report("warning: the command that stops the etcd still runs");
+        let outcome = loop {
+            let step = policy.step();
+            let limit = policy.time_limit(steps.now());
+            let too_slow = || match step {
+                Step::ReduceLag => Some(MigrateError::TooSlow(progress.current())),
+                _ => Some(MigrateError::TimedOut(PAUSE_MAX)),
+            };
+            let result = if step.is_preparation() {
+                let preparing = steps.run(attempt.prepare(step), limit, too_slow);
+                leader.replay_during(&mut replay, requests.refuse_during(preparing)).await?
+            } else {
+                steps.run(attempt.switch(step, &mut replay), limit, too_slow).await
+            };
+            if step == Step::StopEtcd && result == StepResult::TimedOut {
+                attempt.request.report("warning: the command that stops the etcd still runs");
             }
-            // If this member has lost the leadership, the next leader ends the pause.
-            drop(target.set_phase(Phase::default()).await);
-        }
-        let pause = begun.elapsed().as_millis();
-        self.progress.set_following(false);
-        operator
-            .report(format!("took over at revision {revision}: nobody took writes for {pause} ms"));
-        match history {
-            Some(History::Equal) => {}
-            Some(history) => operator.report(history.to_string()),
-            None if stops_etcd => {}
-            None => self.report_history(revision, &operator).await,
-        }
-        Ok(())
-    }
-
-    /// Applies changes until few are missing.
-    async fn reduce_lag(&self, changes: &mut Changes) -> Result<()> {
-        self.sync_leases().await?;
-        loop {
-            let newest = self.source.revision(false).await?;
-            if newest - self.target.revision() <= LAG_MAX {
-                return Ok(());
+            if let Some(outcome) = policy.advance(result, steps.now()) {
+                break outcome;
             }
-            self.catch_up(changes, newest).await?;
-        }
-    }
-
-    /// The steps during which neither side takes writes. Returns the history, if it was compared.
-    async fn finish(
-        &self,
-        changes: &mut Changes,
-        fence: u64,
-        prepared: &Prepared,
-    ) -> Result<Option<History>> {
-        let (source, target) = (self.source, self.target);
-        target.set_phase(Phase { is_following: true, is_paused: true }).await?;
-        source.raise_alarm(fence).await?;
-        let last = source.revision(true).await?;
-        self.catch_up(changes, last).await?;
-        if target.revision() != last {
-            return Err(MigrateError::RevisionDiffers { expected: last, found: target.revision() });
-        }
-        while !self.sync_leases().await? {}
-        target.check_alarms()?;
-        // The fence does not stop changes of users.
-        if source.accounts().await? != prepared.accounts {
-            return Err(MigrateError::UsersChanged);
-        }
-        match prepared.is_small {
-            true => compare_all(source, target).await.map(Some),
-            false => Ok(None),
-        }
-    }
-
-    /// Passes the point of no return. If the leadership is lost meanwhile, the next leader's state tells the outcome.
-    async fn stop_following(&self, phase: Phase) -> Result<()> {
-        if self.target.set_phase(phase).await.is_ok() {
+        };
+        attempt.finish(outcome, policy.paused_for(steps.now()), steps).await;
+        if !policy.step().is_preparation() {
             return Ok(());
         }
-        let decided = timeout(PAUSE_MAX, self.target.member.read_barrier()).await;
-        match decided.is_ok_and(|barrier| barrier.is_ok()) && !self.target.phase().is_following {
-            true => Ok(()),
-            false => Err(MigrateError::Undecided),
-        }
     }
+}
 
-    /// Applies all changes up to a revision.
-    async fn catch_up(&self, changes: &mut Changes, revision: i64) -> Result<()> {
-        while self.target.revision() < revision {
-            self.replay(&changes.next().await?).await?;
+/// One attempt, with the results that its steps leave for later ones.
+struct Attempt<'a> {
+    leader: &'a Leader<'a>,
+    progress: &'a ProgressTracker,
+    data_dir: &'a Path,
+    request: Request,
+    fence: u64,
+    /// The etcd's users and roles, once they are copied.
+    accounts: Option<Accounts>,
+    /// The etcd's last revision, once it is fenced.
+    revision: i64,
+    /// The result of the comparison in the pause, if there was one.
+    history: Option<History>,
+}
+
+impl Attempt<'_> {
+    /// Takes a step beside the replay.
+    async fn prepare(&mut self, step: Step) -> Result<()> {
+        let Leader { etcd, target } = self.leader;
+        let request = &self.request;
+        match step {
+            Step::CheckHealth => {
+                self.progress.record(etcd.revision(false).await?, target.revision());
+                request.report(self.progress.current());
+                target.check_alarms()?;
+            }
+            Step::CheckClients | Step::RecheckClients => {
+                request.report("looking for clients of the etcd");
+                for warning in clients::check(etcd).await? {
+                    request.report(format!("warning: {warning}; make sure that no client uses it"));
+                }
+            }
+            Step::Compare => {
+                let begun = Instant::now();
+                request.report("comparing all keys");
+                compare_keys(etcd, target).await?;
+                // The etcd needs about as long for its hash.
+                target.hash(target.revision()).await?;
+                let millis = begun.elapsed().as_millis();
+                request.report(format!("both sides are equal, compared in {millis} ms"));
+            }
+            Step::CopyUsers => {
+                self.accounts = Some(users::copy(etcd, target, self.data_dir, request).await?)
+            }
+            _ => unreachable!("{step:?} is no preparation"),
         }
         Ok(())
     }
 
-    /// Compares the history that both sides have of the time before the take-over.
-    async fn report_history(&self, revision: i64, operator: &Reporter) {
-        operator.report("comparing the history, while clients write to the new cluster");
-        match compare_history(self.source, self.target, revision).await {
-            Ok(history) => operator.report(history.to_string()),
-            Err(error) => {
-                warn!(%error, "took over, but cannot confirm that the history before it is equal");
-                operator.report(format!("cannot confirm that the history is equal: {error}"));
+    /// Takes a step in place of the replay.
+    async fn switch(&mut self, step: Step, replay: &mut Replay<'_, Target>) -> Result<()> {
+        let Leader { etcd, target } = self.leader;
+        match step {
+            Step::ReduceLag => {
+                replay.sync_leases().await?;
+                replay.reduce_lag(LAG_MAX, self.progress).await?;
+                self.request.check_connected()?;
+            }
+            Step::Pause => target.set_phase(Phase::SWITCHING).await?,
+            Step::Fence => etcd.raise_alarm(self.fence).await?,
+            Step::Drain => {
+                self.revision = replay.drain().await?;
+                target.check_revision(self.revision)?;
+                target.check_alarms()?;
+                // The fence does not stop changes of users.
+                if Some(etcd.accounts().await?) != self.accounts {
+                    return Err(MigrateError::UsersChanged);
+                }
+            }
+            Step::CompareInPause => self.history = Some(compare_all(etcd, target).await?),
+            Step::Commit(phase) => target.set_phase(phase).await?,
+            Step::ConfirmCommit => {
+                if target.member.read_barrier().await.is_err() || target.phase().is_replaying {
+                    return Err(MigrateError::Undecided);
+                }
+            }
+            Step::StopEtcd => self.request.stop_etcd().await,
+            Step::Resume => target.set_phase(Phase::SERVING).await?,
+            Step::LiftFence => etcd.end_alarm(self.fence).await?,
+            _ => unreachable!("{step:?} is a preparation"),
+        }
+        Ok(())
+    }
+
+    async fn finish(self, outcome: Outcome, pause: Duration, steps: Steps) {
+        let error = match outcome {
+            Outcome::Switched => return self.succeed(pause.as_millis()).await,
+            Outcome::Aborted => steps.into_error(),
+            Outcome::RolledBack => match steps.into_error() {
+                MigrateError::NotLeader => MigrateError::Interrupted,
+                error => MigrateError::RolledBack(Box::new(error)),
+            },
+            Outcome::StillStopped => MigrateError::StillFenced(Box::new(steps.into_error())),
+            Outcome::Undecided => MigrateError::Undecided,
+        };
+        self.request.fail(&error);
+    }
+
+    /// Reports the take-over, and compares the history if the pause had no time for that.
+    async fn succeed(self, millis: u128) {
+        let Attempt { leader, request, revision, .. } = self;
+        self.progress.set_replaying(false);
+        request.report(format!(
+            "took over at revision {revision}: nobody took writes for {millis} ms"
+        ));
+        match self.history {
+            Some(History::Equal) => {}
+            Some(history) => request.report(history),
+            None if request.options.stops_etcd => {}
+            None => {
+                request.report("comparing the history, while clients write to the new cluster");
+                match compare_history(leader.etcd, &leader.target, revision).await {
+                    Ok(history) => request.report(history),
+                    Err(error) => {
+                        warn!(%error, "took over, but cannot confirm that the history before it is equal");
+                        request
+                            .report(format!("cannot confirm that the history is equal: {error}"));
+                    }
+                }
             }
         }
+        request.succeed();
     }
 }

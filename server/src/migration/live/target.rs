@@ -1,28 +1,35 @@
 //! This cluster, as its leader writes to it during a migration.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_consensus::{Leadership, ProposeError, RepairError};
-use kvorum_machine::{Alarm, AlarmKind, MachineReader};
+use kvorum_machine::{AlarmKind, MachineReader};
 use kvorum_mvcc::{RangeOptions, Read, ReadError, View};
 use kvorum_peer::CoreMember;
 use kvorum_proto::api::etcdserverpb::CompactionRequest;
 use kvorum_proto::api::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::api::mvccpb::KeyValue;
 use kvorum_proto::entry::{Command, CommandKind};
-use kvorum_types::{ClusterId, KeyRange, RangeEnd, key_after};
+use kvorum_types::{KeyRange, LeaseId, RangeEnd, key_after};
 use prost::Message;
 use tokio::time::sleep;
 
-use super::commands::{change_alarm, command, entry, no_change};
-use super::compare::{Page, Replica};
+use super::changes::Revision;
+use super::commands::{self, change_alarm, command, entry, grant, no_change, revoke};
 use super::error::{MigrateError, Result};
-use crate::api::relay::{Phase, is_migration_alarm};
+use super::remote::Remote;
+use super::replica::{Grant, LeaseChanges, Page, Replica};
+use crate::api::relay::{Phase, has_other_alarm, phase_of};
 use crate::tasks::mended_read::read_mended;
 
 /// Pause before an entry is appended again that did not reach the log.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Limits of one entry. A single revision may be larger.
+const ENTRY_BYTES_MAX: usize = 1024 * 1024;
+const ENTRY_REVISIONS_MAX: usize = 1024;
 
 /// A page ends with the read that reaches this size.
 const PAGE_BYTES: usize = 1 << 20;
@@ -32,7 +39,6 @@ const READ_KEYS: usize = 64;
 /// The cluster during one term of this member's leadership.
 ///
 /// - After an append has returned, all earlier entries are applied, and no other member has led since `begin`.
-#[derive(Clone)]
 pub(super) struct Target {
     pub(super) member: CoreMember,
     term: u64,
@@ -50,12 +56,12 @@ impl Target {
         self.member.reader()
     }
 
-    pub(super) fn cluster(&self) -> ClusterId {
-        self.member.status().cluster
+    pub(super) fn cluster(&self) -> u64 {
+        self.member.status().cluster.0
     }
 
     pub(super) fn phase(&self) -> Phase {
-        Phase::of(&self.reader().alarms())
+        phase_of(self.reader())
     }
 
     /// Confirms the leadership, and waits for all entries in the log.
@@ -68,25 +74,28 @@ impl Target {
     }
 
     /// Applies commands together, after which the cluster must have this revision.
-    pub(super) async fn apply(&self, commands: Vec<Command>, revision: i64) -> Result<()> {
+    async fn advance_to(&self, commands: Vec<Command>, revision: i64) -> Result<()> {
         self.execute(commands).await?;
-        match self.revision() {
-            found if found == revision => Ok(()),
-            found => {
-                self.check_alarms()?;
-                Err(MigrateError::RevisionDiffers { expected: revision, found })
-            }
+        self.check_revision(revision)
+    }
+
+    pub(super) fn check_revision(&self, expected: i64) -> Result<()> {
+        let found = self.revision();
+        if found == expected {
+            return Ok(());
         }
+        // An alarm that has refused the commands is the better explanation.
+        self.check_alarms().and(Err(MigrateError::RevisionDiffers { expected, found }))
     }
 
-    /// Applies commands together, in a cluster that follows.
+    /// Applies commands together, in a cluster that replays.
     pub(super) async fn execute(&self, commands: Vec<Command>) -> Result<()> {
-        self.append(entry(commands, self.check_following()?)).await
+        self.append(entry(commands, self.check_replaying()?)).await
     }
 
-    pub(super) fn check_following(&self) -> Result<Phase> {
+    pub(super) fn check_replaying(&self) -> Result<Phase> {
         match self.phase() {
-            phase if phase.is_following => Ok(phase),
+            phase if phase.is_replaying => Ok(phase),
             _ if self.member.status().term != self.term => Err(MigrateError::NotLeader),
             _ => Err(MigrateError::Disarmed),
         }
@@ -104,10 +113,7 @@ impl Target {
 
     /// Fails if an alarm stands that keeps the cluster from taking writes, also after a take-over.
     pub(super) fn check_alarms(&self) -> Result<()> {
-        let alarms = self.reader().alarms();
-        let has = |kind| {
-            alarms.iter().any(|alarm: &Alarm| alarm.kind == kind && !is_migration_alarm(alarm))
-        };
+        let has = |kind| has_other_alarm(self.reader(), kind);
         if has(AlarmKind::Corrupt) {
             return Err(MigrateError::Corrupt);
         }
@@ -147,11 +153,56 @@ impl Replica for Target {
         self.reader().store().revision()
     }
 
+    fn has_lease(&self, id: i64) -> bool {
+        self.reader().leases().get(LeaseId(id)).is_some()
+    }
+
+    fn lease_ids(&self) -> BTreeSet<i64> {
+        self.reader().leases().iter().map(|(id, _)| id.0).collect()
+    }
+
+    async fn apply(&self, _: &Remote, grants: &[Grant], revisions: &[Revision]) -> Result<()> {
+        let mut batch: Vec<Command> = grants.iter().map(grant).collect();
+        let mut bytes = 0;
+        let mut count = 0;
+        let mut last = self.revision();
+        for revision in revisions {
+            // The command for a large deletion is made from the state before it, so all earlier revisions are applied first.
+            let is_large = revision.is_large_deletion();
+            if (is_large || bytes >= ENTRY_BYTES_MAX || count >= ENTRY_REVISIONS_MAX) && count > 0 {
+                self.advance_to(std::mem::take(&mut batch), last).await?;
+                bytes = 0;
+                count = 0;
+            }
+            let command = match is_large {
+                true => commands::replay_deletions(revision, &self.reader().store().view()),
+                false => commands::replay(revision),
+            };
+            bytes += command.request.len();
+            count += 1;
+            last = revision.main;
+            batch.push(command);
+        }
+        self.advance_to(batch, last).await
+    }
+
+    async fn change_leases(&self, LeaseChanges { granted, ended }: LeaseChanges) -> Result<bool> {
+        let known = self.reader().leases();
+        let ended = ended.into_iter().filter(|id| known.keys(LeaseId(*id)).next().is_none());
+        let commands: Vec<Command> = granted.iter().map(grant).chain(ended.map(revoke)).collect();
+        let was_equal = commands.is_empty();
+        if !was_equal {
+            self.advance_to(commands, self.revision()).await?;
+            self.check_alarms()?;
+        }
+        Ok(was_equal)
+    }
+
     async fn compact(&self, revision: i64) -> Result<()> {
         let is_due = self.reader().store().compact_revision().max(0) < revision
             && revision <= self.revision();
         // After a take-over the history is the clients'.
-        if !is_due || !self.phase().is_following {
+        if !is_due || !self.phase().is_replaying {
             return Ok(());
         }
         let request = CompactionRequest { revision, physical: false };
@@ -176,7 +227,9 @@ pub(super) async fn read_page(
 ) -> Result<Option<Page>> {
     let options = RangeOptions { limit: READ_KEYS, count: false, ..RangeOptions::default() };
     let reading = move |view: &View| {
-        let (mut page, mut bytes, mut start) = (Page::default(), 0, start.clone());
+        let mut page = Page::default();
+        let mut bytes = 0;
+        let mut start = start.clone();
         while bytes < PAGE_BYTES && !page.is_last {
             let range = KeyRange { start, end: RangeEnd::Unbounded };
             let found = view.range(&range, revision, &options)?.records;

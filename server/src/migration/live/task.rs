@@ -1,68 +1,66 @@
-//! The task beside every member of the executable. It does what the phase of the migration and the member's role ask for.
-//!
-//! | phase | leader | other members |
-//! |---|---|---|
-//! | following | replays the etcd; if it knows no etcd, passes the leadership on | ask to lead for a take-over |
-//! | paused only | hands over on order, or ends the pause after a time limit | wait |
-//! | neither | waits for the order to prepare a hand-over | the same |
+//! The task beside every member of the executable. It carries out the member's [`Duty`], and the orders of a hand-over.
 
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kvorum_machine::{Alarm, AlarmKind};
+use kvorum_machine::AlarmKind;
 use kvorum_peer::CoreMember;
+use kvorum_policy::migration::Phase;
+use kvorum_policy::migration::member::{self as policy, Action, Duties, Duty, Facts};
+use kvorum_proto::admin::SetUpstreamRequest;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 
-use super::control::{Control, TakeOver, TakeOvers};
-use super::error::{MigrateError, Result};
-use super::follower::Follower;
+use super::control::{Control, Request, Requests};
+use super::error::{BackError, MigrateError, Result};
+use super::leader::Leader;
 use super::progress::{Progress, ProgressTracker};
 use super::remote::Remote;
 use super::source::Source;
-use super::take_over::PAUSE_MAX;
 use super::target::Target;
-use super::{back, origin};
-use crate::api::relay::{Order, Phase, Relay, UpstreamSlot, is_migration_alarm};
-use crate::config::{MemberConfig, SourceSettings};
+use super::{origin, take_over};
+use crate::api::relay::{
+    Order, OrderKind, Refusal, Relay, UpstreamSlot, has_other_alarm, phase_of,
+};
+use crate::config::{MemberConfig, ServerUrl, SourceSettings, SourceUser};
 use crate::embed::server::Server;
 
-/// Interval at which the phase is looked at during a migration.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval at which the phase is read during a migration.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval at which it is read otherwise: the pause of a failed hand-over may arrive at any time.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Pause before the etcd is asked again that did not answer.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Time after which a leader ends a pause that nobody else has ended.
-const ABANDONED_PAUSE: Duration = PAUSE_MAX.saturating_add(Duration::from_secs(5));
 /// Number of times that a member asks for the leadership.
 const LEADERSHIP_REQUESTS_MAX: usize = 5;
 
-/// The status of a cluster that neither follows nor takes writes.
+/// The status of a cluster that neither replays nor takes writes.
 const FENCED: &str = "follows no etcd, and refuses writes: it has handed over with --force, or see `kvorumctl alarm list`";
 
 /// The migration of one member.
-pub(super) struct Task<'a> {
+struct Task<'a> {
     server: &'a Server,
-    pub(super) member: &'a CoreMember,
-    pub(super) options: &'a MemberConfig,
-    pub(super) relay: &'a Relay,
-    pub(super) source: Option<Source>,
-    pub(super) progress: Arc<ProgressTracker>,
+    member: &'a CoreMember,
+    options: &'a MemberConfig,
+    relay: &'a Relay,
+    source: Option<Source>,
+    progress: Arc<ProgressTracker>,
     /// Open from the first moment at which the member knows an etcd.
     control: Option<Control>,
-    take_overs: TakeOvers,
-    /// True if the cluster has followed `source`, so that the end of that is a take-over.
-    has_followed: bool,
-    paused_since: Option<Instant>,
+    take_overs: Requests,
+    orders: mpsc::Receiver<Order>,
 }
 
 /// Runs until the migration cannot go on. `from` is the etcd that the command line names.
 pub(crate) async fn run(
     server: &Server,
-    (options, from): (&MemberConfig, Option<&SourceSettings>),
-    (relay, orders): (&Relay, mpsc::Receiver<Order>),
+    options: &MemberConfig,
+    from: Option<&SourceSettings>,
+    relay: &Relay,
+    orders: mpsc::Receiver<Order>,
 ) -> MigrateError {
     // The caller notices if the member ends.
     if server.ready().await.is_err() {
@@ -74,13 +72,12 @@ pub(crate) async fn run(
         options,
         relay,
         source: None,
-        progress: Arc::new(ProgressTracker::new()),
+        progress: Arc::default(),
         control: None,
-        take_overs: TakeOvers::new(),
-        has_followed: false,
-        paused_since: None,
+        take_overs: Requests::new(),
+        orders,
     };
-    match task.run(from, orders).await {
+    match task.run(from).await {
         Err(MigrateError::Stopped) => pending().await,
         Err(error) if error.needs_backup() && !task.can_start_again() => {
             MigrateError::StartAllAgain(Box::new(error))
@@ -90,75 +87,77 @@ pub(crate) async fn run(
 }
 
 impl Task<'_> {
-    async fn run(
-        &mut self,
-        from: Option<&SourceSettings>,
-        mut orders: mpsc::Receiver<Order>,
-    ) -> Result<Infallible> {
+    async fn run(&mut self, from: Option<&SourceSettings>) -> Result<Infallible> {
         let data_dir = &self.options.storage.data_dir;
+        let mut duties = Duties::default();
         if let Some(saved) = origin::read_upstream(data_dir)? {
             self.source = Some(self.source_of(&saved)?);
         } else if let Some(from) = from {
             self.source = Some(Source::new(Remote::new(from)?, origin::read(data_dir)?, false));
-            self.has_followed = true;
+            duties.has_replayed = true;
         }
         if self.source.is_some() {
             self.open_control()?;
         }
+        let begun = Instant::now();
         loop {
-            let phase = Phase::of(&self.member.reader().alarms());
-            self.enter(phase)?;
-            if phase.is_following {
-                match self.follow().await {
-                    Ok(()) => {}
-                    Err(MigrateError::NotLeader) => sleep(LOOK_INTERVAL).await,
-                    // Waiting does not help a member whose flags lack the right user.
-                    Err(error) if error.is_denial() && !self.has_connected() => return Err(error),
-                    Err(error @ MigrateError::Call { .. }) => {
-                        warn!(%error, "lost the connection to the etcd that this member follows, trying again");
-                        self.take_overs.refuse_waiting(&error);
-                        sleep(RETRY_DELAY).await;
-                    }
-                    Err(error) => return Err(error),
-                }
-                continue;
+            let phase = phase_of(self.member.reader());
+            self.progress.set_replaying(phase.is_replaying);
+            if self.source.is_none() {
+                self.relay.set_upstream(UpstreamSlot::Missing);
+                self.relay.set_armed(phase.is_migrating());
             }
-            tokio::select! {
-                Some(order) = orders.recv() => self.carry_out(order).await,
-                request = self.take_overs.next() => request.finish(Err(MigrateError::NotFollowing)),
-                () = sleep(LOOK_INTERVAL), if self.relay.is_armed() => self.end_abandoned_pause().await,
+            let is_leader = self.member.status().is_leader;
+            let facts = Facts { phase, is_leader, knows_upstream: self.source.is_some() };
+            match Box::pin(self.carry_out(duties.decide(facts, begun.elapsed()))).await {
+                Ok(()) | Err(MigrateError::Interrupted) => {}
+                Err(MigrateError::NotLeader) => sleep(POLL_INTERVAL).await,
+                // Waiting does not help a member whose flags lack the right user.
+                Err(error) if error.is_denial() && !self.has_connected() => return Err(error),
+                Err(error @ MigrateError::Call { .. }) => {
+                    warn!(%error, "lost the connection to the etcd that this member follows, trying again");
+                    self.take_overs.refuse_waiting(&error);
+                    sleep(RETRY_DELAY).await;
+                }
+                Err(error) => return Err(error),
             }
         }
     }
 
-    /// Brings the relay and the member's files in line with the phase.
-    fn enter(&mut self, phase: Phase) -> Result<()> {
-        self.progress.set_following(phase.is_following);
-        self.paused_since = match phase.is_paused && !phase.is_following {
-            true => self.paused_since.or(Some(Instant::now())),
-            false => None,
-        };
-        self.has_followed |= phase.is_following;
-        if self.has_followed && !phase.is_migrating() {
-            info!("the cluster has taken over from the etcd: it serves, and follows nobody");
-            (self.source, self.has_followed) = (None, false);
-            origin::remove_upstream(&self.options.storage.data_dir)?;
-        }
-        if self.source.is_none() {
-            self.relay.set_upstream(UpstreamSlot::Missing);
-            self.relay.set_armed(phase.is_migrating());
+    async fn carry_out(&mut self, duty: Duty) -> Result<()> {
+        let interval = if self.relay.is_armed() { POLL_INTERVAL } else { IDLE_INTERVAL };
+        match duty {
+            Duty::Replay => self.replay().await?,
+            Duty::Relay => {
+                self.connect().await?;
+                tokio::select! {
+                    request = self.take_overs.next() => self.ask_to_lead(request).await,
+                    () = sleep(interval) => {}
+                }
+            }
+            Duty::AvoidLeadership => self.pass_leadership_on().await,
+            Duty::EndPause => self.end_pause().await?,
+            Duty::ForgetUpstream => {
+                info!("the cluster has taken over from the etcd: it serves, and follows nobody");
+                self.source = None;
+                origin::remove(&self.options.storage.data_dir.join(origin::UPSTREAM))?;
+            }
+            Duty::AwaitOrders => tokio::select! {
+                Some(order) = self.orders.recv() => self.obey(order).await,
+                request = self.take_overs.next() => request.fail(&MigrateError::NotReplaying),
+                () = sleep(interval) => {}
+            },
         }
         Ok(())
     }
 
-    pub(super) fn open_control(&mut self) -> Result<()> {
+    fn open_control(&mut self) -> Result<()> {
         if self.control.is_none() {
             let data_dir = &self.options.storage.data_dir;
-            let (progress, reader) = (self.progress.clone(), self.member.reader().clone());
-            let is_fence =
-                |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt && !is_migration_alarm(alarm);
+            let progress = self.progress.clone();
+            let state = self.member.reader().clone();
             let status = move || match progress.current() {
-                Progress::TakenOver if reader.alarms().iter().any(is_fence) => FENCED.to_owned(),
+                Progress::TakenOver if has_other_alarm(&state, AlarmKind::Corrupt) => FENCED.into(),
                 progress => progress.to_string(),
             };
             let opened = Control::open(data_dir, Arc::new(status), &self.take_overs);
@@ -167,48 +166,42 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Does the next step in a cluster that follows.
-    async fn follow(&mut self) -> Result<()> {
-        let Some(source) = &mut self.source else {
-            self.pass_leadership_on().await;
-            return Ok(());
-        };
-        if !source.is_connected() {
-            let etcd = back::sign_in(&source.remote, source.is_way_back).await?;
+    /// Checks the etcd and lets requests go there, unless that has been done.
+    async fn connect(&mut self) -> Result<()> {
+        if let Some(source) = self.source.as_mut().filter(|source| !source.is_connected()) {
+            let (_, etcd) = source.sign_in().await?;
             let cluster = source.check(&etcd, self.member).await?;
-            self.relay.set_upstream(UpstreamSlot::Ready(source.connect(
-                cluster,
-                self.member,
-                &self.progress,
-            )));
+            self.relay.set_upstream(source.connect(cluster, self.member, &self.progress));
         }
-        if !self.member.status().is_leader {
-            tokio::select! {
-                request = self.take_overs.next() => self.ask_to_lead(request).await,
-                () = sleep(LOOK_INTERVAL) => {}
-            }
+        Ok(())
+    }
+
+    async fn replay(&mut self) -> Result<()> {
+        self.connect().await?;
+        let source = self.source.as_ref().expect("only a member that knows the etcd replays it");
+        let leader = Leader { etcd: &source.remote, target: Target::begin(self.member).await? };
+        // An entry of the last leader may have changed the phase just now.
+        if !leader.target.phase().is_replaying {
             return Ok(());
         }
-        let target = &Target::begin(self.member).await?;
-        let phase = target.phase();
-        if !phase.is_following {
+        leader.target.end_quota_alarms().await?;
+        let facts = leader.facts(source).await?;
+        let actions = policy::recover(&facts);
+        leader.carry_out(&actions).await?;
+        if actions.contains(&Action::Enter(Phase::SERVING)) {
             return Ok(());
         }
-        if source.is_way_back && target.reader().auth().rules().users().next().is_none() {
-            back::open_guard(&source.remote, phase.is_paused).await?;
-        }
-        let (progress, data_dir) = (&*self.progress, &*self.options.storage.data_dir);
-        Follower { source: &source.remote, target, progress, data_dir }
-            .run(&mut self.take_overs)
-            .await
+        info!(from = facts.revision + 1, etcd = leader.etcd.endpoints(), "following the etcd");
+        let data_dir = &self.options.storage.data_dir;
+        take_over::serve(&leader, &mut self.take_overs, &self.progress, data_dir).await
     }
 
     /// Gets the leadership for a take-over, which the member then finds as its next request.
-    async fn ask_to_lead(&mut self, request: TakeOver) {
+    async fn ask_to_lead(&mut self, request: Request) {
         if self.member.status().is_learner {
-            return request.finish(Err(MigrateError::Learner));
+            return request.fail(&MigrateError::Learner);
         }
-        request.reporter().report("asking for the leadership of the new cluster");
+        request.report("asking for the leadership of the new cluster");
         for _ in 0..LEADERSHIP_REQUESTS_MAX {
             let member = self.member.clone();
             drop(self.server.core().spawn(async move { member.request_leadership().await }).await);
@@ -217,19 +210,16 @@ impl Task<'_> {
             }
             sleep(RETRY_DELAY).await;
         }
-        request.finish(Err(MigrateError::NotLeader));
+        request.fail(&MigrateError::NotLeader);
     }
 
-    /// Passes the leadership to the next voter by id, so that it reaches one that knows the etcd.
     async fn pass_leadership_on(&self) {
         sleep(RETRY_DELAY).await;
-        let (status, reachable) = (self.member.status(), self.member.reachable());
+        let status = self.member.status();
+        let reachable = self.member.reachable();
         let voters = self.member.voters().into_iter().flatten().filter(|id| reachable.contains(id));
-        let next = voters.min_by_key(|id| (*id < status.id, *id));
-        if status.is_leader
-            && next.is_some()
-            && Phase::of(&self.member.reader().alarms()).is_following
-        {
+        let next = policy::next_leader(status.id, voters);
+        if status.is_leader && next.is_some() && phase_of(self.member.reader()).is_replaying {
             let member = self.member.clone();
             let passing =
                 self.server.core().spawn(async move { member.transfer_leadership(next).await });
@@ -237,17 +227,77 @@ impl Task<'_> {
         }
     }
 
-    /// Lets the cluster take writes again if the command that has paused it is gone.
-    async fn end_abandoned_pause(&self) {
-        if self.paused_since.is_none_or(|since| since.elapsed() < ABANDONED_PAUSE) {
-            return;
-        }
-        let Ok(target) = Target::begin(self.member).await else { return };
-        if !target.phase().is_following && target.set_phase(Phase::default()).await.is_ok() {
+    async fn end_pause(&self) -> Result<()> {
+        let target = Target::begin(self.member).await?;
+        // An entry of the last leader may have changed the phase just now.
+        if target.phase() == Phase::PAUSED {
+            target.set_phase(Phase::SERVING).await?;
             warn!(
                 "a migration has left writes paused, and this cluster takes them again: run the command again if it was `kvorum migrate back`"
             );
         }
+        Ok(())
+    }
+
+    async fn obey(&mut self, Order { kind, reply }: Order) {
+        // An order whose sender is gone may belong to a pause that is over.
+        if reply.is_closed() {
+            return;
+        }
+        let done = match kind {
+            OrderKind::SetUpstream(request) => self.set_upstream(&request).await,
+            OrderKind::HandOver => self.commit_hand_over().await,
+        };
+        drop(reply.send(done.map_err(|error| match error {
+            MigrateError::NotLeader | MigrateError::Stopped => Refusal::NotLeader,
+            error => Refusal::Failed(error.to_string()),
+        })));
+    }
+
+    /// The etcd of an order. The member calls it with the certificate of its own client port.
+    fn source_of(&self, request: &SetUpstreamRequest) -> Result<Source> {
+        let endpoints = ServerUrl::parse_list(&request.endpoints.join(","));
+        let user = SourceUser { name: request.user.clone(), password: request.password.clone() };
+        let settings = SourceSettings {
+            endpoints: endpoints.map_err(MigrateError::setup)?,
+            tls: self.options.security.clients.tls.clone().unwrap_or_default(),
+            user: Some(user).filter(|user| !user.name.is_empty()),
+        };
+        Ok(Source::new(Remote::new(&settings)?, Some(request.cluster_id), true))
+    }
+
+    async fn set_upstream(&mut self, request: &SetUpstreamRequest) -> Result<()> {
+        let mut source = self.source_of(request)?;
+        let (_, etcd) = source.sign_in().await?;
+        let cluster = source.check(&etcd, self.member).await?;
+        // Only root may read these.
+        etcd.accounts().await?;
+        origin::record_upstream(&self.options.storage.data_dir, request)?;
+        self.open_control()?;
+        self.relay.set_upstream(source.connect(cluster, self.member, &self.progress));
+        self.relay.set_armed(true);
+        self.source = Some(source);
+        Ok(())
+    }
+
+    async fn commit_hand_over(&self) -> Result<()> {
+        let target = Target::begin(self.member).await?;
+        let source = self.source.as_ref().ok_or(BackError::NotPaused)?;
+        let leader = Leader { etcd: &source.remote, target };
+        let facts = leader.facts(source).await?;
+        let actions = policy::commit_hand_over(&facts).map_err(|refusal| match refusal {
+            policy::Refusal::NotPaused => BackError::NotPaused,
+            policy::Refusal::RevisionsDiffer => {
+                BackError::ChangedByOthers { found: facts.etcd_revision, expected: facts.revision }
+            }
+        })?;
+        leader.carry_out(&actions).await?;
+        info!(
+            revision = facts.revision,
+            etcd = leader.etcd.endpoints(),
+            "handing over to the etcd"
+        );
+        Ok(())
     }
 
     /// True if the etcd has accepted this member's user: in this run, or at the order of a hand-over.

@@ -18,7 +18,7 @@ use prost::Message;
 use tokio::task::spawn_blocking;
 
 use super::commands::command;
-use super::control::Reporter;
+use super::control::Request;
 use super::error::{MigrateError, Result};
 use super::remote::Remote;
 use super::snapshot::{BACKUP, receive};
@@ -30,13 +30,13 @@ pub(super) async fn copy(
     etcd: &Remote,
     target: &Target,
     data_dir: &Path,
-    operator: &Reporter,
+    request: &Request,
 ) -> Result<Accounts> {
     let accounts = etcd.accounts().await?;
-    let wanted = if accounts.users.is_empty() {
+    let expected = if accounts.users.is_empty() {
         Arc::new(accounts.rules())
     } else {
-        operator.report("reading the passwords from a backup of the etcd");
+        request.report("reading the passwords from a backup of the etcd");
         let rules = read_backup(etcd, &data_dir.join(BACKUP)).await?;
         let is_older = accounts.state.revision.is_some_and(|revision| rules.revision() < revision);
         if is_older || !Accounts::of(&rules).has_same_content(&accounts) {
@@ -45,11 +45,11 @@ pub(super) async fn copy(
         rules
     };
     let auth = target.reader().auth();
-    let changes = differences(&auth.rules(), &wanted);
+    let changes = differences(&auth.rules(), &expected);
     if changes.is_empty() {
         return Ok(accounts);
     }
-    operator.report("users or roles have changed since the first backup: copying them");
+    request.report("users or roles have changed since the first backup: copying them");
     let level = level::of_command(CommandKind::Auth);
     if target.reader().level() < level {
         let raise = RaiseLevel { level, ..RaiseLevel::default() }.encode_to_vec().into();
@@ -59,7 +59,7 @@ pub(super) async fn copy(
     let encode = |change| command(CommandKind::Auth, &AuthChange { change: Some(change) });
     // One entry, so that no request finds authentication disabled in between.
     target.execute(changes.into_iter().map(encode).collect()).await?;
-    match differences(&auth.rules(), &wanted).is_empty() {
+    match differences(&auth.rules(), &expected).is_empty() {
         true => Ok(accounts),
         false => Err(MigrateError::UsersNotCopied("this cluster refuses some of them".to_owned())),
     }
@@ -81,8 +81,8 @@ async fn read_backup(etcd: &Remote, path: &Path) -> Result<Arc<Rules>> {
     rules
 }
 
-/// The changes that turn the rules `ours` into `wanted`. A user or role that differs is deleted and added again.
-fn differences(ours: &Rules, wanted: &Rules) -> Vec<Change> {
+/// The changes that turn the rules `ours` into `expected`. A user or role that differs is deleted and added again.
+fn differences(ours: &Rules, expected: &Rules) -> Vec<Change> {
     let sorted = |rules: &Rules, role: &str| {
         let grants = rules.role(role)?.iter();
         Some(
@@ -91,18 +91,19 @@ fn differences(ours: &Rules, wanted: &Rules) -> Vec<Change> {
                 .collect::<BTreeSet<_>>(),
         )
     };
-    let roles = ours.roles().chain(wanted.roles()).map(|(name, _)| name);
+    let roles = ours.roles().chain(expected.roles()).map(|(name, _)| name);
     let roles: BTreeSet<&str> =
-        roles.filter(|name| sorted(ours, name) != sorted(wanted, name)).collect();
+        roles.filter(|name| sorted(ours, name) != sorted(expected, name)).collect();
     let is_equal = |one: &User, other: &User| {
         let keeps_roles = one.roles().iter().all(|role| !roles.contains(role.as_ref()));
         keeps_roles && (one.password(), one.roles()) == (other.password(), other.roles())
     };
-    let differs =
-        |name: &&str| !ours.user(name).zip(wanted.user(name)).is_some_and(|(a, b)| is_equal(a, b));
+    let differs = |name: &&str| {
+        !ours.user(name).zip(expected.user(name)).is_some_and(|(a, b)| is_equal(a, b))
+    };
     let users: BTreeSet<&str> =
-        ours.users().chain(wanted.users()).map(|(name, _)| name).filter(differs).collect();
-    if roles.is_empty() && users.is_empty() && ours.is_enabled() == wanted.is_enabled() {
+        ours.users().chain(expected.users()).map(|(name, _)| name).filter(differs).collect();
+    if roles.is_empty() && users.is_empty() && ours.is_enabled() == expected.is_enabled() {
         return Vec::new();
     }
     let mut changes = vec![Change::Disable(AuthDisable {})];
@@ -110,7 +111,7 @@ fn differences(ours: &Rules, wanted: &Rules) -> Vec<Change> {
     changes.extend(old_users.map(|name| Change::DeleteUser((*name).to_owned())));
     for role in roles {
         changes.extend(ours.role(role).map(|_| Change::DeleteRole(role.to_owned())));
-        let Some(grants) = sorted(wanted, role) else { continue };
+        let Some(grants) = sorted(expected, role) else { continue };
         changes.push(Change::AddRole(role.to_owned()));
         changes.extend(grants.into_iter().map(|(key, range_end, access)| {
             Change::GrantPermission(AuthPermission {
@@ -121,13 +122,13 @@ fn differences(ours: &Rules, wanted: &Rules) -> Vec<Change> {
             })
         }));
     }
-    for (name, user) in users.into_iter().filter_map(|name| Some((name, wanted.user(name)?))) {
+    for (name, user) in users.into_iter().filter_map(|name| Some((name, expected.user(name)?))) {
         let password_hash = user.password().map(|hash| hash.reveal().clone());
         changes.push(Change::AddUser(AuthAddUser { name: name.to_owned(), password_hash }));
         changes.extend(user.roles().iter().map(|role| {
             Change::GrantRole(AuthUserRole { user: name.to_owned(), role: role.to_string() })
         }));
     }
-    changes.extend(wanted.is_enabled().then_some(Change::Enable(AuthEnable {})));
+    changes.extend(expected.is_enabled().then_some(Change::Enable(AuthEnable {})));
     changes
 }

@@ -29,7 +29,7 @@ impl Requester {
         context: &Context,
         request: &Bytes,
     ) -> Result<Permit, CallError> {
-        if context.phase().is_following
+        if context.phase().is_replaying
             && let Some(permit) = Box::pin(context.vouch(self, request)).await?
         {
             return Ok(permit);
@@ -60,7 +60,7 @@ impl Requester {
 
     /// The permit for a request, if it can be given without waiting.
     pub(crate) fn permit_now(&self, context: &Context, request: &Bytes) -> Option<Permit> {
-        if context.phase().is_following { None } else { self.check_here(context, request).ok() }
+        if context.phase().is_replaying { None } else { self.check_here(context, request).ok() }
     }
 
     /// Checks a request under the newest rules that are applied here.
@@ -85,12 +85,12 @@ impl Requester {
 impl Permit {
     /// The permit for any request while authentication is off, and no etcd is followed.
     pub(crate) fn while_open(context: &Context) -> Option<Permit> {
-        context.checker().permit_while_open().filter(|_| !context.phase().is_following)
+        context.checker().permit_while_open().filter(|_| !context.phase().is_replaying)
     }
 
     /// The permit for changes on this member. One that an etcd gave before a take-over is checked anew.
     pub(crate) fn for_changes(&self, context: &Context) -> Result<Permit, CallError> {
-        match self.is_relayed() && !context.phase().is_following {
+        match self.is_relayed() && !context.phase().is_replaying {
             true => context.checker().renew(self),
             false => Ok(self.clone()),
         }

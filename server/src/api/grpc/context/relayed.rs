@@ -32,7 +32,7 @@ use super::shared::Context;
 use crate::api::errors::CallError;
 use crate::api::grpc::wire::decode::decode;
 use crate::api::relay::{
-    Phase, Upstream, UpstreamSlot, is_migration_alarm, revision_request, wait_until,
+    Phase, Upstream, UpstreamSlot, is_migration_alarm, phase_of, revision_request, wait_until,
 };
 
 /// Time limit for a request that waits through a pause. A pause is shorter, unless the cluster has lost its quorum.
@@ -93,7 +93,7 @@ impl Context {
     /// The phase of the migration, as far as this member has applied it.
     pub(crate) fn phase(&self) -> Phase {
         match self.components.relay.is_armed() {
-            true => Phase::of(&self.reader().alarms()),
+            true => phase_of(self.components.member.0.reader()),
             false => Phase::default(),
         }
     }
@@ -245,7 +245,7 @@ impl Context {
         F: Future<Output = Result<T, Failure>>,
     {
         let must_wait =
-            |phase: Phase| phase.is_paused && (phase.is_following || class == Class::Once);
+            |phase: Phase| phase.is_paused && (phase.is_replaying || class == Class::Once);
         let (deadline, mut failing_since) = (Instant::now() + PAUSE_WAIT_MAX, None);
         loop {
             if self.phase().is_migrating() {
@@ -254,7 +254,7 @@ impl Context {
             }
             let phase = self.phase();
             if must_wait(phase) {
-                let is_over = |state: &MachineReader| !must_wait(Phase::of(&state.alarms()));
+                let is_over = |state: &MachineReader| !must_wait(phase_of(state));
                 let resumed =
                     timeout_at(deadline, wait_until(&self.components.member.0, is_over)).await;
                 if !resumed.map_err(|_| EtcdError::Timeout)? {
@@ -263,7 +263,7 @@ impl Context {
                 failing_since = None;
                 continue;
             }
-            if !phase.is_following {
+            if !phase.is_replaying {
                 return Ok(None);
             }
             let error = match self.components.relay.upstream() {

@@ -211,7 +211,7 @@ impl Context {
     pub(crate) async fn admit_read(&self, is_serializable: bool) -> Result<(), CallError> {
         if !is_serializable {
             self.read_barrier().await?;
-            if self.phase().is_following {
+            if self.phase().is_replaying {
                 Box::pin(self.upstream_barrier()).await?;
             }
             return Ok(());

@@ -39,7 +39,7 @@ impl Context {
     /// The etcd with its users and roles. None if the cluster follows none, or this member has never reached it.
     pub(super) async fn upstream_rules(&self) -> Option<(Arc<Upstream>, Arc<Rules>)> {
         match self.components.relay.upstream() {
-            _ if !self.phase().is_following => return None,
+            _ if !self.phase().is_replaying => return None,
             UpstreamSlot::Missing => return None,
             UpstreamSlot::Pending => {}
             UpstreamSlot::Ready(upstream) => {

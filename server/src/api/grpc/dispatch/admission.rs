@@ -32,7 +32,7 @@ pub(super) async fn admit(
     let requester = Requester::new((method.path, method.access), headers, caller);
     // While the cluster follows an etcd, the users of that one count.
     if method.takes_password
-        && !context.phase().is_following
+        && !context.phase().is_replaying
         && let Some(password) = Password::of(headers)
     {
         let client = || (Credentials::default(), caller.address);

@@ -93,7 +93,7 @@ pub(crate) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
 async fn change(call: &Call<'_>, change: MemberChange) -> Result<Vec<Member>, CallError> {
     let context = call.context;
     let rules = context.components.config.raft.membership;
-    let learners_max = match context.phase().is_following {
+    let learners_max = match context.phase().is_replaying {
         true => rules.max_learners.max(FOLLOWING_LEARNERS_MAX),
         false => rules.max_learners,
     };

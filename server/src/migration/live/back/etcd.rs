@@ -1,5 +1,6 @@
 //! The etcd that replays the revisions of a kvorum.
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -14,10 +15,9 @@ use kvorum_types::key_after;
 use super::pipeline::{RevisionPipeline, divided};
 use crate::api::relay::EVERY_KEY;
 use crate::migration::live::changes::Revision;
-use crate::migration::live::compare::{Page, Replica};
 use crate::migration::live::error::{BackError, MigrateError, Result};
-use crate::migration::live::leases::{self, Grant};
 use crate::migration::live::remote::Remote;
+use crate::migration::live::replica::{Grant, LeaseChanges, Page, Replica};
 
 /// Number of leases that are granted at a time.
 const GRANTS_MAX: usize = 16;
@@ -27,9 +27,9 @@ const PAGE_KEYS: i64 = 256;
 /// An etcd that nobody else writes to.
 pub(super) struct Etcd {
     pub(super) remote: Remote,
-    pub(super) revision: i64,
+    revision: Cell<i64>,
     /// Its leases, which are kept alive.
-    leases: BTreeMap<i64, KeepAlive>,
+    leases: RefCell<BTreeMap<i64, KeepAlive>>,
 }
 
 impl Etcd {
@@ -38,39 +38,23 @@ impl Etcd {
         let revision = remote.revision(true).await?;
         let leases = remote.leases().await?.into_iter();
         let leases = leases.map(|id| (id, remote.client.keep_alive(id))).collect();
-        Ok(Etcd { remote, revision, leases })
-    }
-
-    /// Replays revisions, after the grants of leases that they name.
-    pub(super) async fn replay(&mut self, source: &Remote, revisions: &[Revision]) -> Result<()> {
-        let grants = leases::named(source, revisions, |id| self.leases.contains_key(&id)).await?;
-        self.grant(grants).await?;
-        for part in revisions.chunk_by(|a, b| !a.is_large_deletion() && !b.is_large_deletion()) {
-            match part {
-                [revision] if revision.is_large_deletion() => {
-                    self.replay_deletion(source, revision).await?;
-                }
-                _ => self.replay_pipelined(part).await?,
-            }
-        }
-        Ok(())
+        Ok(Etcd { remote, revision: Cell::new(revision), leases: RefCell::new(leases) })
     }
 
     /// Replays revisions with many requests in flight.
-    async fn replay_pipelined(&mut self, revisions: &[Revision]) -> Result<()> {
-        let last = revisions.last().map_or(self.revision, |last| last.main);
-        let (remote, mut pipeline) = (self.remote.clone(), RevisionPipeline::new(revisions));
+    async fn replay_pipelined(&self, revisions: &[Revision]) -> Result<()> {
+        let last = revisions.last().map_or(self.revision(), |last| last.main);
+        let mut pipeline = RevisionPipeline::new(revisions);
         let mut answers = FuturesUnordered::new();
         loop {
             while let Some((span, request)) = pipeline.next() {
-                let remote = &remote;
-                answers.push(async move { (span, txn(remote, &request).await) });
+                answers.push(async move { (span, txn(&self.remote, &request).await) });
             }
             let Some((span, answer)) = answers.next().await else { break };
             pipeline.answer(span, &answer?)?;
-            self.revision = pipeline.applied();
+            self.revision.set(pipeline.applied());
         }
-        assert_eq!(self.revision, last, "requests are sent until the etcd has all revisions");
+        assert_eq!(self.revision(), last, "requests are sent until the etcd has all revisions");
         for revision in pipeline.unconfirmed() {
             self.check(revision).await?;
         }
@@ -84,11 +68,11 @@ impl Etcd {
             let Some(kv) = &event.kv else { continue };
             last.insert(&kv.key, (event.r#type() == EventType::Put).then_some(kv));
         }
-        for (key, wanted) in last {
+        for (key, expected) in last {
             let (key, revision) = (key.clone(), revision.main);
             let question = pb::RangeRequest { key, revision, ..pb::RangeRequest::default() };
             let found = self.remote.range(question).await?.unwrap_or_default();
-            if found.kvs.first() != wanted {
+            if found.kvs.first() != expected {
                 return Err(
                     BackError::ChangedByOthers { found: revision, expected: revision }.into()
                 );
@@ -98,54 +82,69 @@ impl Etcd {
     }
 
     /// Replays a revision with many deletions and nothing else.
-    async fn replay_deletion(&mut self, source: &Remote, revision: &Revision) -> Result<()> {
+    async fn replay_deletion(&self, source: &Remote, revision: &Revision) -> Result<()> {
         // If the answer to the first attempt was lost, the next one changes nothing.
         let answer = txn(&self.remote, &deletions(source, revision).await?).await?;
         let found = answer.header.map_or(0, |header| header.revision);
         if found != revision.main {
             return Err(BackError::ChangedByOthers { found, expected: revision.main }.into());
         }
-        self.revision = found;
+        self.revision.set(found);
         Ok(())
     }
 
-    async fn grant(&mut self, grants: Vec<Grant>) -> Result<()> {
+    async fn grant(&self, grants: &[Grant]) -> Result<()> {
         let remote = &self.remote;
-        let granting = stream::iter(grants).map(|Grant { id, ttl }| async move {
+        let granting = stream::iter(grants).map(|&Grant { id, ttl }| async move {
             remote.once(remote.client.lease_grant(ttl, id).await, EtcdError::LeaseExist)?;
             Ok::<_, MigrateError>((id, remote.client.keep_alive(id)))
         });
         let granted: Vec<_> = granting.buffer_unordered(GRANTS_MAX).try_collect().await?;
-        self.leases.extend(granted);
+        self.leases.borrow_mut().extend(granted);
+        Ok(())
+    }
+}
+
+impl Replica for Etcd {
+    fn revision(&self) -> i64 {
+        self.revision.get()
+    }
+
+    fn has_lease(&self, id: i64) -> bool {
+        self.leases.borrow().contains_key(&id)
+    }
+
+    fn lease_ids(&self) -> BTreeSet<i64> {
+        self.leases.borrow().keys().copied().collect()
+    }
+
+    async fn apply(&self, source: &Remote, grants: &[Grant], revisions: &[Revision]) -> Result<()> {
+        self.grant(grants).await?;
+        for part in revisions.chunk_by(|a, b| !a.is_large_deletion() && !b.is_large_deletion()) {
+            match part {
+                [only] if only.is_large_deletion() => self.replay_deletion(source, only).await?,
+                _ => self.replay_pipelined(part).await?,
+            }
+        }
         Ok(())
     }
 
-    /// Makes the leases those of the source. True if they already were.
-    pub(super) async fn sync_leases(&mut self, source: &Remote) -> Result<bool> {
-        let known: BTreeSet<i64> = self.leases.keys().copied().collect();
-        let (granted, ended) = leases::differences(source, known).await?;
+    async fn change_leases(&self, LeaseChanges { granted, ended }: LeaseChanges) -> Result<bool> {
+        let remote = &self.remote;
         let mut was_equal = granted.is_empty();
-        self.grant(granted).await?;
-        let Etcd { remote, leases, .. } = self;
+        self.grant(&granted).await?;
         for id in ended {
-            // The deletion of its keys may not have been replayed yet.
             if remote.checked(remote.client.lease_time_to_live(id, true).await)?.keys.is_empty() {
-                leases.remove(&id);
+                self.leases.borrow_mut().remove(&id);
                 remote.once(remote.client.lease_revoke(id).await, EtcdError::LeaseNotFound)?;
                 was_equal = false;
             }
         }
         Ok(was_equal)
     }
-}
-
-impl Replica for Etcd {
-    fn revision(&self) -> i64 {
-        self.revision
-    }
 
     async fn compact(&self, revision: i64) -> Result<()> {
-        if revision <= 0 || revision > self.revision {
+        if revision <= 0 || revision > self.revision() {
             return Ok(());
         }
         let request = pb::CompactionRequest { revision, physical: false };

@@ -36,7 +36,7 @@ pub(super) fn closed(rules: &Rules) -> Rules {
 
 /// The state of the guard.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Guard {
+pub(crate) enum Guard {
     /// Only this program can write.
     Closed,
     /// Everybody can write.
@@ -47,7 +47,7 @@ pub(super) enum Guard {
 
 impl Guard {
     /// Finds the guard of an etcd, and changes nothing there. Returns it with the etcd as a user who may write.
-    pub(super) async fn find(etcd: &Remote) -> Result<(Guard, Remote)> {
+    pub(in crate::migration::live) async fn find(etcd: &Remote) -> Result<(Guard, Remote)> {
         let nobody = etcd.checked(etcd.client.on_behalf_of(None))?;
         match nobody.range(revision_request(true)).await {
             Err(Error::Etcd(EtcdError::UserEmpty)) => {}
@@ -75,6 +75,17 @@ impl Guard {
         etcd.checked(etcd.client.auth_enable().await)?;
         Ok((Guard::Closed, etcd.as_user(Some(user()))?))
     }
+
+    /// Lets everybody write to the copy of a kvorum without users.
+    pub(in crate::migration::live) async fn remove(etcd: &Remote) -> Result<()> {
+        match Guard::find(etcd).await? {
+            (Guard::Closed, closed) => drop(closed.checked(closed.client.auth_disable().await)?),
+            // An earlier attempt may have left the guard's user.
+            (Guard::Open, _) => {}
+            (Guard::OwnUsers, _) => return Ok(()),
+        }
+        etcd.once(etcd.client.user_delete(ROOT).await, EtcdError::UserNotFound)
+    }
 }
 
 impl fmt::Display for Guard {
@@ -92,25 +103,6 @@ impl fmt::Display for Guard {
             }
         }
     }
-}
-
-/// Returns an etcd as a user who may write there. Only one that `may_be_guarded` is asked.
-pub(in crate::migration::live) async fn sign_in(
-    etcd: &Remote,
-    may_be_guarded: bool,
-) -> Result<Remote> {
-    if may_be_guarded { Ok(Guard::find(etcd).await?.1) } else { Ok(etcd.clone()) }
-}
-
-/// Lets everybody write to the copy of a kvorum without users. With `is_unfinished`, an earlier attempt may have left the
-/// guard's user there.
-pub(in crate::migration::live) async fn open(etcd: &Remote, is_unfinished: bool) -> Result<()> {
-    match Guard::find(etcd).await? {
-        (Guard::Closed, closed) => drop(closed.checked(closed.client.auth_disable().await)?),
-        (Guard::Open, _) if is_unfinished => {}
-        (Guard::Open | Guard::OwnUsers, _) => return Ok(()),
-    }
-    etcd.once(etcd.client.user_delete(ROOT).await, EtcdError::UserNotFound)
 }
 
 /// The user who may write to a closed etcd.

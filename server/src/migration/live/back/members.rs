@@ -1,15 +1,15 @@
 //! The orders to the kvorum's members, which pass requests on to the etcd after the hand-over.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use kvorum_policy::migration::Phase;
+use kvorum_policy::migration::hand_over::DECISION_TIME_MAX;
 use kvorum_proto::admin::{
     HandOverRequest, HandOverResponse, SetUpstreamRequest, SetUpstreamResponse,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::Code;
 
-use super::alarms::roll_back;
-use crate::api::relay::{FOLLOWING, PAUSED};
 use crate::config::SourceUser;
 use crate::migration::live::error::{BackError, MigrateError, Result};
 use crate::migration::live::remote::{Remote, RemoteMember};
@@ -17,10 +17,8 @@ use crate::migration::live::remote::{Remote, RemoteMember};
 const SET_UPSTREAM: &str = "/kvorum.admin.v1.Migration/SetUpstream";
 const HAND_OVER: &str = "/kvorum.admin.v1.Migration/HandOver";
 
-/// Time after which the kvorum has ended a pause in one way or the other, if it has a leader.
-const DECISION_TIME_MAX: Duration = Duration::from_secs(30);
-/// Pause between two looks at the kvorum's alarms.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval at which the kvorum's phase is read.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The members of the kvorum.
 pub(super) struct Members<'a> {
@@ -41,10 +39,10 @@ impl<'a> Members<'a> {
         Members { source, upstream: SetUpstreamRequest { endpoints, cluster_id, user, password } }
     }
 
-    /// Tells each member of the etcd. None if the kvorum has to be fenced instead: it is too old or embedded, or `is_forced`.
-    pub(super) async fn prepare(self, is_forced: bool) -> Result<Option<Members<'a>>> {
+    /// Tells each member of the etcd. False if the kvorum has to be fenced instead: it is too old or embedded, or `is_forced`.
+    pub(super) async fn prepare(&self, is_forced: bool) -> Result<bool> {
         match self.set_upstream().await {
-            Ok(_) => return Ok(Some(self)),
+            Ok(_) => return Ok(true),
             Err(MigrateError::Call { source, .. }) if source.code() == Code::Unimplemented => {
                 errln!(
                     "warning: a member is embedded, or older than 0.3.0, and will pass no requests on"
@@ -58,7 +56,7 @@ impl<'a> Members<'a> {
             }
             Err(error) => return Err(error),
         }
-        Ok(None)
+        Ok(false)
     }
 
     /// Tells each member of the etcd, and returns the connections to them.
@@ -88,39 +86,49 @@ impl<'a> Members<'a> {
         member.repeatable::<SetUpstreamResponse>(SET_UPSTREAM, &self.upstream).await.map(drop)
     }
 
-    /// Fails unless the etcd that the kvorum follows is this one. Waits until its leader has finished the hand-over.
+    /// Fails unless the etcd that the kvorum replays is this one. Waits until its leader has finished the hand-over.
     pub(super) async fn confirm_hand_over(&self) -> Result<()> {
         self.tell(self.source).await?;
-        self.hand_over(&[], Instant::now()).await
+        timeout(DECISION_TIME_MAX, self.await_leader()).await.map_err(|_| BackError::Undecided)?
     }
 
-    /// Orders the leader among the `members` of a paused kvorum to follow the etcd, until `deadline`. Waits for the end of
-    /// the pause.
-    pub(super) async fn hand_over(&self, members: &[Remote], deadline: Instant) -> Result<()> {
-        let (begun, mut members) = (Instant::now(), members.iter().cycle());
-        while begun.elapsed() < DECISION_TIME_MAX {
-            let alarms = self.source.corrupt_alarms().await;
-            let phase = alarms.map(|ids| [FOLLOWING, PAUSED].map(|it| ids.contains(&it.member.0)));
-            match (phase, members.next().filter(|_| Instant::now() < deadline)) {
-                (Ok([true, false]), _) => return Ok(()),
-                (Ok([false, false]), _) => return Err(BackError::PauseEnded.into()),
-                (Ok([false, true]), Some(member)) => self.order_hand_over(member).await?,
-                _ => sleep(LOOK_INTERVAL).await,
+    /// Orders `members` in turn to commit the hand-over, until the phase changes. Fails if the leader refuses.
+    pub(super) async fn order_commit(&self, members: &[Remote]) -> Result<()> {
+        for member in members.iter().cycle() {
+            if self.phase().await != Phase::PAUSED {
+                break;
+            }
+            let answer =
+                member.repeatable::<HandOverResponse>(HAND_OVER, &HandOverRequest {}).await;
+            // The phase tells the outcome after any other answer.
+            if let Err(MigrateError::Call { source, .. }) = &answer
+                && source.code() == Code::FailedPrecondition
+                && source.etcd().is_none()
+            {
+                return answer.map(drop);
             }
         }
-        Err(BackError::Undecided.into())
+        Ok(())
     }
 
-    /// Fails if the leader refuses. The alarms tell any other outcome.
-    async fn order_hand_over(&self, member: &Remote) -> Result<()> {
-        match member.repeatable::<HandOverResponse>(HAND_OVER, &HandOverRequest {}).await {
-            Err(MigrateError::Call { endpoints, source })
-                if source.code() == Code::FailedPrecondition && source.etcd().is_none() =>
-            {
-                let refusal = MigrateError::Call { endpoints, source };
-                Err(roll_back(self.source, PAUSED.member.0, refusal).await)
+    /// Waits for the end of the pause. Fails unless the kvorum replays the etcd then.
+    pub(super) async fn await_leader(&self) -> Result<()> {
+        loop {
+            match self.phase().await {
+                Phase::REPLAYING => return Ok(()),
+                Phase::SERVING => return Err(BackError::PauseEnded.into()),
+                Phase::PAUSED | Phase::SWITCHING => sleep(POLL_INTERVAL).await,
             }
-            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Asks for the phase until the kvorum answers.
+    async fn phase(&self) -> Phase {
+        loop {
+            match self.source.corrupt_alarms().await {
+                Ok(alarms) => return Phase::of(|id| alarms.contains(&id)),
+                Err(_) => sleep(POLL_INTERVAL).await,
+            }
         }
     }
 }

@@ -1,18 +1,38 @@
-//! Checks of the etcd that is to follow, before anything is changed there.
+//! Checks of both sides, before anything is changed.
 
 use kvorum_auth::ROOT;
+use kvorum_policy::migration::{PAUSED_ALARM, REPLAYING_ALARM};
 
 use super::guard::Guard;
 use crate::migration::live::error::{BackError, MigrateError, Result};
 use crate::migration::live::remote::Remote;
 
-/// The state of an etcd that was restored from a copy of the kvorum.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum TargetState {
-    /// It lacks changes, or clients cannot write to it yet.
-    Follows,
-    /// It has taken over, and has this revision.
-    HasTakenOver(i64),
+/// The member id in the alarm of a kvorum whose data was saved for an etcd: `kvback` in ASCII.
+pub(super) const SAVED: u64 = 0x6b76_6261_636b;
+
+/// Returns the alarms that stop the kvorum's writes. Fails if one of them is not expected.
+pub(super) async fn check_alarms(
+    source: &Remote,
+    is_expected: impl Fn(u64) -> bool,
+) -> Result<Vec<u64>> {
+    let alarms = source.corrupt_alarms().await?;
+    match alarms.iter().copied().find(|alarm| !is_expected(*alarm)).map(alarm_reason) {
+        Some(reason) => Err(BackError::NoWrites { endpoints: source.endpoints(), reason }.into()),
+        None => Ok(alarms),
+    }
+}
+
+fn alarm_reason(alarm: u64) -> String {
+    match alarm {
+        SAVED => "its data was saved by `migrate back --to FILE`. If no etcd serves that, run `kvorumctl alarm disarm`"
+            .to_owned(),
+        REPLAYING_ALARM => "it follows an etcd".to_owned(),
+        PAUSED_ALARM => "a migration has paused it".to_owned(),
+        _ => format!(
+            "another etcd has taken over from it, or its members hold different data (alarm CORRUPT of {alarm:x}, see \
+             kvorumctl alarm list)"
+        ),
+    }
 }
 
 /// Fails for the two clusters that have the kvorum's data and are no copy of it: itself, and the etcd that it has taken over
@@ -27,32 +47,24 @@ pub(super) async fn check_is_copy(source: &Remote, etcd: &Remote, cluster: u64) 
     }
 }
 
-/// Finds out if the etcd has taken over from a kvorum that `is_fenced`. Fails if the etcd is no copy of the kvorum: this
-/// command would lock out the clients of any other etcd.
-pub(super) async fn check_target(
+/// Fails if the etcd is no copy of the kvorum: this command would lock out the clients of any other etcd. `ours` is the
+/// kvorum's revision, and `theirs` the etcd's.
+pub(super) async fn check_data(
     source: &Remote,
     etcd: &Remote,
-    guard: Guard,
-    is_fenced: bool,
-) -> Result<TargetState> {
-    let (ours, theirs) = (source.revision(true).await?, etcd.revision(true).await?);
+    ours: i64,
+    theirs: i64,
+) -> Result<()> {
     let revision = ours.min(theirs);
-    let (original, copy) = (source.sample(revision).await?, etcd.sample(revision).await?);
+    let original = source.sample(revision).await?;
+    let copy = etcd.sample(revision).await?;
     if original.is_none() && theirs < ours {
         return Err(BackError::Compacted(theirs).into());
     }
     if original.is_some() && copy.is_some() && original != copy {
         return Err(MigrateError::OtherData { endpoints: etcd.endpoints(), revision });
     }
-    match is_fenced {
-        true if theirs > ours || (theirs == ours && guard != Guard::Closed) => {
-            Ok(TargetState::HasTakenOver(theirs))
-        }
-        false if theirs > ours => {
-            Err(BackError::ChangedByOthers { found: theirs, expected: ours }.into())
-        }
-        _ => Ok(TargetState::Follows),
-    }
+    Ok(())
 }
 
 /// Prints what the kvorum has and an etcd cannot hold.
@@ -70,7 +82,8 @@ pub(super) async fn print_omissions(source: &Remote) {
 
 /// Fails unless the etcd has the users and roles of the kvorum, besides those of its guard.
 pub(super) async fn check_users(source: &Remote, etcd: &Remote, guard: Guard) -> Result<()> {
-    let (ours, mut theirs) = (source.accounts().await?, etcd.accounts().await?);
+    let ours = source.accounts().await?;
+    let mut theirs = etcd.accounts().await?;
     // An interrupted run may have added the guard's user, and not enabled authentication.
     if guard != Guard::OwnUsers && ours.users.is_empty() {
         theirs.users.remove(ROOT);

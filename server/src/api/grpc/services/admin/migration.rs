@@ -13,7 +13,7 @@ use crate::api::relay::{OrderKind, Refusal, UpstreamSlot};
 pub(crate) async fn set_upstream(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: SetUpstreamRequest = call.accept()?;
     let relay = &call.context.components.relay;
-    match (call.context.phase().is_following, relay.upstream()) {
+    match (call.context.phase().is_replaying, relay.upstream()) {
         (false, _) => relay.order(OrderKind::SetUpstream(request)).await?,
         (true, UpstreamSlot::Ready(upstream)) if upstream.cluster == request.cluster_id => {}
         (true, _) => return Err(Refusal::Failed("it follows another etcd".to_owned()).into()),
@@ -23,7 +23,7 @@ pub(crate) async fn set_upstream(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn hand_over(call: Call<'_>) -> Result<Bytes, CallError> {
     let HandOverRequest {} = call.accept()?;
-    if !call.context.phase().is_following {
+    if !call.context.phase().is_replaying {
         call.context.components.relay.order(OrderKind::HandOver).await?;
     }
     frame(&HandOverResponse {})

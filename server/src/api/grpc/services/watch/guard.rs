@@ -123,7 +123,7 @@ impl WatchGuard {
             return Ok(());
         }
         let rules = auth.rules();
-        if context.phase().is_following {
+        if context.phase().is_replaying {
             state.followed = Some(version(&rules));
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Progress of a conversion, shown on a terminal.
+//! The data of an etcd while a command converts it.
 
 use std::io::{IsTerminal, stderr};
 use std::path::Path;
@@ -8,37 +8,43 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use kvorum_auth::Rules;
 use kvorum_machine::{Alarm, CheckpointError, InitialBlocks, InitialLease, InitialState};
+use kvorum_policy::migration::REPLAYING_ALARM;
+
+use crate::api::relay::corrupt_alarm;
+use crate::member::etcd_data::Source;
 
 /// Interval at which the spinner moves.
 const TICK: Duration = Duration::from_millis(100);
 const STYLE: &str = "{spinner} {bytes} converted, {bytes_per_sec}";
 
-/// A state that moves a progress bar as its history is taken.
-pub(crate) struct WithProgress<'a> {
-    state: &'a dyn InitialState,
+/// The data of an etcd. It moves a progress bar as its history is read.
+pub(crate) struct Conversion<'a> {
+    state: &'a Source,
+    /// True if the etcd keeps taking writes, and the new cluster is to replay them.
+    pub(super) is_live: bool,
     bar: ProgressBar,
 }
 
-impl WithProgress<'_> {
+impl Conversion<'_> {
     /// Shows the progress until this is dropped, if standard error is a terminal.
-    pub(crate) fn new(state: &dyn InitialState) -> WithProgress<'_> {
-        if !stderr().is_terminal() {
-            return WithProgress { state, bar: ProgressBar::hidden() };
+    pub(crate) fn new(state: &Source) -> Conversion<'_> {
+        let mut bar = ProgressBar::hidden();
+        if stderr().is_terminal() {
+            let style = ProgressStyle::with_template(STYLE).expect("the template is valid");
+            bar = ProgressBar::new_spinner().with_style(style);
+            bar.enable_steady_tick(TICK);
         }
-        let style = ProgressStyle::with_template(STYLE).expect("the template is one");
-        let bar = ProgressBar::new_spinner().with_style(style);
-        bar.enable_steady_tick(TICK);
-        WithProgress { state, bar }
+        Conversion { state, is_live: false, bar }
     }
 }
 
-impl Drop for WithProgress<'_> {
+impl Drop for Conversion<'_> {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
     }
 }
 
-impl InitialState for WithProgress<'_> {
+impl InitialState for Conversion<'_> {
     fn path(&self) -> &Path {
         self.state.path()
     }
@@ -52,23 +58,20 @@ impl InitialState for WithProgress<'_> {
     }
 
     fn leases(&self) -> Vec<InitialLease> {
-        self.state.leases()
+        let mut leases = self.state.leases();
+        if self.is_live {
+            // Each gets its whole TTL: clients renew it at the etcd until the take-over.
+            leases.iter_mut().for_each(|lease| lease.remaining = 0);
+        }
+        leases
     }
 
     fn auth(&self) -> Arc<Rules> {
         self.state.auth()
     }
 
-    fn quotas(&self) -> kvorum_machine::quota::Quotas {
-        self.state.quotas()
-    }
-
     fn alarms(&self) -> Vec<Alarm> {
-        self.state.alarms()
-    }
-
-    fn time_marks(&self) -> Vec<kvorum_mvcc::TimeMark> {
-        self.state.time_marks()
+        if self.is_live { vec![corrupt_alarm(REPLAYING_ALARM)] } else { self.state.alarms() }
     }
 
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
