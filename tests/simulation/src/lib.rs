@@ -10,6 +10,7 @@ pub mod jobs;
 pub mod judging;
 pub mod logs;
 pub mod machine_id;
+mod migration;
 pub mod profile;
 pub mod run;
 pub mod runtime;

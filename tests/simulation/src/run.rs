@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::Either;
 use kvorum_judges::history as judges;
 use kvorum_judges::verdict::Found;
+use kvorum_random::Random;
 use parking_lot::Mutex;
 
 use crate::cut::Cut;
@@ -17,6 +18,7 @@ use crate::fault_kind::Kind;
 use crate::faults::{self, Fault};
 use crate::judging::{self, noted};
 use crate::machine_id::MachineId;
+use crate::migration;
 use crate::profile::Profile;
 use crate::runtime::{Scheduler, Stuck, scheduler, words_of};
 use crate::trial::Trial;
@@ -134,6 +136,17 @@ impl Plan {
         Plan { seed, profile, faults, mix, trial, cut }
     }
 
+    /// Draws the plan of a seed in which the cluster migrates to an etcd and back.
+    pub fn draw_migration(seed: u64) -> Plan {
+        let mut random = Random::new(seed);
+        let mut profile = Profile::draw(|bound| random.below(bound));
+        migration::arrange(&mut profile);
+        let faults = faults::draw(&profile, |bound| random.below(bound));
+        let mix = Mix::of_counts([0; 8]);
+        let cut = Cut { faults: (0..faults.len()).collect(), time: profile.time, mix };
+        Plan { seed, profile, faults, mix, trial: None, cut }
+    }
+
     /// The faults that are run, with their times.
     pub fn kept(&self) -> Vec<(Duration, Fault)> {
         let mut at = Duration::ZERO;
@@ -217,6 +230,10 @@ impl Plan {
             world.start(id);
         }
         world.look_on();
+        if self.profile.switches.migrates {
+            migration::run(&world, self.kept(), self.cut.time).await;
+            return world.now();
+        }
         let last = workload::start(&world, self.cut.mix, recorder);
         let administrator = administrator::run(world.clone(), self.profile.switches);
         world.spawn(administrator.boxed());

@@ -85,10 +85,13 @@ pub fn command(plan: &Plan) -> String {
     // A debug assertion that has failed would not fail again in a release build.
     let profile = if cfg!(debug_assertions) { " --profile test" } else { " --release" };
     let program = format!("cargo run{profile} -p kvorum-simulation --bin kvorum-sim");
-    let is_whole = plan.cut == Plan::draw(plan.seed).cut;
+    let migrates = plan.profile.switches.migrates;
+    let drawn = if migrates { Plan::draw_migration(plan.seed) } else { Plan::draw(plan.seed) };
+    let mode = if migrates { " --migration" } else { "" };
+    let is_whole = plan.cut == drawn.cut;
     let cut = if is_whole { String::new() } else { format!(" {}", plan.cut) };
     let seed = plan.seed;
-    format!("{program} -- --verbose --seed {seed}{cut}")
+    format!("{program} -- --verbose{mode} --seed {seed}{cut}")
 }
 
 struct Search<F> {

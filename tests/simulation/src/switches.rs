@@ -16,6 +16,8 @@ pub struct Switches {
     pub has_observers: bool,
     /// The leader priorities of the machines, 0 to 3 in two bits each.
     pub priorities: Option<u64>,
+    /// The cluster migrates to an etcd and back, with clients of its own. Only `--migration` sets it.
+    pub migrates: bool,
     /// An administrator sets and deletes quotas that the clients' writes exceed.
     pub has_quotas: bool,
     /// Clients write as a user whose permissions an administrator changes.
@@ -56,6 +58,7 @@ impl Switches {
             autopilot: has_autopilot.then(|| AutopilotSwitch::draw(member_count, &mut random)),
             has_observers: random(3) == 0,
             priorities: (random(4) == 0).then(|| random(u64::MAX)),
+            migrates: false,
             has_quotas: random(5) == 0,
             has_users: random(5) == 0,
             ..Switches::default()

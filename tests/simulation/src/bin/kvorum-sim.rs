@@ -34,6 +34,9 @@ struct Options {
     /// Simulate weeks of continuous backups and restores, in place of seconds of a cluster's Raft.
     #[arg(long, conflicts_with_all = ["only_autopilot", "shrink", "faults", "millis", "clients", "history"])]
     backups: bool,
+    /// Migrate to a simulated etcd and back, again and again, in place of the usual clients.
+    #[arg(long, conflicts_with_all = ["only_autopilot", "backups", "history"])]
+    migration: bool,
     /// End after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
@@ -121,7 +124,7 @@ impl Options {
 
     /// The plan of a seed with the cuts from the command line.
     fn plan(&self, seed: u64) -> Plan {
-        let mut plan = Plan::draw(seed);
+        let mut plan = if self.migration { Plan::draw_migration(seed) } else { Plan::draw(seed) };
         if let Some(faults) = &self.faults {
             plan.cut.faults = faults.places();
         }

@@ -3,6 +3,7 @@
 mod backups;
 mod calm;
 mod faults;
+mod migration;
 mod patches;
 mod script;
 mod seeds;
