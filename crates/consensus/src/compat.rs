@@ -7,7 +7,7 @@ use kvorum_types::MemberId;
 
 use crate::environment::Environment;
 use crate::member::Member;
-use crate::state::MinRate;
+use crate::storage::MinRate;
 use crate::writes::{ForwardCheck, RefusedCommands};
 
 /// The former name of [`ForwardCheck`].

@@ -152,71 +152,50 @@
 //! so a task cannot reach what is above it.
 
 mod compat;
-mod disk_watch;
-mod errors;
 mod member;
-mod report;
-mod settings;
-mod status;
 
-mod lifecycle;
-mod offers;
-mod serve;
-mod shared;
-
-mod autopilot;
+mod elections;
 mod leases;
-mod members;
+mod membership;
 mod reads;
-mod repair;
 mod snapshots;
 mod writes;
 
-mod handover;
-mod health;
-mod raft;
-
-mod engine;
 mod environment;
-mod messages;
-mod observe;
+mod health;
 mod peers;
-mod state;
-mod stop;
+mod raft;
+mod storage;
 
 #[doc(hidden)]
-pub mod hostile;
+pub use self::member::fuzz as hostile;
 
 #[allow(deprecated, reason = "programs written for 0.1.0 use them")]
 pub use self::compat::{Admission, Judging, LeastRate};
-pub use self::disk_watch::{DiskCheck, DiskWatch, Disks};
 pub use self::environment::{
-    Bell, Clock, Environment, Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed,
-    RepeatLimit, Runtime, Step, TokioRuntime, Transport, WallClock, Worker, Workers,
-};
-pub use self::errors::{
-    EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
+    Autopilot, Bell, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment, EraseError,
+    FatalError, InitialMember, Lane, LeaseError, Limits, MESSAGE_BYTES_MAX, Observation, OtherRun,
+    PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed, RepeatLimit, Runtime, Settings,
+    SnapshotSaved, Start, StartError, Step, TokioRuntime, TransferError, Transport, WallClock,
+    Worker, Workers,
 };
 pub use self::leases::TimeToLive;
-pub use self::lifecycle::{
+pub use self::member::directory::{
     Arrival, Discovery, FoundError, Founding, Identity, IdentityError, JoinPeers, Lobby,
     MisplacedLog, OldLayoutError, can_rejoin, clear_member_dir, found, identify,
     identify_by_autopilot, is_cured_by_restart, last_wal_dir, prepare_rejoin, remove_log_files,
     remove_member_files, salvage, write_old_layout,
 };
-pub use self::member::Member;
-pub use self::members::{MemberChange, MemberChangeError, Reconfiguration};
-pub use self::messages::SnapshotTraffic;
-pub use self::observe::{Decision, Direction, Observation, SnapshotSaved};
-pub use self::report::{PROGRESS_CHECK_TIME_MAX, prefix_limit};
-pub use self::settings::{
-    Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, Settings, Start,
+pub use self::member::{
+    DiskCheck, DiskWatch, Disks, Member, PROGRESS_CHECK_TIME_MAX, prefix_limit,
 };
-pub use self::state::{
+pub use self::membership::{MemberChange, MemberChangeError, Reconfiguration};
+pub use self::peers::messages::SnapshotTraffic;
+pub use self::raft::{Leadership, Status};
+pub use self::storage::{
     ApplyFigures, Backup, BackupError, BackupFormat, BackupRules, MinRate, RepairError,
     RepairWaiter, Repairs,
 };
-pub use self::status::{Leadership, Status};
 pub use self::writes::{
     BatchName, ForwardCheck, MilestoneRecorder, Milestones, RefusedCommands, Sender, encode_entry,
 };

@@ -1,9 +1,13 @@
-//! The surroundings of a member: its runtime and connections, its clock, its workers, and a
-//! limit on repeated warnings.
+//! The exchange between a member and the program that runs it: settings, runtime, transport and clocks come in, and
+//! workers, observations and errors go out.
 
 mod clock;
+mod errors;
+mod observe;
 mod repeat_limit;
 mod runtime;
+mod settings;
+mod stop;
 mod transport;
 mod watchdog;
 mod worker;
@@ -13,9 +17,18 @@ use std::time::Duration;
 use openraft::async_runtime::Select2;
 
 pub use self::clock::{Clock, WallClock};
+pub use self::errors::{
+    EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
+};
+pub(crate) use self::observe::{CommandTimer, Heartbeat, Observers, SnapshotTransfer};
+pub use self::observe::{Decision, Direction, Observation, SnapshotSaved};
 pub use self::repeat_limit::RepeatLimit;
 pub use self::runtime::{Runtime, TokioRuntime};
 pub(crate) use self::runtime::{random, spawn};
+pub use self::settings::{
+    Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, Settings, Start,
+};
+pub(crate) use self::stop::Stop;
 pub use self::transport::{Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed, Transport};
 pub(crate) use self::watchdog::{LOG_WRITER, OnHang, Watchdog};
 pub use self::worker::{Bell, Step, Worker, Workers};

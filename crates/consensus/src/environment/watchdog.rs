@@ -21,7 +21,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::clock::Clock;
-use crate::errors::FatalError;
+use super::errors::FatalError;
 
 /// The name of the worker that writes and syncs the log.
 pub(crate) const LOG_WRITER: &str = "kv-wal-write";

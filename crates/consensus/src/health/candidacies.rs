@@ -7,9 +7,8 @@ use kvorum_proto::peer;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::{HealthContext, full_disks, silent_members};
-use crate::environment::Environment;
-use crate::settings::DEFAULT_LEADER_PRIORITY;
+use super::{HealthContext, full_disks, unresponsive};
+use crate::environment::{DEFAULT_LEADER_PRIORITY, Environment};
 
 /// The number of syncs of which the median is taken.
 pub(crate) const SYNC_SAMPLES: usize = 16;
@@ -107,7 +106,7 @@ pub(crate) fn own<E: Environment>(shared: &HealthContext<E>) -> Candidacy {
         priority: shared.settings.leader_priority,
         sync_time: shared.candidacies.sync_time(),
         declines: has_had_fault || full_disks::is_own_full(shared),
-        is_cut_off: !silent_members::reaches_quorum(shared),
+        is_cut_off: !unresponsive::reaches_quorum(shared),
     }
 }
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 pub(crate) struct Doubts {
     /// The reason why this member does not vote yet (`moved`, `old_copy`).
     at_start: Mutex<Option<String>>,
-    /// The reason why it stays although peers refuse it (`members::removal`).
+    /// The reason why it stays although peers refuse it (`membership::removal`).
     about_peers: Mutex<Option<String>>,
 }
 

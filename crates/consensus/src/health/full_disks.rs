@@ -11,7 +11,7 @@
 //! Writes resume by themselves when the members report free space again.
 //!
 //! A member with a full disk stays in the cluster. It votes, and accepts the leader's entries as long as it has
-//! space above its reserve (see [`crate::writes::room`]). After that it [needs a snapshot](crate::snapshots::replace).
+//! space above its reserve (see [`crate::writes::space`]). After that it [needs a snapshot](crate::snapshots::replace).
 //!
 //! # Voters that do not respond
 //!
@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 
 use super::HealthContext;
 use crate::environment::Environment;
-use crate::state::budget::VoterSet;
+use crate::storage::budget::VoterSet;
 
 /// Number of election timeouts without an answer after which a leader stops counting on a voter's disk.
 const SILENT_ELECTIONS_MAX: u32 = 10;

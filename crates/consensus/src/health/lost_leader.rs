@@ -6,7 +6,7 @@
 //! | dead | none of its connections to this member is open, and its port refuses a new one |
 //!
 //! Both are judged anew for each question, so an answer is never older than its request. One member's evidence starts no
-//! election: see `handover::failover`.
+//! election: see `elections::failover`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 use super::HealthContext;
 use crate::environment::{Environment, Lane};
-use crate::messages::{TypeConfig, Vote, codec};
+use crate::peers::messages::{TypeConfig, Vote, codec};
 
 /// The connections on which a leader could send to this member.
 #[derive(Default)]

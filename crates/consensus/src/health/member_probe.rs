@@ -10,7 +10,7 @@ use kvorum_types::MemberId;
 
 use super::{HealthContext, candidacies, full_disks, lost_leader, standings};
 use crate::environment::Environment;
-use crate::messages::{codec, membership};
+use crate::peers::messages::{codec, membership};
 
 /// Asks the member `asked` about the member `about`. None if there is no answer in time.
 pub(crate) async fn ask<E: Environment>(

@@ -7,19 +7,16 @@ mod doubts;
 pub(crate) mod full_disks;
 pub(crate) mod lost_leader;
 pub(crate) mod member_probe;
-pub(crate) mod moved;
-pub(crate) mod old_copy;
 mod one_way;
 pub(crate) mod peer_health;
-mod silent_members;
-mod standings;
+pub(crate) mod standings;
 pub(crate) mod start_records;
+mod unresponsive;
 
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::environment::Environment;
-use crate::observe::Observers;
+use crate::environment::{Environment, Observers};
 use crate::raft::RaftMember;
 
 pub(crate) use self::candidacies::Candidacies;
@@ -28,9 +25,9 @@ pub(crate) use self::full_disks::FullDisks;
 pub(crate) use self::lost_leader::Inbound;
 pub(crate) use self::one_way::OneWayLinks;
 pub(crate) use self::peer_health::PeerHealth;
-pub(crate) use self::silent_members::Silence;
 pub(crate) use self::standings::Standings;
 pub(crate) use self::start_records::StartRecords;
+pub(crate) use self::unresponsive::Silence;
 
 /// Shared state of the tasks that ask the other members for their health.
 pub(crate) struct HealthContext<E: Environment> {

@@ -18,10 +18,9 @@ use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 
 use super::clocks::Clocks;
-use super::silent_members::{self, Silences};
+use super::unresponsive::{self, Silences};
 use super::{HealthContext, member_probe, one_way};
-use crate::environment::Environment;
-use crate::observe::Observation;
+use crate::environment::{Environment, Observation};
 
 /// The time since which each other member has been in touch, and the time of its last answer.
 #[derive(Default)]
@@ -103,7 +102,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
     let asking = async {
         loop {
             let others = others(&shared);
-            silent_members::update(&shared, &others);
+            unresponsive::update(&shared, &others);
             shared.peer_health.retain(&others);
             shared.standings.retain(&others);
             shared.candidacies.retain(&others);

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::HealthContext;
 use crate::environment::Environment;
-use crate::messages::codec;
+use crate::peers::messages::codec;
 use crate::raft::RaftMember;
 
 /// The newest standing that each other member has reported.
@@ -48,7 +48,7 @@ impl Standings {
     }
 }
 
-pub(super) fn term_of(vote: Option<&peer::Vote>) -> u64 {
+pub(crate) fn term_of(vote: Option<&peer::Vote>) -> u64 {
     vote.map_or(0, |vote| vote.term)
 }
 

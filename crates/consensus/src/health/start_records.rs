@@ -2,7 +2,7 @@
 //!
 //! A member whose directory was wiped has forgotten its votes, and cannot tell. Its peers can. Before it first votes or
 //! acknowledges an entry, a member has them record its **directory id**: a random number that it drew with its log. A
-//! wiped member comes back with another one, and is refused (`lifecycle::admission`). Once a member reports a vote or an
+//! wiped member comes back with another one, and is refused (`membership::admission::first_start`). Once a member reports a vote or an
 //! entry, its record only says so, and refuses every empty log.
 //!
 //! The file is drawn in `docs/formats/starts.md`. If it is lost or damaged, the member list still shows who has published
@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 
 use super::HealthContext;
 use crate::environment::Environment;
-use crate::state::Transfers;
+use crate::storage::Transfers;
 
 /// The file's name in the member's directory.
 const FILE: &str = "starts";

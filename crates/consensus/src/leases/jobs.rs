@@ -8,10 +8,9 @@ use openraft::async_runtime::Select2;
 use super::LeaseContext;
 use super::decisions::{Decision, Job};
 use super::lease_deadlines::{LeaseDeadlines, Slot};
-use crate::environment::Environment;
-use crate::errors::ProposeError;
-use crate::state::budget::Admitted;
-use crate::state::cost::Cost;
+use crate::environment::{Environment, ProposeError};
+use crate::storage::budget::Admitted;
+use crate::storage::cost::Cost;
 
 /// Pause after a failed job, and before an expiry is tried again for which the disks had no space.
 const RETRY_DELAY: Duration = Duration::from_millis(50);

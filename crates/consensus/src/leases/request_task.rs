@@ -13,10 +13,9 @@ use openraft::async_runtime::Select2;
 use super::LeaseContext;
 use super::lease_deadlines::Renewed;
 use super::requests::{Batch, PendingRequest, Remaining};
-use crate::engine::VotedLeader;
-use crate::environment::Environment;
-use crate::errors::LeaseError;
-use crate::messages::codec;
+use crate::environment::{Environment, LeaseError};
+use crate::peers::messages::codec;
+use crate::raft::VotedLeader;
 
 /// Pause after a batch that got no answer.
 const RETRY_DELAY: Duration = Duration::from_millis(10);

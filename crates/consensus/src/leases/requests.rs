@@ -8,8 +8,7 @@ use kvorum_types::{LeaseId, Position};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::environment::Clock;
-use crate::errors::LeaseError;
+use crate::environment::{Clock, LeaseError};
 
 /// Size of the queue. As large as the number of client requests that can be pending.
 const REQUESTS_MAX: usize = 64 * 1024;

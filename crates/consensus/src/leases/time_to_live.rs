@@ -8,8 +8,7 @@ use kvorum_types::LeaseId;
 use super::LeaseContext;
 use super::lease_deadlines::LeaseDeadlines;
 use super::requests::Remaining;
-use crate::environment::Environment;
-use crate::errors::{LeaseError, ReadBarrierError};
+use crate::environment::{Environment, LeaseError, ReadBarrierError};
 
 /// The state of a lease.
 #[derive(Clone, Debug)]

@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::dialer::Dialer;
-use super::levels::Levels;
+use super::messages::codec;
+use super::versions::Levels;
 use crate::environment::{Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport, spawn};
-use crate::messages::codec;
 
 /// Size of a connection's send queue. Callers wait while it is full.
 const REQUESTS_MAX: usize = 64;

@@ -12,8 +12,8 @@ use super::addresses::Addresses;
 use super::calls::Calls;
 use super::dialer::Dialer;
 use super::greeting::Greeter;
-use super::levels::Levels;
 use super::refusals::Refusals;
+use super::versions::Levels;
 use crate::environment::{Lane, RepeatLimit, Transport};
 
 /// The connections to one peer.

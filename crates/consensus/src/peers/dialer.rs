@@ -2,7 +2,7 @@
 //!
 //! A firewall, a closed port or an outdated URL often blocks connections in one direction only. The member that cannot
 //! connect says so in its reply to the peer's next probe. The peer then **offers** a connection, and serves it as if this
-//! member had opened it (`crate::offers`):
+//! member had opened it (`crate::member::offers`):
 //!
 //! ```text
 //! this member                                 peer
@@ -35,10 +35,10 @@ use tokio::sync::Notify;
 
 use super::addresses::Addresses;
 use super::greeting::{self, Greeter};
+use super::messages::codec;
 use super::pipe::{self, Pipe};
 use super::runs::OpenedBy;
 use crate::environment::{Lane, OtherRun, PipeRx, PipeTx, Runtime, Transport};
-use crate::messages::codec;
 
 /// A direct connection is tried alone for the time limit divided by this.
 const HEAD_START_PART: u32 = 4;

@@ -25,7 +25,7 @@ use kvorum_types::Position;
 use kvorum_wal::Log;
 use parking_lot::Mutex;
 
-use crate::messages::codec;
+use super::messages::codec;
 
 /// The part of a member's history that is compared.
 #[derive(Clone, Debug, Default)]

@@ -6,11 +6,12 @@ mod connections;
 mod dialer;
 mod greeting;
 mod history;
-mod levels;
 pub(crate) mod list_file;
+pub(crate) mod messages;
 mod pipe;
 mod refusals;
 mod runs;
+mod versions;
 
 pub(crate) use self::addresses::Addresses;
 pub(crate) use self::calls::CallError;

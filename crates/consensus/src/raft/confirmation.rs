@@ -39,10 +39,9 @@ use openraft::{RaftState, ServerState};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::RaftMember;
-use crate::engine::VotedLeader;
+use super::{RaftMember, VotedLeader};
 use crate::environment::{Environment, Runtime};
-use crate::messages::{Membership, TypeConfig, codec, position};
+use crate::peers::messages::{Membership, TypeConfig, codec, position};
 
 /// Pause before a peer that did not answer is asked again.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -336,7 +335,7 @@ async fn newest_vote<E: Environment>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::Node;
+    use crate::peers::messages::Node;
 
     const ME: MemberId = MemberId(1);
 

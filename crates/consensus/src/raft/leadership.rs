@@ -12,10 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::engine::VotedLeader;
-use crate::environment::Clock;
-use crate::errors::{LeaseError, ProposeError};
-use crate::status::Leadership;
+use super::{Leadership, VotedLeader};
+use crate::environment::{Clock, LeaseError, ProposeError};
 
 /// The known state of the leadership.
 ///

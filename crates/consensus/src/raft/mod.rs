@@ -1,8 +1,11 @@
 //! This member's part in the Raft group: who leads, who confirms the leader, and how much of its log the others have.
 
+pub(crate) mod adapters;
 pub(crate) mod confirmation;
 mod leadership;
 pub(crate) mod progress;
+mod status;
+mod view;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,16 +18,16 @@ use kvorum_wal::Log;
 use openraft::async_runtime::Select2;
 use tokio::sync::watch;
 
-use crate::engine::{Engine, EngineView, VotedLeader, Voters};
-use crate::environment::{Environment, Watchdog};
+use self::adapters::Voters;
+use crate::environment::{Environment, Settings, Stop, Watchdog};
 use crate::peers::{OwnHistory, Peers};
-use crate::settings::Settings;
-use crate::state::Budget;
-use crate::stop::Stop;
+use crate::storage::Budget;
 
 pub(crate) use self::confirmation::{Confirmations, Rounds};
 pub(crate) use self::leadership::LeadershipTracker;
 pub(crate) use self::progress::Progress;
+pub use self::status::{Leadership, Status};
+pub(crate) use self::view::{Engine, EngineView, VotedLeader};
 
 /// The interval at which a member without others looks for what only others change.
 const ALONE_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,8 +53,8 @@ pub(crate) struct RaftMember<E: Environment> {
     pub(crate) watchdog: Watchdog,
     /// True once this member answers leaders and candidates. A member with an unused log waits until its peers have
     /// recorded this start as its first: otherwise it might contradict a vote or an acknowledgement that it has lost
-    /// (`lifecycle::admission`). Any other waits until its peers have confirmed that they know nothing newer of it
-    /// (`health::old_copy`). One that is forced to form a cluster of its own waits until it has.
+    /// (`membership::admission::first_start`). Any other waits until its peers have confirmed that they know nothing newer of it
+    /// (`membership::admission::old_copy`). One that is forced to form a cluster of its own waits until it has.
     pub(crate) admitted: watch::Sender<bool>,
 }
 

@@ -11,8 +11,7 @@ use std::time::Duration;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::RaftMember;
-use crate::engine::VotedLeader;
+use super::{RaftMember, VotedLeader};
 use crate::environment::Environment;
 
 /// The number of samples that cover the time for which they are kept.

@@ -16,8 +16,7 @@ use openraft::async_runtime::Select2;
 use tokio::sync::watch;
 
 use super::{ReadContext, rounds};
-use crate::environment::Environment;
-use crate::errors::ReadBarrierError;
+use crate::environment::{Environment, ReadBarrierError};
 
 /// Retry interval while there is no leader.
 const RETRY_DELAY: Duration = Duration::from_millis(10);

@@ -2,6 +2,7 @@
 
 pub(crate) mod catch_up;
 mod queue;
+pub(crate) mod repair;
 pub(crate) mod rounds;
 
 use std::ops::Deref;

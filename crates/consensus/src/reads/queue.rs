@@ -18,8 +18,7 @@ use kvorum_types::Position;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use crate::environment::Clock;
-use crate::errors::ReadBarrierError;
+use crate::environment::{Clock, ReadBarrierError};
 
 /// The most waiting reads. There can be as many requests; a read costs less than a write.
 const READS_MAX: usize = 64 * 1024;

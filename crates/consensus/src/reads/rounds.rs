@@ -9,10 +9,9 @@ use kvorum_types::{MemberId, Position};
 use openraft::async_runtime::Select2;
 
 use super::ReadContext;
-use crate::engine::VotedLeader;
 use crate::environment::Environment;
-use crate::messages::codec;
-use crate::raft::{Rounds, confirmation};
+use crate::peers::messages::codec;
+use crate::raft::{Rounds, VotedLeader, confirmation};
 
 /// The delay between a failed round and the next one.
 const RETRY_DELAY: Duration = Duration::from_millis(10);

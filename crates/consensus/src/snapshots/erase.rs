@@ -8,9 +8,8 @@ use std::time::Duration;
 use kvorum_types::Position;
 
 use super::{SnapshotContext, retention};
-use crate::environment::Environment;
-use crate::errors::EraseError;
-use crate::state::snapshot_receive;
+use crate::environment::{Environment, EraseError};
+use crate::storage::snapshot_receive;
 
 /// The interval at which the progress is checked.
 const INTERVAL: Duration = Duration::from_millis(10);

@@ -22,12 +22,11 @@ use kvorum_types::MemberId;
 use openraft::storage::Snapshot;
 
 use super::SnapshotContext;
-use crate::engine::snapshot_meta;
-use crate::environment::{Environment, PipeTx};
-use crate::messages::{Vote, codec};
-use crate::observe::{Direction, SnapshotTransfer};
+use crate::environment::{Direction, Environment, PipeTx, SnapshotTransfer};
+use crate::peers::messages::{Vote, codec};
 use crate::peers::{Rx, Tx};
-use crate::state::{SnapshotData, receive_checkpoint, refuse, snapshot_send, with_acks};
+use crate::raft::adapters::snapshot_meta;
+use crate::storage::{SnapshotData, receive_checkpoint, refuse, snapshot_send, with_acks};
 
 /// Interval at which openraft is checked until it is idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(2);

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use kvorum_disk::Disk;
 use kvorum_machine::Member;
 
+use crate::environment::Start;
 use crate::peers::list_file::{self, PeerList};
-use crate::settings::Start;
 
 /// The name of the file in the member's directory. It has the lines of a [`PeerList`].
 pub(crate) const FILE: &str = "last-members";

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use tokio::sync::RwLock;
 
+use self::last_members::LastMembers;
 use crate::environment::Environment;
 use crate::raft::RaftMember;
-use crate::state::{ApplierHandle, IncomingSlot, Schedule, Transfers};
+use crate::storage::{ApplierHandle, IncomingSlot, Schedule, Transfers};
 
 pub(crate) use self::install::serve_snapshots;
-use self::last_members::LastMembers;
 pub(crate) use self::retention::Retention;
 
 /// Shared state of the tasks that transfer snapshots and purge the log.

@@ -18,12 +18,11 @@ use kvorum_types::MemberId;
 
 use super::SnapshotContext;
 use super::install::{self, begin};
-use crate::environment::{Environment, Lane, PipeTx};
-use crate::messages::codec;
-use crate::observe::Direction;
+use crate::environment::{Direction, Environment, Lane, PipeTx};
+use crate::peers::messages::codec;
 use crate::peers::{Rx, Tx};
-use crate::state::snapshot_receive::whole_bytes;
-use crate::state::{Incoming, receive, receive_checkpoint, refuse, with_acks};
+use crate::storage::snapshot_receive::whole_bytes;
+use crate::storage::{Incoming, receive, receive_checkpoint, refuse, with_acks};
 
 /// The time between two requests, in election timeouts. Before the first, a checkpoint may still free the space.
 const PAUSE_ELECTIONS: u32 = 2;

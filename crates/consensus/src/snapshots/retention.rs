@@ -38,9 +38,8 @@ use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 
 use super::SnapshotContext;
-use crate::environment::Environment;
-use crate::settings::Settings;
-use crate::state::{Transfers, snapshot_receive};
+use crate::environment::{Environment, Settings};
+use crate::storage::{Transfers, snapshot_receive};
 
 /// While no follower needs more, the bytes kept for lagging followers are divided by this number.
 const UNNEEDED_PART: u64 = 16;

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::WriteContext;
-use super::room;
 use super::senders::{AppendRefusal, Forwarded};
-use crate::environment::Environment;
-use crate::errors::{ProposeError, ReadBarrierError};
+use super::{WriteContext, space};
+use crate::environment::{Environment, ProposeError, ReadBarrierError};
 use crate::reads::Reads;
 
 /// The pause before the wait for an entry goes on that takes long.
@@ -26,7 +24,7 @@ pub(crate) async fn append<E: Environment>(
     if !shared.voted_leader().is_some_and(|leader| shared.is_me(leader.id) && leader.term == term) {
         return Err(ProposeError::NotLeader);
     }
-    if !room::refused_of(shared, &entry).is_empty() {
+    if !space::refused_of(shared, &entry).is_empty() {
         return Err(ProposeError::NoSpace);
     }
     let position = match shared.proposals.forwarded(entry, term).await {

@@ -1,14 +1,14 @@
 //! Clients' write requests, from their arrival to the log.
 
 pub(crate) mod append;
-pub(crate) mod level;
+pub(crate) mod cluster_version;
 mod milestones;
 mod proposals;
 pub(crate) mod proposer;
-pub(crate) mod room;
 mod senders;
+pub(crate) mod space;
 mod ticket;
-pub(crate) mod time_marks;
+mod time_marks;
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -10,14 +10,13 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 
 use super::WriteContext;
 use super::proposals::{NextEntry, Slot};
-use super::room::{self, NoRoom};
+use super::space::{self, NoRoom};
 use super::ticket::Ticket;
 use super::time_marks::TimeMarker;
-use crate::engine::VotedLeader;
-use crate::environment::Environment;
-use crate::errors::ProposeError;
-use crate::messages::{Completion, Proposal, codec};
+use crate::environment::{Environment, ProposeError};
 use crate::peers::CallError;
+use crate::peers::messages::{Completion, Proposal, codec};
+use crate::raft::VotedLeader;
 
 /// Runs until the member stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<WriteContext<E>>) {
@@ -86,7 +85,7 @@ async fn propose_here<E: Environment>(
         Some(second) => (shared.proposals.with_time_mark(next.entry, second), Some(marker.clone())),
         None => (next.entry, None),
     };
-    let room = room::for_proposal(shared, entry.len()).await;
+    let room = space::for_proposal(shared, entry.len()).await;
     let room = match room.inspect_err(|_| marker.repeat()) {
         Ok(room) => room,
         Err(NoRoom::Full) => return ticket.refused_for_space(),

@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 use super::proposals::Proposals;
 use super::senders::{AppendRefusal, Forwarded, Parts};
-use crate::errors::ProposeError;
-use crate::messages::AppendListener;
+use crate::environment::ProposeError;
+use crate::peers::messages::AppendListener;
 
 /// Travels with an entry from the proposals into the log.
 ///

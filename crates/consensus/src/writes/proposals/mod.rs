@@ -37,11 +37,9 @@ use tokio::sync::{Notify, oneshot};
 use self::encode::{encode_sent, merge, with_time_mark};
 use self::pending::{Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Request, Waiter};
 use self::queue::{Queue, Taken};
-use crate::environment::{Clock, MESSAGE_BYTES_MAX, Runtime, random};
-use crate::errors::ProposeError;
-use crate::settings::Limits;
-use crate::writes::milestones::MilestoneRecorder;
-use crate::writes::senders::{AppendRefusal, Forwarded, Parts};
+use super::milestones::MilestoneRecorder;
+use super::senders::{AppendRefusal, Forwarded, Parts};
+use crate::environment::{Clock, Limits, MESSAGE_BYTES_MAX, ProposeError, Runtime, random};
 
 pub use self::encode::{BatchName, encode_entry};
 pub(crate) use self::pending::Answer;

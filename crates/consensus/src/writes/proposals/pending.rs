@@ -10,7 +10,7 @@ use kvorum_types::Position;
 use tokio::sync::oneshot;
 
 use super::sender::Sender;
-use crate::errors::ProposeError;
+use crate::environment::ProposeError;
 use crate::writes::milestones::{MilestoneRecorder, Milestones};
 use crate::writes::senders::Forwarded;
 

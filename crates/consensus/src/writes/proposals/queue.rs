@@ -14,8 +14,7 @@ use super::encode::COMMAND_OVERHEAD_BYTES;
 use super::pending::{Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Request};
 use super::sender::Sender;
 use super::{ENTRY_BYTES_MAX, ENTRY_REQUESTS_MAX, SLOTS};
-use crate::errors::ProposeError;
-use crate::settings::Limits;
+use crate::environment::{Limits, ProposeError};
 use crate::writes::senders::AppendRefusal;
 
 /// The most waiting requests of this leader's own. Each of their sources waits for one to end before it makes the next.

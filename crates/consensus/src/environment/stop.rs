@@ -1,0 +1,135 @@
+//! Stops a member, either on request or because of a fatal error.
+//!
+//! Any thread may report a fatal error. From then on nothing is acknowledged: waiting requests fail at once, on that
+//! thread, and the engine and the connections end as soon as they notice. A fatal error may also come up while the
+//! member is stopping, in the last sync: it is reported in the same way.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kvorum_types::MemberId;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::errors::FatalError;
+
+type OnStop = Box<dyn Fn() + Send + Sync>;
+
+/// The stop signal of a member, and its fatal error.
+///
+/// - Once stopped, always stopped. Only the first fatal error is reported, whether it stopped the member or came later.
+pub(crate) struct Stop {
+    /// The member, as its log lines name it.
+    member: MemberId,
+    stopped: watch::Sender<bool>,
+    /// True once the workers have nothing more to do.
+    workers_stopped: AtomicBool,
+    doubt: watch::Sender<Option<FatalError>>,
+    /// Callbacks that fail all waiting requests at once when the member stops.
+    on_stop: Mutex<Vec<OnStop>>,
+    /// True for an error that the member's next start handles and logs.
+    pub(crate) is_cured: fn(&FatalError) -> bool,
+}
+
+impl Stop {
+    pub(crate) fn new(member: MemberId) -> Stop {
+        Stop {
+            member,
+            stopped: watch::Sender::new(false),
+            workers_stopped: AtomicBool::new(false),
+            doubt: watch::Sender::new(None),
+            on_stop: Mutex::default(),
+            is_cured: |_| false,
+        }
+    }
+
+    /// Calls `on_stop` when the member stops. It must not block.
+    pub(crate) fn on_stop(&self, on_stop: impl Fn() + Send + Sync + 'static) {
+        self.on_stop.lock().push(Box::new(on_stop));
+    }
+
+    /// Stops the member because of a fatal error, or reports the error if the member is already stopping.
+    ///
+    /// This is the one place that logs such an error. A removal is none: an operator asked for it.
+    pub(crate) fn fail(&self, error: FatalError) {
+        let is_first = self.doubt.send_if_modified(|doubt| {
+            let is_first = doubt.is_none();
+            if is_first {
+                *doubt = Some(error.clone());
+            }
+            is_first
+        });
+        let member = self.member;
+        // Later errors follow from the first one.
+        let is_expected = matches!(error, FatalError::Removed) || (self.is_cured)(&error);
+        match (is_first && !is_expected, self.is_stopped()) {
+            (true, true) => {
+                tracing::error!(
+                    %member,
+                    %error,
+                    "fatal error while the member stopped: check the cause before a restart"
+                );
+            }
+            (true, false) => {
+                tracing::error!(
+                    %member,
+                    %error,
+                    "fatal error: stopping this member; check the cause before a restart"
+                );
+            }
+            (false, _) => {}
+        }
+        if !self.is_stopped() {
+            self.stop();
+        }
+    }
+
+    /// Stops the member.
+    pub(crate) fn stop(&self) {
+        let on_stop = self.on_stop.lock();
+        self.stopped.send_replace(true);
+        for on_stop in on_stop.iter() {
+            on_stop();
+        }
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.stopped.borrow()
+    }
+
+    /// Waits until the member stops.
+    pub(crate) async fn stopped(&self) {
+        let mut stopped = self.stopped.subscribe();
+        // The sender is `self`, which outlives this.
+        drop(stopped.wait_for(|stopped| *stopped).await);
+    }
+
+    /// The fatal error; none while the member runs, or if it was asked to stop and no error has come up so far.
+    pub(crate) fn fatal(&self) -> Option<FatalError> {
+        self.doubt.borrow().clone()
+    }
+
+    /// Waits for a fatal error, and until all waiting requests have failed.
+    pub(crate) async fn wait_for_fatal(&self) -> FatalError {
+        self.stopped().await;
+        drop(self.on_stop.lock());
+        let mut doubt = self.doubt.subscribe();
+        loop {
+            if let Some(error) = doubt.borrow_and_update().clone() {
+                return error;
+            }
+            if doubt.changed().await.is_err() {
+                // The sender is `self`, which outlives this.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Lets the workers end, because the engine is gone.
+    pub(crate) fn stop_workers(&self) {
+        self.workers_stopped.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn are_workers_stopped(&self) -> bool {
+        self.workers_stopped.load(Ordering::Acquire)
+    }
+}

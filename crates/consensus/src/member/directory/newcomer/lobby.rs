@@ -1,0 +1,97 @@
+//! A newcomer's answers to its peers, before it is a member.
+
+use std::collections::BTreeMap;
+
+use kvorum_proto::peer::join_reply::Outcome;
+use kvorum_proto::peer::{BootstrapOffer, JoinDeferral, JoinReply, Newcomer};
+use kvorum_types::MemberId;
+use parking_lot::Mutex;
+
+use crate::membership::autopilot::deferral;
+
+/// The most callers that are kept between two looks.
+const CALLERS_MAX: usize = 16;
+
+/// Members with data that have called, each with its peer URL if it has named one.
+pub(super) type Callers = BTreeMap<MemberId, Option<String>>;
+
+/// Answers for a newcomer on its peer port.
+#[derive(Debug, Default)]
+pub struct Lobby {
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    id: MemberId,
+    /// The id in its data, if it has any.
+    former: Option<MemberId>,
+    offer: Option<BootstrapOffer>,
+    /// The reason that other newcomers get if this one will never make an offer.
+    refusal: Option<&'static str>,
+    /// The callers since the last look.
+    callers: Callers,
+}
+
+impl Lobby {
+    /// Answers another newcomer, or the announcement of a member. The caller has checked its proof.
+    pub fn answer(&self, newcomer: &Newcomer) -> JoinReply {
+        let mut state = self.state.lock();
+        if let Some(id) = former_id(newcomer) {
+            state.note_caller(id, newcomer.peer_urls.first());
+        }
+        let outcome = match (state.offer.clone(), state.former) {
+            (Some(offer), _) => Outcome::Offer(offer),
+            (None, Some(id)) => Outcome::Deferral(JoinDeferral {
+                holder_id: id.0,
+                is_unusable: true,
+                ..deferral("it has data that it cannot use")
+            }),
+            // It has not looked at its directory yet.
+            (None, None) if state.id == MemberId::default() => Outcome::Deferral(deferral("")),
+            (None, None) => Outcome::Deferral(JoinDeferral {
+                is_empty: true,
+                ..deferral(state.refusal.unwrap_or_default())
+            }),
+        };
+        JoinReply { outcome: Some(outcome) }
+    }
+
+    /// Notes that a member has tried to connect to the member `to` here. Unless that is the newcomer's own id, a cluster
+    /// exists that had a member at this address.
+    pub fn note_call(&self, from: MemberId, to: MemberId) {
+        let mut state = self.state.lock();
+        if to != state.id {
+            state.note_caller(from, None);
+        }
+    }
+
+    pub(super) fn take_callers(&self) -> Callers {
+        std::mem::take(&mut self.state.lock().callers)
+    }
+
+    pub(super) fn refuse_bootstrap(&self, reason: &'static str) {
+        self.state.lock().refusal = Some(reason);
+    }
+
+    pub(super) fn set(&self, own: &Newcomer, offer: Option<BootstrapOffer>) {
+        let mut state = self.state.lock();
+        let offer = offer.filter(|_| state.callers.is_empty());
+        (state.id, state.former, state.offer) = (MemberId(own.member_id), former_id(own), offer);
+    }
+}
+
+impl State {
+    fn note_caller(&mut self, id: MemberId, url: Option<&String>) {
+        self.offer = None;
+        if self.callers.len() < CALLERS_MAX || self.callers.contains_key(&id) {
+            let known = self.callers.entry(id).or_default();
+            *known = url.cloned().or(known.take());
+        }
+    }
+}
+
+/// Damaged data may have no readable id.
+fn former_id(newcomer: &Newcomer) -> Option<MemberId> {
+    newcomer.former.map(|former| MemberId(former.member_id.max(1)))
+}

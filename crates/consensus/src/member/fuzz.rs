@@ -1,0 +1,273 @@
+//! Entry points for fuzz tests that feed arbitrary bytes to the code that reads messages from other members.
+//!
+//! There is no logic of its own here. Each function decodes bytes with a member's own code, and encodes the result
+//! again with a member's own code.
+//!
+//! | function | input |
+//! |---|---|
+//! | [`message`] | one message of any lane |
+//! | [`answers`] | replies to a member's requests |
+//! | [`membership()`] | an encoded membership |
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, vec};
+
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt};
+use kvorum_disk::FaultyDisk;
+use kvorum_machine::Checkpoints;
+use kvorum_proto::peer;
+use kvorum_proto::peer::append_reply::Outcome;
+use kvorum_proto::peer::message::Body;
+use kvorum_types::{MemberId, Position};
+use openraft::RaftNetworkFactory;
+use openraft::network::{NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
+use openraft::raft::{
+    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
+};
+use tokio::sync::Semaphore;
+
+use crate::environment::{Bell, Clock, Lane, PipeRx, PipeTx, Stop, TokioRuntime, Transport};
+use crate::peers::messages::{
+    CodecError, Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
+};
+use crate::peers::{Addresses, Greeter, Peers};
+use crate::raft::adapters::{Network, NetworkFactory};
+use crate::storage::{ApplierHandle, checkpoints, snapshot_receive};
+
+/// Number of appends that [`answers`] sends.
+pub const APPENDS: usize = 3;
+
+/// The term in which [`answers`] sends its requests.
+const TERM: u64 = 3;
+
+/// A timeout that never expires: a member with no more replies closes the connection.
+const PATIENCE: Duration = Duration::from_secs(3600);
+
+/// [`Script`] ignores addresses.
+static NODE: Node = Node { peer_urls: Vec::new(), name: String::new() };
+
+type Config = TypeConfig<TokioRuntime>;
+
+/// Decodes a message of any lane, and encodes the result again.
+pub fn message(bytes: Bytes) -> Result<Bytes, String> {
+    let (id, body) = codec::decode(bytes).map_err(shown)?;
+    match body {
+        Body::AppendRequest(append) => {
+            let request = codec::append_from_wire::<TokioRuntime>(append).map_err(shown)?;
+            Ok(codec::encode_append(id, &request, None).concat().into())
+        }
+        Body::VoteRequest(vote) => {
+            let pre_vote = vote.pre_vote;
+            let request = codec::vote_request_from_wire::<TokioRuntime>(vote).map_err(shown)?;
+            let again = codec::vote_request_to_wire(&request, pre_vote);
+            Ok(codec::encode(id, Body::VoteRequest(again)))
+        }
+        Body::SnapshotChunk(chunk) => {
+            let (number, raw_bytes) = (chunk.number, chunk.raw_bytes as usize);
+            let chunk_bytes = if raw_bytes == 0 { chunk.bytes.len() } else { raw_bytes };
+            // The size of a file that ends with this chunk, so that no chunk is refused only for its number.
+            let file_bytes = snapshot_receive::bytes_before(number)
+                .and_then(|before| before.checked_add(chunk_bytes as u64));
+            let file_bytes = file_bytes.ok_or("a chunk of a file that is too long")?;
+            let body = Body::SnapshotChunk(chunk);
+            let chunk = snapshot_receive::expect_chunk(body, number, file_bytes)
+                .map_err(|error| error.to_string())?;
+            if raw_bytes > 0 {
+                compression::decompress(&chunk.bytes, raw_bytes)
+                    .map_err(|error| error.to_string())?;
+            }
+            Ok(codec::encode(id, Body::SnapshotChunk(chunk)))
+        }
+        other => Ok(codec::encode(id, reply(other)?)),
+    }
+}
+
+/// Decodes the votes in a reply. Replies without a vote hold only numbers and texts, and every value of those is valid.
+fn reply(body: Body) -> Result<Body, String> {
+    let vote = |vote| codec::vote_from_wire(vote).map(|vote| codec::vote_to_wire(&vote));
+    Ok(match body {
+        Body::AppendReply(reply) => {
+            let outcome = match reply.outcome.ok_or("an answer without an outcome")? {
+                Outcome::HigherVote(higher) => {
+                    Outcome::HigherVote(vote(Some(higher)).map_err(shown)?)
+                }
+                outcome => outcome,
+            };
+            Body::AppendReply(peer::AppendReply { outcome: Some(outcome) })
+        }
+        Body::VoteReply(reply) => {
+            let vote = Some(vote(reply.vote).map_err(shown)?);
+            Body::VoteReply(peer::VoteReply { vote, ..reply })
+        }
+        // Without a vote, it reports the progress of a transfer or ends a requested one.
+        Body::SnapshotAck(ack) if ack.vote.is_some() => {
+            let vote = Some(vote(ack.vote).map_err(shown)?);
+            Body::SnapshotAck(peer::SnapshotAck { vote, ..ack })
+        }
+        other => other,
+    })
+}
+
+/// The replies that a member accepted. `None`, or a shorter list, means that a reply was refused.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Taken {
+    /// Reply to a vote request.
+    pub vote: Option<peer::VoteReply>,
+    /// Reply to a heartbeat.
+    pub heartbeat: Option<peer::AppendReply>,
+    /// Replies to [`APPENDS`] appends of one entry each, from the beginning of the log.
+    pub appends: Vec<peer::AppendReply>,
+    /// True if the other member accepted the leadership.
+    pub is_transferred: bool,
+}
+
+/// Sends a member's requests, each over a connection of its own. Every connection returns the same `answers` after its
+/// last request, and then ends. The first request on a connection has the id 1.
+pub async fn answers(answers: Vec<Bytes>) -> Taken {
+    let (mut factory, option) = (factory(answers), || RPCOption::new(PATIENCE));
+    let (vote, last) = (Vote::new(TERM, 1), log_id(Position::new(TERM - 1, 6)));
+    let mut network = client(&mut factory, MemberId(2)).await;
+    let request = VoteRequest { vote, last_log_id: Some(last), leadership_transfer: false };
+    let voted = NetVote::<Config>::vote(&mut network, request, option()).await;
+    let voted = voted.ok().map(|reply| peer::VoteReply {
+        vote: Some(codec::vote_to_wire(&reply.vote)),
+        granted: reply.vote_granted,
+        last: reply.last_log_id.as_ref().map(codec::log_id_to_wire),
+    });
+
+    let mut network = client(&mut factory, MemberId(3)).await;
+    let request = TransferLeaderRequest::new(Vote::new_committed(TERM, 1), 3, Some(last));
+    let transferred =
+        NetTransferLeader::<Config>::transfer_leader(&mut network, request, option()).await;
+    let is_transferred = matches!(transferred, Ok(Ok(())));
+
+    let making = RaftNetworkFactory::<Config>::new_heartbeat_client(&mut factory, 4, &NODE);
+    let heartbeat = append(making.await, vec![append_request(6, 0)]).await.pop();
+    let requests = (0..APPENDS as u64).map(|index| append_request(index, 1)).collect();
+    let appends = append(client(&mut factory, MemberId(5)).await, requests).await;
+    Taken { vote: voted, heartbeat, appends, is_transferred }
+}
+
+/// Decodes a membership, in the format of entries, checkpoints and snapshot headers, and encodes it again.
+pub fn membership(bytes: Bytes) -> Result<Bytes, String> {
+    let membership = membership::decode(bytes).map_err(|error| error.to_string())?;
+    assert!(!membership::seeds(&membership).is_empty(), "a membership without members");
+    Ok(membership::encode(&membership))
+}
+
+fn shown(error: CodecError) -> String {
+    error.to_string()
+}
+
+/// The network factory of openraft, connected to [`Script`].
+fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
+    let found =
+        Checkpoints::find(Arc::new(FaultyDisk::new()), Path::new("/member"), Default::default());
+    let found = found.expect("an empty disk works");
+    let (clock, stop) = (Arc::new(Clock::new(|| Duration::ZERO)), Arc::new(Stop::new(MemberId(1))));
+    // No snapshot is sent, so the checkpoint worker is not needed.
+    let (_, _, transfers) = checkpoints::new(found, None, clock, Bell::default(), stop);
+    let (transport, addresses) =
+        (Arc::new(Script(answers)), Arc::new(Addresses::new(None, BTreeMap::new())));
+    let greeter =
+        Greeter::new(1, None, transfers.warnings.clone(), transfers.clock.clone(), PATIENCE);
+    NetworkFactory {
+        has_proposals: Arc::new(|| false),
+        peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),
+        transfers,
+        applier: ApplierHandle::new(Bell::default()),
+        silence_max: PATIENCE,
+        compress_bytes_min: None,
+    }
+}
+
+async fn client(factory: &mut NetworkFactory<Script>, to: MemberId) -> Network<Script> {
+    RaftNetworkFactory::<Config>::new_client(factory, to.0, &NODE).await
+}
+
+/// An append of `entry_count` entries from `index` on. A heartbeat has none.
+fn append_request(index: u64, entry_count: u64) -> AppendEntriesRequest<Config> {
+    let at = |index| log_id(Position::new(TERM, index));
+    let entry = |index| Entry { log_id: at(index), payload: Payload::Blank };
+    AppendEntriesRequest {
+        vote: Vote::new_committed(TERM, 1),
+        prev_log_id: index.checked_sub(1).map(at),
+        entries: (index..index + entry_count).map(entry).collect(),
+        leader_commit: None,
+    }
+}
+
+/// Sends appends. Returns the accepted replies, up to the first that was refused.
+async fn append(
+    mut network: Network<Script>,
+    requests: Vec<AppendEntriesRequest<Config>>,
+) -> Vec<peer::AppendReply> {
+    let mut taken = Vec::new();
+    let requests = stream::iter(requests);
+    let appending =
+        NetStreamAppend::<Config>::stream_append(&mut network, requests, RPCOption::new(PATIENCE));
+    if let Ok(mut answered) = appending.await {
+        while let Some(Ok(result)) = answered.next().await {
+            taken.push(append_reply(result));
+        }
+    }
+    taken
+}
+
+fn append_reply(result: StreamAppendResult<Config>) -> peer::AppendReply {
+    let outcome = match result {
+        Ok(_) => Outcome::Success(true),
+        Err(StreamAppendError::Conflict(_)) => Outcome::Conflict(true),
+        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(codec::vote_to_wire(&vote)),
+    };
+    peer::AppendReply { outcome: Some(outcome) }
+}
+
+/// A transport whose connections return the same replies to every request.
+struct Script(Vec<Bytes>);
+
+/// Counts the requests.
+struct Asking(Arc<Semaphore>);
+
+struct Answering {
+    asked: Arc<Semaphore>,
+    /// Number of requests to wait for before the first reply.
+    question_count: u32,
+    answers: vec::IntoIter<Bytes>,
+}
+
+impl Transport for Script {
+    type Tx = Asking;
+    type Rx = Answering;
+
+    async fn connect(
+        &self,
+        _: MemberId,
+        _: &[String],
+        lane: Lane,
+    ) -> io::Result<(Asking, Answering)> {
+        let asked = Arc::new(Semaphore::new(0));
+        let question_count = if lane == Lane::Append { APPENDS as u32 } else { 1 };
+        let answers = self.0.clone().into_iter();
+        Ok((Asking(asked.clone()), Answering { asked, question_count, answers }))
+    }
+}
+
+impl PipeTx for Asking {
+    async fn send(&mut self, _: &[Bytes]) -> io::Result<()> {
+        self.0.add_permits(1);
+        Ok(())
+    }
+}
+
+impl PipeRx for Answering {
+    async fn receive(&mut self) -> io::Result<Option<Bytes>> {
+        // `acquire_many` only waits here. The permits are returned at once, so the next call succeeds too.
+        self.asked.acquire_many(self.question_count).await.map(drop).map_err(io::Error::other)?;
+        Ok(self.answers.next())
+    }
+}

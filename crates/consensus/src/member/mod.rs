@@ -1,0 +1,16 @@
+//! The whole member: its public handle, its start, and the code that connects its components.
+
+pub(crate) mod background;
+mod components;
+pub(crate) mod directory;
+mod disk_watch;
+pub mod fuzz;
+mod handle;
+mod offers;
+mod peer_service;
+mod report;
+mod start;
+
+pub use self::disk_watch::{DiskCheck, DiskWatch, Disks};
+pub use self::handle::Member;
+pub use self::report::{PROGRESS_CHECK_TIME_MAX, prefix_limit};

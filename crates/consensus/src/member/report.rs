@@ -1,0 +1,237 @@
+//! The facts that a member gives the doctor.
+//!
+//! A known leader does not prove that writes succeed: its disks may hang, or its entries may not arrive. A test write would
+//! prove it, but would change the cluster. So the member passes a read barrier, and waits for the entries that are in its log
+//! already. A write that hangs is among those.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
+use kvorum_machine::quota::{Limits, Resource};
+use kvorum_machine::{self as machine, Alarm, AlarmKind};
+use kvorum_mvcc::{Read, View};
+use kvorum_proto::peer::{
+    self, ClusterView, MemberView, PrefixLimit, PrefixQuota, Progress, RaftState, Report, VoterSet,
+};
+use kvorum_types::{KeyRange, MemberId, UsageCounter};
+
+use super::handle::Member;
+use crate::environment::Environment;
+use crate::health::{full_disks, peer_health};
+use crate::writes::space;
+
+/// The time limit of [`Member::checked_report`].
+pub const PROGRESS_CHECK_TIME_MAX: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The first cluster version whose members send reports.
+const REPORT_LEVEL: u32 = 2;
+
+/// The indexes of a member's log at one moment.
+#[derive(Clone, Copy)]
+struct Indexes {
+    last: u64,
+    committed: u64,
+    applied: u64,
+    durable: u64,
+}
+
+impl<E: Environment> Member<E> {
+    /// The fields of a report that concern the log and the store. The server adds the others.
+    pub fn report(&self) -> Report {
+        let indexes = self.indexes();
+        Report {
+            is_leader: self.status().is_leader,
+            committed_index: indexes.committed,
+            applied_index: indexes.applied,
+            durable_index: indexes.durable,
+            unmended_records: self.reader().store().damage_counts().unmended,
+            ..Report::default()
+        }
+    }
+
+    /// Like [`Member::report`], after a check that this member keeps up with a leader. To be called on the runtime the member
+    /// was started on.
+    pub async fn checked_report(&self) -> Report {
+        // Boxed, since the type of a dial is too deep for the callers of this one.
+        let probing = self.probe_peers().boxed();
+        let (mut progress, reachable) = join(self.check_progress(), probing).await;
+        let answers = |id: &&MemberId| self.shared.is_me(**id) || reachable.contains(id);
+        let reaches = |leader| match self.shared.is_me(leader) {
+            true => {
+                self.voters().iter().all(|all| all.iter().filter(answers).count() > all.len() / 2)
+            }
+            false => reachable.contains(&leader),
+        };
+        if progress != Progress::Current && !self.status().leader.is_some_and(reaches) {
+            progress = Progress::NoLeader;
+        }
+        Report { raft: Some(self.raft_state(progress, &reachable)), ..self.report() }
+    }
+
+    /// The members, to be asked for their reports. Before the first entry is applied they come from the settings.
+    pub fn known_members(&self) -> Vec<machine::Member> {
+        let settings = &self.shared.settings;
+        let mut members = self.reader().members().to_vec();
+        if members.is_empty() {
+            members.extend(settings.initial_members.iter().map(|initial| machine::Member {
+                id: initial.id,
+                name: initial.name.clone(),
+                peer_urls: initial.peer_urls.clone(),
+                ..machine::Member::default()
+            }));
+        }
+        if !members.iter().any(|member| member.id == settings.id) {
+            members.push(machine::Member {
+                id: settings.id,
+                is_learner: true,
+                ..Default::default()
+            });
+        }
+        members
+    }
+
+    /// The replicated state, with the reports of [`Member::known_members`]. Visits every key that has a quota.
+    pub fn cluster_view(
+        &self,
+        reports: Vec<(machine::Member, Option<Report>)>,
+        alarms: &[Alarm],
+    ) -> ClusterView {
+        let settings = &self.shared.settings;
+        let members = reports.into_iter().map(|(member, report)| MemberView {
+            id: member.id.0,
+            name: member.name,
+            peer_urls: member.peer_urls,
+            client_urls: member.client_urls,
+            is_learner: member.is_learner,
+            predates_reports: self.shared.peers.levels.is_below(member.id, REPORT_LEVEL),
+            report,
+        });
+        let corrupt = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);
+        let view = self.reader().store().view();
+        let quotas = self.reader().quotas();
+        ClusterView {
+            cluster_id: settings.cluster.0,
+            member_id: settings.id.0,
+            members: members.collect(),
+            has_space_alarm: alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace),
+            corrupt_members: corrupt.map(|alarm| alarm.member.0).collect(),
+            quotas: quotas.iter().map(|(prefix, limits)| measure(&view, prefix, limits)).collect(),
+            revision: view.revision(),
+            compact_revision: view.compact_revision(),
+            has_users: self.reader().auth().is_enabled(),
+            has_autopilot: settings.autopilot.is_some(),
+            heartbeat_millis: settings
+                .heartbeat_interval
+                .as_millis()
+                .try_into()
+                .unwrap_or(u64::MAX),
+            ..ClusterView::default()
+        }
+    }
+
+    /// The peers that answer now. The regular probes take an election timeout to notice one that has just failed.
+    async fn probe_peers(&self) -> Vec<MemberId> {
+        let probe = |id: MemberId| async move {
+            let asking = async move { peer_health::ask(&self.shared.health, &[id]).await };
+            E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(asking)).await.ok()?.into_keys().next()
+        };
+        let probes = peer_health::others(&self.shared.health).into_iter().map(probe);
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    async fn check_progress(&self) -> Progress {
+        let before = self.indexes();
+        // A new leader may truncate the log meanwhile.
+        let target = |now: Indexes| before.last.min(now.last);
+        let is_current = |now: Indexes| now.applied.min(now.durable) >= target(now);
+        let mut has_passed_barrier = false;
+        let checking = async {
+            while self.read_barrier().await.is_err() {
+                E::sleep(POLL_INTERVAL).await;
+            }
+            has_passed_barrier = true;
+            while !is_current(self.indexes()) {
+                E::sleep(POLL_INTERVAL).await;
+            }
+        };
+        if E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(checking)).await.is_ok() {
+            return Progress::Current;
+        }
+        let now = self.indexes();
+        let is_stuck = |before: u64, after: u64| before == after && after < target(now);
+        if is_stuck(before.committed, now.committed) {
+            Progress::NotCommitting
+        } else if before.applied == now.applied
+            && (!has_passed_barrier || now.applied < target(now))
+        {
+            Progress::NotApplying
+        } else if is_stuck(before.durable, now.durable) {
+            Progress::NotSyncing
+        } else {
+            Progress::Slow
+        }
+    }
+
+    fn indexes(&self) -> Indexes {
+        let status = self.status();
+        Indexes {
+            last: status.last_index.unwrap_or(0),
+            committed: status.committed_index.unwrap_or(0),
+            applied: status.applied_index.unwrap_or(0),
+            durable: self.durable_index().unwrap_or(0),
+        }
+    }
+
+    fn raft_state(&self, progress: Progress, reachable: &[MemberId]) -> RaftState {
+        let shared = &self.shared;
+        let status = self.status();
+        let last = shared.log.last().or(shared.log.purged()).max(shared.reader.applied());
+        let voters = self.voters().into_iter();
+        let voters = voters.map(|ids| VoterSet { ids: ids.iter().map(|id| id.0).collect() });
+        let others = peer_health::others(shared).into_iter();
+        let split_from = others.filter(|id| shared.peers.refusals.has_split(*id));
+        let wait =
+            || self.doubt().unwrap_or_else(|| "its peers have yet to confirm its start".to_owned());
+        RaftState {
+            progress: progress.into(),
+            term: status.term,
+            leader: status.leader.map(|id| id.0),
+            reachable: reachable.iter().map(|id| id.0).collect(),
+            voters: voters.collect(),
+            last_term: last.map_or(0, |last| last.term),
+            last_index: last.map_or(0, |last| last.index),
+            purged_index: status.purged_index.unwrap_or(0),
+            wait: (!shared.is_admitted()).then(wait),
+            split_from: split_from.map(|id| id.0).collect(),
+            is_disk_full: full_disks::is_own_full(shared),
+            refuses_puts: space::refuses_puts(shared),
+        }
+    }
+}
+
+/// One limit of a prefix, for a report.
+pub fn prefix_limit(resource: Resource, limit: u64, used: u64) -> PrefixLimit {
+    let resource = match resource {
+        Resource::Keys => peer::Resource::Keys,
+        Resource::Bytes => peer::Resource::Bytes,
+        Resource::HistoryBytes => peer::Resource::HistoryBytes,
+    };
+    PrefixLimit { resource: resource.into(), limit, used }
+}
+
+fn measure(view: &View, prefix: &Bytes, limits: &Limits) -> PrefixQuota {
+    let mut counter = UsageCounter::new(prefix, 0, 0, 0);
+    view.visit_usage(&KeyRange::prefix(prefix.clone()), |key| {
+        counter.add(key.key, key.usage());
+        ControlFlow::Continue(())
+    });
+    let usage = counter.finish().total;
+    let limits =
+        limits.iter().map(|(resource, limit)| prefix_limit(resource, limit, resource.of(&usage)));
+    PrefixQuota { prefix: prefix.clone(), limits: limits.collect() }
+}

@@ -1,0 +1,181 @@
+//! Makes the cluster known at every peer URL of its past and its settings at which no member answers.
+//!
+//! Empty machines bootstrap if they hear of no member with data, and the members of a cluster call only each other. So the
+//! initial members would begin a second cluster once they are removed and reinstalled. Each member therefore
+//! sends an **announcement** to these URLs: a request to join that asks for nothing, and names its sender.
+//!
+//! | at the URL is | result |
+//! |---|---|
+//! | a newcomer | It takes part in no bootstrap, and knows where to ask (`member::directory::newcomer`) |
+//! | a member whose id this one does not know | It says whether this member was removed. No other connection can, because a member accepts only calls to its own id |
+//!
+//! An announcement needs the proof of a join, so a cluster with another token or secret may take an address over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kvorum_proto::peer::greeting::Refusal;
+use kvorum_proto::peer::join_reply::Outcome;
+use kvorum_proto::peer::{FormerIdentity, JoinDeferral, Newcomer};
+use kvorum_types::MemberId;
+use parking_lot::Mutex;
+
+use super::PilotContext;
+use super::known_urls::UrlList;
+use crate::environment::{Autopilot, Environment};
+
+/// The number of announcements to a URL in an election timeout, which is the time that a newcomer waits for one.
+const ANNOUNCEMENTS_PER_ELECTION: u32 = 2;
+
+/// The member that has last answered at each URL. The settings may list a member under another URL than its own.
+type Answerers = BTreeMap<String, MemberId>;
+
+/// Starts the task, which ends when the member stops.
+pub(super) fn spawn<E: Environment>(shared: Arc<PilotContext<E>>, autopilot: Autopilot) {
+    E::spawn(async move {
+        let working = E::select2(
+            Box::pin(run(&shared, &autopilot)),
+            Box::pin(remember_members(&shared, &autopilot)),
+        );
+        E::select2(Box::pin(shared.stop.stopped()), Box::pin(working)).await;
+    });
+}
+
+async fn run<E: Environment>(shared: &Arc<PilotContext<E>>, autopilot: &Autopilot) {
+    let interval = shared.settings.election_timeout / ANNOUNCEMENTS_PER_ELECTION;
+    let answerers = Arc::new(Mutex::new(Answerers::new()));
+    loop {
+        let mut in_touch = shared.peer_health.reachable();
+        in_touch.push(shared.settings.id);
+        let peers = in_touch.iter().filter(|id| !shared.is_me(**id));
+        let mut answering: Vec<String> =
+            peers.flat_map(|id| shared.peers.addresses.of(*id)).collect();
+        answerers.lock().retain(|_, id| in_touch.contains(id));
+        answering.extend(answerers.lock().keys().cloned());
+        let urls = targets(&shared.known_urls.list(), autopilot, &answering);
+        if urls.is_empty() {
+            shared.pause(interval).await;
+            continue;
+        }
+        let has_cluster = shared.has_log() || !shared.settings.initialise;
+        // An attempt that hangs delays no later one.
+        for url in urls.into_iter().filter(|_| has_cluster) {
+            let shared = shared.clone();
+            let answerers = answerers.clone();
+            let announcement = announcement(&shared, autopilot);
+            E::spawn(async move {
+                if let Some(id) = announce(&shared, &url, announcement).await {
+                    answerers.lock().insert(url, id);
+                }
+            });
+        }
+        E::sleep(interval).await;
+    }
+}
+
+/// Keeps the file of the known URLs current.
+async fn remember_members<E: Environment>(shared: &PilotContext<E>, autopilot: &Autopilot) {
+    loop {
+        let members = shared.reader.members();
+        // An older list may be from before a force.
+        let is_current = shared.is_admitted() && members.iter().any(|it| shared.is_me(it.id));
+        // A forced copy is listed under the URLs of its original at first.
+        let others = members.iter().filter(|it| !shared.is_me(it.id)).flat_map(|it| &it.peer_urls);
+        let present: Vec<String> = others.chain(&autopilot.peer_urls).cloned().collect();
+        if is_current && shared.known_urls.update(&present) {
+            let known_urls = shared.known_urls.clone();
+            if let Err(error) = shared.transfers.run(move || known_urls.save()).await.flatten() {
+                tracing::debug!(%error, "the members' URLs were not saved, will retry");
+            }
+        }
+        shared.pause(shared.settings.election_timeout / ANNOUNCEMENTS_PER_ELECTION).await;
+    }
+}
+
+/// The reply of a member to an announcement.
+pub(super) fn answer<E: Environment>(
+    shared: &PilotContext<E>,
+    announcement: &Newcomer,
+) -> JoinDeferral {
+    let sender = announcement.former.filter(|it| it.cluster_id == shared.settings.cluster.0);
+    let removed = sender.map(|it| MemberId(it.member_id)).filter(|id| shared.has_removed(*id));
+    let removal = removed.map(|id| match shared.reader.was_removed_by_force(id) {
+        true => shared.peers.dialer.refusal(Refusal::RemovedByForce),
+        false => shared.peers.dialer.refusal(Refusal::Removed),
+    });
+    JoinDeferral { removal: removal.unwrap_or_default(), ..JoinDeferral::default() }
+}
+
+/// The URLs that get an announcement. At those in `answering` is a member that is in touch.
+fn targets(known: &UrlList, autopilot: &Autopilot, answering: &[String]) -> BTreeSet<String> {
+    let listed = autopilot.listed.values().flatten().filter(|_| !known.is_forced);
+    let is_silent = |url: &&String| !autopilot.peer_urls.contains(url) && !answering.contains(url);
+    known.urls.iter().chain(listed).filter(is_silent).cloned().collect()
+}
+
+/// Version 0.3.0 takes it for the request of a member with unusable data, which has no id to ask for.
+fn announcement<E: Environment>(shared: &PilotContext<E>, autopilot: &Autopilot) -> Newcomer {
+    let cluster_id = shared.settings.cluster.0;
+    let member_id = shared.settings.id.0;
+    Newcomer {
+        name: autopilot.name.clone(),
+        peer_urls: autopilot.peer_urls.clone(),
+        former: Some(FormerIdentity { cluster_id, member_id }),
+        is_announcement: true,
+        ..Newcomer::default()
+    }
+}
+
+/// Returns the member with data that has answered, if any.
+async fn announce<E: Environment>(
+    shared: &PilotContext<E>,
+    url: &str,
+    announcement: Newcomer,
+) -> Option<MemberId> {
+    let reply = shared.peers.dialer.announce::<E::Runtime>(url, announcement).await?;
+    let Some(Outcome::Deferral(deferral)) = reply.outcome else { return None };
+    let by = MemberId(deferral.holder_id);
+    // A member with a leader hears of its removal from its own cluster, and one that was removed itself speaks for another.
+    let is_believed =
+        shared.leadership.current().leader.is_none() && !shared.reader.removed().contains(&by);
+    if is_believed {
+        shared.peers.dialer.note_refusal(by, &deferral.removal);
+    }
+    (deferral.holder_id != 0).then_some(by)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn urls(names: &str) -> Vec<String> {
+        names.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn silent_urls_of_the_past_and_of_the_settings_are_called() {
+        let autopilot = Autopilot {
+            name: "own".to_owned(),
+            peer_urls: urls("own"),
+            listed: urls("own listed").into_iter().map(|it| (it.clone(), vec![it])).collect(),
+            voters: 3,
+            voters_min: 3,
+            remove_after: Duration::MAX,
+            restores: false,
+            may_start_empty: true,
+        };
+        for (known, is_forced, answering, called) in [
+            ("", false, "", "listed"),
+            ("own former peer", false, "peer", "former listed"),
+            ("own peer", false, "listed", "peer"),
+            ("own", true, "", ""),
+            ("own joined-since", true, "", "joined-since"),
+        ] {
+            let known = UrlList { urls: urls(known), is_forced };
+            let targets = targets(&known, &autopilot, &urls(answering));
+            assert_eq!(Vec::from_iter(targets), urls(called), "{known:?}");
+        }
+    }
+}

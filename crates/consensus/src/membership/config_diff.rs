@@ -1,0 +1,359 @@
+//! The steps that bring openraft's configuration in line with the members.
+//!
+//! The members, and which of them vote, are part of the state machine and change only by commands. openraft counts
+//! votes by a configuration of its own. The leader changes that configuration, one step at a time, until it matches the
+//! members. These are the steps, the most urgent first:
+//!
+//! ```text
+//!  in the state machine        in openraft              step
+//!  -                           joint                    finish the change that another leader began
+//!  removed, does not respond   voter or learner         remove
+//!  removed, its URL is taken   voter or learner         remove
+//!  member                      missing                  add as a learner
+//!  member, new peer URLs       old peer URLs            update the URLs
+//!  voter, started, keeps up    learner                  promote to voter
+//!  voter, its vote is due      learner                  promote to voter
+//!  removed                     voter or learner         remove
+//!  removed, is this leader     voter                    transfer the leadership; the next leader removes it
+//! ```
+//!
+//! # Why it is safe
+//!
+//! - A step changes one voter at most, so any majority before the step and any majority after it share a member.
+//! - A step starts from a committed configuration, on a leader that has committed an entry of its own term. So two
+//!   leaders cannot take different steps from the same configuration and both succeed. openraft checks both conditions
+//!   again.
+//! - A leader reads the members only after it has applied an entry of its own term, so it knows every change from
+//!   before its election. It may see later changes with a short delay; the next step then corrects the configuration.
+//! - A leader that stops halfway leaves nothing to clean up: the next one compares again.
+//!
+//! # Conditions for the removal of a voter
+//!
+//! A voter is removed only while a majority of the remaining voters responds, which is checked once more right before
+//! the step. Otherwise nothing could be committed without it, not even a change that would bring the others back. The
+//! strict rules already check this when the removal is requested. This check applies under any rules, and covers what
+//! has happened since then.
+//!
+//! # Conditions for a promotion
+//!
+//! A vote comes late, when the member has started and keeps up, only if it makes the quorum larger: from one voter to two,
+//! from three to four. Until then the cluster tolerates as many faults as before.
+//!
+//! Any other vote is **due** at once, and so is one of two that wait. Operators count the listed voters. With one late
+//! vote beside an odd number of others, every majority of the listed voters holds a majority of openraft's. A due vote is
+//! given only while the voters that respond are a majority without the new one.
+//!
+//! # Why a removed member keeps running for a while
+//!
+//! Its vote counts until it has been removed from openraft's configuration. In a cluster of two, a leader that has lost
+//! the other member could neither commit the new configuration nor be elected again. So a removed member runs on until
+//! that step is done (`removal`).
+
+use std::fmt;
+
+use kvorum_machine as machine;
+
+use crate::peers::messages::{Membership, Node};
+
+/// One step that brings openraft's configuration closer to the members. Its text says what the leader is doing.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) enum Step {
+    Finish,
+    Remove(u64),
+    Add(u64, Node),
+    UpdateUrls(u64, Node),
+    Promote(u64),
+    TransferLeadership,
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Step::Finish => write!(f, "finishing a change of the Raft configuration"),
+            Step::Remove(id) => write!(f, "removing member {id:x} from the Raft configuration"),
+            Step::Add(id, _) => {
+                write!(f, "adding member {id:x} to the Raft configuration as a learner")
+            }
+            Step::UpdateUrls(id, _) => {
+                write!(f, "updating the peer URLs of member {id:x} in the Raft configuration")
+            }
+            Step::Promote(id) => {
+                write!(f, "promoting member {id:x} to voter in the Raft configuration")
+            }
+            Step::TransferLeadership => {
+                write!(f, "transferring the leadership: this member was removed from the cluster")
+            }
+        }
+    }
+}
+
+/// openraft's configuration (`membership`) and the members in the state machine, which it is to match.
+pub(super) struct ConfigDiff<'a> {
+    pub(super) me: u64,
+    pub(super) membership: &'a Membership,
+    pub(super) members: &'a [machine::Member],
+}
+
+impl ConfigDiff<'_> {
+    pub(super) fn member(&self, id: u64) -> Option<&machine::Member> {
+        self.members.iter().find(|member| member.id.0 == id)
+    }
+
+    pub(super) fn is_voter(&self, id: u64) -> bool {
+        self.membership.voter_ids().any(|voter| voter == id)
+    }
+
+    /// True if the voters that respond are a majority without `id`, or if `id` has no vote.
+    pub(super) fn can_lose(&self, id: u64, is_heard: impl Fn(u64) -> bool) -> bool {
+        let left = || self.membership.voter_ids().filter(|voter| *voter != id);
+        !self.is_voter(id) || left().filter(|id| is_heard(*id)).count() > left().count() / 2
+    }
+
+    /// True if the voters that respond would be a majority with one more voter that does not.
+    pub(super) fn can_gain(&self, is_heard: impl Fn(u64) -> bool) -> bool {
+        let voters = || self.membership.voter_ids();
+        voters().filter(|id| is_heard(*id)).count() > voters().count().div_ceil(2)
+    }
+
+    /// The listed voters that have no vote in openraft's configuration yet.
+    pub(super) fn waiting_voters(&self) -> impl Iterator<Item = &machine::Member> {
+        self.members.iter().filter(|member| !member.is_learner && !self.is_voter(member.id.0))
+    }
+
+    /// True if one of the waiting voters is to get its vote whether it keeps up or not.
+    pub(super) fn is_vote_due(&self) -> bool {
+        let staying = self.membership.voter_ids().filter(|id| self.member(*id).is_some()).count();
+        match self.waiting_voters().count() {
+            0 => false,
+            1 => staying.is_multiple_of(2),
+            _ => true,
+        }
+    }
+
+    /// True if a removed member still has a vote.
+    pub(super) fn has_removed_voter(&self) -> bool {
+        self.membership.voter_ids().any(|id| self.member(id).is_none())
+    }
+
+    /// The next step that can be taken now, if any.
+    pub(super) fn step(
+        &self,
+        is_heard: impl Fn(u64) -> bool,
+        keeps_up: impl Fn(u64) -> bool,
+    ) -> Option<Step> {
+        if self.membership.get_joint_config().len() > 1 {
+            return Some(Step::Finish);
+        }
+        if self.members.is_empty() {
+            // The cluster's first entry is not applied yet.
+            return None;
+        }
+        let removed = || self.removed().filter(|id| self.can_lose(*id, &is_heard));
+        let silent =
+            removed().find(|id| !is_heard(*id) || self.is_displaced(*id)).map(Step::Remove);
+        let vote = || self.to_promote(&is_heard, &keeps_up).map(Step::Promote);
+        let drop = || removed().next().map(Step::Remove);
+        let step = silent.or_else(|| self.to_add_or_update()).or_else(vote).or_else(drop);
+        step.or_else(|| self.must_transfer().then_some(Step::TransferLeadership))
+    }
+
+    /// Other nodes in openraft's configuration that are no longer members. Never includes the last voter.
+    fn removed(&self) -> impl Iterator<Item = u64> {
+        let is_gone = |id: &u64| {
+            let leaves_none = self.membership.voter_ids().eq([*id]);
+            *id != self.me && self.member(*id).is_none() && !leaves_none
+        };
+        self.membership.nodes().map(|(id, _)| *id).filter(is_gone)
+    }
+
+    /// True if a member has a peer URL of this removed node. The node is gone then, however lately it was heard, and must
+    /// not count for the quorum beside its successor.
+    fn is_displaced(&self, id: u64) -> bool {
+        let mut taken = self.members.iter().flat_map(|member| &member.peer_urls);
+        self.membership
+            .get_node(&id)
+            .is_some_and(|node| taken.any(|url| node.peer_urls.contains(url)))
+    }
+
+    /// The step for a member that openraft does not know, or knows with other peer URLs.
+    fn to_add_or_update(&self) -> Option<Step> {
+        self.members.iter().find_map(|member| {
+            let (id, peer_urls) = (member.id.0, member.peer_urls.clone());
+            match self.membership.get_node(&id) {
+                None => Some(Step::Add(id, Node { peer_urls, name: String::new() })),
+                Some(node) if node.peer_urls != peer_urls => {
+                    Some(Step::UpdateUrls(id, Node { peer_urls, name: node.name.clone() }))
+                }
+                Some(_) => None,
+            }
+        })
+    }
+
+    /// The waiting voter that gets its vote now, if any.
+    fn to_promote(
+        &self,
+        is_heard: impl Fn(u64) -> bool,
+        keeps_up: impl Fn(u64) -> bool,
+    ) -> Option<u64> {
+        let is_ready =
+            |member: &&machine::Member| !member.client_urls.is_empty() && keeps_up(member.id.0);
+        let due = || {
+            let best = self.waiting_voters().max_by_key(|member| is_heard(member.id.0));
+            best.filter(|_| self.is_vote_due() && self.can_gain(&is_heard))
+        };
+        self.waiting_voters().find(is_ready).or_else(due).map(|member| member.id.0)
+    }
+
+    fn must_transfer(&self) -> bool {
+        let others = self.membership.voter_ids().any(|id| id != self.me);
+        others && self.is_voter(self.me) && self.member(self.me).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use kvorum_types::MemberId;
+
+    use super::*;
+
+    fn url(id: u64) -> Vec<String> {
+        vec![format!("http://{id}")]
+    }
+
+    fn node(id: u64) -> Node {
+        Node { peer_urls: url(id), name: String::new() }
+    }
+
+    fn membership(voters: &[u64], learners: &[u64]) -> Membership {
+        let nodes = voters.iter().chain(learners).map(|id| (*id, node(*id)));
+        let nodes = nodes.collect::<BTreeMap<_, _>>();
+        Membership::new(vec![voters.iter().copied().collect()], nodes).expect("voters are nodes")
+    }
+
+    fn members(voters: &[u64], learners: &[u64]) -> Vec<machine::Member> {
+        let member = |id: &u64, is_learner| machine::Member {
+            id: MemberId(*id),
+            peer_urls: url(*id),
+            is_learner,
+            client_urls: url(*id),
+            ..machine::Member::default()
+        };
+        let voters = voters.iter().map(|id| member(id, false));
+        voters.chain(learners.iter().map(|id| member(id, true))).collect()
+    }
+
+    /// The next step of leader 1, if all members but `silent` respond and keep up.
+    fn step(membership: &Membership, members: &[machine::Member], silent: &[u64]) -> Option<Step> {
+        let heard = |id: u64| !silent.contains(&id);
+        ConfigDiff { me: 1, membership, members }.step(heard, heard)
+    }
+
+    #[test]
+    fn a_matching_configuration_needs_no_step() {
+        assert_eq!(step(&membership(&[1, 2], &[3]), &members(&[1, 2], &[3]), &[2, 3]), None);
+        assert_eq!(step(&membership(&[1, 2], &[3]), &[], &[]), None, "nothing is known yet");
+    }
+
+    #[test]
+    fn a_new_voter_is_a_learner_first() {
+        let wanted = members(&[1, 2], &[]);
+        assert_eq!(step(&membership(&[1], &[]), &wanted, &[]), Some(Step::Add(2, node(2))));
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[2]), None);
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
+    }
+
+    #[test]
+    fn removed_members_that_do_not_respond_go_before_promotions() {
+        let (wanted, is) = (members(&[1, 4], &[]), membership(&[1, 2, 3], &[4]));
+        assert_eq!(step(&is, &wanted, &[3]), Some(Step::Remove(3)));
+        assert_eq!(step(&is, &wanted, &[]), Some(Step::Promote(4)));
+        assert_eq!(step(&membership(&[1, 4], &[2]), &wanted, &[]), Some(Step::Remove(2)));
+    }
+
+    /// With four voters of which one is gone, the loss of the leader would stop the cluster.
+    #[test]
+    fn a_voter_goes_before_its_successor_at_the_same_url_gets_a_vote() {
+        let mut wanted = members(&[1, 2, 4], &[]);
+        wanted[2].peer_urls = url(3);
+        assert_eq!(step(&membership(&[1, 2, 3], &[]), &wanted, &[]), Some(Step::Remove(3)));
+    }
+
+    /// Without the removed voter no majority would be left to commit anything.
+    #[test]
+    fn a_voter_is_removed_only_while_a_majority_of_the_others_responds() {
+        let (wanted, is) = (members(&[1, 3], &[]), membership(&[1, 2, 3], &[]));
+        assert_eq!(step(&is, &wanted, &[3]), None);
+        assert_eq!(step(&is, &wanted, &[2, 3]), None, "both are silent");
+        assert_eq!(step(&is, &wanted, &[]), Some(Step::Remove(2)));
+        assert_eq!(step(&is, &wanted, &[2]), Some(Step::Remove(2)));
+        // A learner can be removed at any time.
+        assert_eq!(step(&membership(&[1, 3], &[2]), &wanted, &[3]), Some(Step::Remove(2)));
+        // In a cluster of two, one voter remains, and this leader is its majority.
+        let of_two = membership(&[1, 2], &[]);
+        assert_eq!(step(&of_two, &members(&[1], &[]), &[2]), Some(Step::Remove(2)));
+    }
+
+    #[test]
+    fn a_member_that_was_never_started_is_not_promoted() {
+        let mut wanted = members(&[1, 2], &[]);
+        wanted[1].client_urls.clear();
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), None);
+        wanted[1].client_urls = url(2);
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
+    }
+
+    #[test]
+    fn a_vote_comes_late_only_where_it_makes_the_quorum_larger() {
+        let promotes_absent = |voters: &[u64]| {
+            let wanted = members(&[voters, &[9]].concat(), &[]);
+            step(&membership(voters, &[9]), &wanted, &[9]) == Some(Step::Promote(9))
+        };
+        let counts = [1, 2, 3, 4, 5].map(|count| promotes_absent(&[1, 2, 3, 4, 5][..count]));
+        assert_eq!(counts, [false, true, false, true, false]);
+    }
+
+    #[test]
+    fn at_most_one_vote_waits_while_the_others_can_do_without_the_new_voter() {
+        let (wanted, is) = (members(&[1, 2, 3, 4, 5], &[]), membership(&[1, 2, 3], &[4, 5]));
+        assert_eq!(step(&is, &wanted, &[4, 5]), Some(Step::Promote(5)));
+        assert_eq!(step(&is, &wanted, &[3, 4, 5]), None, "two of four would respond");
+        let is = membership(&[1, 2, 3, 5], &[4]);
+        assert_eq!(step(&is, &wanted, &[4, 5]), Some(Step::Promote(4)));
+    }
+
+    #[test]
+    fn a_late_vote_is_due_when_another_voter_is_removed() {
+        let wanted = members(&[1, 2, 4], &[]);
+        assert_eq!(step(&membership(&[1, 2, 3], &[4]), &wanted, &[4]), Some(Step::Promote(4)));
+        assert_eq!(step(&membership(&[1, 2, 3], &[4]), &wanted, &[3, 4]), Some(Step::Remove(3)));
+        assert_eq!(step(&membership(&[1, 2], &[4]), &wanted, &[4]), Some(Step::Promote(4)));
+    }
+
+    #[test]
+    fn a_removed_leader_transfers_the_leadership_once_another_voter_is_ready() {
+        let wanted = members(&[2], &[]);
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[2]), None);
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
+        assert_eq!(step(&membership(&[1, 2], &[]), &wanted, &[]), Some(Step::TransferLeadership));
+        let dropped = ConfigDiff { me: 2, membership: &membership(&[1, 2], &[]), members: &wanted };
+        assert_eq!(dropped.step(|_| true, |_| true), Some(Step::Remove(1)));
+    }
+
+    #[test]
+    fn a_member_that_moved_keeps_its_role() {
+        let mut wanted = members(&[1], &[2]);
+        wanted[1].peer_urls = url(7);
+        let moved = Node { peer_urls: url(7), name: String::new() };
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::UpdateUrls(2, moved)));
+    }
+
+    #[test]
+    fn an_unfinished_change_is_finished_first() {
+        let configs = vec![BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3])];
+        let nodes = [1, 2, 3].map(|id| (id, node(id))).into_iter().collect::<BTreeMap<_, _>>();
+        let joint = Membership::new(configs, nodes).expect("voters are nodes");
+        assert_eq!(step(&joint, &members(&[1, 2], &[]), &[]), Some(Step::Finish));
+    }
+}

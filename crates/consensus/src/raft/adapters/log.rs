@@ -1,0 +1,453 @@
+//! openraft's log storage, on top of the write-ahead log.
+//!
+//! - An append is visible to readers when it returns, and durable when its callback is called. openraft never waits for
+//!   it.
+//! - A vote is durable when `save_vote` returns. So is a truncation.
+//! - The commit index is not synced by itself. It is written together with the next record.
+//! - Entries that are not applied are never purged. Of the others, only as many are purged as `retention` allows, even
+//!   if openraft asks for more.
+
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, Range, RangeBounds, RangeInclusive};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::Stream;
+use kvorum_machine::Leadership;
+use kvorum_types::Position;
+use kvorum_wal::{Done, Log, LogEntry, Read};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{OptionalSend, RaftLogReader};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::RecvError;
+
+use super::voters::Voters;
+use crate::environment::{FatalError, MESSAGE_BYTES_MAX, Runtime, Stop};
+use crate::peers::OwnHistory;
+use crate::peers::messages::{
+    Entry, LogId, Payload, TypeConfig, Vote, codec, log_id, position, vote_from_log, vote_to_log,
+};
+
+/// Maximum bytes of entries in one read for a peer. A single longer entry is read whole.
+const PEER_READ_BYTES_MAX: usize = 1024 * 1024;
+const _: () = assert!(PEER_READ_BYTES_MAX < MESSAGE_BYTES_MAX, "a read is sent as one message");
+/// Maximum bytes of entries in one read for the applier.
+const APPLY_READ_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The index of the newest applied entry.
+pub(crate) type AppliedIndex = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+/// The last index that may be purged. None while no entry may be.
+pub(crate) type PurgeLimit = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+
+/// Implements openraft's log storage.
+///
+/// - The term of the vote never decreases, and a term has one vote. Only the term's elected leader replaces it.
+/// - `committed <= last`, and a truncation keeps every committed entry.
+/// - `purged <= applied`
+#[derive(Clone)]
+pub(crate) struct LogStore {
+    log: Log,
+    voters: Arc<Voters>,
+    applied: AppliedIndex,
+    purge_limit: PurgeLimit,
+    stop: Arc<Stop>,
+    hides_committed: bool,
+    /// The id for this member's leaderships, and the history that records all. None in openraft's storage tests.
+    history: Option<(u64, Arc<OwnHistory>)>,
+}
+
+impl LogStore {
+    pub(crate) fn new(
+        log: Log,
+        voters: Arc<Voters>,
+        applied: AppliedIndex,
+        purge_limit: PurgeLimit,
+        stop: Arc<Stop>,
+    ) -> LogStore {
+        LogStore { log, voters, applied, purge_limit, stop, hides_committed: false, history: None }
+    }
+
+    /// Puts `id` into the first entry of each term in which this member leads, and reports all such entries to `history`.
+    pub(crate) fn record_leaderships(&mut self, id: u64, history: Arc<OwnHistory>) {
+        self.history = Some((id, history));
+    }
+
+    /// Keeps the log's commit index from openraft, which would apply up to it before the workers and the connections run.
+    /// A leader tells it again.
+    pub(crate) fn hide_committed(&mut self) {
+        self.hides_committed = true;
+    }
+
+    /// Limits `range` to the entries that the log holds.
+    fn clamp_range(&self, range: impl RangeBounds<u64>) -> Range<u64> {
+        let start = match range.start_bound() {
+            Bound::Included(start) => *start,
+            Bound::Excluded(start) => start.saturating_add(1),
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(end) => end.saturating_add(1),
+            Bound::Excluded(end) => *end,
+            Bound::Unbounded => u64::MAX,
+        };
+        let first = self.log.first_index().unwrap_or(u64::MAX);
+        let after = self.log.last().map_or(0, |last| last.index + 1);
+        let start = start.max(first);
+        start..end.min(after).max(start)
+    }
+
+    fn read(&self, range: Range<u64>, bytes_max: usize) -> Reading {
+        match self.log.read(range.clone(), bytes_max) {
+            Read::Entries(entries) => Reading::Done(entries),
+            Read::OnDisk => {
+                let (tx, rx) = oneshot::channel();
+                // A dropped receiver means that the read is no longer needed.
+                let reply = Box::new(move |read| drop(tx.send(read)));
+                self.log.read_on_disk(range, bytes_max, reply);
+                Reading::Waiting(rx)
+            }
+        }
+    }
+
+    /// Reads at least one entry of `range`, unless it is empty.
+    async fn read_some(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        let entries = match self.read(range.clone(), bytes_max) {
+            Reading::Done(entries) => entries,
+            Reading::Waiting(read) => self.check_disk_read(read.await)?,
+        };
+        check_start(&entries, range.start)?;
+        let read = entries.into_iter().map(entry_from_log).collect();
+        note_failure(&self.stop, &read);
+        read
+    }
+
+    /// Checks the result of a read from disk. A failed read stops the member. A reader that has stopped is not a
+    /// failure of the log.
+    fn check_disk_read(
+        &self,
+        read: Result<io::Result<Vec<LogEntry>>, RecvError>,
+    ) -> io::Result<Vec<LogEntry>> {
+        let read = read.map_err(|_| reader_gone())?;
+        note_failure(&self.stop, &read);
+        read
+    }
+
+    async fn read_all(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        let mut entries = Vec::new();
+        let mut next = range.start;
+        while next < range.end {
+            let mut some = self.read_some(next..range.end, APPLY_READ_BYTES_MAX).await?;
+            next += some.len() as u64;
+            entries.append(&mut some);
+        }
+        Ok(entries)
+    }
+}
+
+enum Reading {
+    Done(Vec<LogEntry>),
+    Waiting(oneshot::Receiver<io::Result<Vec<LogEntry>>>),
+}
+
+/// Checks that the vote `new` may replace the saved one (Raft thesis 3.4).
+fn check_vote(saved: Option<kvorum_wal::Vote>, new: kvorum_wal::Vote) {
+    // The vote of term 0 is a placeholder from the bootstrap.
+    let Some(saved) = saved.filter(|saved| saved.term > 0) else { return };
+    assert!(saved.term <= new.term, "the term goes back from {saved:?} to {new:?}");
+    assert!(
+        saved.term < new.term || saved.candidate == new.candidate || new.committed,
+        "a second vote in one term: {new:?} after {saved:?}"
+    );
+}
+
+fn reader_gone() -> io::Error {
+    io::Error::other("the log's reader has stopped")
+}
+
+/// Checks that a read returned something and begins at `start`, so that a gap in the log is never skipped.
+fn check_start(entries: &[LogEntry], start: u64) -> io::Result<()> {
+    match entries.first() {
+        Some(entry) if entry.position.index == start => Ok(()),
+        Some(entry) => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("reading log entry {start} returned entry {}", entry.position),
+        )),
+        None => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("reading log entry {start} returned nothing"),
+        )),
+    }
+}
+
+pub(crate) fn entry_from_log(entry: LogEntry) -> io::Result<Entry> {
+    let LogEntry { position, kind, payload } = entry;
+    codec::entry_from_parts(position, u32::from(kind), payload).map_err(|error| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("entry {position}: {error}"))
+    })
+}
+
+/// Stops the member if the log failed. Called before openraft sees the error, because openraft would stop without the
+/// cause.
+fn note_failure<A>(stop: &Stop, result: &io::Result<A>) {
+    if let Err(error) = result {
+        // While a member stops, its log may be closed before openraft has ended.
+        if stop.is_stopped() && kvorum_wal::is_closed(error) {
+            return;
+        }
+        let error = io::Error::new(error.kind(), error.to_string());
+        stop.fail(FatalError::Log(Arc::new(error)));
+    }
+}
+
+/// Calls `submit` with a callback and waits until the callback is called.
+async fn wait_for(stop: &Arc<Stop>, submit: impl FnOnce(Done)) -> io::Result<()> {
+    let (tx, rx) = oneshot::channel();
+    let stop = stop.clone();
+    submit(Box::new(move |done| {
+        note_failure(&stop, &done);
+        drop(tx.send(done));
+    }));
+    rx.await.map_err(|_| io::Error::other("the log's writer has stopped"))?
+}
+
+impl<R: Runtime> RaftLogReader<TypeConfig<R>> for LogStore {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> io::Result<Vec<Entry>> {
+        self.read_all(self.clamp_range(range)).await
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.log.vote().as_ref().map(vote_from_log))
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.read_some(self.clamp_range(start..end), PEER_READ_BYTES_MAX).await
+    }
+
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        EntryStream {
+            range: self.clamp_range(range),
+            log: self.clone(),
+            ready: VecDeque::new(),
+            waiting: None,
+        }
+    }
+
+    async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
+        let (first, last) = (position(range.start()), position(range.end()));
+        let term_at = |index| {
+            self.log.term_at(index).ok_or_else(|| {
+                io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("entry {index} is not in the log"),
+                )
+            })
+        };
+        let mut ends = Vec::new();
+        let mut next = first.index;
+        while next <= last.index {
+            let term = term_at(next)?;
+            // Find the last entry of this term by binary search: terms never decrease.
+            let (mut inside, mut outside) = (next, last.index + 1);
+            while inside + 1 < outside {
+                let middle = inside + (outside - inside) / 2;
+                if term_at(middle)? == term { inside = middle } else { outside = middle }
+            }
+            ends.push(log_id(Position::new(term, inside)));
+            next = inside + 1;
+        }
+        Ok(ends)
+    }
+}
+
+impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
+    type LogReader = LogStore;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig<R>>> {
+        let purged = self.log.purged();
+        Ok(LogState {
+            last_purged_log_id: purged.map(log_id),
+            last_log_id: self.log.last().or(purged).map(log_id),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> LogStore {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        check_vote(self.log.vote(), vote_to_log(vote));
+        self.voters.voted(vote);
+        wait_for(&self.stop, |done| self.log.save_vote(vote_to_log(vote), done)).await?;
+        self.voters.saved(vote);
+        Ok(())
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        if let Some(committed) = committed {
+            // An append that failed is not in the log. It has stopped the member, but not yet openraft.
+            debug_assert!(
+                self.log.last() >= Some(position(&committed)) || self.stop.is_stopped(),
+                "{committed} is committed, the log ends at {:?}",
+                self.log.last()
+            );
+            self.log.set_committed(position(&committed));
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        Ok(self.log.committed().filter(|_| !self.hides_committed).map(log_id))
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig<R>>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let (mut tickets, mut rooms) = (Vec::new(), Vec::new());
+        let mut log_entries = Vec::new();
+        let mut leaderships = Vec::new();
+        for mut entry in entries {
+            let position = entry.position();
+            if let (Payload::Blank, Some((id, _))) = (&entry.payload, &self.history)
+                && self.voters.is_own_term(position.term)
+            {
+                entry.payload = Payload::Leadership(*id);
+            }
+            let (kind, payload) = codec::payload_bytes(&entry);
+            match entry.payload {
+                Payload::Commands(proposal) => {
+                    tickets.extend(proposal.ticket.map(|ticket| (ticket, position)));
+                    rooms.extend(proposal.room);
+                }
+                Payload::Membership(membership) => self.voters.appended(position, &membership),
+                Payload::Leadership(id) => leaderships.push(Leadership { first: position, id }),
+                Payload::Blank => {}
+            }
+            log_entries.push(LogEntry { position, kind, payload });
+        }
+        let stop = self.stop.clone();
+        let done = move |done| {
+            note_failure(&stop, &done);
+            callback.io_completed(done);
+        };
+        self.log.append(log_entries, Box::new(done));
+        if let Some((_, history)) = &self.history {
+            leaderships.into_iter().for_each(|leadership| history.appended(leadership));
+        }
+        // The entries are in the log now, so the log space reserved for them can be released.
+        drop(rooms);
+        for (ticket, position) in tickets {
+            ticket.appended(position);
+        }
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let last = last.map(|last| last.index);
+        if let Some(committed) = self.log.committed().filter(|it| Some(it.index) > last) {
+            let error =
+                FatalError::split(format_args!("the leader lacks the committed entry {committed}"));
+            self.stop.fail(error.clone());
+            return Err(io::Error::other(error));
+        }
+        self.voters.log_replaced();
+        wait_for(&self.stop, |done| self.log.truncate_after(last, done)).await
+    }
+
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let upto = position(&upto);
+        let applied = (self.applied)();
+        assert!(
+            applied >= Some(upto.index),
+            "a purge up to {upto} would remove what is not applied: applied is {applied:?}"
+        );
+        if self.log.term_at(upto.index) != Some(upto.term) {
+            // A snapshot beyond the end of the log was installed, so the whole log is obsolete.
+            self.log.purge(upto);
+            return Ok(());
+        }
+        let Some(limit) = (self.purge_limit)() else { return Ok(()) };
+        debug_assert!(Some(limit) <= (self.applied)(), "the purge limit {limit} is not applied");
+        let index = upto.index.min(limit);
+        if let Some(term) = self.log.term_at(index) {
+            self.log.purge(Position::new(term, index));
+        }
+        Ok(())
+    }
+}
+
+/// Reads entries for the applier in batches: at once if they are in memory, otherwise when the disk has returned them.
+struct EntryStream {
+    /// The entries that are still to be read.
+    range: Range<u64>,
+    log: LogStore,
+    ready: VecDeque<LogEntry>,
+    waiting: Option<oneshot::Receiver<io::Result<Vec<LogEntry>>>>,
+}
+
+impl EntryStream {
+    fn take(&mut self, entries: Vec<LogEntry>) -> io::Result<()> {
+        check_start(&entries, self.range.start)?;
+        self.range.start += entries.len() as u64;
+        debug_assert!(self.range.start <= self.range.end, "read too far: {:?}", self.range);
+        self.ready.extend(entries);
+        Ok(())
+    }
+
+    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let reading = match self.waiting.take() {
+            Some(waiting) => Reading::Waiting(waiting),
+            None => self.log.read(self.range.clone(), APPLY_READ_BYTES_MAX),
+        };
+        let entries = match reading {
+            Reading::Done(entries) => entries,
+            Reading::Waiting(mut waiting) => match Pin::new(&mut waiting).poll(context) {
+                Poll::Ready(read) => self.log.check_disk_read(read)?,
+                Poll::Pending => {
+                    self.waiting = Some(waiting);
+                    return Poll::Pending;
+                }
+            },
+        };
+        Poll::Ready(self.take(entries))
+    }
+}
+
+impl Stream for EntryStream {
+    type Item = io::Result<Entry>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        loop {
+            if let Some(entry) = self.ready.pop_front() {
+                return Poll::Ready(Some(entry_from_log(entry)));
+            }
+            if self.range.is_empty() {
+                return Poll::Ready(None);
+            }
+            match self.poll_read(context) {
+                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Err(error)) => {
+                    self.range.start = self.range.end;
+                    return Poll::Ready(Some(Err(error)));
+                }
+                Poll::Pending => return Poll::Pending,
+            }
+        }
+    }
+}

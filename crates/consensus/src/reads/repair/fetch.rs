@@ -1,0 +1,231 @@
+//! The task that asks the other members for the records that are missing here.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_machine::level;
+use kvorum_mvcc::{DamageStatus, MissingRecord, Read, View};
+use kvorum_proto::peer::message::Body;
+use kvorum_proto::peer::{self, RecordsReply, RecordsRequest};
+use kvorum_types::{MemberId, Revision};
+use tokio::sync::mpsc;
+
+use super::RECORDS_MAX;
+use crate::environment::Environment;
+use crate::health::{HealthContext, peer_health};
+use crate::reads::Reads;
+use crate::storage::Repairs;
+
+/// The interval at which the task looks for missing records that nobody waits for.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a pass that has left a record undecided.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The interval at which lost records are asked for again. A peer may have been upgraded, or have mended its own copy.
+const LOST_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Runs until the member stops.
+pub(crate) async fn run<E: Environment>(
+    shared: Arc<HealthContext<E>>,
+    reads: Arc<Reads>,
+    repairs: Repairs,
+) {
+    let fetching = async {
+        let (fetcher, mut retried_at) =
+            (Fetcher { shared: &shared, reads: &reads, repairs: &repairs }, Duration::ZERO);
+        loop {
+            drop(E::timeout(look_delay(&shared), Box::pin(repairs.requested())).await);
+            let now = shared.leadership.now();
+            let retries_lost = now >= retried_at + LOST_INTERVAL;
+            if retries_lost {
+                retried_at = now;
+            }
+            if !fetcher.pass(retries_lost).await {
+                E::sleep(RETRY_PAUSE).await;
+            }
+        }
+    };
+    E::select2(Box::pin(shared.stop.stopped()), Box::pin(fetching)).await;
+}
+
+/// The time to the next look. A member without others looks when its other tasks wake.
+fn look_delay<E: Environment>(shared: &HealthContext<E>) -> Duration {
+    if shared.is_alone() { shared.interval(LOOK_INTERVAL / 2) } else { LOOK_INTERVAL }
+}
+
+struct Fetcher<'a, E: Environment> {
+    shared: &'a Arc<HealthContext<E>>,
+    reads: &'a Reads,
+    repairs: &'a Repairs,
+}
+
+/// The records that are asked for, each with the members that have no copy of it.
+type Pending = BTreeMap<Revision, (MissingRecord, BTreeSet<MemberId>)>;
+
+impl<E: Environment> Fetcher<'_, E> {
+    /// Asks for all missing records. False if one is left that is neither mended nor lost.
+    async fn pass(&self, retries_lost: bool) -> bool {
+        let (store, others) = (self.shared.reader.store(), peer_health::others(self.shared));
+        self.repairs.set_alone(others.is_empty());
+        self.repairs.forget_ended();
+        let (mut from, mut is_decided) = (Revision::default(), true);
+        loop {
+            let missing = store.missing_records(from, RECORDS_MAX);
+            let Some(last) = missing.last() else { return is_decided };
+            from = Revision::new(last.revision.main, last.revision.sub + 1);
+            let is_due =
+                |it: &MissingRecord| retries_lost || !self.repairs.is_noted_as_lost(it.revision);
+            let due = missing.into_iter().filter(is_due);
+            let mut pending: Pending = due.map(|it| (it.revision, (it, BTreeSet::new()))).collect();
+            while !pending.is_empty() && self.round(&others, &mut pending).await {}
+            if let Some((record, _)) = pending.values().next() {
+                self.warn_undecided(record);
+                is_decided = false;
+            }
+            // Many lost records must not keep the other tasks of this thread waiting.
+            E::sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Asks each peer once, and removes the records that are mended or lost. False if that has removed none.
+    async fn round(&self, others: &[MemberId], pending: &mut Pending) -> bool {
+        let (count_before, store) = (pending.len(), self.shared.reader.store());
+        let mut replies = self.ask(others, pending);
+        while !pending.is_empty()
+            && let Some((peer, reply)) = replies.recv().await
+        {
+            self.take_reply(peer, reply, pending);
+        }
+        let all_lack = |lacking: &BTreeSet<MemberId>| others.iter().all(|id| lacking.contains(id));
+        // The peers may have dropped a record by a compaction that is not applied here yet. A suspended applier cannot
+        // catch up, so its record is lost either way.
+        let cannot_wait = others.is_empty() || self.repairs.is_applier_suspended();
+        let is_caught_up = !cannot_wait
+            && pending.values().any(|(_, lacking)| all_lack(lacking))
+            && self.catch_up().await;
+        let view = store.view();
+        pending.retain(|revision, (record, lacking)| {
+            let is_missing = matches!(store.damage_at(*revision), DamageStatus::Missing(_));
+            let is_lost = is_missing
+                && all_lack(lacking)
+                && (cannot_wait || (is_caught_up && !is_compacted(&view, record)));
+            if is_lost && self.repairs.note_lost(*revision) {
+                self.log_lost(record);
+            }
+            is_missing && !is_lost
+        });
+        pending.len() < count_before
+    }
+
+    /// Waits until this member has applied all that its peers had. False if that takes long.
+    async fn catch_up(&self) -> bool {
+        let barrier = E::timeout(self.shared.peer_timeout(), Box::pin(self.reads.barrier()));
+        matches!(barrier.await, Ok(Ok(())))
+    }
+
+    /// Sends a request to all peers that are in touch, so that a slow one delays nothing.
+    fn ask(
+        &self,
+        others: &[MemberId],
+        pending: &Pending,
+    ) -> mpsc::Receiver<(MemberId, RecordsReply)> {
+        let (replies_tx, replies) = mpsc::channel(others.len().max(1));
+        let revisions = pending.keys().map(|it| peer::Revision { main: it.main, sub: it.sub });
+        let request = RecordsRequest { revisions: revisions.collect() };
+        for id in self.shared.peer_health.reachable().into_iter().filter(|id| others.contains(id)) {
+            let (shared, request, replies) =
+                (self.shared.clone(), request.clone(), replies_tx.clone());
+            E::spawn(async move {
+                if let Some(reply) = call(&shared, id, request).await {
+                    drop(replies.send((id, reply)).await);
+                }
+            });
+        }
+        replies
+    }
+
+    fn take_reply(&self, peer: MemberId, reply: RecordsReply, pending: &mut Pending) {
+        let (mut absent, mut mended) = (reply.absent, Vec::new());
+        let from_wire = |revision: peer::Revision| Revision::new(revision.main, revision.sub);
+        for copy in reply.copies {
+            let Some(revision) = copy.revision else { continue };
+            match self.shared.reader.store().mend(from_wire(revision), &copy.record) {
+                true => mended.extend(pending.remove(&from_wire(revision))),
+                false => absent.push(revision),
+            }
+        }
+        for revision in absent {
+            pending.entry(from_wire(revision)).and_modify(|(_, lacking)| _ = lacking.insert(peer));
+        }
+        if let Some((first, _)) = mended.first()
+            && let Some(suppressed) = self.shared.peers.warnings.pass("mended")
+        {
+            tracing::warn!(
+                %peer,
+                %first,
+                count = mended.len(),
+                suppressed,
+                "mended damaged records with copies from a peer; check this member's disk"
+            );
+        }
+    }
+
+    fn log_lost(&self, record: &MissingRecord) {
+        if let Some(suppressed) = self.shared.peers.warnings.pass("lost") {
+            tracing::error!(
+                member = %self.shared.settings.id,
+                %record,
+                suppressed,
+                "a record is damaged and no other member has a copy: calls that need it fail; overwrite or delete the \
+                 key and compact, or restore a backup; `kvorumctl check disk` lists such records"
+            );
+        }
+    }
+
+    fn warn_undecided(&self, record: &MissingRecord) {
+        let reachable = self.shared.peer_health.reachable();
+        let mut others = peer_health::others(self.shared).into_iter();
+        if let Some(peer) = others.find(|id| !reachable.contains(id))
+            && let Some(suppressed) = self.shared.peers.warnings.pass("unmended")
+        {
+            tracing::warn!(
+                %peer,
+                %record,
+                suppressed,
+                "cannot mend a damaged record: a peer that may have a copy does not answer; start it, or remove it from \
+                 the cluster"
+            );
+        }
+    }
+}
+
+/// True if the last compaction removes a record, though its sweep may not have reached it.
+fn is_compacted(view: &View, record: &MissingRecord) -> bool {
+    let (main, compacted) = (record.revision.main, view.compact_revision());
+    let live = || view.state(&record.key, compacted).ok().flatten();
+    main < compacted
+        && !record.key.is_empty()
+        && live().is_none_or(|live| live.mod_revision != main)
+}
+
+/// Asks one peer. One whose version has no such request has no copy to give.
+async fn call<E: Environment>(
+    shared: &HealthContext<E>,
+    id: MemberId,
+    request: RecordsRequest,
+) -> Option<RecordsReply> {
+    let (absent, request) = (request.revisions.clone(), Body::RecordsRequest(request));
+    if shared.peers.levels.is_below(id, level::of_message(&request)) {
+        return Some(RecordsReply { copies: Vec::new(), absent });
+    }
+    let calls = &shared.peers.get(id).repair;
+    let calling = Box::pin(calls.call::<E::Runtime>(request));
+    match E::timeout(shared.settings.request_timeout(), calling).await {
+        Ok(Ok(Body::RecordsReply(reply))) => Some(reply),
+        Ok(_) => None,
+        Err(_) => {
+            calls.close().await;
+            None
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! The state machine on this member: the applier, checkpoints, and their transfer to other members and to clients.
+
+mod applier;
+pub(crate) mod backup;
+mod backup_throttle;
+pub(crate) mod budget;
+pub(crate) mod checkpoints;
+pub(crate) mod cost;
+mod counters;
+mod min_rate;
+pub(crate) mod reclaim;
+mod repairs;
+pub(crate) mod snapshot_receive;
+pub(crate) mod snapshot_send;
+
+pub(crate) use self::applier::{
+    Applied, Applier, ApplierHandle, ApplyListener, CheckpointPolicy, to_machine,
+};
+pub(crate) use self::backup::Backups;
+pub use self::backup::{Backup, BackupError, BackupFormat, BackupRules};
+pub(crate) use self::budget::Budget;
+pub(crate) use self::checkpoints::{Checkpointer, Schedule, SnapshotData, Transfers};
+pub use self::counters::ApplyFigures;
+pub use self::min_rate::MinRate;
+pub use self::repairs::{RepairError, RepairWaiter, Repairs};
+pub(crate) use self::snapshot_receive::{
+    Incoming, IncomingSlot, receive_checkpoint, refuse, with_acks,
+};
+pub(crate) use self::snapshot_send::receive;

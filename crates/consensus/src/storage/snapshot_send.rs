@@ -1,0 +1,217 @@
+//! Sends a checkpoint to another member, by the protocol in `docs/formats/peer.md`.
+//!
+//! ```text
+//! sender                              receiver
+//!   header ------------------------>
+//!          <------------------------ ack: has the state up to a revision      (only if both know increments)
+//!   header, of what follows it ---->
+//!          <------------------------ ack: wants chunk n (what an earlier transfer left)
+//!   chunk n, n+1, .. (a few ahead) >
+//!          <------------------------ ack: wants chunk m
+//!          <------------------------ ack, every second while it verifies and installs
+//!          <------------------------ ack: installed
+//! ```
+//!
+//! The snapshot is encoded from the checkpoint's segments, which cannot be freed meanwhile. So a transfer is given up if
+//! the receiver takes it too slowly, or if newer checkpoints have replaced this one and the disk gets full. The receiver
+//! keeps what it has by then, and goes on from there if it is offered the same snapshot again.
+//!
+//! Every record is verified before it is sent. A damaged one fails the transfer, and the next checkpoint has it mended.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvorum_machine::{CheckpointError, CheckpointInfo, CheckpointReader};
+use kvorum_proto::peer;
+use kvorum_proto::peer::message::Body;
+use openraft::storage::Snapshot;
+use openraft::vote::leader_id_std::CommittedLeaderId;
+use parking_lot::Mutex;
+
+use super::applier::ApplierHandle;
+use super::checkpoints::{SnapshotData, Transfers};
+use super::min_rate::{MinRate, RateMeter};
+use crate::environment::{Environment, MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime};
+use crate::peers::messages::{Node, Vote, codec, compression};
+
+/// The size of every chunk but the last.
+pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
+const _: () = assert!(CHUNK_BYTES < MESSAGE_BYTES_MAX, "a chunk is sent as one message");
+/// The most chunks that are sent before the receiver acknowledges them.
+const CHUNKS_AHEAD_MAX: u64 = 8;
+/// The longest silence of the other side before the transfer is given up.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The lowest rate at which a receiver may take a snapshot, counting only the time spent waiting for it.
+const RATE_MIN: MinRate = MinRate { bytes_per_second: 200 * 1024, window: Duration::from_secs(30) };
+
+/// The header of a snapshot, and its bytes.
+type Opened = (peer::SnapshotHeader, Arc<Mutex<CheckpointReader>>);
+
+/// A checkpoint to send.
+pub(crate) struct Source {
+    transfers: Transfers,
+    /// The applier, which is asked for a new checkpoint if the manifest of this one is damaged.
+    applier: ApplierHandle,
+    info: CheckpointInfo,
+}
+
+impl Source {
+    pub(crate) fn new(
+        transfers: &Transfers,
+        applier: &ApplierHandle,
+        snapshot: &Snapshot<CommittedLeaderId<u64>, u64, Node, SnapshotData>,
+    ) -> io::Result<Source> {
+        match &snapshot.snapshot {
+            SnapshotData::Own(info) => Ok(Source::of(transfers, applier, info.clone())),
+            SnapshotData::Received(_) => {
+                Err(io::Error::other("a received snapshot is not sent to others"))
+            }
+        }
+    }
+
+    pub(crate) fn of(
+        transfers: &Transfers,
+        applier: &ApplierHandle,
+        info: CheckpointInfo,
+    ) -> Source {
+        Source { transfers: transfers.clone(), applier: applier.clone(), info }
+    }
+
+    /// Begins the snapshot, with only the changes after `since` if that is possible.
+    async fn open(&self, since: Option<i64>, vote: Option<&Vote>) -> io::Result<Opened> {
+        let (checkpoints, info) = (self.transfers.checkpoints.clone(), self.info.clone());
+        let reader = self.transfers.run(move || checkpoints.read(&info, since)).await?;
+        if reader.as_ref().is_err_and(CheckpointError::is_damage) {
+            self.applier.want_checkpoint();
+        }
+        let (reader, membership) =
+            (reader.map_err(io::Error::other)?, self.info.membership.as_ref());
+        let header = peer::SnapshotHeader {
+            vote: vote.map(codec::vote_to_wire),
+            index: self.info.position.index,
+            term: self.info.position.term,
+            membership: membership.map(|(_, bytes)| bytes.clone()).unwrap_or_default(),
+            membership_at: membership.map(|(position, _)| codec::position_to_wire(*position)),
+            bytes: reader.bytes(),
+            offers_increment: since.is_none(),
+            since_revision: reader.since().unwrap_or(0),
+            disk_bytes: reader.disk_bytes(),
+        };
+        Ok((header, Arc::new(Mutex::new(reader))))
+    }
+
+    /// Reads a chunk, compressed if that makes it shorter.
+    async fn read(
+        &self,
+        reader: &Arc<Mutex<CheckpointReader>>,
+        number: u64,
+    ) -> io::Result<peer::SnapshotChunk> {
+        let reader = reader.clone();
+        let read = move || {
+            let raw = reader.lock().read_at(number * CHUNK_BYTES as u64, CHUNK_BYTES)?;
+            Ok::<_, CheckpointError>((raw.len(), compression::compress(&raw).ok_or(raw)))
+        };
+        let (raw_bytes, bytes) = self.transfers.run(read).await?.map_err(io::Error::other)?;
+        let (bytes, raw_bytes) = match bytes {
+            Ok(compressed) => (compressed, raw_bytes),
+            Err(raw) => (raw, 0),
+        };
+        self.transfers.sent.add(raw_bytes.max(bytes.len()), bytes.len());
+        let crc32c = crc32c::crc32c(&bytes);
+        let raw_bytes = u32::try_from(raw_bytes).unwrap_or(u32::MAX);
+        Ok(peer::SnapshotChunk { number, crc32c, bytes, last: false, raw_bytes })
+    }
+}
+
+/// Sends a snapshot, waits until it is installed, and returns the receiver's vote. A snapshot sent without a vote is
+/// only received, and the vote in its answer means nothing.
+pub(crate) async fn push<E: Environment>(
+    tx: impl PipeTx,
+    rx: impl PipeRx,
+    source: Source,
+    vote: Vote,
+) -> io::Result<Vote> {
+    let ack = transfer::<E>(tx, rx, source, Some(&vote)).await?;
+    codec::vote_from_wire(ack.vote).map_err(io::Error::other)
+}
+
+/// Sends a snapshot that the other member has requested.
+pub(crate) async fn answer<E: Environment>(
+    tx: impl PipeTx,
+    rx: impl PipeRx,
+    source: Source,
+) -> io::Result<()> {
+    transfer::<E>(tx, rx, source, None).await.map(drop)
+}
+
+async fn transfer<E: Environment>(
+    mut tx: impl PipeTx,
+    mut rx: impl PipeRx,
+    source: Source,
+    vote: Option<&Vote>,
+) -> io::Result<peer::SnapshotAck> {
+    let mut since = None;
+    let (bytes, reader, mut ack) = loop {
+        let (header, reader) = source.open(since, vote).await?;
+        let bytes = header.bytes;
+        tx.send(&[codec::encode(0, Body::SnapshotHeader(header))]).await?;
+        let ack = accepted(receive_ack::<E::Runtime>(&mut rx).await?)?;
+        if since.is_some() || ack.since_revision == 0 {
+            break (bytes, reader, ack);
+        }
+        since = Some(ack.since_revision);
+    };
+    let chunk_count = bytes.div_ceil(CHUNK_BYTES as u64).max(1);
+    let mut number = ack.next_number;
+    let clock = &source.transfers.clock;
+    let mut rate_meter = RateMeter::new(RATE_MIN, clock.now());
+    while !ack.installed {
+        if source.transfers.should_drop(&source.info) {
+            return Err(io::Error::other("the disk is full, and a newer snapshot replaces this"));
+        }
+        if number < chunk_count && number < ack.next_number.saturating_add(CHUNKS_AHEAD_MAX) {
+            rate_meter.pause(clock.now());
+            let mut chunk = source.read(&reader, number).await?;
+            rate_meter.resume(clock.now());
+            chunk.last = number + 1 == chunk_count;
+            tx.send(&[codec::encode(0, Body::SnapshotChunk(chunk))]).await?;
+            number += 1;
+        } else {
+            ack = accepted(receive_ack::<E::Runtime>(&mut rx).await?)?;
+            // A receiver that has all chunks still has to verify and install the snapshot.
+            if ack.next_number < chunk_count {
+                let taken_bytes = ack.next_number.saturating_mul(CHUNK_BYTES as u64);
+                rate_meter.check(clock.now(), taken_bytes).map_err(|slow| {
+                    let what = format!("the receiver is too slow: {slow}");
+                    io::Error::new(io::ErrorKind::TimedOut, what)
+                })?;
+            }
+        }
+    }
+    Ok(ack)
+}
+
+async fn receive_ack<R: Runtime>(rx: &mut impl PipeRx) -> io::Result<peer::SnapshotAck> {
+    match receive::<R>(rx).await? {
+        Body::SnapshotAck(ack) => Ok(ack),
+        _ => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the peer sent another message instead of an ack",
+        )),
+    }
+}
+
+fn accepted(ack: peer::SnapshotAck) -> io::Result<peer::SnapshotAck> {
+    if ack.refusal.is_empty() { Ok(ack) } else { Err(io::Error::other(ack.refusal)) }
+}
+
+/// Receives the next message of a transfer.
+pub(crate) async fn receive<R: Runtime>(rx: &mut impl PipeRx) -> io::Result<Body> {
+    let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
+    let message = R::timeout(SILENCE_MAX, rx.receive()).await.map_err(timed_out)??;
+    let message = message.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
+    let (_, body) = codec::decode(message)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    Ok(body)
+}
