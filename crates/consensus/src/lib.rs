@@ -1,4 +1,4 @@
-//! One member of a Raft cluster: it replicates writes through a log, and applies them to the state machine in order.
+//! Internal to kvorum: one member of a Raft cluster, which replicates writes through a log and applies them in order.
 //! This crate must never know the server's clients or their protocol: it takes requests as bytes and returns outcomes.
 //!
 //! # Model
@@ -17,7 +17,7 @@
 //!                       purged    applied                     committed                           last
 //! ```
 //!
-//! The [openraft] library decides elections, replication and commitment; the code calls it the *engine*. This crate
+//! The [openraft] library decides elections, replication and commitment. This crate
 //! gives it a log ([`kvorum_wal`]), a state machine ([`kvorum_machine`]) and a network ([`Transport`]). It adds
 //! batching, forwarding, reads, lease expiry, and checks for lost disks. The server uses all of it through [`Member`].
 //!
@@ -71,12 +71,14 @@
 //!
 //! # A snapshot
 //!
-//! Each member writes its state to a **checkpoint** file whenever the log has grown enough. It then **purges** old
-//! entries. It keeps the log back to the second newest checkpoint, in case the newest is damaged, and some more for
-//! slow followers. A follower that needs a purged entry gets a checkpoint as a **snapshot**:
+//! Whenever the log has grown enough, a member writes a **checkpoint**: it syncs the new **segments** of its store, and
+//! then a **manifest** that names all segments and holds the metadata. No key is written twice for it. The member then
+//! **purges** old entries. It keeps the log back to the second newest checkpoint, in case the newest is damaged, and some
+//! more for slow followers. A follower that needs a purged entry gets a checkpoint as a **snapshot**:
 //!
-//! 1. The leader sends the file in chunks. A broken transfer resumes where it stopped.
-//! 2. The follower verifies the file, and waits until openraft has nothing left to sync or apply.
+//! 1. The leader encodes the checkpoint as a stream of chunks: only the changes, if the follower has an earlier state.
+//!    A broken transfer resumes where it stopped.
+//! 2. The follower writes its own segments and manifest, and waits until openraft has nothing left to sync or apply.
 //! 3. It replaces its state, and replication resumes after the snapshot's position.
 //!
 //! A starting member that cannot rebuild its state from its checkpoints and its log fetches a snapshot from any peer.
@@ -125,31 +127,27 @@
 //!
 //! # Reading order
 //!
-//! Begin with `member`, the interface. Follow a write through `writes`, `engine` and `state`, and a read through
-//! `reads` and `raft`. Then read `snapshots`, `members` and `leases`, and `lifecycle` last. Each module uses only those
-//! below it here:
+//! Begin with `member/handle.rs`, the interface. Then take the folder of a section above, and `member/start` last. A folder
+//! uses only those below it in this table.
 //!
-//! ```text
-//! disk_watch report       reports a full disk, and frees space on it; facts for the doctor
-//! member                  the interface for the server
-//! lifecycle               start, bootstrap, recovery, and the tasks that connect all modules
-//! offers     serve        connections for peers that cannot connect to this member; requests from peers
-//! shared                  the contexts of all modules
-//! autopilot               joins, promotions and removals without an operator
-//! leases     members      keep-alives and expiry; membership changes
-//! writes     reads        batching and forwarding; read barriers, and catching up after a start
-//! handover   repair       failover and leadership transfers; copies of damaged records
-//! health                  probes between members: who responds, whose disk is full or an older copy
-//! snapshots               installing snapshots, and purging the log
-//! raft                    the current leader, its confirmation by a quorum, and the followers' progress
-//! engine                  openraft's storage and network, and its metrics
-//! state      peers        the applier, checkpoints and backups; connections to peers
-//! messages                entries, votes and configurations, and their encoding
-//! environment             runtime, transport, clock and workers
-//! ```
+//! | folder | holds | component |
+//! |---|---|---|
+//! | `member` | the interface, the data directory, the start, and the routing of peers' requests | [`Member`] |
+//! | `membership` | a membership change, the autopilot, and the admission of a starting member | `Changes`, `Pilot` |
+//! | `leases` | keep-alives and expiry | `Leases` |
+//! | `writes` | a write: admission, batching and forwarding | `Writer` |
+//! | `reads` | a read: barriers, catching up after a start, and copies of damaged records | `ReadIndex` |
+//! | `elections` | an election: failovers and transfers | `Elections` |
+//! | `snapshots` | a snapshot: installing one, and purging the log | `Snapshots` |
+//! | `health` | probes: which peers respond, and their disks and clocks | `Health` |
+//! | `raft` | openraft with its adapters, the current leader, and the followers' progress | `RaftMember` |
+//! | `storage` | the applier, checkpoints, backups, and the budget of disk space | |
+//! | `peers` | connections, and the encoding of messages | |
+//! | `environment` | settings, runtime, transport, clocks, workers and errors | |
 //!
-//! A module with tasks has a context that holds their shared state. It dereferences to the context of a module below,
-//! so a task cannot reach what is above it.
+//! A component's fields name the others that it uses, and its tasks are its methods. `member/start/assembly.rs` connects
+//! them. The decisions of [`kvorum_policy::leadership`] and [`kvorum_policy::membership`] are functions in another crate:
+//! the tasks here gather their facts, and carry their actions out.
 
 mod compat;
 mod member;

@@ -104,14 +104,14 @@ async fn handle_connection<H: Host>(
     handshake: Handshake,
 ) {
     let from = socket.remote_address().map_or("unix".to_owned(), |from| from.to_string());
-    let met = timeout(HANDSHAKE_TIME_MAX, shake_hands(&shared, socket, tls));
-    let Some(met) = handshake.run(met).await else {
+    let opened = timeout(HANDSHAKE_TIME_MAX, shake_hands(&shared, socket, tls));
+    let Some(opened) = handshake.run(opened).await else {
         debug!(from, "peer connection closed: too many handshakes in progress");
         return;
     };
-    let Met { caller, has_certificate, _slot, tx, rx } =
-        match met.unwrap_or(Err(HandshakeError::TimedOut)) {
-            Ok(met) => met,
+    let Connection { caller, has_certificate, _slot, tx, rx } =
+        match opened.unwrap_or(Err(HandshakeError::TimedOut)) {
+            Ok(opened) => opened,
             Err(HandshakeError::Magic(first)) if is_tls(&first) => {
                 shared.transport.tls().log_tls_on_plain(&from);
                 return;
@@ -148,7 +148,7 @@ fn log_refusal(warnings: &RepeatLimit, from: &str, error: &HandshakeError) {
 }
 
 /// A connection after its handshake.
-struct Met {
+struct Connection {
     caller: Caller,
     /// True if the caller has shown a certificate, which was verified.
     has_certificate: bool,
@@ -161,7 +161,7 @@ async fn shake_hands<H: Host>(
     shared: &Shared<H>,
     socket: Socket,
     tls: Option<Arc<Tls>>,
-) -> Result<Met, HandshakeError> {
+) -> Result<Connection, HandshakeError> {
     socket.set_nodelay()?;
     socket.set_liveness(DEAD_TIME_MAX)?;
     let local = shared.transport.local().ok_or(HandshakeError::Closed)?;
@@ -179,7 +179,7 @@ async fn shake_hands<H: Host>(
         Caller::Member { member, .. } => shared.transport.open(member, &mut tx, &mut rx),
         Caller::Joining => pipe::open(&mut tx, &mut rx, TrafficOf::default()),
     }
-    Ok(Met { caller, has_certificate, _slot: slot, tx, rx })
+    Ok(Connection { caller, has_certificate, _slot: slot, tx, rx })
 }
 
 /// Number of connections of each member; members without connections are not listed.

@@ -31,10 +31,10 @@ pub(super) async fn first_success<T>(
     is_final: impl Fn(&io::Error) -> bool,
 ) -> io::Result<T> {
     let mut attempts = attempts.into_iter().peekable();
-    let mut under_way = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     loop {
-        under_way.extend(attempts.next());
+        in_flight.extend(attempts.next());
         let head_start = async {
             match attempts.peek() {
                 Some(_) => sleep(HEAD_START).await,
@@ -42,7 +42,7 @@ pub(super) async fn first_success<T>(
             }
         };
         tokio::select! {
-            ended = under_way.next() => match ended {
+            ended = in_flight.next() => match ended {
                 Some(Ok(connected)) => return Ok(connected),
                 Some(Err(error)) if is_final(&error) => return Err(error),
                 Some(Err(error)) => last = error,

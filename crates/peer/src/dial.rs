@@ -41,6 +41,5 @@ async fn resolve(address: &Address) -> io::Result<Vec<Address>> {
 }
 
 async fn within_limit<T>(connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let connected = timeout(CONNECT_TIME_MAX, connecting).await;
-    connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    timeout(CONNECT_TIME_MAX, connecting).await?
 }

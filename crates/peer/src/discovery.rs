@@ -13,12 +13,10 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
 use kvorum_consensus::{PipeRx, PipeTx};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{DiscoverReply, DiscoverRequest, JoinReply, Message, Newcomer};
-use prost::Message as _;
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -28,6 +26,7 @@ use super::host::Host;
 use super::join::{self, JoinCredentials};
 use super::pipe::{self, PeerRx, PeerTx};
 use super::tls::PeerTls;
+use crate::exchange::{exchange, invalid, receive, send};
 use crate::traffic::TrafficOf;
 use crate::url::ServerUrl;
 
@@ -56,13 +55,15 @@ pub async fn discover_from(
 
 /// Asks the member at `url` to let a newcomer join.
 pub async fn ask_to_join(
-    (local_address, url): (Option<IpAddr>, &ServerUrl),
-    (pool, tls): (&BufferPool, &PeerTls),
+    local_address: Option<IpAddr>,
+    url: &ServerUrl,
+    pool: &BufferPool,
+    tls: &PeerTls,
     credentials: &JoinCredentials,
     newcomer: &Newcomer,
 ) -> io::Result<JoinReply> {
     let (mut tx, mut rx) = connect(local_address, url, pool, tls).await?;
-    within_limit(join::ask((&mut tx, &mut rx), credentials, newcomer)).await
+    within_limit(join::ask(&mut tx, &mut rx, credentials, newcomer)).await
 }
 
 async fn connect(
@@ -80,20 +81,14 @@ async fn connect(
 }
 
 async fn within_limit<T>(talking: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(ANSWER_TIME_MAX, talking).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    timeout(ANSWER_TIME_MAX, talking).await?
 }
 
 /// Sends the request on a connection after its handshake.
 pub(crate) async fn ask(tx: &mut impl PipeTx, rx: &mut impl PipeRx) -> io::Result<DiscoverReply> {
-    let request = Message { id: 1, body: Some(Body::DiscoverRequest(DiscoverRequest {})) };
-    tx.send(&[Bytes::from(request.encode_to_vec())]).await?;
-    let answer = rx.receive().await?.ok_or(io::ErrorKind::ConnectionReset)?;
-    match Message::decode(answer)?.body {
+    match exchange(tx, rx, Body::DiscoverRequest(DiscoverRequest {})).await? {
         Some(Body::DiscoverReply(reply)) => Ok(reply),
-        _ => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "unexpected reply to a discover request",
-        )),
+        _ => Err(invalid("unexpected reply to a discover request")),
     }
 }
 
@@ -116,17 +111,16 @@ async fn answer_one<H: Host>(
     tx: &mut PeerTx,
     rx: &mut PeerRx,
 ) -> io::Result<()> {
-    let asked = rx.receive().await?.ok_or(io::ErrorKind::ConnectionReset)?;
-    match Message::decode(asked)? {
+    match receive(rx).await? {
         Message { id, body: Some(Body::DiscoverRequest(DiscoverRequest {})) } => {
-            let reply = Message { id, body: Some(Body::DiscoverReply(host.members().await)) };
-            tx.send(&[Bytes::from(reply.encode_to_vec())]).await?;
+            send(tx, id, Body::DiscoverReply(host.members().await)).await?;
         }
         Message { body: Some(Body::JoinChallenge(_)), .. } => {
-            let proof = (host.join_credentials(), has_certificate);
-            join::answer((&mut *tx, &mut *rx), proof, |newcomer| host.join(newcomer)).await?;
+            let credentials = host.join_credentials();
+            join::answer(tx, rx, credentials, has_certificate, |newcomer| host.join(newcomer))
+                .await?;
         }
-        _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "expected a discover request")),
+        _ => return Err(invalid("expected a discover request")),
     }
     // Wait for the peer to close first: closing at once could discard the reply if the peer has sent more data.
     rx.receive().await.map(drop)

@@ -333,8 +333,8 @@ mod tests {
         let (mut near, far) = tokio::io::duplex(64);
         let frame = encoded(&[Bytes::from(vec![7; 40])]).await;
         let mut reader = reader(far);
-        for piece in frame.chunks(5) {
-            near.write_all(piece).await.unwrap();
+        for chunk in frame.chunks(5) {
+            near.write_all(chunk).await.unwrap();
             let whole = timeout(Duration::ZERO, reader.next()).await;
             if let Ok(frame) = whole {
                 assert_eq!(frame.unwrap().unwrap(), vec![7; 40]);

@@ -214,7 +214,7 @@ where
     let handshake = read(reader).await?;
     let verdict = match check(local, is_removed, &handshake) {
         Ok(caller) => match admit(caller).await {
-            Some(place) => Ok((caller, place)),
+            Some(slot) => Ok((caller, slot)),
             None => Err(peer::Refusal::TooManyConnections),
         },
         Err(refusal) => Err(refusal),
@@ -302,7 +302,7 @@ mod tests {
         member == MemberId(7)
     }
 
-    async fn meet(caller: Local, to: MemberId, lane: Lane, room: bool) -> Ends {
+    async fn meet(caller: Local, to: MemberId, lane: Lane, has_slot: bool) -> Ends {
         let (near, far) = tokio::io::duplex(512);
         let pool = BufferPool::new(1 << 20);
         let (near_rx, near_tx) = tokio::io::split(near);
@@ -313,7 +313,7 @@ mod tests {
         let mut far_tx = FrameWriter::new(far_tx, HANDSHAKE_BYTES_MAX);
         tokio::join!(
             call(caller, to, lane, &mut near_rx, &mut near_tx),
-            answer(CALLEE, is_removed, |_| ready(room.then_some(())), &mut far_rx, &mut far_tx),
+            answer(CALLEE, is_removed, |_| ready(has_slot.then_some(())), &mut far_rx, &mut far_tx),
         )
     }
 

@@ -9,7 +9,7 @@ use kvorum_consensus::{Lane, PipeRx, PipeTx};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::{DiscoverReply, HashReply};
 use kvorum_types::{ClusterId, Incarnation, MemberId};
-use tokio::io::{AsyncRead, AsyncWrite, Sink, sink};
+use tokio::io::{Sink, sink};
 
 use crate::frame::{FrameReader, FrameWriter};
 use crate::handshake::{self, HANDSHAKE_BYTES_MAX, Local};
@@ -34,9 +34,13 @@ pub async fn peer_stream(bytes: &[u8], bytes_max: u32) -> PeerStream {
     let mut stream = PeerStream::default();
     let mut reader = FrameReader::new(bytes, BufferPool::new(1 << 20), HANDSHAKE_BYTES_MAX);
     let mut writer = FrameWriter::new(sink(), HANDSHAKE_BYTES_MAX);
-    match shake_hands(&mut reader, &mut writer).await {
-        Ok(caller) => stream.caller = Some(caller),
-        Err(error) => return PeerStream { error: Some(error), ..stream },
+    let (cluster, member, incarnation) = CALLED;
+    let local = Local { cluster, member, incarnation };
+    let is_removed = |member| member == MemberId(7);
+    let admit = |_| ready(Some(()));
+    match handshake::answer(local, is_removed, admit, &mut reader, &mut writer).await {
+        Ok((caller, ())) => stream.caller = Some(format!("{caller:?}")),
+        Err(error) => return PeerStream { error: Some(error.to_string()), ..stream },
     }
     reader.set_bytes_max(bytes_max);
     loop {
@@ -46,17 +50,6 @@ pub async fn peer_stream(bytes: &[u8], bytes_max: u32) -> PeerStream {
             Err(error) => return PeerStream { error: Some(error.to_string()), ..stream },
         }
     }
-}
-
-async fn shake_hands<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
-    reader: &mut FrameReader<R>,
-    writer: &mut FrameWriter<W>,
-) -> Result<String, String> {
-    let (cluster, member, incarnation) = CALLED;
-    let is_removed = |member| member == MemberId(7);
-    let local = Local { cluster, member, incarnation };
-    let answered = handshake::answer(local, is_removed, |_| ready(Some(())), reader, writer).await;
-    answered.map(|(caller, ())| format!("{caller:?}")).map_err(|error| error.to_string())
 }
 
 /// The reply to a request for the hash of history, from a peer that answers with `bytes`.

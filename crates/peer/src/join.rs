@@ -18,8 +18,12 @@ use bytes::Bytes;
 use kvorum_consensus::{PipeRx, PipeTx};
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::message::Body;
-use kvorum_proto::peer::{JoinChallenge, JoinDeferral, JoinReply, JoinRequest, Message, Newcomer};
+use kvorum_proto::peer::{JoinChallenge, JoinDeferral, JoinReply, JoinRequest, Newcomer};
 use prost::Message as _;
+
+use crate::exchange::{self, invalid, send};
+
+const TOO_OLD: &str = "it does not answer a join: is it older than 0.3.0?";
 
 const NONCE_BYTES: usize = 32;
 
@@ -68,34 +72,33 @@ impl JoinCredentials {
 
 /// The newcomer's side, on a connection after its handshake.
 pub(crate) async fn ask(
-    (tx, rx): (&mut impl PipeTx, &mut impl PipeRx),
+    tx: &mut impl PipeTx,
+    rx: &mut impl PipeRx,
     credentials: &JoinCredentials,
     newcomer: &Newcomer,
 ) -> io::Result<JoinReply> {
-    send(tx, Body::JoinChallenge(JoinChallenge::default())).await?;
-    let too_old = |_| {
-        io::Error::new(
-            io::ErrorKind::Unsupported,
-            "it does not answer a join: is it older than 0.3.0?",
-        )
-    };
+    send(tx, 1, Body::JoinChallenge(JoinChallenge::default())).await?;
+    let too_old = |_| io::Error::new(io::ErrorKind::Unsupported, TOO_OLD);
     let Body::JoinChallenge(challenge) = receive(rx).await.map_err(too_old)? else {
         return Err(unexpected());
     };
-    send(tx, Body::JoinRequest(credentials.request(&challenge.nonce, newcomer))).await?;
+    send(tx, 1, Body::JoinRequest(credentials.request(&challenge.nonce, newcomer))).await?;
     let Body::JoinReply(reply) = receive(rx).await? else { return Err(unexpected()) };
     Ok(reply)
 }
 
 /// The other side, after the newcomer's challenge. Without `credentials` every newcomer is refused.
 pub(crate) async fn answer<F: Future<Output = JoinReply>>(
-    (tx, rx): (&mut impl PipeTx, &mut impl PipeRx),
-    (credentials, has_certificate): (Option<&JoinCredentials>, bool),
+    tx: &mut impl PipeTx,
+    rx: &mut impl PipeRx,
+    credentials: Option<&JoinCredentials>,
+    has_certificate: bool,
     decide: impl FnOnce(Newcomer) -> F,
 ) -> io::Result<()> {
     let mut nonce = [0; NONCE_BYTES];
     rand::fill(&mut nonce).map_err(|_| io::Error::other("no random numbers"))?;
-    send(tx, Body::JoinChallenge(JoinChallenge { nonce: Bytes::copy_from_slice(&nonce) })).await?;
+    send(tx, 1, Body::JoinChallenge(JoinChallenge { nonce: Bytes::copy_from_slice(&nonce) }))
+        .await?;
     let Body::JoinRequest(request) = receive(rx).await? else { return Err(unexpected()) };
     let credentials = credentials.ok_or("it runs without --autopilot");
     let reply = match credentials.and_then(|it| it.check(&nonce, &request, has_certificate)) {
@@ -105,20 +108,15 @@ pub(crate) async fn answer<F: Future<Output = JoinReply>>(
             JoinReply { outcome: Some(Outcome::Deferral(deferral)) }
         }
     };
-    send(tx, Body::JoinReply(reply)).await
-}
-
-async fn send(tx: &mut impl PipeTx, body: Body) -> io::Result<()> {
-    tx.send(&[Bytes::from(Message { id: 1, body: Some(body) }.encode_to_vec())]).await
+    send(tx, 1, Body::JoinReply(reply)).await
 }
 
 pub(crate) async fn receive(rx: &mut impl PipeRx) -> io::Result<Body> {
-    let message = rx.receive().await?.ok_or(io::ErrorKind::ConnectionReset)?;
-    Message::decode(message)?.body.ok_or_else(unexpected)
+    exchange::receive(rx).await?.body.ok_or_else(unexpected)
 }
 
 fn unexpected() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "unexpected message during a join")
+    invalid("unexpected message during a join")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Connections between members, over TCP or Unix sockets, and the consensus member that runs on them.
+//! Internal to kvorum: connections between members, over TCP or Unix sockets, and the consensus member that runs on them.
 //!
 //! This crate must never know clients, or interpret the messages that it carries.
 //!
@@ -21,7 +21,7 @@
 
 use std::time::Duration;
 
-// The unit tests need no member, and would compile the consensus engine once more.
+// The unit tests need no member, and would compile Raft once more.
 #[cfg(not(test))]
 mod member;
 
@@ -30,6 +30,7 @@ mod address;
 mod attempts;
 mod dial;
 mod discovery;
+mod exchange;
 mod frame;
 mod handshake;
 mod hash;

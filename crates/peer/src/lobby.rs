@@ -58,7 +58,7 @@ impl LobbyPort<'_> {
             Some(tls) => self.tls.accept(tls, socket).await?,
             None => socket,
         };
-        let proof = (Some(self.credentials), socket.peer_certificate().is_some());
+        let has_certificate = socket.peer_certificate().is_some();
         let (mut tx, mut rx) = pipe::pipe(socket, self.pool.clone());
         if let Some((from, to)) =
             handshake::answer_as_newcomer(&mut rx.frames, &mut tx.frames).await?
@@ -68,7 +68,8 @@ impl LobbyPort<'_> {
         }
         pipe::open(&mut tx, &mut rx, TrafficOf::default());
         if let Body::JoinChallenge(_) = join::receive(&mut rx).await? {
-            join::answer((&mut tx, &mut rx), proof, |it| ready(self.lobby.answer(&it))).await?;
+            let decide = |newcomer| ready(self.lobby.answer(&newcomer));
+            join::answer(&mut tx, &mut rx, Some(self.credentials), has_certificate, decide).await?;
         }
         Ok(())
     }

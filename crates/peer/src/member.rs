@@ -1,7 +1,7 @@
 //! The consensus member on tokio and sockets.
 //!
 //! The consensus crate is generic over its environment, and rustc compiles an `async fn` in the crate that polls it. The
-//! futures here are boxed, so the whole engine is compiled once, with this crate's optimisation, and not with the server's.
+//! futures here are boxed, so Raft is compiled once, with this crate's optimisation, and not with the server's.
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

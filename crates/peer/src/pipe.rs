@@ -37,17 +37,10 @@ pub struct PeerRx {
 /// Splits a socket into its ends. Until the handshake is done, only small frames are allowed.
 pub(super) fn pipe(socket: Socket, pool: BufferPool) -> (PeerTx, PeerRx) {
     let (read, write) = tokio::io::split(socket);
-    (
-        PeerTx {
-            frames: FrameWriter::new(write, HANDSHAKE_BYTES_MAX),
-            traffic: TrafficOf::default(),
-        },
-        PeerRx {
-            frames: FrameReader::new(read, pool, HANDSHAKE_BYTES_MAX),
-            cuts: None,
-            traffic: TrafficOf::default(),
-        },
-    )
+    let frames = FrameWriter::new(write, HANDSHAKE_BYTES_MAX);
+    let tx = PeerTx { frames, traffic: TrafficOf::default() };
+    let frames = FrameReader::new(read, pool, HANDSHAKE_BYTES_MAX);
+    (tx, PeerRx { frames, cuts: None, traffic: TrafficOf::default() })
 }
 
 /// Allows messages of full size after the handshake, and counts their bytes.

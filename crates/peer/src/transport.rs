@@ -24,7 +24,7 @@ use super::tls::PeerTls;
 use crate::cuts::PeerCuts;
 use crate::discovery::ask_to_join;
 use crate::join::JoinCredentials;
-use crate::traffic::{PEERS_MAX, Traffic, TrafficOf};
+use crate::traffic::{PEERS_MAX, Traffic};
 use crate::url::ServerUrl;
 
 /// Carries messages between members over sockets.
@@ -95,7 +95,7 @@ impl PeerTransport {
     /// Readies a connection with a member for messages, after its handshake.
     pub(super) fn open(&self, peer: MemberId, tx: &mut PeerTx, rx: &mut PeerRx) {
         rx.cuts = self.cuts.clone().map(|cuts| (cuts, peer));
-        pipe::open(tx, rx, self.traffic_of(peer));
+        pipe::open(tx, rx, self.traffic.of(peer));
         let mut logged = self.logged_peers.lock();
         if logged.len() < PEERS_MAX && logged.insert(peer) {
             // The text is etcd's: start scripts wait for it.
@@ -111,11 +111,6 @@ impl PeerTransport {
     /// True if a peer has refused this member as one of another cluster.
     pub fn is_foreign(&self) -> bool {
         self.is_foreign.load(Ordering::Relaxed)
-    }
-
-    /// The counters of one peer.
-    fn traffic_of(&self, peer: MemberId) -> TrafficOf {
-        self.traffic.of(peer)
     }
 
     /// This member's identity for handshakes; `None` before its log has been opened.
@@ -171,7 +166,7 @@ impl Transport for PeerTransport {
         if self.cuts.as_ref().is_some_and(|cuts| cuts.contains(to)) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        let mut attempt = Attempt { failures: self.traffic_of(to).sends_failed, is_open: false };
+        let mut attempt = Attempt { failures: self.traffic.of(to).sends_failed, is_open: false };
         let attempts = peer_urls.iter().map(|url| self.connect_at(local, to, url, lane));
         let attempts: Vec<_> = attempts.collect();
         // A peer that reports this member as removed or replaced ends all attempts: other addresses would say the same.
@@ -184,8 +179,9 @@ impl Transport for PeerTransport {
     async fn announce(&self, url: &str, announcement: Newcomer) -> io::Result<JoinReply> {
         let credentials = self.join_credentials.as_deref().ok_or(io::ErrorKind::Unsupported)?;
         let url = url.parse().map_err(io::Error::other)?;
-        let (way, means) = ((self.local_address, &url), (&self.pool, &self.tls));
-        let reply = ask_to_join(way, means, credentials, &announcement).await?;
+        let PeerTransport { local_address, pool, tls, .. } = self;
+        let reply =
+            ask_to_join(*local_address, &url, pool, tls, credentials, &announcement).await?;
         let is_cut = |id| self.cuts.as_ref().is_some_and(|cuts| cuts.contains(MemberId(id)));
         match &reply.outcome {
             Some(Outcome::Deferral(deferral)) if is_cut(deferral.holder_id) => {

@@ -4,4 +4,6 @@
 pub mod compaction;
 pub mod doctor;
 pub mod hashes;
+pub mod leadership;
+pub mod membership;
 pub mod migration;

@@ -104,7 +104,7 @@ impl JoinPeers for Pilot<'_> {
         let url = url.parse().map_err(io::Error::other)?;
         let from = self.spec.config.network.peer_local_address;
         let newcomer = Newcomer { is_observer: self.spec.config.role.is_observer, ..newcomer };
-        ask_to_join((from, &url), (self.pool, self.tls), self.credentials, &newcomer).await
+        ask_to_join(from, &url, self.pool, self.tls, self.credentials, &newcomer).await
     }
 
     #[cfg(feature = "backup")]

@@ -27,7 +27,7 @@ pub(crate) async fn find(
     let config = &with_bound_peers(config, &sockets.peer_urls);
     let listed = ListedMembers { config, pool, tls, local_address };
     let found =
-        identify(disk, (&dirs.member, &dirs.wal), config.bootstrap.identity(&config.name), &listed)
+        identify(disk, &dirs.member, &dirs.wal, config.bootstrap.identity(&config.name), &listed)
             .await;
     found.map_err(|error| match error {
         IdentityError::Log(error) => kvorum_consensus::StartError::Log(error).into(),

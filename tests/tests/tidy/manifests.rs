@@ -168,7 +168,7 @@ const PACKAGES: [Package; 29] = [
     },
     Package {
         folder: "crates/consensus",
-        workspace: &["disk", "lease", "machine", "mvcc", "pool", "proto", "types", "wal"],
+        workspace: &["disk", "lease", "machine", "mvcc", "policy", "pool", "proto", "types", "wal"],
         layers: &[CORE, RUNTIME, OPENRAFT, &["prost", "rand", "zstd"]],
     },
     Package {

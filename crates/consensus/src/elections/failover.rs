@@ -5,38 +5,30 @@
 //! candidate passes the voters' promise to the old leader, so one member alone must never cause it. Raft's safety does not
 //! depend on any of this, and reads do not rest on the promise.
 //!
-//! If it fails, or with voters of older versions, the engine's own timeout starts an election half an election timeout
+//! If it fails, or with voters of older versions, Raft's own timeout starts an election half an election timeout
 //! later at the earliest. That timeout cannot be shortened: it is also the time after which a leader without
 //! acknowledgements stops its heartbeats.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use kvorum_policy::leadership::failover::{Action, Witness, decide};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use kvorum_types::{MemberId, Position};
+use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
 use openraft::raft::TransferLeaderRequest;
 
+use super::Elections;
 use crate::environment::Environment;
-use crate::health::lost_leader::{self, Followed, Loss};
-use crate::health::{HealthContext, candidacies, member_probe};
+use crate::health::lost_leader::{Followed, Loss};
 use crate::peers::messages::codec;
 use crate::raft::VotedLeader;
 
 /// The first pause between two attempts. It doubles up to a heartbeat interval.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(2);
-
-/// A voter that has lost the leader. The greatest one stands.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-struct Witness {
-    last: Option<Position>,
-    rank: (bool, u32),
-    id: Reverse<MemberId>,
-}
 
 /// The attempts since the leader was last in touch.
 struct Attempts {
@@ -51,138 +43,118 @@ impl Default for Attempts {
     }
 }
 
-/// Runs until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
-    let watching = async {
-        let (mut attempts, heartbeat) = (Attempts::default(), shared.settings.heartbeat_interval);
+impl<E: Environment> Elections<E> {
+    /// Runs until the member stops.
+    pub(crate) async fn run_failovers(self: Arc<Self>) {
+        let (mut attempts, heartbeat) = (Attempts::default(), self.raft.heartbeat_interval());
         loop {
-            let pause = look(&shared, &mut attempts).await;
-            let due = shared.leadership.now() + pause;
-            drop(E::timeout(pause, Box::pin(shared.inbound.closed.notified())).await);
-            let now = shared.leadership.now();
+            let pause = self.check_leader(&mut attempts).await;
+            let due = self.raft.now() + pause;
+            drop(E::timeout(pause, Box::pin(self.health.inbound.closed.notified())).await);
+            let now = self.raft.now();
+            // This process was paused. Heartbeats may wait unread in its sockets.
             if now > due + heartbeat {
-                shared.inbound.excuse_silence_until(now + 2 * heartbeat);
+                self.health.inbound.excuse_silence_until(now + 2 * heartbeat);
             }
         }
-    };
-    E::select2(Box::pin(shared.stop.stopped()), Box::pin(watching)).await;
-}
-
-/// Replaces the leader if a quorum has lost it. Returns the time until the next look.
-async fn look<E: Environment>(shared: &HealthContext<E>, attempts: &mut Attempts) -> Duration {
-    let (heartbeat, timeout) =
-        (shared.settings.heartbeat_interval, shared.settings.election_timeout);
-    let Some(followed) = lost_leader::followed(shared).await else {
-        *attempts = Attempts::default();
-        return shared.interval(timeout / 2);
-    };
-    // The other voters may have had the last heartbeat a moment later.
-    let silence_min = timeout + heartbeat / 2;
-    if followed.silence < silence_min && shared.inbound.has_any(followed.leader) {
-        *attempts = Attempts::default();
-        return silence_min - followed.silence;
     }
-    if let Some(loss) = lost_leader::loss(shared, &followed, silence_min).await {
-        let (leader, term) = (followed.leader, followed.vote.leader_id.term);
-        let replaced = shared.view.leader_is_replaced(VotedLeader { id: leader, term });
-        let replacing = replace(shared, &followed, loss, &mut attempts.failed);
-        if let Select2::First(()) = E::select2(Box::pin(replaced), Box::pin(replacing)).await {
+
+    /// Replaces the leader if a quorum has lost it. Returns the time until the next check.
+    async fn check_leader(&self, attempts: &mut Attempts) -> Duration {
+        let (heartbeat, timeout) = (self.raft.heartbeat_interval(), self.raft.election_timeout());
+        let Some(followed) = self.health.followed().await else {
             *attempts = Attempts::default();
+            return self.raft.interval(timeout / 2);
+        };
+        // The other voters may have had the last heartbeat a moment later.
+        let silence_min = timeout + heartbeat / 2;
+        if followed.silence < silence_min && self.health.inbound.has_any(followed.leader) {
+            *attempts = Attempts::default();
+            return silence_min - followed.silence;
         }
+        if let Some(loss) = self.health.loss(&followed, silence_min).await {
+            let (leader, term) = (followed.leader, followed.vote.leader_id.term);
+            let replaced = self.raft.leader_is_replaced(VotedLeader { id: leader, term });
+            let replacing = self.replace(&followed, loss, &mut attempts.failed);
+            if let Select2::First(()) = E::select2(Box::pin(replaced), Box::pin(replacing)).await {
+                *attempts = Attempts::default();
+            }
+        }
+        let delay = attempts.delay;
+        attempts.delay = heartbeat.min(2 * delay);
+        delay
     }
-    let delay = attempts.delay;
-    attempts.delay = heartbeat.min(2 * delay);
-    delay
-}
 
-/// Tells the best voter to stand if a quorum has lost the leader. Returns if no election has begun in time.
-async fn replace<E: Environment>(
-    shared: &HealthContext<E>,
-    followed: &Followed,
-    loss: Loss,
-    failed: &mut BTreeSet<MemberId>,
-) {
-    let Some(witnesses) = quorum(shared, followed).await else { return };
-    if is_back(shared, followed, loss).await {
-        return;
+    /// Tells the best voter to stand if a quorum has lost the leader. Returns if no election has begun in time.
+    async fn replace(&self, followed: &Followed, loss: Loss, failed: &mut BTreeSet<MemberId>) {
+        let action = self.poll_voters(followed, failed).await;
+        if action == Action::AwaitQuorum || self.is_back(followed, loss).await {
+            return;
+        }
+        let Action::Nominate(candidate) = action else { return failed.clear() };
+        tracing::info!(lost = %followed.leader, ?loss, %candidate, "a quorum has lost the leader: electing another");
+        let electing = async {
+            self.nominate(followed, candidate).await;
+            std::future::pending::<()>().await;
+        };
+        // The request takes a round trip, and the candidate syncs its vote before it asks for others.
+        drop(E::timeout(self.raft.election_timeout() / 4, Box::pin(electing)).await);
+        failed.insert(candidate);
     }
-    let untried = witnesses.iter().filter(|it| !failed.contains(&it.id.0));
-    let Some(Reverse(candidate)) = untried.max().map(|it| it.id) else { return failed.clear() };
-    tracing::info!(lost = %followed.leader, ?loss, %candidate, "a quorum has lost the leader: electing another");
-    let electing = async {
-        nominate(shared, followed, candidate).await;
-        std::future::pending::<()>().await;
-    };
-    // The request takes a round trip, and the candidate syncs its vote before it asks for others.
-    drop(E::timeout(shared.settings.election_timeout / 4, Box::pin(electing)).await);
-    failed.insert(candidate);
-}
 
-/// The voters that have lost the leader, if they are a quorum.
-async fn quorum<E: Environment>(
-    shared: &HealthContext<E>,
-    followed: &Followed,
-) -> Option<Vec<Witness>> {
-    let (me, voter_sets) = (shared.settings.id, shared.view.voter_sets());
-    let is_quorum = |witnesses: &[Witness]| {
-        let count =
-            |voters: &BTreeSet<_>| witnesses.iter().filter(|it| voters.contains(&it.id.0)).count();
-        voter_sets.iter().all(|voters| count(voters) > voters.len() / 2)
-    };
-    let others = shared.view.voters().into_iter().filter(|id| ![me, followed.leader].contains(id));
-    let mut answers: FuturesUnordered<_> = others.map(|id| ask(shared, id, followed)).collect();
-    let last = shared.log.last().or(shared.log.purged());
-    let mut witnesses =
-        vec![Witness { last, rank: candidacies::own(shared).rank(), id: Reverse(me) }];
-    while !is_quorum(&witnesses) {
-        witnesses.extend(answers.next().await?);
-    }
-    // Voters that count different quorums could choose different candidates, which would split the vote.
-    let rest = async {
-        while let Some(answer) = answers.next().await {
+    /// Asks the other voters whether they have lost the leader too, and decides by their answers.
+    async fn poll_voters(&self, followed: &Followed, failed: &BTreeSet<MemberId>) -> Action {
+        let me = self.raft.id;
+        let voter_sets = self.raft.voter_sets();
+        let others =
+            self.raft.voters().into_iter().filter(|id| ![me, followed.leader].contains(id));
+        let mut answers: FuturesUnordered<_> =
+            others.map(|id| self.ask_witness(id, followed)).collect();
+        let last = self.raft.log_end();
+        let mut witnesses =
+            vec![Witness { last, rank: self.health.own_candidacy().rank(), id: me }];
+        while decide(&voter_sets, &witnesses, failed) == Action::AwaitQuorum {
+            let Some(answer) = answers.next().await else { return Action::AwaitQuorum };
             witnesses.extend(answer);
         }
-    };
-    drop(E::timeout(shared.settings.heartbeat_interval / 2, Box::pin(rest)).await);
-    Some(witnesses)
-}
+        // Voters that count different quorums could choose different candidates, which would split the vote.
+        let rest = async {
+            while let Some(answer) = answers.next().await {
+                witnesses.extend(answer);
+            }
+        };
+        drop(E::timeout(self.raft.heartbeat_interval() / 2, Box::pin(rest)).await);
+        decide(&voter_sets, &witnesses, failed)
+    }
 
-/// True if the leader has been in touch again while the others were asked.
-async fn is_back<E: Environment>(
-    shared: &HealthContext<E>,
-    followed: &Followed,
-    loss: Loss,
-) -> bool {
-    match loss {
-        Loss::Dead => shared.inbound.has_any(followed.leader),
-        Loss::Silent => {
-            lost_leader::followed(shared).await.is_none_or(|now| now.silence < followed.silence)
+    /// True if the leader has been in touch again while the others were asked.
+    async fn is_back(&self, followed: &Followed, loss: Loss) -> bool {
+        match loss {
+            Loss::Dead => self.health.inbound.has_any(followed.leader),
+            Loss::Silent => {
+                self.health.followed().await.is_none_or(|now| now.silence < followed.silence)
+            }
         }
     }
-}
 
-async fn ask<E: Environment>(
-    shared: &HealthContext<E>,
-    id: MemberId,
-    followed: &Followed,
-) -> Option<Witness> {
-    let (member_id, lost_leader) =
-        (shared.settings.id.0, Some(codec::vote_to_wire(&followed.vote)));
-    let request = peer::ProbeRequest { member_id, lost_leader, ..Default::default() };
-    let reply = member_probe::send(shared, id, request).await.filter(|it| it.has_lost_leader)?;
-    let last = reply.last.map(codec::position_from_wire);
-    Some(Witness { last, rank: shared.candidacies.of(id).rank(), id: Reverse(id) })
-}
+    async fn ask_witness(&self, id: MemberId, followed: &Followed) -> Option<Witness> {
+        let (member_id, lost_leader) = (self.raft.id.0, Some(codec::vote_to_wire(&followed.vote)));
+        let request = peer::ProbeRequest { member_id, lost_leader, ..Default::default() };
+        let reply = self.health.send_probe(id, request).await.filter(|it| it.has_lost_leader)?;
+        let last = reply.last.map(codec::position_from_wire);
+        Some(Witness { last, rank: self.health.candidacies.of(id).rank(), id })
+    }
 
-/// Lets a voter stand at once. It does so only while it still follows the lost leader.
-async fn nominate<E: Environment>(shared: &HealthContext<E>, followed: &Followed, id: MemberId) {
-    if shared.is_me(id) {
-        let request = TransferLeaderRequest::new(followed.vote, id.0, None);
-        drop(shared.engine.handle_transfer_leader(request).await);
-    } else {
-        let from_leader = Some(codec::vote_to_wire(&followed.vote));
-        let request =
-            Body::TransferRequest(peer::TransferRequest { from_leader, to: id.0, last: None });
-        drop(shared.peers.get(id).control.call::<E::Runtime>(request).await);
+    /// Lets a voter stand at once. It does so only while it still follows the lost leader.
+    async fn nominate(&self, followed: &Followed, id: MemberId) {
+        if self.raft.is_me(id) {
+            let request = TransferLeaderRequest::new(followed.vote, id.0, None);
+            drop(self.raft.openraft.handle_transfer_leader(request).await);
+        } else {
+            let from_leader = Some(codec::vote_to_wire(&followed.vote));
+            let request =
+                Body::TransferRequest(peer::TransferRequest { from_leader, to: id.0, last: None });
+            drop(self.raft.peers.get(id).control.call::<E::Runtime>(request).await);
+        }
     }
 }

@@ -1,9 +1,19 @@
 //! Transfers of the leadership: from a lost leader, on request, by priority, and away from a leader with a fault.
 
-pub(crate) mod automatic;
-pub(crate) mod failover;
-mod policy;
-pub(crate) mod request;
-pub(crate) mod transfer;
+mod automatic;
+mod failover;
+mod request;
+mod transfer;
 
-pub(crate) use self::transfer::transfer;
+use std::sync::Arc;
+
+use crate::environment::{Environment, Watchdog};
+use crate::health::Health;
+use crate::raft::RaftMember;
+
+/// Moves the leadership. [`kvorum_policy::leadership`] decides when, and to which voter.
+pub(crate) struct Elections<E: Environment> {
+    pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) health: Arc<Health<E>>,
+    pub(crate) watchdog: Arc<Watchdog>,
+}

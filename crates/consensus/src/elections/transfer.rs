@@ -1,187 +1,172 @@
 //! Transfers the leadership to another member.
 //!
-//! During a transfer no member can write, and an engine that has begun one does not take the leadership back. So the
+//! During a transfer no member can write, and a leader that has begun one does not take the leadership back. So the
 //! other member must hold nearly all of the log first. Writes go on while that is waited for.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kvorum_policy::membership::is_quorum;
 use kvorum_types::MemberId;
 use openraft::async_runtime::Select2;
 
+use super::Elections;
 use crate::environment::{Environment, TransferError};
-use crate::health::{HealthContext, member_probe};
-use crate::raft::progress;
 
 /// The interval for checking whether the other member has caught up, or leads.
 const INTERVAL: Duration = Duration::from_millis(5);
 
-/// Transfers the leadership to `to`, or to the first of the [`candidates`].
-pub(crate) async fn transfer<E: Environment>(
-    shared: &HealthContext<E>,
-    to: Option<MemberId>,
-) -> Result<(), TransferError> {
-    let time_limit = match to {
-        // Half the time limit of a request, because the rest of the transfer takes time as well.
-        Some(_) => shared.settings.request_timeout() / 2,
-        None => shared.settings.election_timeout,
-    };
-    let mut gone = Vec::new();
-    let (chosen, election) = loop {
-        let choosing = E::timeout(time_limit, Box::pin(choose_target(shared, to, &gone)));
-        let chosen = choosing.await.map_err(|_| TransferError::Timeout)??;
-        start_transfer(shared, chosen).await?;
-        let electing = E::timeout(shared.settings.election_timeout, other_leads(shared));
-        if to.is_some() {
-            break (chosen, electing.await);
-        }
-        match E::select2(Box::pin(electing), Box::pin(stops(shared, chosen))).await {
-            Select2::First(election) => break (chosen, election),
-            // Members are often stopped together. Another voter takes over, if any is left.
-            Select2::Second(()) => gone.push(chosen),
-        }
-    };
-    if let Ok(leader) = election {
-        if to.is_none() {
-            return Ok(());
-        }
-        return if leader == chosen {
-            wait_until_it_reports_leading(shared, chosen).await
-        } else {
-            Err(TransferError::Timeout)
+impl<E: Environment> Elections<E> {
+    /// Transfers the leadership to `to`, or to the first of the [`Self::candidates`].
+    pub(crate) async fn transfer(&self, to: Option<MemberId>) -> Result<(), TransferError> {
+        let time_limit = match to {
+            // Half the time limit of a request, because the rest of the transfer takes time as well.
+            Some(_) => self.raft.request_timeout() / 2,
+            None => self.raft.election_timeout(),
         };
-    }
-    if shared.stop.is_stopped() {
-        return Err(TransferError::Stopped);
-    }
-    // The engine does not take the leadership back. A request to hand it to another member makes it release all voters
-    // from their promise not to elect anyone else.
-    let candidates = candidates(shared, shared.settings.election_timeout);
-    if let Some(other) = candidates.iter().find(|candidate| **candidate != chosen) {
-        start_transfer(shared, *other).await?;
-    }
-    Err(TransferError::Timeout)
-}
-
-/// Returns when a member fails two probes in a row. The first may have used a connection to its last run.
-async fn stops<E: Environment>(shared: &HealthContext<E>, id: MemberId) {
-    let answers = || member_probe::ask(shared, id, shared.settings.id);
-    while answers().await.is_some() || answers().await.is_some() {
-        E::sleep(shared.settings.heartbeat_interval / 2).await;
-    }
-}
-
-/// Waits until `to` can take over, or any voter if `to` is none. Those that are `gone` do not count.
-async fn choose_target<E: Environment>(
-    shared: &HealthContext<E>,
-    to: Option<MemberId>,
-    gone: &[MemberId],
-) -> Result<MemberId, TransferError> {
-    loop {
-        if shared.stop.is_stopped() {
-            return Err(TransferError::Stopped);
-        }
-        if shared.view.leading_term().is_none() {
-            return Err(TransferError::NotLeader);
-        }
-        let is_possible = match to {
-            Some(to) => may_lead(shared, to),
-            None => is_majority_heard(shared, gone),
+        let mut gone = Vec::new();
+        let (chosen, election) = loop {
+            let choosing = E::timeout(time_limit, Box::pin(self.choose_target(to, &gone)));
+            let chosen = choosing.await.map_err(|_| TransferError::Timeout)??;
+            self.start_transfer(chosen).await?;
+            let electing = E::timeout(self.raft.election_timeout(), self.other_leads());
+            if to.is_some() {
+                break (chosen, electing.await);
+            }
+            match E::select2(Box::pin(electing), Box::pin(self.stops(chosen))).await {
+                Select2::First(election) => break (chosen, election),
+                // Members are often stopped together. Another voter takes over, if any is left.
+                Select2::Second(()) => gone.push(chosen),
+            }
         };
-        if !is_possible {
-            return Err(TransferError::BadTransferee);
+        match election {
+            Ok(_) if to.is_none() => return Ok(()),
+            Ok(leader) if leader == chosen => {
+                return self.wait_until_it_reports_leading(chosen).await;
+            }
+            Ok(_) => return Err(TransferError::Timeout),
+            Err(_) if self.raft.stop.is_stopped() => return Err(TransferError::Stopped),
+            Err(_) => {}
         }
-        // The engine of the new leader gives up after half an election timeout if it still lacks entries.
-        let candidates = candidates(shared, shared.settings.election_timeout / 4);
-        let mut candidates = candidates.iter().filter(|candidate| !gone.contains(candidate));
-        // Without `to` this leader leaves anyway, and a voter that reaches no quorum only ranks low.
-        let is_target = |id: MemberId, to| id == to && !shared.candidacies.of(id).is_cut_off;
-        let chosen = candidates.find(|candidate| to.is_none_or(|to| is_target(**candidate, to)));
-        if let Some(chosen) = chosen {
-            return Ok(*chosen);
+        // Raft does not take the leadership back. A request to hand it to another member makes it release all voters
+        // from their promise not to elect anyone else.
+        let candidates = self.candidates(self.raft.election_timeout());
+        if let Some(other) = candidates.iter().find(|candidate| **candidate != chosen) {
+            self.start_transfer(*other).await?;
         }
-        // A voter that has just stopped still counts as heard, and will never catch up.
-        let all_stop = || join_all(others(shared).into_iter().map(|id| stops(shared, id)));
-        let time_limit = shared.settings.heartbeat_interval / 2;
-        if to.is_none() && E::timeout(time_limit, all_stop()).await.is_ok() {
-            return Err(TransferError::BadTransferee);
-        }
-        E::sleep(INTERVAL).await;
+        Err(TransferError::Timeout)
     }
-}
 
-/// True if `id` is another member that has a vote, or will have one.
-fn may_lead<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> bool {
-    let members = shared.reader.members();
-    // Before the first entry is applied, no members are known.
-    let is_known = members.iter().any(|member| member.id == id && !member.is_learner);
-    !shared.is_me(id) && (is_known || members.is_empty())
-}
-
-/// True if another voter could take over, and enough voters respond to elect it.
-fn is_majority_heard<E: Environment>(shared: &HealthContext<E>, gone: &[MemberId]) -> bool {
-    let timeout = shared.settings.election_timeout;
-    let is_heard = |id: &MemberId| !gone.contains(id) && progress::is_heard(shared, *id, timeout);
-    let voters = shared.view.voters();
-    others(shared).iter().any(is_heard)
-        && voters.iter().filter(|id| is_heard(id)).count() > voters.len() / 2
-}
-
-pub(crate) async fn start_transfer<E: Environment>(
-    shared: &HealthContext<E>,
-    to: MemberId,
-) -> Result<(), TransferError> {
-    assert!(!shared.is_me(to), "member {to} transfers the leadership to itself");
-    tracing::info!(%to, "transferring the leadership");
-    let handed = shared.engine.trigger().transfer_leader(to.0).await;
-    handed.map_err(|_| TransferError::Stopped)
-}
-
-/// The voters that can take over, because they have what this leader had at the time `within` before now. They are
-/// sorted by their candidacy, and then by how much of the log they have.
-pub(crate) fn candidates<E: Environment>(
-    shared: &HealthContext<E>,
-    within: Duration,
-) -> Vec<MemberId> {
-    // A new leader first waits for the entries that it lacks, and no member can write meanwhile.
-    let mut candidates = others(shared)
-        .into_iter()
-        .filter(|id| progress::keeps_up(shared, *id, within))
-        .filter_map(|id| Some((shared.view.matched(id)?.index, id)))
-        .collect::<Vec<_>>();
-    candidates
-        .sort_by_key(|(index, id)| (Reverse((shared.candidacies.of(*id).rank(), *index)), *id));
-    candidates.into_iter().map(|(_, id)| id).collect()
-}
-
-/// The other voters of the engine's configuration, without removed members.
-fn others<E: Environment>(shared: &HealthContext<E>) -> Vec<MemberId> {
-    let removed = shared.reader.removed();
-    let voters = shared.view.voters().into_iter();
-    voters.filter(|id| !shared.is_me(*id) && !removed.contains(id)).collect()
-}
-
-async fn other_leads<E: Environment>(shared: &HealthContext<E>) -> MemberId {
-    loop {
-        match shared.voted_leader() {
-            Some(leader) if !shared.is_me(leader.id) => return leader.id,
-            Some(_) | None => E::sleep(INTERVAL).await,
+    /// Returns when a member fails two probes in a row. The first may have used a connection to its last run.
+    async fn stops(&self, id: MemberId) {
+        let answers = || self.health.probe(id, self.raft.id);
+        while answers().await.is_some() || answers().await.is_some() {
+            E::sleep(self.raft.heartbeat_interval() / 2).await;
         }
     }
-}
 
-/// Waits until the new leader itself reports that it leads, so that the next request to it gets the same answer. The
-/// transfer counts as done even if that takes too long.
-async fn wait_until_it_reports_leading<E: Environment>(
-    shared: &HealthContext<E>,
-    leader: MemberId,
-) -> Result<(), TransferError> {
-    let asking = async {
-        while !member_probe::ask(shared, leader, leader).await.is_some_and(|reply| reply.leads) {
+    /// Waits until `to` can take over, or any voter if `to` is none. Those that are `gone` do not count.
+    async fn choose_target(
+        &self,
+        to: Option<MemberId>,
+        gone: &[MemberId],
+    ) -> Result<MemberId, TransferError> {
+        loop {
+            if self.raft.stop.is_stopped() {
+                return Err(TransferError::Stopped);
+            }
+            if self.raft.leading_term().is_none() {
+                return Err(TransferError::NotLeader);
+            }
+            let is_possible = match to {
+                Some(to) => self.may_lead(to),
+                None => self.is_majority_heard(gone),
+            };
+            if !is_possible {
+                return Err(TransferError::BadTransferee);
+            }
+            // The new leader gives up after half an election timeout if it still lacks entries.
+            let candidates = self.candidates(self.raft.election_timeout() / 4);
+            let mut candidates = candidates.iter().filter(|candidate| !gone.contains(candidate));
+            // Without `to` this leader leaves anyway, and a voter that reaches no quorum only ranks low.
+            let is_target =
+                |id: MemberId, to| id == to && !self.health.candidacies.of(id).is_cut_off;
+            let chosen =
+                candidates.find(|candidate| to.is_none_or(|to| is_target(**candidate, to)));
+            if let Some(chosen) = chosen {
+                return Ok(*chosen);
+            }
+            // A voter that has just stopped still counts as heard, and will never catch up.
+            let all_stop = || join_all(self.others().into_iter().map(|id| self.stops(id)));
+            let time_limit = self.raft.heartbeat_interval() / 2;
+            if to.is_none() && E::timeout(time_limit, all_stop()).await.is_ok() {
+                return Err(TransferError::BadTransferee);
+            }
             E::sleep(INTERVAL).await;
         }
-    };
-    drop(E::timeout(shared.settings.election_timeout, Box::pin(asking)).await);
-    Ok(())
+    }
+
+    /// True if `id` is another member that has a vote, or will have one.
+    fn may_lead(&self, id: MemberId) -> bool {
+        let members = self.raft.reader.members();
+        // Before the first entry is applied, no members are known.
+        let is_known = members.iter().any(|member| member.id == id && !member.is_learner);
+        !self.raft.is_me(id) && (is_known || members.is_empty())
+    }
+
+    /// True if another voter could take over, and enough voters respond to elect it.
+    fn is_majority_heard(&self, gone: &[MemberId]) -> bool {
+        let timeout = self.raft.election_timeout();
+        let is_heard = |id: &MemberId| !gone.contains(id) && self.raft.is_heard(*id, timeout);
+        self.others().iter().any(is_heard) && is_quorum(&self.raft.voters(), |id| is_heard(&id))
+    }
+
+    pub(crate) async fn start_transfer(&self, to: MemberId) -> Result<(), TransferError> {
+        assert!(!self.raft.is_me(to), "member {to} transfers the leadership to itself");
+        tracing::info!(%to, "transferring the leadership");
+        let handed = self.raft.openraft.trigger().transfer_leader(to.0).await;
+        handed.map_err(|_| TransferError::Stopped)
+    }
+
+    /// The voters that can take over, because they have what this leader had at the time `within` before now. They are
+    /// sorted by their candidacy, and then by how much of the log they have.
+    pub(crate) fn candidates(&self, within: Duration) -> Vec<MemberId> {
+        // A new leader first waits for the entries that it lacks, and no member can write meanwhile.
+        let mut candidates = self.others();
+        candidates.retain(|id| self.raft.keeps_up(*id, within));
+        candidates.sort_by_cached_key(|id| {
+            let index = self.raft.matched(*id).map(|at| at.index);
+            (Reverse(self.health.candidacies.of(*id).rank()), Reverse(index), *id)
+        });
+        candidates
+    }
+
+    /// The other voters of Raft's configuration, without removed members.
+    fn others(&self) -> Vec<MemberId> {
+        let removed = self.raft.reader.removed();
+        let voters = self.raft.voters().into_iter();
+        voters.filter(|id| !self.raft.is_me(*id) && !removed.contains(id)).collect()
+    }
+
+    async fn other_leads(&self) -> MemberId {
+        loop {
+            match self.raft.voted_leader() {
+                Some(leader) if !self.raft.is_me(leader.id) => return leader.id,
+                Some(_) | None => E::sleep(INTERVAL).await,
+            }
+        }
+    }
+
+    /// Waits until the new leader itself reports that it leads, so that the next request to it gets the same answer. The
+    /// transfer counts as done even if that takes too long.
+    async fn wait_until_it_reports_leading(&self, leader: MemberId) -> Result<(), TransferError> {
+        let asking = async {
+            while !self.health.probe(leader, leader).await.is_some_and(|reply| reply.leads) {
+                E::sleep(INTERVAL).await;
+            }
+        };
+        drop(E::timeout(self.raft.election_timeout(), Box::pin(asking)).await);
+        Ok(())
+    }
 }

@@ -32,12 +32,17 @@ pub enum StartError {
     /// The settings contradict each other.
     #[error("invalid settings: {0}")]
     Settings(&'static str),
-    /// The consensus engine refused the log's content.
+    /// Raft refused the log's content.
     #[error("Raft cannot start: {0}")]
     Engine(String),
     /// This member was removed from the cluster.
     #[error("{REMOVED}")]
     Removed,
+}
+
+/// The error of a start that cannot read or write the log, or a file beside it.
+pub(crate) fn disk_error(error: io::Error) -> StartError {
+    StartError::Fatal(FatalError::Log(Arc::new(error)))
 }
 
 /// The next step after an error of the log, as a continuation of its text.
@@ -195,7 +200,7 @@ pub enum FatalError {
     /// Writing or reading a checkpoint failed.
     #[error("a checkpoint failed: {0}")]
     Checkpoint(Arc<machine::CheckpointError>),
-    /// The consensus engine stopped, or cannot go on: see [`FatalError::is_split`].
+    /// Raft stopped, or cannot go on: see [`FatalError::is_split`].
     #[error("Raft stopped: {0}")]
     Engine(String),
     /// One of the member's workers panicked.

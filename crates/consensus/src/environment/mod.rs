@@ -7,6 +7,7 @@ mod observe;
 mod repeat_limit;
 mod runtime;
 mod settings;
+pub(crate) mod small_file;
 mod stop;
 mod transport;
 mod watchdog;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use openraft::async_runtime::Select2;
 
 pub use self::clock::{Clock, WallClock};
+pub(crate) use self::errors::disk_error;
 pub use self::errors::{
     EraseError, FatalError, LeaseError, ProposeError, ReadBarrierError, StartError, TransferError,
 };
@@ -28,6 +30,7 @@ pub(crate) use self::runtime::{random, spawn};
 pub use self::settings::{
     Autopilot, DEFAULT_LEADER_PRIORITY, InitialMember, Limits, Settings, Start,
 };
+pub(crate) use self::small_file::SmallFile;
 pub(crate) use self::stop::Stop;
 pub use self::transport::{Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed, Transport};
 pub(crate) use self::watchdog::{LOG_WRITER, OnHang, Watchdog};
@@ -36,7 +39,7 @@ pub use self::worker::{Bell, Step, Worker, Workers};
 /// The surroundings of a member: the runtime of its tasks, and the connections to other members. A pair of the two is an
 /// environment.
 pub trait Environment: 'static {
-    /// The asynchronous runtime of the engine and of all tasks.
+    /// The asynchronous runtime of Raft and of all tasks.
     type Runtime: Runtime;
     /// The connections to other members.
     type Transport: Transport;

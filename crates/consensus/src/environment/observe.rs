@@ -108,24 +108,15 @@ type Observer<T> = Box<dyn Fn(T) + Send + Sync>;
 /// The observer of a member, once there is one. Earlier observations are dropped.
 #[derive(Default)]
 pub(crate) struct Observers {
-    general: OnceLock<Observer<Observation>>,
-    saves: OnceLock<Observer<SnapshotSaved>>,
+    pub(crate) general: OnceLock<Observer<Observation>>,
+    pub(crate) saves: OnceLock<Observer<SnapshotSaved>>,
 }
 
 impl Observers {
-    /// Sets the observer. Only the first call counts.
-    pub(crate) fn set(&self, observer: Observer<Observation>) {
-        drop(self.general.set(observer));
-    }
-
     pub(crate) fn report(&self, observation: Observation) {
         if let Some(observer) = self.general.get() {
             observer(observation);
         }
-    }
-
-    pub(crate) fn set_for_saves(&self, observer: Observer<SnapshotSaved>) {
-        drop(self.saves.set(observer));
     }
 
     pub(crate) fn report_save(&self, saved: SnapshotSaved) {
@@ -220,15 +211,15 @@ mod tests {
     const PEER: MemberId = MemberId(7);
 
     fn observed() -> (Arc<Observers>, Arc<Mutex<Vec<Observation>>>) {
-        let (observers, told) = (Arc::<Observers>::default(), Arc::<Mutex<Vec<_>>>::default());
-        let to = told.clone();
-        observers.set(Box::new(move |observation| to.lock().push(observation)));
-        (observers, told)
+        let (observers, reported) = (Arc::<Observers>::default(), Arc::<Mutex<Vec<_>>>::default());
+        let to = reported.clone();
+        drop(observers.general.set(Box::new(move |observation| to.lock().push(observation))));
+        (observers, reported)
     }
 
     #[test]
     fn a_transfer_that_is_dropped_has_failed() {
-        let (observers, told) = observed();
+        let (observers, reported) = observed();
         let time = Arc::new(Mutex::new(Duration::ZERO));
         let read = time.clone();
         let clock = Arc::new(Clock::new(move || *read.lock()));
@@ -244,15 +235,15 @@ mod tests {
             ended(Direction::Sent, Some(Duration::from_secs(3))),
             ended(Direction::Received, None),
         ];
-        assert_eq!(*told.lock(), wanted);
+        assert_eq!(*reported.lock(), wanted);
     }
 
     #[test]
     fn only_heartbeats_without_an_answer_have_failed() {
-        let (observers, told) = observed();
+        let (observers, reported) = observed();
         for is_answered in [true, false] {
             drop(Heartbeat { observers: &observers, peer: PEER, is_answered });
         }
-        assert_eq!(*told.lock(), [Observation::HeartbeatFailed { peer: PEER }]);
+        assert_eq!(*reported.lock(), [Observation::HeartbeatFailed { peer: PEER }]);
     }
 }

@@ -31,6 +31,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of causes counted one by one. Further ones are counted together, so that strangers with invented ids
 /// fill neither the memory nor the log.
 const CAUSES_MAX: usize = 64;
+const OTHER_CAUSES: &str = "other causes";
 
 /// The warnings that have been logged, by cause.
 ///
@@ -66,7 +67,7 @@ impl RepeatLimit {
             by_cause.retain(|_, logged| now < logged.at + 2 * REPEAT_INTERVAL);
         }
         let is_listed = by_cause.len() < CAUSES_MAX || by_cause.contains_key(cause);
-        let cause = if is_listed { cause } else { "" };
+        let cause = if is_listed { cause } else { OTHER_CAUSES };
         let Some(logged) = by_cause.get_mut(cause) else {
             by_cause.insert(cause.to_owned(), Logged { at: now, suppressed: 0 });
             // One more for the causes that are counted together.
@@ -118,7 +119,7 @@ mod tests {
         let logged = (0..10_000).filter(|id| limit.pass(&id.to_string()).is_some());
         assert_eq!(logged.count(), CAUSES_MAX + 1);
         assert!(limit.by_cause.lock().len() <= CAUSES_MAX + 1);
-        // Causes that are over make room for new ones.
+        // Causes that are over make space for new ones.
         seconds.fetch_add(2 * REPEAT_INTERVAL.as_secs(), Ordering::Relaxed);
         assert_eq!(limit.pass("new"), Some(0));
         assert_eq!(limit.by_cause.lock().len(), 1);

@@ -1,7 +1,7 @@
-//! The asynchronous runtime the consensus engine runs on.
+//! The asynchronous runtime Raft runs on.
 //!
-//! The engine is generic over its runtime, so that a simulation can supply one. Servers use [`TokioRuntime`]:
-//! openraft's own runtime over tokio, except for very short sleeps. The engine sleeps for a microsecond to combine
+//! Raft is generic over its runtime, so that a simulation can supply one. Servers use [`TokioRuntime`]:
+//! openraft's own runtime over tokio, except for very short sleeps. Raft sleeps for a microsecond to combine
 //! several completions of the log into one notification. Tokio's timer counts milliseconds, so that sleep would delay
 //! every acknowledgement by a millisecond. Here it lets other tasks run once instead.
 
@@ -18,7 +18,7 @@ pub(crate) fn random<R: Runtime>() -> u64 {
     rand::Rng::next_u64(&mut R::thread_rng())
 }
 
-/// The engine's requirements for a runtime: tasks, timers, channels, randomness.
+/// Raft's requirements for a runtime: tasks, timers, channels, randomness.
 pub use openraft_rt::AsyncRuntime as Runtime;
 
 /// Starts a task without keeping a handle to it.
@@ -29,7 +29,7 @@ pub(crate) fn spawn<R: Runtime>(task: impl Future<Output = ()> + Send + 'static)
 /// Sleeps shorter than this only let the other tasks run once.
 const SLEEP_MIN: Duration = Duration::from_micros(100);
 
-/// The tokio runtime, adapted to the engine.
+/// The tokio runtime, adapted to Raft.
 #[derive(Debug)]
 pub struct TokioRuntime {
     inner: Inner,
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wrapped_runtime_passes_the_engines_suite() {
+    fn the_wrapped_runtime_passes_openrafts_suite() {
         Suite::<TokioRuntime>::test_all();
     }
 

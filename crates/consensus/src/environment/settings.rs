@@ -9,7 +9,8 @@ use kvorum_disk::Disk;
 use kvorum_pool::BufferPool;
 use kvorum_types::{ClusterId, MemberId};
 
-use super::Clock;
+use super::clock::Clock;
+use super::small_file::SmallFile;
 
 /// The default time limit for one step of a worker: far longer than a bounded piece of work takes on any working disk.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
@@ -197,4 +198,11 @@ pub struct Start<T> {
     pub pool: BufferPool,
     /// The clock for all timeouts. None: the runtime's clock.
     pub clock: Option<Clock>,
+}
+
+impl<T> Start<T> {
+    /// The file of this name in the member's directory.
+    pub(crate) fn file(&self, name: &str) -> SmallFile {
+        SmallFile { disk: self.disk.clone(), path: self.data_dir.join(name) }
+    }
 }

@@ -1,16 +1,20 @@
 //! Stops a member, either on request or because of a fatal error.
 //!
 //! Any thread may report a fatal error. From then on nothing is acknowledged: waiting requests fail at once, on that
-//! thread, and the engine and the connections end as soon as they notice. A fatal error may also come up while the
+//! thread, and Raft and the connections end as soon as they notice. A fatal error may also come up while the
 //! member is stopping, in the last sync: it is reported in the same way.
 
+use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::FutureExt;
 use kvorum_types::MemberId;
+use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::errors::FatalError;
+use super::runtime::Runtime;
 
 type OnStop = Box<dyn Fn() + Send + Sync>;
 
@@ -23,7 +27,7 @@ pub(crate) struct Stop {
     stopped: watch::Sender<bool>,
     /// True once the workers have nothing more to do.
     workers_stopped: AtomicBool,
-    doubt: watch::Sender<Option<FatalError>>,
+    fatal: watch::Sender<Option<FatalError>>,
     /// Callbacks that fail all waiting requests at once when the member stops.
     on_stop: Mutex<Vec<OnStop>>,
     /// True for an error that the member's next start handles and logs.
@@ -36,7 +40,7 @@ impl Stop {
             member,
             stopped: watch::Sender::new(false),
             workers_stopped: AtomicBool::new(false),
-            doubt: watch::Sender::new(None),
+            fatal: watch::Sender::new(None),
             on_stop: Mutex::default(),
             is_cured: |_| false,
         }
@@ -51,10 +55,10 @@ impl Stop {
     ///
     /// This is the one place that logs such an error. A removal is none: an operator asked for it.
     pub(crate) fn fail(&self, error: FatalError) {
-        let is_first = self.doubt.send_if_modified(|doubt| {
-            let is_first = doubt.is_none();
+        let is_first = self.fatal.send_if_modified(|fatal| {
+            let is_first = fatal.is_none();
             if is_first {
-                *doubt = Some(error.clone());
+                *fatal = Some(error.clone());
             }
             is_first
         });
@@ -103,28 +107,33 @@ impl Stop {
         drop(stopped.wait_for(|stopped| *stopped).await);
     }
 
+    /// Runs `work`, and drops it if the member stops first.
+    pub(crate) fn or_stopped<R: Runtime, A>(
+        &self,
+        work: impl Future<Output = A> + Send,
+    ) -> impl Future<Output = Option<A>> + Send {
+        R::select2(Box::pin(self.stopped()), Box::pin(work)).map(|first| match first {
+            Select2::First(()) => None,
+            Select2::Second(output) => Some(output),
+        })
+    }
+
     /// The fatal error; none while the member runs, or if it was asked to stop and no error has come up so far.
     pub(crate) fn fatal(&self) -> Option<FatalError> {
-        self.doubt.borrow().clone()
+        self.fatal.borrow().clone()
     }
 
     /// Waits for a fatal error, and until all waiting requests have failed.
     pub(crate) async fn wait_for_fatal(&self) -> FatalError {
         self.stopped().await;
+        // `stop` holds this lock while it fails the waiting requests.
         drop(self.on_stop.lock());
-        let mut doubt = self.doubt.subscribe();
-        loop {
-            if let Some(error) = doubt.borrow_and_update().clone() {
-                return error;
-            }
-            if doubt.changed().await.is_err() {
-                // The sender is `self`, which outlives this.
-                std::future::pending::<()>().await;
-            }
-        }
+        let mut fatal = self.fatal.subscribe();
+        let error = fatal.wait_for(Option::is_some).await.ok().and_then(|error| error.clone());
+        error.expect("the sender is `self`, which outlives the wait")
     }
 
-    /// Lets the workers end, because the engine is gone.
+    /// Lets the workers end, because Raft is gone.
     pub(crate) fn stop_workers(&self) {
         self.workers_stopped.store(true, Ordering::Release);
     }

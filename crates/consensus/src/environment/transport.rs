@@ -12,7 +12,7 @@ use kvorum_types::{Incarnation, MemberId};
 
 /// The longest message a pipe must carry. A connection that announces a longer one is closed.
 ///
-/// An entry that holds one request as large as a client may send must fit, with room for its framing.
+/// An entry that holds one request as large as a client may send must fit, with space for its framing.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The purpose of a connection. Each lane has a connection of its own, so that a snapshot never delays a heartbeat, nor

@@ -7,7 +7,7 @@
 //! | worker | reaction to a hang | reason |
 //! |---|---|---|
 //! | the store's | stops the member | sled is known to deadlock, for good; a restart rebuilds what it held |
-//! | the log's writer | is logged | when the disk comes back, nothing is lost. A leader hands over long before (`stalled`); a member that is alone has no other to hand over to |
+//! | the log's writer | is logged | when the disk comes back, nothing is lost. A leader hands over long before (`elections`); a member that is alone has no other to hand over to |
 //! | the applier | is logged | one entry may delete millions of keys, and a snapshot may be as long as the disk: a member stopped in the middle begins anew, and is stopped again |
 //! | the log's reader, checkpoints, leases | is logged | others wait longer, and these waits have limits of their own |
 //!
@@ -117,15 +117,15 @@ impl Watchdog {
 
     /// Checks every worker: logs those whose step takes longer than `time_max`, and returns the error for which the
     /// member has to stop. Must be called regularly.
-    pub(crate) fn look(&self, time_max: Duration) -> Option<FatalError> {
+    pub(crate) fn check(&self, time_max: Duration) -> Option<FatalError> {
         let now = self.clock.now();
         let mut watched = self.watched.lock();
-        watched.iter_mut().filter_map(|watched| watched.look(now, time_max)).next()
+        watched.iter_mut().filter_map(|watched| watched.check(now, time_max)).next()
     }
 }
 
 impl Watched {
-    fn look(&mut self, now: Duration, time_max: Duration) -> Option<FatalError> {
+    fn check(&mut self, now: Duration, time_max: Duration) -> Option<FatalError> {
         let worker = self.worker;
         let late = self.timer.began().filter(|began| now.saturating_sub(*began) >= time_max);
         let before = self.late.take();
@@ -162,8 +162,8 @@ mod tests {
 
     fn clock() -> (Arc<AtomicU64>, Arc<Clock>) {
         let seconds = Arc::new(AtomicU64::new(0));
-        let told = seconds.clone();
-        let clock = Clock::new(move || Duration::from_secs(told.load(Ordering::Relaxed)));
+        let reported = seconds.clone();
+        let clock = Clock::new(move || Duration::from_secs(reported.load(Ordering::Relaxed)));
         (seconds, Arc::new(clock))
     }
 
@@ -174,10 +174,10 @@ mod tests {
         let timer = watchdog.watch("store", OnHang::Stop);
         timer.begin();
         seconds.store(59, Ordering::Relaxed);
-        assert!((0..100).all(|_| watchdog.look(LIMIT).is_none()), "it is not late yet");
+        assert!((0..100).all(|_| watchdog.check(LIMIT).is_none()), "it is not late yet");
         seconds.store(61, Ordering::Relaxed);
-        assert!((1..SIGHTINGS).all(|_| watchdog.look(LIMIT).is_none()));
-        let error = watchdog.look(LIMIT).expect("it hangs");
+        assert!((1..SIGHTINGS).all(|_| watchdog.check(LIMIT).is_none()));
+        let error = watchdog.check(LIMIT).expect("it hangs");
         assert_eq!(error.to_string(), "the worker `store` has not come back for 61 s");
     }
 
@@ -189,10 +189,10 @@ mod tests {
         for round in 1..10 {
             timer.begin();
             seconds.fetch_add(600, Ordering::Relaxed);
-            assert!((1..SIGHTINGS).all(|_| watchdog.look(LIMIT).is_none()), "round {round}");
+            assert!((1..SIGHTINGS).all(|_| watchdog.check(LIMIT).is_none()), "round {round}");
             if round % 2 == 0 {
                 timer.end();
-                assert!(watchdog.look(LIMIT).is_none(), "round {round}");
+                assert!(watchdog.check(LIMIT).is_none(), "round {round}");
             }
         }
     }
@@ -207,6 +207,6 @@ mod tests {
         store.begin();
         store.end();
         seconds.store(6000, Ordering::Relaxed);
-        assert!((0..100).all(|_| watchdog.look(LIMIT).is_none()));
+        assert!((0..100).all(|_| watchdog.check(LIMIT).is_none()));
     }
 }

@@ -210,8 +210,8 @@ mod tests {
 
     #[test]
     fn a_panic_stops_the_worker_and_is_reported() {
-        let told = Arc::new(Mutex::new(None));
-        let tell = told.clone();
+        let reported = Arc::new(Mutex::new(None));
+        let tell = reported.clone();
         let mut worker = Worker::new(
             "test",
             Bell::default(),
@@ -219,6 +219,6 @@ mod tests {
             move |name| *tell.lock() = Some(name),
         );
         assert_eq!(worker.step(), Step::Stopped);
-        assert_eq!(*told.lock(), Some("test"));
+        assert_eq!(*reported.lock(), Some("test"));
     }
 }

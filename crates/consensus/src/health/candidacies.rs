@@ -3,50 +3,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use kvorum_policy::leadership::{Candidacy, SYNC_SAMPLES};
 use kvorum_proto::peer;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::{HealthContext, full_disks, unresponsive};
+use super::Health;
 use crate::environment::{DEFAULT_LEADER_PRIORITY, Environment};
-
-/// The number of syncs of which the median is taken.
-pub(crate) const SYNC_SAMPLES: usize = 16;
 
 /// The number of election timeouts for which a member declines to lead after a fault of its own.
 const DECLINED_ELECTIONS: u32 = 20;
-
-/// One member's suitability.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct Candidacy {
-    pub(crate) priority: u32,
-    /// The median time of the last syncs of its log. None if there were too few.
-    pub(crate) sync_time: Option<Duration>,
-    /// True while its disk is full, and for a while after it has handed over because of a fault of its own.
-    pub(crate) declines: bool,
-    /// True if it reaches no quorum, so that it cannot win an election.
-    pub(crate) is_cut_off: bool,
-}
-
-impl Candidacy {
-    /// Higher for a member that is preferred.
-    pub(crate) fn rank(&self) -> (bool, u32) {
-        (!self.declines && !self.is_cut_off, self.priority)
-    }
-
-    pub(super) fn to_wire(self) -> peer::Candidacy {
-        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1);
-        let Candidacy { priority, sync_time, declines, is_cut_off } = self;
-        peer::Candidacy { priority, sync_micros: sync_time.map_or(0, micros), declines, is_cut_off }
-    }
-
-    fn from_wire(
-        peer::Candidacy { priority, sync_micros, declines, is_cut_off }: peer::Candidacy,
-    ) -> Candidacy {
-        let sync_time = (sync_micros > 0).then(|| Duration::from_micros(sync_micros));
-        Candidacy { priority, sync_time, declines, is_cut_off }
-    }
-}
 
 /// The last report of each other member, and the measurements of this one.
 #[derive(Default)]
@@ -99,21 +65,23 @@ impl Candidacies {
     }
 }
 
-/// The candidacy of this member.
-pub(crate) fn own<E: Environment>(shared: &HealthContext<E>) -> Candidacy {
-    let has_had_fault = shared.leadership.now() < *shared.candidacies.declines_until.lock();
-    Candidacy {
-        priority: shared.settings.leader_priority,
-        sync_time: shared.candidacies.sync_time(),
-        declines: has_had_fault || full_disks::is_own_full(shared),
-        is_cut_off: !unresponsive::reaches_quorum(shared),
+impl<E: Environment> Health<E> {
+    /// The candidacy of this member.
+    pub(crate) fn own_candidacy(&self) -> Candidacy {
+        let has_had_fault = self.raft.now() < *self.candidacies.declines_until.lock();
+        Candidacy {
+            priority: self.raft.settings.leader_priority,
+            sync_time: self.candidacies.sync_time(),
+            declines: has_had_fault || self.is_disk_full(),
+            is_cut_off: !self.reaches_quorum(),
+        }
     }
-}
 
-/// Keeps the leadership from coming back at once, whatever this member's priority is.
-pub(crate) fn decline<E: Environment>(shared: &HealthContext<E>) {
-    let time = DECLINED_ELECTIONS * shared.settings.election_timeout;
-    *shared.candidacies.declines_until.lock() = shared.leadership.now() + time;
+    /// Keeps the leadership from coming back at once, whatever this member's priority is.
+    pub(crate) fn decline_to_lead(&self) {
+        let time = DECLINED_ELECTIONS * self.raft.election_timeout();
+        *self.candidacies.declines_until.lock() = self.raft.now() + time;
+    }
 }
 
 #[cfg(test)]

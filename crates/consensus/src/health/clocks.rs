@@ -2,7 +2,7 @@
 //!
 //! Each reply to a probe tells the peer's wall clock. A report is carried forward on this member's monotonic clock, so a jump
 //! of its own wall clock shows at once, before the next probe. Wall clocks label history
-//! ([`crate::writes::time_marks`]), and decide nothing else.
+//! (`writes::time_marks`), and decide nothing else.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -12,7 +12,7 @@ use kvorum_mvcc::Read;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::HealthContext;
+use super::Health;
 use crate::environment::{Environment, WallClock};
 
 /// The largest difference at which two clocks agree.
@@ -78,7 +78,7 @@ impl Clocks {
         offsets.collect()
     }
 
-    /// See [`skew`].
+    /// See [`Health::clock_skew`].
     fn skew(&self, own: u64, voters: &[MemberId], now: Duration) -> Option<i64> {
         let offsets = self.offsets(own, voters, now).into_iter();
         let (near, far): (Vec<i64>, Vec<i64>) =
@@ -89,30 +89,29 @@ impl Clocks {
     }
 }
 
-/// `None` if the time `own` agrees with a majority of the voters whose clocks are known. Otherwise the seconds by which it is
-/// ahead of the nearest clock that disagrees.
-///
-/// If no other voter's clock is known, the history takes their place for the first minutes of a run. A clock that is behind
-/// all of it has probably not been set yet, as on a board without a battery. Later it is believed: the history may be wrong.
-pub(crate) fn skew<E: Environment>(shared: &HealthContext<E>, own: u64) -> Option<i64> {
-    let clocks = &shared.peer_health.clocks;
-    let now = shared.leadership.now();
-    let voters = shared.view.voters();
-    let is_new = clocks.set_at.get().is_some_and(|set_at| now < *set_at + UNSET_TIME_MAX);
-    if is_new && clocks.offsets(own, &voters, now).is_empty() {
-        let view = shared.reader.store().view();
-        return behind(own, view.time_of(view.compact_revision().max(FIRST_CHANGE))?);
+impl<E: Environment> Health<E> {
+    /// `None` if the time `own` agrees with a majority of the voters whose clocks are known. Otherwise the seconds by which it is
+    /// ahead of the nearest clock that disagrees.
+    ///
+    /// If no other voter's clock is known, the history takes their place for the first minutes of a run. A clock that is behind
+    /// all of it has probably not been set yet, as on a board without a battery. Later it is believed: the history may be wrong.
+    pub(crate) fn clock_skew(&self, own: u64) -> Option<i64> {
+        let clocks = &self.clocks;
+        let now = self.raft.now();
+        let voters = self.raft.voters();
+        let is_new = clocks.set_at.get().is_some_and(|set_at| now < *set_at + UNSET_TIME_MAX);
+        if is_new && clocks.offsets(own, &voters, now).is_empty() {
+            let view = self.raft.reader.store().view();
+            return behind(own, view.time_of(view.compact_revision().max(FIRST_CHANGE))?);
+        }
+        clocks.skew(own, &voters, now)
     }
-    clocks.skew(own, &voters, now)
-}
 
-/// The seconds, below zero, by which the time `own` is ahead of the newest change, if it is far behind that.
-pub(crate) fn behind_newest_change<E: Environment>(
-    shared: &HealthContext<E>,
-    own: u64,
-) -> Option<i64> {
-    let view = shared.reader.store().view();
-    behind(own, view.time_of(view.revision())?)
+    /// The seconds, below zero, by which the time `own` is ahead of the newest change, if it is far behind that.
+    pub(crate) fn behind_newest_change(&self, own: u64) -> Option<i64> {
+        let view = self.raft.reader.store().view();
+        behind(own, view.time_of(view.revision())?)
+    }
 }
 
 fn behind(own: u64, mark: u64) -> Option<i64> {

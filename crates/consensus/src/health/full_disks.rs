@@ -11,11 +11,11 @@
 //! Writes resume by themselves when the members report free space again.
 //!
 //! A member with a full disk stays in the cluster. It votes, and accepts the leader's entries as long as it has
-//! space above its reserve (see [`crate::writes::space`]). After that it [needs a snapshot](crate::snapshots::replace).
+//! space above its reserve (see `writes::space`). After that it [needs a snapshot](crate::snapshots::replace).
 //!
 //! # Voters that do not respond
 //!
-//! A voter that restarts must not stop writes, so its last report counts for [`SILENT_ELECTIONS_MAX`] election
+//! A voter that restarts must not stop writes, so its last report counts for [`UNRESPONSIVE_ELECTIONS_MAX`] election
 //! timeouts. After that a leader no longer counts on it. The majority may then need a member whose disk is full, and
 //! writes stop while that member still has space for deletes. Only a leader judges by silence: a follower may be cut
 //! off from voters that its leader reaches.
@@ -27,19 +27,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kvorum_policy::membership::is_quorum;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::HealthContext;
+use super::Health;
 use crate::environment::Environment;
 use crate::storage::budget::VoterSet;
 
 /// Number of election timeouts without an answer after which a leader stops counting on a voter's disk.
-const SILENT_ELECTIONS_MAX: u32 = 10;
+const UNRESPONSIVE_ELECTIONS_MAX: u32 = 10;
 
 /// The state of all members' disks, as known to this member.
 ///
-/// - `is_refusing` is the last result of [`check_majority`]. Every proposal reads it.
+/// - `is_refusing` is the last result of [`Health::check_majority`]. Every proposal reads it.
 #[derive(Default)]
 pub(crate) struct FullDisks {
     /// True if a disk of this member is full, as reported by its server.
@@ -53,10 +54,10 @@ pub(crate) struct FullDisks {
 /// The state of a voter's disk, for counting the voters that can take writes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum VoterDisk {
-    HasRoom,
+    HasSpace,
     Full,
     /// The voter has not responded for too long to be counted on.
-    Silent,
+    Unresponsive,
 }
 
 impl FullDisks {
@@ -84,119 +85,121 @@ impl FullDisks {
     }
 }
 
-/// Checks whether writes must be refused, until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
-    let checking = async {
+impl<E: Environment> Health<E> {
+    /// Checks whether writes must be refused, until the member stops.
+    pub(crate) async fn watch_disks(self: Arc<Self>) {
         loop {
-            check_majority(&shared);
-            shared.pause(shared.settings.heartbeat_interval).await;
+            self.check_majority();
+            self.raft.pause(self.raft.heartbeat_interval()).await;
         }
-    };
-    E::select2(Box::pin(shared.stop.stopped()), Box::pin(checking)).await;
+    }
+
+    /// True if a disk of this member is full, its log has no space for another segment, or it has none to follow its leader.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.full_disks.was_reported_full() || self.raft.log.is_full() || self.budget.is_stuck()
+    }
+
+    /// True if the other voters that respond and have free space are no quorum.
+    pub(crate) fn is_needed(&self) -> bool {
+        let reachable = self.reachable();
+        let has_space = |id| reachable.contains(&id) && !self.full_disks.is_full(id);
+        let mut configs = self.raft.voter_sets().into_iter();
+        configs.any(|voters| voters.contains(&self.raft.id) && !is_quorum(&voters, has_space))
+    }
+
+    /// Records whether a disk of this member is full.
+    pub(crate) fn set_disk_full(&self, is_full: bool) {
+        if self.full_disks.is_own_full.swap(is_full, Ordering::Relaxed) != is_full {
+            self.check_majority();
+        }
+    }
+
+    /// Checks whether a majority of the voters has free disk space, in both halves of a joint configuration. Logs every
+    /// change.
+    fn check_majority(&self) {
+        let now = self.raft.now();
+        let leads = self.raft.leads();
+        let silence_max = self.raft.election_timeout() * UNRESPONSIVE_ELECTIONS_MAX;
+        let is_unresponsive =
+            |id| leads && self.peer_health.downtimes.of(id, now).time > silence_max;
+        let disk_of = |id: &MemberId| match *id {
+            id if is_unresponsive(id) => VoterDisk::Unresponsive,
+            id if self.full_disks.is_full(id) => VoterDisk::Full,
+            id if self.raft.is_me(id) && self.is_disk_full() => VoterDisk::Full,
+            _ => VoterDisk::HasSpace,
+        };
+        let configs = self.raft.voter_sets();
+        // A follower does not time silences. A delete that it takes is not counted again, so it trusts only those that answer.
+        let reachable = self.reachable();
+        let responds = |id: &MemberId| {
+            if leads {
+                !is_unresponsive(*id)
+            } else {
+                self.raft.is_me(*id) || reachable.contains(id)
+            }
+        };
+        let voter_set = |voters: &BTreeSet<MemberId>| VoterSet {
+            quorum: voters.len() / 2 + 1,
+            responsive: voters.iter().copied().filter(responds).collect(),
+        };
+        self.budget.set_voters(configs.iter().map(voter_set).collect());
+        let is_refusing = configs
+            .iter()
+            .any(|voters| lacks_space(&voters.iter().map(disk_of).collect::<Vec<_>>()));
+        if self.full_disks.is_refusing.swap(is_refusing, Ordering::Relaxed) == is_refusing {
+            return;
+        }
+        if is_refusing {
+            let full = names(&self.full_members());
+            tracing::warn!(
+                full_members = %full,
+                "disks are full on too many voters: refusing writes that add data; reads, deletes and compactions still \
+                 work; free or add disk space on these members, and writes resume by themselves"
+            );
+        } else {
+            tracing::info!("a quorum has free disk space again: accepting all writes");
+        }
+    }
+
+    /// The members whose disk is full, including this one.
+    pub(crate) fn full_members(&self) -> BTreeSet<MemberId> {
+        let members = self.raft.reader.members();
+        let mut full = self.full_disks.others.lock().clone();
+        full.retain(|id| members.iter().any(|member| member.id == *id));
+        if self.is_disk_full() {
+            full.insert(self.raft.id);
+        }
+        full
+    }
 }
 
 /// True if full disks are the reason why no majority has free space: without them there would be one. If too few voters
 /// respond at all, writes wait for the voters and are not refused.
-fn lacks_room(voters: &[VoterDisk]) -> bool {
+fn lacks_space(voters: &[VoterDisk]) -> bool {
     let majority = voters.len() / 2 + 1;
     let count = |wanted| voters.iter().filter(|disk| **disk == wanted).count();
-    let with_room = count(VoterDisk::HasRoom);
-    with_room < majority && with_room + count(VoterDisk::Full) >= majority
-}
-
-/// True if a disk of this member is full, its log has no space for another segment, or it has none to follow its leader.
-pub(crate) fn is_own_full<E: Environment>(shared: &HealthContext<E>) -> bool {
-    shared.full_disks.was_reported_full() || shared.log.is_full() || shared.budget.is_stuck()
-}
-
-/// True if the other voters that respond and have free space are no quorum.
-pub(crate) fn is_needed<E: Environment>(shared: &HealthContext<E>) -> bool {
-    let reachable = shared.peer_health.reachable();
-    let has_space = |id: &&MemberId| reachable.contains(id) && !shared.full_disks.is_full(**id);
-    let mut configs = shared.view.voter_sets().into_iter();
-    configs.any(|voters| {
-        voters.contains(&shared.settings.id)
-            && voters.iter().filter(has_space).count() <= voters.len() / 2
-    })
-}
-
-/// Records whether a disk of this member is full.
-pub(crate) fn set_own_full<E: Environment>(shared: &HealthContext<E>, is_full: bool) {
-    if shared.full_disks.is_own_full.swap(is_full, Ordering::Relaxed) != is_full {
-        check_majority(shared);
-    }
-}
-
-/// Checks whether a majority of the voters has free disk space, in both halves of a joint configuration. Logs every
-/// change.
-fn check_majority<E: Environment>(shared: &HealthContext<E>) {
-    let now = shared.leadership.now();
-    let leads = shared.leadership.current().leader == Some(shared.settings.id);
-    let silence_max = shared.settings.election_timeout * SILENT_ELECTIONS_MAX;
-    let is_silent = |id| leads && shared.peer_health.silences.of(id, now).time > silence_max;
-    let disk_of = |id: &MemberId| match *id {
-        id if is_silent(id) => VoterDisk::Silent,
-        id if shared.full_disks.is_full(id) => VoterDisk::Full,
-        id if shared.is_me(id) && is_own_full(shared) => VoterDisk::Full,
-        _ => VoterDisk::HasRoom,
-    };
-    let configs = shared.view.voter_sets();
-    // A follower does not time silences. A delete that it takes is not counted again, so it trusts only those that answer.
-    let reachable = shared.peer_health.reachable();
-    let responds = |id: &MemberId| {
-        if leads { !is_silent(*id) } else { shared.is_me(*id) || reachable.contains(id) }
-    };
-    let voter_set = |voters: &BTreeSet<MemberId>| VoterSet {
-        quorum: voters.len() / 2 + 1,
-        responsive: voters.iter().copied().filter(responds).collect(),
-    };
-    shared.budget.set_voters(configs.iter().map(voter_set).collect());
-    let is_refusing =
-        configs.iter().any(|voters| lacks_room(&voters.iter().map(disk_of).collect::<Vec<_>>()));
-    if shared.full_disks.is_refusing.swap(is_refusing, Ordering::Relaxed) == is_refusing {
-        return;
-    }
-    if is_refusing {
-        let full = names(&full_disks(shared));
-        tracing::warn!(
-            full_members = %full,
-            "disks are full on too many voters: refusing writes that add data; reads, deletes and compactions still \
-             work; free or add disk space on these members, and writes resume by themselves"
-        );
-    } else {
-        tracing::info!("a quorum has free disk space again: accepting all writes");
-    }
+    let with_space = count(VoterDisk::HasSpace);
+    with_space < majority && with_space + count(VoterDisk::Full) >= majority
 }
 
 fn names(ids: &BTreeSet<MemberId>) -> String {
     ids.iter().map(MemberId::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The members whose disk is full, including this one.
-pub(crate) fn full_disks<E: Environment>(shared: &HealthContext<E>) -> BTreeSet<MemberId> {
-    let members = shared.reader.members();
-    let mut full = shared.full_disks.others.lock().clone();
-    full.retain(|id| members.iter().any(|member| member.id == *id));
-    if is_own_full(shared) {
-        full.insert(shared.settings.id);
-    }
-    full
-}
-
 #[cfg(test)]
 mod tests {
-    use super::VoterDisk::{Full, HasRoom, Silent};
+    use super::VoterDisk::{Full, HasSpace, Unresponsive};
     use super::*;
 
     #[test]
     fn writes_stop_when_a_majority_would_need_a_full_disk() {
-        assert!(!lacks_room(&[HasRoom]));
-        assert!(lacks_room(&[Full]));
-        assert!(!lacks_room(&[HasRoom, HasRoom, Full]));
-        assert!(lacks_room(&[HasRoom, Full, Full]));
-        assert!(lacks_room(&[HasRoom, Full]), "both of two are a majority");
-        assert!(lacks_room(&[HasRoom, Silent, Full]));
-        assert!(!lacks_room(&[Full, Silent, Silent]), "there is no majority at all");
-        assert!(!lacks_room(&[]));
+        assert!(!lacks_space(&[HasSpace]));
+        assert!(lacks_space(&[Full]));
+        assert!(!lacks_space(&[HasSpace, HasSpace, Full]));
+        assert!(lacks_space(&[HasSpace, Full, Full]));
+        assert!(lacks_space(&[HasSpace, Full]), "both of two are a majority");
+        assert!(lacks_space(&[HasSpace, Unresponsive, Full]));
+        assert!(!lacks_space(&[Full, Unresponsive, Unresponsive]), "there is no majority at all");
+        assert!(!lacks_space(&[]));
     }
 }

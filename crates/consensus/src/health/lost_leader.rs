@@ -2,7 +2,7 @@
 //!
 //! | the leader is | evidence |
 //! |---|---|
-//! | silent | the engine has had no message from it for an election timeout |
+//! | unresponsive | Raft has had no message from it for an election timeout |
 //! | dead | none of its connections to this member is open, and its port refuses a new one |
 //!
 //! Both are judged anew for each question, so an answer is never older than its request. One member's evidence starts no
@@ -18,7 +18,7 @@ use openraft::{Instant, RaftState};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::HealthContext;
+use super::Health;
 use crate::environment::{Environment, Lane};
 use crate::peers::messages::{TypeConfig, Vote, codec};
 
@@ -71,7 +71,7 @@ impl Drop for OpenConnection<'_> {
 pub(crate) struct Followed {
     pub(crate) leader: MemberId,
     pub(crate) vote: Vote,
-    /// The time since the engine's last message from it.
+    /// The time since Raft's last message from it.
     pub(crate) silence: Duration,
 }
 
@@ -82,49 +82,52 @@ pub(crate) enum Loss {
     Dead,
 }
 
-/// None unless this member follows a leader, and may stand for election.
-pub(crate) async fn followed<E: Environment>(shared: &HealthContext<E>) -> Option<Followed> {
-    let leader = shared.voted_leader().filter(|leader| !shared.is_me(leader.id))?;
-    if !shared.is_admitted() || !shared.view.voters().contains(&shared.settings.id) {
-        return None;
-    }
-    // The engine notes a message when it arrives, not when its entries are synced.
-    let read = |state: &RaftState<TypeConfig<E::Runtime>>| {
-        Some((*state.vote_ref(), state.vote_last_modified()?.elapsed()))
-    };
-    let (vote, silence) = shared.engine.with_raft_state(read).await.ok()??;
-    (vote.leader_id.term == leader.term).then_some(Followed { leader: leader.id, vote, silence })
-}
-
-/// Judges whether the leader is lost. `silence_min` is the silence from which on it is.
-pub(crate) async fn loss<E: Environment>(
-    shared: &HealthContext<E>,
-    followed: &Followed,
-    silence_min: Duration,
-) -> Option<Loss> {
-    let has_read = shared.leadership.now() >= *shared.inbound.unread_until.lock();
-    if followed.silence >= silence_min && has_read {
-        return Some(Loss::Silent);
-    }
-    let is_closed = || !shared.inbound.has_any(followed.leader);
-    (is_closed() && refuses(shared, followed.leader).await && is_closed()).then_some(Loss::Dead)
-}
-
-/// True if nothing listens at a member's address. A member that refuses a handshake gives a reason.
-async fn refuses<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> bool {
-    let dialing = Box::pin(shared.peers.dialer.dial::<E::Runtime>(id, Lane::Control));
-    match E::timeout(2 * shared.settings.heartbeat_interval, dialing).await {
-        Ok(Err(error)) => {
-            error.kind() == io::ErrorKind::ConnectionRefused && error.get_ref().is_none()
+impl<E: Environment> Health<E> {
+    /// None unless this member follows a leader, and may stand for election.
+    pub(crate) async fn followed(&self) -> Option<Followed> {
+        let leader = self.raft.voted_leader().filter(|leader| !self.raft.is_me(leader.id))?;
+        if !self.raft.is_admitted() || !self.raft.voters().contains(&self.raft.id) {
+            return None;
         }
-        Ok(Ok(_)) | Err(_) => false,
+        // Raft notes a message when it arrives, not when its entries are synced.
+        let read = |state: &RaftState<TypeConfig<E::Runtime>>| {
+            Some((*state.vote_ref(), state.vote_last_modified()?.elapsed()))
+        };
+        let (vote, silence) = self.raft.openraft.with_raft_state(read).await.ok()??;
+        (vote.leader_id.term == leader.term).then_some(Followed {
+            leader: leader.id,
+            vote,
+            silence,
+        })
     }
-}
 
-/// Answers a peer that has lost the leader with this vote: true if this member has lost it too.
-pub(super) async fn confirm<E: Environment>(shared: &HealthContext<E>, vote: peer::Vote) -> bool {
-    match followed(shared).await.filter(|it| codec::vote_to_wire(&it.vote) == vote) {
-        Some(followed) => loss(shared, &followed, shared.settings.election_timeout).await.is_some(),
-        None => false,
+    /// Judges whether the leader is lost. `silence_min` is the silence from which on it is.
+    pub(crate) async fn loss(&self, followed: &Followed, silence_min: Duration) -> Option<Loss> {
+        let has_read = self.raft.now() >= *self.inbound.unread_until.lock();
+        if followed.silence >= silence_min && has_read {
+            return Some(Loss::Silent);
+        }
+        let is_closed = || !self.inbound.has_any(followed.leader);
+        (is_closed() && self.is_port_closed(followed.leader).await && is_closed())
+            .then_some(Loss::Dead)
+    }
+
+    /// True if nothing listens at a member's address. A member that refuses a handshake gives a reason.
+    async fn is_port_closed(&self, id: MemberId) -> bool {
+        let dialing = Box::pin(self.peers.dialer.dial::<E::Runtime>(id, Lane::Control));
+        match E::timeout(2 * self.raft.heartbeat_interval(), dialing).await {
+            Ok(Err(error)) => {
+                error.kind() == io::ErrorKind::ConnectionRefused && error.get_ref().is_none()
+            }
+            Ok(Ok(_)) | Err(_) => false,
+        }
+    }
+
+    /// Answers a peer that has lost the leader with this vote: true if this member has lost it too.
+    pub(super) async fn confirm_loss(&self, vote: peer::Vote) -> bool {
+        match self.followed().await.filter(|it| codec::vote_to_wire(&it.vote) == vote) {
+            Some(followed) => self.loss(&followed, self.raft.election_timeout()).await.is_some(),
+            None => false,
+        }
     }
 }

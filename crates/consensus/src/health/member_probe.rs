@@ -8,156 +8,151 @@ use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use super::{HealthContext, candidacies, full_disks, lost_leader, standings};
+use super::{Health, standings};
 use crate::environment::Environment;
 use crate::peers::messages::{codec, membership};
 
-/// Asks the member `asked` about the member `about`. None if there is no answer in time.
-pub(crate) async fn ask<E: Environment>(
-    shared: &HealthContext<E>,
-    asked: MemberId,
-    about: MemberId,
-) -> Option<peer::ProbeReply> {
-    let standing = shared.is_me(about).then(|| standings::own(shared)).flatten();
-    let request = peer::ProbeRequest { member_id: about.0, standing, ..Default::default() };
-    send(shared, asked, request).await
-}
-
-/// Sends a probe. None if there is no answer in time.
-pub(crate) async fn send<E: Environment>(
-    shared: &HealthContext<E>,
-    asked: MemberId,
-    request: peer::ProbeRequest,
-) -> Option<peer::ProbeReply> {
-    debug_assert!(!shared.is_me(asked), "member {asked} probes itself");
-    let peer = shared.peers.get(asked);
-    let question = Body::ProbeRequest(peer::ProbeRequest { level: LEVEL, ..request });
-    let asking = peer.control.call::<E::Runtime>(question);
-    let reply = match E::timeout(shared.peer_timeout(), Box::pin(asking)).await {
-        Ok(Ok(Body::ProbeReply(reply))) => Some(reply),
-        Ok(_) | Err(_) => None,
-    };
-    let now = shared.leadership.now();
-    shared.one_way.record_reply(asked, reply.as_ref().is_some_and(|it| it.cannot_connect), now);
-    let reply = reply?;
-    shared.full_disks.record(asked, reply.is_disk_full);
-    shared.budget.record(asked, reply.spare_bytes);
-    if let Some(candidacy) = reply.candidacy {
-        shared.candidacies.record(asked, candidacy);
+impl<E: Environment> Health<E> {
+    /// Asks the member `asked` about the member `about`. None if there is no answer in time.
+    pub(crate) async fn probe(&self, asked: MemberId, about: MemberId) -> Option<peer::ProbeReply> {
+        let standing = self.raft.is_me(about).then(|| self.own_standing()).flatten();
+        let request = peer::ProbeRequest { member_id: about.0, standing, ..Default::default() };
+        self.send_probe(asked, request).await
     }
-    shared.peer_health.record_voters_wanted(asked, reply.voters_wanted);
-    shared.peer_health.clocks.record(asked, reply.unix_seconds, now);
-    shared.peers.levels.announce(asked, reply.level, now);
-    Some(reply)
-}
 
-/// Asks several other members about `about` at once. Those that do not answer in time are left out.
-pub(crate) async fn ask_all<E: Environment>(
-    shared: &HealthContext<E>,
-    asked: impl Iterator<Item = MemberId>,
-    about: MemberId,
-) -> Vec<(MemberId, peer::ProbeReply)> {
-    let asked = asked.filter(|id| !shared.is_me(*id));
-    let asking = asked.map(|id| async move { Some((id, ask(shared, id, about).await?)) });
-    join_all(asking).await.into_iter().flatten().collect()
-}
+    /// Sends a probe. None if there is no answer in time.
+    pub(crate) async fn send_probe(
+        &self,
+        asked: MemberId,
+        request: peer::ProbeRequest,
+    ) -> Option<peer::ProbeReply> {
+        debug_assert!(!self.raft.is_me(asked), "member {asked} probes itself");
+        let peer = self.peers.get(asked);
+        let question = Body::ProbeRequest(peer::ProbeRequest { level: LEVEL, ..request });
+        let asking = peer.control.call::<E::Runtime>(question);
+        let reply = match E::timeout(self.raft.election_timeout(), Box::pin(asking)).await {
+            Ok(Ok(Body::ProbeReply(reply))) => Some(reply),
+            Ok(_) | Err(_) => None,
+        };
+        let now = self.raft.now();
+        self.one_way.record_reply(asked, reply.as_ref().is_some_and(|it| it.cannot_connect), now);
+        let reply = reply?;
+        self.full_disks.record(asked, reply.is_disk_full);
+        self.budget.record(asked, reply.spare_bytes);
+        if let Some(candidacy) = reply.candidacy {
+            self.candidacies.record(asked, candidacy);
+        }
+        self.peer_health.record_voters_wanted(asked, reply.voters_wanted);
+        self.clocks.record(asked, reply.unix_seconds, now);
+        self.peers.versions.announce(asked, reply.level, now);
+        Some(reply)
+    }
 
-/// Answers a peer's probe, and records what the peer says about itself. The probe came on a connection that was opened at
-/// `connected_at`, so the peer has been running since then.
-pub(crate) async fn answer<E: Environment>(
-    shared: &HealthContext<E>,
-    (from, connected_at): (MemberId, Duration),
-    request: &peer::ProbeRequest,
-) -> peer::ProbeReply {
-    let id = MemberId(request.member_id);
-    shared.peers.levels.announce(from, request.level, shared.leadership.now());
-    // A member's standing is accepted from itself only.
-    if let Some(standing) = request.standing.as_ref().filter(|_| from == id) {
-        shared.standings.record(id, standing);
-        if standing.held.is_some() || standings::term_of(standing.vote.as_ref()) > 0 {
-            shared.starts.record_use(id);
+    /// Asks several other members about `about` at once. Those that do not answer in time are left out.
+    pub(crate) async fn probe_all(
+        &self,
+        asked: impl Iterator<Item = MemberId>,
+        about: MemberId,
+    ) -> Vec<(MemberId, peer::ProbeReply)> {
+        let asked = asked.filter(|id| !self.raft.is_me(*id));
+        let asking = asked.map(|id| async move { Some((id, self.probe(id, about).await?)) });
+        join_all(asking).await.into_iter().flatten().collect()
+    }
+
+    /// Answers a peer's probe, and records what the peer says about itself. The probe came on a connection that was opened at
+    /// `connected_at`, so the peer has been running since then.
+    pub(crate) async fn answer_probe(
+        &self,
+        from: MemberId,
+        connected_at: Duration,
+        request: &peer::ProbeRequest,
+    ) -> peer::ProbeReply {
+        let id = MemberId(request.member_id);
+        self.peers.versions.announce(from, request.level, self.raft.now());
+        // A member's standing is accepted from itself only.
+        if let Some(standing) = request.standing.as_ref().filter(|_| from == id) {
+            self.standings.record(id, standing);
+            if standing.held.is_some() || standings::term_of(standing.vote.as_ref()) > 0 {
+                self.starts.record_use(id);
+            }
+        }
+        self.one_way.record_probe(from, self.raft.now());
+        let cannot_connect = self.peers.dialer.cannot_connect(from, connected_at);
+        let mut reply = peer::ProbeReply { cannot_connect, ..self.known_of(id) };
+        if let Some(vote) = request.lost_leader {
+            reply.has_lost_leader = self.confirm_loss(vote).await;
+        }
+        reply.last = self.raft.log_end().map(codec::position_to_wire);
+        match request.first_start.filter(|_| from == id) {
+            Some(start) => self.answer_first_start(from, start, reply).await,
+            None => reply,
         }
     }
-    shared.one_way.record_probe(from, shared.leadership.now());
-    let cannot_connect = shared.peers.dialer.cannot_connect(from, connected_at);
-    let mut reply = peer::ProbeReply { cannot_connect, ..known_of(shared, id) };
-    if let Some(vote) = request.lost_leader {
-        reply.has_lost_leader = lost_leader::confirm(shared, vote).await;
-    }
-    reply.last = shared.log.last().or(shared.log.purged()).map(codec::position_to_wire);
-    match request.first_start.filter(|_| from == id) {
-        Some(start) => answer_first_start(shared, from, start, reply).await,
-        None => reply,
-    }
-}
 
-/// Adds to `reply` what a member with an unused log has to know, and records its start if it asks for that.
-async fn answer_first_start<E: Environment>(
-    shared: &HealthContext<E>,
-    from: MemberId,
-    start: peer::FirstStart,
-    mut reply: peer::ProbeReply,
-) -> peer::ProbeReply {
-    reply.has_log |= shared.starts.has_run(from, Some(start.directory_id));
-    let stored = shared.view.membership();
-    reply.configuration = stored.log_id().as_ref().map(|at| peer::Configuration {
-        membership: membership::encode(stored.membership()),
-        at: Some(codec::log_id_to_wire(at)),
-    });
-    if start.record && !reply.has_log && !reply.removed {
-        let recording = Box::pin(shared.starts.record_start(from, start.directory_id));
-        let recorded = E::timeout(shared.peer_timeout() / 2, recording).await;
-        reply.is_start_recorded = recorded.unwrap_or(false);
+    /// Adds to `reply` what a member with an unused log has to know, and records its start if it asks for that.
+    async fn answer_first_start(
+        &self,
+        from: MemberId,
+        start: peer::FirstStart,
+        mut reply: peer::ProbeReply,
+    ) -> peer::ProbeReply {
+        reply.has_log |= self.starts.has_run(from, Some(start.directory_id));
+        let stored = self.raft.membership();
+        reply.configuration = stored.log_id().as_ref().map(|at| peer::Configuration {
+            membership: membership::encode(stored.membership()),
+            at: Some(codec::log_id_to_wire(at)),
+        });
+        if start.record && !reply.has_log && !reply.removed {
+            let recording = Box::pin(self.starts.record_start(from, start.directory_id));
+            let recorded = E::timeout(self.raft.election_timeout() / 2, recording).await;
+            reply.is_start_recorded = recorded.unwrap_or(false);
+        }
+        reply
     }
-    reply
-}
 
-/// True if this member has seen `id` with a log. A member that has announced its client addresses has had one: the
-/// announcement went through it.
-pub(crate) fn has_seen_log<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> bool {
-    let members = shared.reader.members();
-    let announced = members.iter().any(|member| member.id == id && !member.client_urls.is_empty());
-    announced || shared.view.matched(id).is_some() || shared.starts.has_run(id, None)
-}
-
-/// This member's knowledge of `id`.
-fn known_of<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> peer::ProbeReply {
-    let silence =
-        shared.peer_health.heard_at(id).map(|at| shared.leadership.now().saturating_sub(at));
-    let voters_wanted = shared.settings.autopilot.as_ref().map_or(0, |it| it.voters);
-    peer::ProbeReply {
-        has_log: has_seen_log(shared, id),
-        removed: shared.has_removed(id),
-        begun: shared.has_log(),
-        leads: shared.leadership.current().leader == Some(shared.settings.id),
-        vote: shared.log.vote().as_ref().map(codec::log_vote_to_wire),
-        seen: standings::seen(shared, id),
-        is_disk_full: full_disks::is_own_full(shared),
-        spare_bytes: shared.budget.reported_spare_bytes(),
-        candidacy: Some(candidacies::own(shared).to_wire()),
-        silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
-        voters_wanted: u32::try_from(voters_wanted).unwrap_or(u32::MAX),
-        level: LEVEL,
-        unix_seconds: shared.peer_health.clocks.own().unwrap_or(0),
-        ..peer::ProbeReply::default()
+    /// True if this member has seen `id` with a log. A member that has announced its client addresses has had one: the
+    /// announcement went through it.
+    pub(crate) fn has_seen_log(&self, id: MemberId) -> bool {
+        let members = self.raft.reader.members();
+        let announced =
+            members.iter().any(|member| member.id == id && !member.client_urls.is_empty());
+        announced || self.raft.matched(id).is_some() || self.starts.has_run(id, None)
     }
-}
 
-/// True if any member has seen `id` with a log, false if none has. None if that is not known: no member has, but the
-/// leader, which would know best, did not answer.
-pub(crate) async fn has_log<E: Environment>(
-    shared: &HealthContext<E>,
-    id: MemberId,
-    time_max: Duration,
-) -> Option<bool> {
-    let own = known_of(shared, id);
-    let members = shared.reader.members();
-    let others = members.iter().map(|member| member.id);
-    let others = others.filter(|other| *other != id && !shared.is_me(*other));
-    let asking = others.map(|other| E::timeout(time_max, Box::pin(ask(shared, other, id))));
-    let replies: Vec<_> = join_all(asking).await.into_iter().flatten().flatten().collect();
-    if own.has_log || replies.iter().any(|reply| reply.has_log) {
-        return Some(true);
+    /// This member's knowledge of `id`.
+    fn known_of(&self, id: MemberId) -> peer::ProbeReply {
+        let silence = self.peer_health.heard_at(id).map(|at| self.raft.now().saturating_sub(at));
+        let voters_wanted = self.raft.settings.autopilot.as_ref().map_or(0, |it| it.voters);
+        peer::ProbeReply {
+            has_log: self.has_seen_log(id),
+            removed: self.raft.has_removed(id),
+            begun: self.raft.has_log(),
+            leads: self.raft.leads(),
+            vote: self.raft.log.vote().as_ref().map(codec::log_vote_to_wire),
+            seen: self.standing_of(id),
+            is_disk_full: self.is_disk_full(),
+            spare_bytes: self.budget.reported_spare_bytes(),
+            candidacy: Some(self.own_candidacy().to_wire()),
+            silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
+            voters_wanted: u32::try_from(voters_wanted).unwrap_or(u32::MAX),
+            level: LEVEL,
+            unix_seconds: self.clocks.own().unwrap_or(0),
+            ..peer::ProbeReply::default()
+        }
     }
-    (own.leads || replies.iter().any(|reply| reply.leads)).then_some(false)
+
+    /// True if any member has seen `id` with a log, false if none has. None if that is not known: no member has, but the
+    /// leader, which would know best, did not answer.
+    pub(crate) async fn has_any_seen_log(&self, id: MemberId, time_max: Duration) -> Option<bool> {
+        let own = self.known_of(id);
+        let members = self.raft.reader.members();
+        let others = members.iter().map(|member| member.id);
+        let others = others.filter(|other| *other != id && !self.raft.is_me(*other));
+        let asking = others.map(|other| E::timeout(time_max, Box::pin(self.probe(other, id))));
+        let replies: Vec<_> = join_all(asking).await.into_iter().flatten().flatten().collect();
+        if own.has_log || replies.iter().any(|reply| reply.has_log) {
+            return Some(true);
+        }
+        (own.leads || replies.iter().any(|reply| reply.leads)).then_some(false)
+    }
 }

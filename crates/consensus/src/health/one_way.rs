@@ -10,7 +10,7 @@ use kvorum_types::MemberId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::HealthContext;
+use super::Health;
 use crate::environment::{Environment, Lane};
 
 /// The probes that peers have sent, and the peers that cannot connect to this member.
@@ -53,25 +53,23 @@ impl OneWayLinks {
     }
 }
 
-/// Connects to a peer that answers probes, if the last attempt has failed. Otherwise a member that needs no new connection
-/// would go on reporting a fault that has ended.
-pub(super) async fn retry_if_failed<E: Environment>(shared: &HealthContext<E>, id: MemberId) {
-    let dialer = &shared.peers.dialer;
-    if dialer.cannot_connect(id, Duration::ZERO) {
-        // The dialer records the result.
-        drop(dialer.connect::<E::Runtime>(id, Lane::Control).await);
+impl<E: Environment> Health<E> {
+    /// Connects to a peer that answers probes, if the last attempt has failed. Otherwise a member that needs no new connection
+    /// would go on reporting a fault that has ended.
+    pub(super) async fn retry_if_failed(&self, id: MemberId) {
+        let dialer = &self.peers.dialer;
+        if dialer.cannot_connect(id, Duration::ZERO) {
+            // The dialer records the result.
+            drop(dialer.connect::<E::Runtime>(id, Lane::Control).await);
+        }
     }
-}
 
-/// Closes the connections to a peer that has not answered the probe of `asked_at`, if it has sent one of its own since and
-/// takes no new connection either. A firewall that drops packets leaves the old ones open for many seconds.
-pub(super) async fn close_if_blocked<E: Environment>(
-    shared: &HealthContext<E>,
-    id: MemberId,
-    asked_at: Duration,
-) {
-    let has_probed = shared.one_way.probed_at.lock().get(&id).is_some_and(|at| *at > asked_at);
-    if has_probed && shared.peers.dialer.dial::<E::Runtime>(id, Lane::Control).await.is_err() {
-        shared.peers.get(id).close().await;
+    /// Closes the connections to a peer that has not answered the probe of `asked_at`, if it has sent one of its own since and
+    /// takes no new connection either. A firewall that drops packets leaves the old ones open for many seconds.
+    pub(super) async fn close_if_blocked(&self, id: MemberId, asked_at: Duration) {
+        let has_probed = self.one_way.probed_at.lock().get(&id).is_some_and(|at| *at > asked_at);
+        if has_probed && self.peers.dialer.dial::<E::Runtime>(id, Lane::Control).await.is_err() {
+            self.peers.get(id).close().await;
+        }
     }
 }

@@ -14,24 +14,21 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_types::MemberId;
-use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 
-use super::clocks::Clocks;
-use super::unresponsive::{self, Silences};
-use super::{HealthContext, member_probe, one_way};
+use super::Health;
+use super::unresponsive::Downtimes;
 use crate::environment::{Environment, Observation};
 
 /// The time since which each other member has been in touch, and the time of its last answer.
 #[derive(Default)]
 pub(crate) struct PeerHealth {
     since: Mutex<BTreeMap<MemberId, ContactPeriod>>,
-    pub(crate) silences: Silences,
+    pub(crate) downtimes: Downtimes,
     /// The number of voters that each member with autopilot last reported to want.
     voters_wanted: Mutex<BTreeMap<MemberId, usize>>,
     /// Members with an outstanding probe.
     asked: Mutex<BTreeSet<MemberId>>,
-    pub(crate) clocks: Clocks,
 }
 
 /// The start of a period without gaps.
@@ -46,7 +43,7 @@ struct ContactPeriod {
 impl PeerHealth {
     /// Records an answer on the member's nth connection. Returns how long the member has been in touch.
     fn record_answer(&self, id: MemberId, connection: u64, now: Duration) -> Duration {
-        self.silences.record_answer(id, now);
+        self.downtimes.record_answer(id, now);
         let mut since = self.since.lock();
         let fresh = ContactPeriod { connection, at: now };
         let known = since.entry(id).or_insert(fresh);
@@ -72,7 +69,7 @@ impl PeerHealth {
 
     /// The time of a member's last answer. None if it has never answered.
     pub(crate) fn heard_at(&self, id: MemberId) -> Option<Duration> {
-        self.silences.heard_at(id)
+        self.downtimes.heard_at(id)
     }
 
     /// Records the number of voters that a member wants; 0 if it does not tell.
@@ -93,89 +90,90 @@ impl PeerHealth {
     fn retain(&self, ids: &[MemberId]) {
         self.since.lock().retain(|id, _| ids.contains(id));
         self.voters_wanted.lock().retain(|id, _| ids.contains(id));
-        self.clocks.retain(ids);
     }
 }
 
-/// Sends probes until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>) {
-    let asking = async {
+impl<E: Environment> Health<E> {
+    /// Sends probes until the member stops.
+    pub(crate) async fn run_probes(self: Arc<Self>) {
         loop {
-            let others = others(&shared);
-            unresponsive::update(&shared, &others);
-            shared.peer_health.retain(&others);
-            shared.standings.retain(&others);
-            shared.candidacies.retain(&others);
-            shared.one_way.retain(&others);
-            shared.peers.dialer.retain(&others);
+            let others = self.others();
+            self.update_downtimes(&others);
+            self.peer_health.retain(&others);
+            self.clocks.retain(&others);
+            self.standings.retain(&others);
+            self.candidacies.retain(&others);
+            self.one_way.retain(&others);
+            self.peers.dialer.retain(&others);
             // Each member is probed by a task of its own, so one that does not respond delays no other.
-            for id in others.into_iter().filter(|id| shared.peer_health.asked.lock().insert(*id)) {
-                let shared = shared.clone();
-                E::spawn(async move {
-                    let asked_at = shared.leadership.now();
-                    match ask_one(&shared, id).await {
-                        Some(_) => one_way::retry_if_failed(&shared, id).await,
-                        None => one_way::close_if_blocked(&shared, id, asked_at).await,
-                    }
-                    shared.peer_health.asked.lock().remove(&id);
-                });
+            for id in others.into_iter().filter(|id| self.peer_health.asked.lock().insert(*id)) {
+                E::spawn(self.clone().probe_link(id));
             }
-            shared.pause(shared.settings.election_timeout / 4).await;
+            self.raft.pause(self.raft.election_timeout() / 4).await;
         }
-    };
-    match E::select2(Box::pin(shared.stop.stopped()), Box::pin(asking)).await {
-        Select2::First(()) | Select2::Second(()) => {}
     }
-}
 
-/// The ids of the other members. A member without state takes them from the operator's settings.
-pub(crate) fn others<E: Environment>(shared: &HealthContext<E>) -> Vec<MemberId> {
-    let members = shared.reader.members();
-    let mut ids: Vec<MemberId> = members.iter().map(|member| member.id).collect();
-    if ids.is_empty() {
-        // A joining member may be removed before it has any state. It can learn that only by asking.
-        ids = shared.peers.addresses.known();
-    }
-    // The log may hold a new voter that cannot be applied before that voter has helped to elect a leader.
-    let removed = shared.reader.removed();
-    ids.extend(shared.view.nodes().into_iter().filter(|id| !removed.contains(id)));
-    // A removed member may still be needed for its vote, and over a link with one direction.
-    ids.extend(shared.view.voters());
-    ids.sort_unstable();
-    ids.dedup();
-    ids.retain(|id| !shared.is_me(*id));
-    ids
-}
-
-/// Probes these members now. Returns those that answer within an election timeout, with the time for which each has
-/// been in touch.
-pub(crate) async fn ask<E: Environment>(
-    shared: &HealthContext<E>,
-    ids: &[MemberId],
-) -> BTreeMap<MemberId, Duration> {
-    let asking = ids.iter().map(|id| async move { Some((*id, ask_one(shared, *id).await?)) });
-    join_all(asking).await.into_iter().flatten().collect()
-}
-
-/// Probes a member now. Returns how long it has been in touch, or None if it does not answer within an election
-/// timeout.
-async fn ask_one<E: Environment>(shared: &HealthContext<E>, id: MemberId) -> Option<Duration> {
-    let (peer, observers) = (shared.peers.get(id), &shared.observers);
-    let (asked_at, asked_on) = (shared.leadership.now(), peer.control.connection_count());
-    if member_probe::ask(shared, id, shared.settings.id).await.is_none() {
-        if shared.peer_health.record_miss(id) {
-            observers.report(Observation::Disconnected { peer: id });
+    /// The ids of the other members. A member without state takes them from the operator's settings.
+    pub(crate) fn others(&self) -> Vec<MemberId> {
+        let members = self.raft.reader.members();
+        let mut ids: Vec<MemberId> = members.iter().map(|member| member.id).collect();
+        if ids.is_empty() {
+            // A joining member may be removed before it has any state. It can learn that only by asking.
+            ids = self.peers.addresses.known();
         }
-        return None;
+        // The log may hold a new voter that cannot be applied before that voter has helped to elect a leader.
+        let removed = self.raft.reader.removed();
+        ids.extend(self.raft.nodes().into_iter().filter(|id| !removed.contains(id)));
+        // A removed member may still be needed for its vote, and over a link with one direction.
+        ids.extend(self.raft.voters());
+        ids.sort_unstable();
+        ids.dedup();
+        ids.retain(|id| !self.raft.is_me(*id));
+        ids
     }
-    let (now, connection) = (shared.leadership.now(), peer.control.connection_count());
-    if connection == asked_on {
-        let took = now.saturating_sub(asked_at);
-        observers.report(Observation::RoundTrip { peer: id, took });
-    } else if shared.peer_health.is_reachable(id) {
-        observers.report(Observation::Disconnected { peer: id });
+
+    /// Probes these members now. Returns those that answer within an election timeout, with the time for which each has
+    /// been in touch.
+    pub(crate) async fn uptimes(&self, ids: &[MemberId]) -> BTreeMap<MemberId, Duration> {
+        let asking = ids.iter().map(|id| async move { Some((*id, self.uptime(*id).await?)) });
+        join_all(asking).await.into_iter().flatten().collect()
     }
-    Some(shared.peer_health.record_answer(id, connection, now))
+
+    /// Probes a member now. Returns how long it has been in touch, or None if it does not answer within an election
+    /// timeout.
+    async fn uptime(&self, id: MemberId) -> Option<Duration> {
+        let peer = self.peers.get(id);
+        let (asked_at, asked_on) = (self.raft.now(), peer.control.connection_count());
+        if self.probe(id, self.raft.id).await.is_none() {
+            if self.peer_health.record_miss(id) {
+                self.observers.report(Observation::Disconnected { peer: id });
+            }
+            return None;
+        }
+        let (now, connection) = (self.raft.now(), peer.control.connection_count());
+        if connection == asked_on {
+            let took = now.saturating_sub(asked_at);
+            self.observers.report(Observation::RoundTrip { peer: id, took });
+        } else if self.peer_health.is_reachable(id) {
+            self.observers.report(Observation::Disconnected { peer: id });
+        }
+        Some(self.peer_health.record_answer(id, connection, now))
+    }
+
+    /// The other members that currently answer this one.
+    pub(crate) fn reachable(&self) -> Vec<MemberId> {
+        self.peer_health.reachable()
+    }
+
+    /// Probes a member, and finds out whether the link to it works in one direction only.
+    async fn probe_link(self: Arc<Self>, id: MemberId) {
+        let asked_at = self.raft.now();
+        match self.uptime(id).await {
+            Some(_) => self.retry_if_failed(id).await,
+            None => self.close_if_blocked(id, asked_at).await,
+        }
+        self.peer_health.asked.lock().remove(&id);
+    }
 }
 
 #[cfg(test)]

@@ -8,10 +8,9 @@ use kvorum_proto::peer;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::HealthContext;
+use super::Health;
 use crate::environment::Environment;
 use crate::peers::messages::codec;
-use crate::raft::RaftMember;
 
 /// The newest standing that each other member has reported.
 #[derive(Default)]
@@ -52,30 +51,29 @@ pub(crate) fn term_of(vote: Option<&peer::Vote>) -> u64 {
     vote.map_or(0, |vote| vote.term)
 }
 
-/// This member's standing, for the others. None before this member may vote and accept entries.
-pub(crate) fn own<E: Environment>(shared: &RaftMember<E>) -> Option<peer::Standing> {
-    if !shared.is_admitted() {
-        return None;
+impl<E: Environment> Health<E> {
+    /// This member's standing, for the others. None before this member may vote and accept entries.
+    pub(crate) fn own_standing(&self) -> Option<peer::Standing> {
+        if !self.raft.is_admitted() {
+            return None;
+        }
+        let log = &self.raft.log;
+        let durable = log.durable_index().max(log.purged().map(|purged| purged.index));
+        let held = log.committed().filter(|committed| Some(committed.index) <= durable);
+        Some(peer::Standing {
+            vote: self.raft.sole_member.durable_vote().as_ref().map(codec::vote_to_wire),
+            held: held.map(codec::position_to_wire),
+            acknowledged: None,
+        })
     }
-    let log = &shared.log;
-    let durable = log.durable_index().max(log.purged().map(|purged| purged.index));
-    let held = log.committed().filter(|committed| Some(committed.index) <= durable);
-    Some(peer::Standing {
-        vote: shared.voters.durable_vote().as_ref().map(codec::vote_to_wire),
-        held: held.map(codec::position_to_wire),
-        acknowledged: None,
-    })
-}
 
-/// This member's knowledge of the standing of `id`.
-pub(crate) fn seen<E: Environment>(
-    shared: &HealthContext<E>,
-    id: MemberId,
-) -> Option<peer::Standing> {
-    let acknowledged = shared.view.matched(id).map(codec::position_to_wire);
-    let reported = shared.standings.of(id);
-    (reported.is_some() || acknowledged.is_some())
-        .then(|| peer::Standing { acknowledged, ..reported.unwrap_or_default() })
+    /// This member's knowledge of the standing of `id`.
+    pub(crate) fn standing_of(&self, id: MemberId) -> Option<peer::Standing> {
+        let acknowledged = self.raft.matched(id).map(codec::position_to_wire);
+        let reported = self.standings.of(id);
+        (reported.is_some() || acknowledged.is_some())
+            .then(|| peer::Standing { acknowledged, ..reported.unwrap_or_default() })
+    }
 }
 
 #[cfg(test)]

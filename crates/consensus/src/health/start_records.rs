@@ -13,13 +13,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_disk::{Disk, OpenMode, write_atomically};
+use kvorum_disk::{Disk, write_atomically};
 use kvorum_types::{ByteCursor, MemberId, UnexpectedEnd};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::HealthContext;
-use crate::environment::Environment;
+use super::Health;
+use crate::environment::{Environment, SmallFile, small_file};
 use crate::storage::Transfers;
 
 /// The file's name in the member's directory.
@@ -40,8 +40,7 @@ type Records = BTreeMap<MemberId, u64>;
 
 /// This member's directory id, and its records of the others.
 pub(crate) struct StartRecords {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    file: SmallFile,
     directory_id: u64,
     known: Mutex<Records>,
     /// The records in the file.
@@ -57,7 +56,8 @@ impl StartRecords {
     pub(crate) fn load(
         disk: Arc<dyn Disk>,
         dir: &Path,
-        (is_new, is_needed): (bool, bool),
+        is_new: bool,
+        is_needed: bool,
         random: u64,
     ) -> io::Result<StartRecords> {
         let path = path(dir);
@@ -69,13 +69,11 @@ impl StartRecords {
             disk.create_dir_all(dir)?;
             write_atomically(&*disk, &path, &[&encode(directory_id, &records)])?;
         }
-        let (known, saved) = (Mutex::new(records.clone()), watch::Sender::new(records));
         Ok(StartRecords {
-            disk,
-            path,
+            file: SmallFile { disk, path },
             directory_id,
-            known,
-            saved,
+            known: Mutex::new(records.clone()),
+            saved: watch::Sender::new(records),
             changed: Notify::new(),
             heard_with_log: Mutex::default(),
         })
@@ -143,7 +141,7 @@ impl StartRecords {
             records.len(),
             bytes.len()
         );
-        write_atomically(&*self.disk, &self.path, &[&bytes])?;
+        self.file.write(&bytes)?;
         self.saved.send_replace(records);
         Ok(())
     }
@@ -154,38 +152,33 @@ pub(crate) fn path(dir: &Path) -> PathBuf {
     dir.join(FILE)
 }
 
-/// Saves the records whenever they change, on the checkpoint worker. Runs until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<HealthContext<E>>, transfers: Transfers) {
-    let saving = async {
+impl<E: Environment> Health<E> {
+    /// Saves the records whenever they change, on the checkpoint worker. Runs until the member stops.
+    pub(crate) async fn save_starts(self: Arc<Self>, transfers: Transfers) {
         loop {
-            shared.starts.changed.notified().await;
+            self.starts.changed.notified().await;
             // A removed id is refused anyway.
-            shared.starts.known.lock().retain(|id, _| !shared.has_removed(*id));
-            let starts = shared.starts.clone();
+            self.starts.known.lock().retain(|id, _| !self.raft.has_removed(*id));
+            let starts = self.starts.clone();
             let Ok(saved) = transfers.run(move || starts.save()).await else { return };
             let Err(error) = saved else { continue };
-            if let Some(suppressed) = shared.peers.warnings.pass("records of starts") {
+            if let Some(suppressed) = self.raft.may_warn("records of starts") {
                 tracing::warn!(
                     %error,
                     suppressed,
                     "cannot save which members have started, retrying; new members may have to wait: check the disk"
                 );
             }
-            E::sleep(shared.settings.election_timeout).await;
-            shared.starts.changed.notify_one();
+            E::sleep(self.raft.election_timeout()).await;
+            self.starts.changed.notify_one();
         }
-    };
-    E::select2(Box::pin(shared.stop.stopped()), Box::pin(saving)).await;
+    }
 }
 
 /// The directory id and the records in the file. None if it is missing or damaged.
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<(u64, Records)>> {
-    if !disk.exists(path)? {
-        return Ok(None);
-    }
-    let mut bytes = vec![0; FILE_BYTES_MAX];
-    let length = disk.open(path, OpenMode::Read)?.read_at(0, &mut bytes)?;
-    let found = decode(bytes.get(..length).unwrap_or_default()).ok().flatten();
+    let Some(bytes) = small_file::read(disk, path, FILE_BYTES_MAX)? else { return Ok(None) };
+    let found = decode(&bytes).ok().flatten();
     if found.is_none() {
         tracing::warn!(
             path = %path.display(),
@@ -231,12 +224,8 @@ mod tests {
     const ID: MemberId = MemberId(7);
 
     fn load(disk: &FaultyDisk, is_new: bool, random: u64) -> StartRecords {
-        let loaded = StartRecords::load(
-            Arc::new(disk.clone()),
-            Path::new("/member"),
-            (is_new, true),
-            random,
-        );
+        let loaded =
+            StartRecords::load(Arc::new(disk.clone()), Path::new("/member"), is_new, true, random);
         loaded.expect("no fault is planned")
     }
 

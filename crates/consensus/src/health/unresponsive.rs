@@ -7,29 +7,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvorum_policy::membership::Downtime;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::HealthContext;
+use super::Health;
 use crate::environment::Environment;
 
 /// Number of election timeouts without an answer after which a member is logged. A restart takes less.
-const SILENT_ELECTIONS: u32 = 5;
+const UNRESPONSIVE_ELECTIONS: u32 = 5;
 
 /// The silence of each other member.
 #[derive(Default)]
-pub(crate) struct Silences {
+pub(crate) struct Downtimes {
     contacts: Mutex<BTreeMap<MemberId, Contact>>,
     /// The time of the last update, if there was a quorum then.
     quorum_at: Mutex<Option<Duration>>,
-}
-
-/// The time for which a member has been unresponsive.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Silence {
-    pub(crate) time: Duration,
-    /// False if it is only known since when the member has been listed.
-    pub(crate) has_answered: bool,
 }
 
 #[derive(Default)]
@@ -47,12 +40,12 @@ struct Contact {
 #[derive(Debug, Eq, PartialEq)]
 struct Change {
     id: MemberId,
-    is_silent: bool,
+    is_unresponsive: bool,
     /// Length of the silence, until now or until the member answered.
     silence: Duration,
 }
 
-impl Silences {
+impl Downtimes {
     pub(super) fn record_answer(&self, id: MemberId, now: Duration) {
         let mut contacts = self.contacts.lock();
         let logged_since = contacts.get(&id).and_then(|it| it.logged_since);
@@ -66,17 +59,17 @@ impl Silences {
         self.contacts.lock().get(&id).filter(|it| it.has_answered).map(|it| it.since)
     }
 
-    pub(crate) fn of(&self, id: MemberId, now: Duration) -> Silence {
+    pub(crate) fn of(&self, id: MemberId, now: Duration) -> Downtime {
         self.measure(id, |it| now.saturating_sub(it.since))
     }
 
     /// A member's silence without the time in which there was no quorum. An outage says nothing about a single member.
-    pub(crate) fn with_quorum(&self, id: MemberId) -> Silence {
+    pub(crate) fn with_quorum(&self, id: MemberId) -> Downtime {
         self.measure(id, |it| it.time_with_quorum)
     }
 
-    fn measure(&self, id: MemberId, time: impl Fn(&Contact) -> Duration) -> Silence {
-        let silence = |it: &Contact| Silence { time: time(it), has_answered: it.has_answered };
+    fn measure(&self, id: MemberId, time: impl Fn(&Contact) -> Duration) -> Downtime {
+        let silence = |it: &Contact| Downtime { time: time(it), has_answered: it.has_answered };
         self.contacts.lock().get(&id).map(silence).unwrap_or_default()
     }
 
@@ -103,58 +96,56 @@ impl Silences {
                 Some(_) => counted.saturating_sub(election_timeout),
                 None => counted,
             };
-            let is_silent = silence > SILENT_ELECTIONS * election_timeout;
-            if is_silent != contact.logged_since.is_some() {
+            let is_unresponsive = silence > UNRESPONSIVE_ELECTIONS * election_timeout;
+            if is_unresponsive != contact.logged_since.is_some() {
                 let silence = contact.logged_since.map_or(silence, |at| contact.since - at);
-                contact.logged_since = is_silent.then_some(contact.since);
-                changes.push(Change { id, is_silent, silence });
+                contact.logged_since = is_unresponsive.then_some(contact.since);
+                changes.push(Change { id, is_unresponsive, silence });
             }
         }
         changes
     }
 }
 
-/// Updates the silences, and logs what has changed. `others` are the other members.
-pub(super) fn update<E: Environment>(shared: &HealthContext<E>, others: &[MemberId]) {
-    let has_quorum = shared.leadership.current().leader.is_some() && reaches_quorum(shared);
-    let (now, timeout) = (shared.leadership.now(), shared.settings.election_timeout);
-    for change in shared.peer_health.silences.update(others, has_quorum, now, timeout) {
-        log(shared, &change);
+impl<E: Environment> Health<E> {
+    /// Updates the silences, and logs what has changed. `others` are the other members.
+    pub(super) fn update_downtimes(&self, others: &[MemberId]) {
+        let has_quorum = self.raft.leader().is_some() && self.reaches_quorum();
+        let (now, timeout) = (self.raft.now(), self.raft.election_timeout());
+        for change in self.peer_health.downtimes.update(others, has_quorum, now, timeout) {
+            self.log_change(&change);
+        }
     }
-}
 
-/// True if the voters that answer this member are a quorum. One that has restarted within an election timeout counts.
-pub(super) fn reaches_quorum<E: Environment>(shared: &HealthContext<E>) -> bool {
-    let (health, now) = (&shared.peer_health, shared.leadership.now());
-    let answers = |id: &&MemberId| {
-        shared.is_me(**id)
-            || health.is_reachable(**id)
-            || health.silences.of(**id, now).time < shared.settings.election_timeout
-    };
-    let voter_sets = shared.view.voter_sets();
-    voter_sets.iter().all(|voters| voters.iter().filter(answers).count() > voters.len() / 2)
-}
+    /// True if the voters that answer this member are a quorum. One that has restarted within an election timeout counts.
+    pub(super) fn reaches_quorum(&self) -> bool {
+        let health = &self.peer_health;
+        let now = self.raft.now();
+        let is_recent = |id| health.downtimes.of(id, now).time < self.raft.election_timeout();
+        self.raft.is_quorum(|id| self.raft.is_me(id) || health.is_reachable(id) || is_recent(id))
+    }
 
-fn log<E: Environment>(shared: &HealthContext<E>, change: &Change) {
-    let Change { id: peer, is_silent, silence } = change;
-    let members = shared.reader.members();
-    // The state has no members before the first quorum, and no name of one that has never started.
-    let applied = members.iter().map(|it| (it.id, it.name.as_str()));
-    let initial = shared.settings.initial_members.iter().map(|it| (it.id, it.name.as_str()));
-    let named = applied.chain(initial).find(|(id, name)| id == peer && !name.is_empty());
-    let name = named.map(|(_, name)| name);
-    if !is_silent {
-        tracing::info!(%peer, name, ?silence, "a member answers again");
-    } else if let Some(suppressed) = shared.peers.warnings.pass(&format!("silent: {peer}")) {
-        tracing::warn!(
-            %peer,
-            name,
-            urls = shared.peers.addresses.for_log(*peer),
-            ?silence,
-            suppressed,
-            "a member does not answer: check that it runs and can be reached at its URLs; the cluster continues while a quorum \
-             answers"
-        );
+    fn log_change(&self, change: &Change) {
+        let Change { id: peer, is_unresponsive, silence } = change;
+        let members = self.raft.reader.members();
+        // The state has no members before the first quorum, and no name of one that has never started.
+        let applied = members.iter().map(|it| (it.id, it.name.as_str()));
+        let initial = self.raft.settings.initial_members.iter().map(|it| (it.id, it.name.as_str()));
+        let named = applied.chain(initial).find(|(id, name)| id == peer && !name.is_empty());
+        let name = named.map(|(_, name)| name);
+        if !is_unresponsive {
+            tracing::info!(%peer, name, ?silence, "a member answers again");
+        } else if let Some(suppressed) = self.raft.may_warn(&format!("silent: {peer}")) {
+            tracing::warn!(
+                %peer,
+                name,
+                urls = self.peers.addresses.for_log(*peer),
+                ?silence,
+                suppressed,
+                "a member does not answer: check that it runs and can be reached at its URLs; the cluster continues while a quorum \
+                 answers"
+            );
+        }
     }
 }
 
@@ -167,44 +158,44 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     /// The changes at a second, if the member answered last at `heard_at`.
-    fn at(silences: &Silences, now: u32, heard_at: Option<u32>) -> Vec<(bool, u64)> {
-        heard_at.into_iter().for_each(|at| silences.record_answer(ID, at * SECOND));
-        let changes = silences.update(&[ID], true, now * SECOND, SECOND);
-        changes.iter().map(|change| (change.is_silent, change.silence.as_secs())).collect()
+    fn at(downtimes: &Downtimes, now: u32, heard_at: Option<u32>) -> Vec<(bool, u64)> {
+        heard_at.into_iter().for_each(|at| downtimes.record_answer(ID, at * SECOND));
+        let changes = downtimes.update(&[ID], true, now * SECOND, SECOND);
+        changes.iter().map(|change| (change.is_unresponsive, change.silence.as_secs())).collect()
     }
 
     #[test]
     fn a_silence_is_reported_once_and_so_is_its_end() {
-        let silences = Silences::default();
-        assert_eq!(at(&silences, 10, Some(10)), []);
-        assert_eq!(at(&silences, 15, None), [], "a restart may take that long");
-        assert_eq!(at(&silences, 16, None), [(true, 6)]);
-        assert_eq!(at(&silences, 30, None), []);
-        assert_eq!(at(&silences, 31, Some(30)), [(false, 20)]);
-        assert_eq!(at(&silences, 32, Some(31)), []);
+        let downtimes = Downtimes::default();
+        assert_eq!(at(&downtimes, 10, Some(10)), []);
+        assert_eq!(at(&downtimes, 15, None), [], "a restart may take that long");
+        assert_eq!(at(&downtimes, 16, None), [(true, 6)]);
+        assert_eq!(at(&downtimes, 30, None), []);
+        assert_eq!(at(&downtimes, 31, Some(30)), [(false, 20)]);
+        assert_eq!(at(&downtimes, 32, Some(31)), []);
     }
 
     #[test]
     fn a_member_that_has_never_answered_is_silent_from_its_addition_to_its_removal() {
-        let silences = Silences::default();
-        assert_eq!(at(&silences, 100, None), []);
-        assert_eq!(at(&silences, 106, None), [(true, 6)]);
-        assert_eq!(silences.update(&[], true, 107 * SECOND, SECOND), []);
-        assert_eq!(silences.of(ID, 107 * SECOND).time, Duration::ZERO);
+        let downtimes = Downtimes::default();
+        assert_eq!(at(&downtimes, 100, None), []);
+        assert_eq!(at(&downtimes, 106, None), [(true, 6)]);
+        assert_eq!(downtimes.update(&[], true, 107 * SECOND, SECOND), []);
+        assert_eq!(downtimes.of(ID, 107 * SECOND).time, Duration::ZERO);
     }
 
     #[test]
     fn time_without_a_quorum_is_left_out() {
-        let silences = Silences::default();
+        let downtimes = Downtimes::default();
         let after = |seconds: std::ops::RangeInclusive<u32>, has_quorum| {
-            seconds.for_each(|now| drop(silences.update(&[ID], has_quorum, now * SECOND, SECOND)));
-            silences.with_quorum(ID).time.as_secs()
+            seconds.for_each(|now| drop(downtimes.update(&[ID], has_quorum, now * SECOND, SECOND)));
+            downtimes.with_quorum(ID).time.as_secs()
         };
         assert_eq!(after(0..=4, true), 4);
         assert_eq!(after(5..=60, false), 3, "the quorum was lost before that showed");
         assert_eq!(after(61..=63, true), 5);
         assert_eq!(after(500..=501, true), 5, "this process was paused");
-        silences.record_answer(ID, 502 * SECOND);
+        downtimes.record_answer(ID, 502 * SECOND);
         assert_eq!(after(502..=503, true), 1);
     }
 }

@@ -9,9 +9,9 @@ use super::decisions::{Decision, Job};
 use super::lease_deadlines::{LeaderState, LeaseDeadlines, Slot, State};
 use crate::environment::Step;
 
-/// Maximum time between two looks at the clock while there are leases. The clock may jump: a sleeping thread does not
+/// Maximum time between two readings of the clock while there are leases. The clock may jump: a sleeping thread does not
 /// count the time for which the machine was suspended.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Interval at which a new leader checks whether it has applied an entry of its term.
 const APPLY_INTERVAL: Duration = Duration::from_millis(2);
@@ -136,9 +136,9 @@ impl LeaseDeadlines {
         let left = next.saturating_sub(self.clock.now());
         // The bell wakes the worker earlier if a job ends or the leadership changes.
         let time = if is_busy || is_unconfirmed || state.is_held {
-            LOOK_INTERVAL
+            CHECK_INTERVAL
         } else {
-            left.min(LOOK_INTERVAL)
+            left.min(CHECK_INTERVAL)
         };
         Step::Wait(Some(time))
     }
@@ -150,7 +150,7 @@ fn fitting(counts: impl Iterator<Item = usize>, max: usize) -> usize {
         *sum = sum.saturating_add(count);
         Some(*sum)
     });
-    sums.enumerate().take_while(|(place, sum)| *place == 0 || *sum <= max).count()
+    sums.enumerate().take_while(|(index, sum)| *index == 0 || *sum <= max).count()
 }
 
 #[cfg(test)]

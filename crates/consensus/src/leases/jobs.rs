@@ -3,9 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::Select2;
-
-use super::LeaseContext;
+use super::Leases;
 use super::decisions::{Decision, Job};
 use super::lease_deadlines::{LeaseDeadlines, Slot};
 use crate::environment::{Environment, ProposeError};
@@ -19,7 +17,7 @@ const FULL_DELAY: Duration = Duration::from_millis(500);
 impl LeaseDeadlines {
     fn take_job(&self) -> Option<Job> {
         let mut state = self.state.lock();
-        match std::mem::replace(&mut state.slot, Slot::UnderWay) {
+        match std::mem::replace(&mut state.slot, Slot::InFlight) {
             Slot::Ready(job) => Some(job),
             other => {
                 state.slot = other;
@@ -32,7 +30,7 @@ impl LeaseDeadlines {
     fn finish(&self, job: &Job, outcome: Result<(), ProposeError>) {
         let mut state = self.state.lock();
         let slot = std::mem::replace(&mut state.slot, Slot::Free);
-        assert!(matches!(slot, Slot::UnderWay), "a job of term {} ends without its slot", job.term);
+        assert!(matches!(slot, Slot::InFlight), "a job of term {} ends without its slot", job.term);
         if state.active_term == Some(job.term)
             && let Err(error) = outcome
         {
@@ -62,72 +60,63 @@ struct Postponed {
     due_at: Duration,
 }
 
-/// Proposes the jobs of the worker until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<LeaseContext<E>>) {
-    let deadlines = &shared.lease_deadlines;
-    let proposing = async {
+impl<E: Environment> Leases<E> {
+    /// Proposes the jobs of the worker until the member stops.
+    pub(crate) async fn run_jobs(self: Arc<Self>) {
+        let deadlines = &self.deadlines;
         let mut postponed = Postponed::default();
         loop {
-            if shared.leadership.now() >= postponed.due_at {
+            if self.raft.now() >= postponed.due_at {
                 let due = postponed.decisions.drain(..);
                 due.for_each(|(term, decision)| deadlines.give_back(term, &decision));
-                postponed.due_at = shared.leadership.now() + FULL_DELAY;
+                postponed.due_at = self.raft.now() + FULL_DELAY;
             }
             match deadlines.take_job() {
-                Some(job) => propose(&shared, job, &mut postponed).await,
+                Some(job) => self.propose(job, &mut postponed).await,
                 None if postponed.decisions.is_empty() => deadlines.job_ready.notified().await,
                 None => drop(E::timeout(FULL_DELAY, deadlines.job_ready.notified()).await),
             }
         }
-    };
-    match E::select2(Box::pin(shared.stop.stopped()), Box::pin(proposing)).await {
-        Select2::First(()) | Select2::Second(()) => {}
     }
-}
 
-async fn propose<E: Environment>(shared: &LeaseContext<E>, job: Job, postponed: &mut Postponed) {
-    let (job, _admitted) = admit(shared, job, postponed);
-    let mut outcome = Ok(());
-    if !job.decision.is_empty() {
-        let kind = job.decision.kind();
-        let request = job.request.clone();
-        outcome = shared.proposals.propose_as_leader(job.term, kind, request).await.map(drop);
-    }
-    if outcome.is_err() {
-        E::sleep(RETRY_DELAY).await;
-    }
-    shared.lease_deadlines.finish(&job, outcome);
-}
-
-/// Takes the leases out of an expiry whose tombstones do not fit: a lease may always live longer.
-fn admit<'a, E: Environment>(
-    shared: &'a LeaseContext<E>,
-    job: Job,
-    postponed: &mut Postponed,
-) -> (Job, Vec<Admitted<'a>>) {
-    let budget = &shared.budget;
-    let mut admitted = Vec::new();
-    let leases = match &job.decision {
-        Decision::Expire(leases) if !budget.is_ample(budget.quorum_spare_bytes()) => leases,
-        _ => return (job, admitted),
-    };
-    let (fitting, waiting): (Vec<_>, Vec<_>) = leases.iter().partition(|(id, _)| {
-        let mut cost = Cost::new(&shared.reader, budget.quorum_spare_bytes());
-        cost.add_revoke(*id);
-        cost.bytes()
-            .and_then(|bytes| budget.admit(bytes, 0))
-            .map(|one| admitted.push(one))
-            .is_some()
-    });
-    if !waiting.is_empty() {
-        postponed.decisions.push((job.term, Decision::Expire(waiting)));
-        if let Some(suppressed) = shared.peers.warnings.pass("expiry waits") {
-            tracing::warn!(
-                suppressed,
-                "leases do not expire: the disks have no space for the tombstones of their keys; delete keys, compact \
-                 and defrag"
-            );
+    async fn propose(&self, job: Job, postponed: &mut Postponed) {
+        let (job, _admitted) = self.admit(job, postponed);
+        let mut outcome = Ok(());
+        if !job.decision.is_empty() {
+            let kind = job.decision.kind();
+            let request = job.request.clone();
+            outcome = self.proposals.propose_as_leader(job.term, kind, request).await.map(drop);
         }
+        if outcome.is_err() {
+            E::sleep(RETRY_DELAY).await;
+        }
+        self.deadlines.finish(&job, outcome);
     }
-    (Job::new(job.term, Decision::Expire(fitting)), admitted)
+
+    /// Takes the leases out of an expiry whose tombstones do not fit: a lease may always live longer.
+    fn admit(&self, job: Job, postponed: &mut Postponed) -> (Job, Vec<Admitted<'_>>) {
+        let budget = &self.budget;
+        let mut admitted = Vec::new();
+        let leases = match &job.decision {
+            Decision::Expire(leases) if !budget.is_ample(budget.quorum_spare_bytes()) => leases,
+            _ => return (job, admitted),
+        };
+        let (fitting, waiting): (Vec<_>, Vec<_>) = leases.iter().partition(|(id, _)| {
+            let mut cost = Cost::new(&self.raft.reader, budget.quorum_spare_bytes());
+            cost.add_revoke(*id);
+            let share = cost.bytes().and_then(|bytes| budget.admit(bytes, 0));
+            share.map(|share| admitted.push(share)).is_some()
+        });
+        if !waiting.is_empty() {
+            postponed.decisions.push((job.term, Decision::Expire(waiting)));
+            if let Some(suppressed) = self.raft.may_warn("expiry waits") {
+                tracing::warn!(
+                    suppressed,
+                    "leases do not expire: the disks have no space for the tombstones of their keys; delete keys, compact \
+                     and defrag"
+                );
+            }
+        }
+        (Job::new(job.term, Decision::Expire(fitting)), admitted)
+    }
 }

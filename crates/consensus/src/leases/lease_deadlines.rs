@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::decisions::Job;
-use crate::environment::{Bell, Clock};
+use crate::environment::{Bell, Clock, Settings};
 
 /// Number of leases handled before the lock is released for others.
 const LEASES_PER_TURN: usize = 256;
@@ -72,19 +72,18 @@ pub(super) struct State {
 pub(super) enum Slot {
     Free,
     Ready(Job),
-    UnderWay,
+    InFlight,
 }
 
 impl LeaseDeadlines {
     pub(crate) fn new(
         clock: Arc<Clock>,
         reader: MachineReader,
-        checkpoint_interval: Duration,
-        extend: Duration,
+        settings: &Settings,
         bell: Bell,
     ) -> LeaseDeadlines {
         let state = Mutex::new(State {
-            deadlines: Deadlines::new(checkpoint_interval),
+            deadlines: Deadlines::new(settings.lease_checkpoint_interval),
             active_term: None,
             leads: None,
             leads_since: Duration::ZERO,
@@ -94,6 +93,7 @@ impl LeaseDeadlines {
             is_checkpoints_turn: true,
             sleeps: false,
         });
+        let extend = settings.election_timeout;
         LeaseDeadlines { clock, reader, extend, bell, state, job_ready: Notify::new() }
     }
 
@@ -165,29 +165,17 @@ impl LeaseDeadlines {
         Some(renewed)
     }
 
-    /// The remaining time of leases, as the leader of `term`; None for a lease that does not exist. Returns None if
-    /// this member does not keep the deadlines in that term.
-    pub(crate) fn remaining(&self, term: u64, ids: &[LeaseId]) -> Option<Vec<Option<Duration>>> {
-        self.look_up(ids, |state| state.active_term == Some(term))
-    }
-
-    /// The remaining time of leases as far as this member knows it, whatever the term. Returns None if it keeps no
-    /// deadlines.
-    pub(crate) fn remaining_here(&self, ids: &[LeaseId]) -> Option<Vec<Option<Duration>>> {
-        self.look_up(ids, |state| state.active_term.is_some())
-    }
-
-    fn look_up(
+    /// The remaining time of leases; None for a lease that does not exist. Returns None if this member does not keep the
+    /// deadlines in `term`, or without a term, in any.
+    pub(crate) fn remaining(
         &self,
+        term: Option<u64>,
         ids: &[LeaseId],
-        counts: impl Fn(&State) -> bool,
     ) -> Option<Vec<Option<Duration>>> {
         let mut found = Vec::with_capacity(ids.len());
         for ids in ids.chunks(LEASES_PER_TURN) {
             let state = self.state.lock();
-            if !counts(&state) {
-                return None;
-            }
+            state.active_term.filter(|active| term.is_none_or(|term| term == *active))?;
             let now = self.clock.now();
             found.extend(ids.iter().map(|id| state.deadlines.remaining(*id, now)));
         }

@@ -29,7 +29,7 @@
 //!
 //! # Why a lease does not expire much too late
 //!
-//! The worker reads the clock at least every [`deadline_worker::LOOK_INTERVAL`]. The clock includes the time for which
+//! The worker reads the clock at least every [`deadline_worker::CHECK_INTERVAL`]. The clock includes the time for which
 //! the machine was suspended.
 
 mod deadline_worker;
@@ -40,36 +40,24 @@ mod request_task;
 mod requests;
 mod time_to_live;
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::environment::Environment;
 use crate::raft::RaftMember;
 use crate::reads::Reads;
+use crate::storage::Budget;
 use crate::writes::Proposals;
 
-pub(crate) use self::jobs::run as run_jobs;
 pub(crate) use self::lease_deadlines::{LeaderState, LeaseDeadlines};
-pub(crate) use self::request_task::{
-    answer_follower, keep_alive, keep_alive_now, run as run_requests,
-};
 pub(crate) use self::requests::LeaseRequests;
 pub use self::time_to_live::TimeToLive;
-pub(crate) use self::time_to_live::{ids_by_remaining, time_to_live};
 
-/// Shared state of the tasks that handle leases.
-pub(crate) struct LeaseContext<E: Environment> {
+/// Answers requests about leases, and proposes their expiry.
+pub(crate) struct Leases<E: Environment> {
     pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) proposals: Arc<Proposals>,
-    pub(crate) lease_deadlines: Arc<LeaseDeadlines>,
-    pub(crate) lease_requests: Arc<LeaseRequests>,
-}
-
-impl<E: Environment> Deref for LeaseContext<E> {
-    type Target = RaftMember<E>;
-
-    fn deref(&self) -> &RaftMember<E> {
-        &self.raft
-    }
+    pub(crate) deadlines: Arc<LeaseDeadlines>,
+    pub(crate) requests: Arc<LeaseRequests>,
 }

@@ -22,7 +22,7 @@ pub(super) struct PendingRequest<A> {
     answer: oneshot::Sender<Result<A, LeaseError>>,
     /// Time of arrival, by the member's clock.
     since: Duration,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The remaining time of a lease.
@@ -46,7 +46,7 @@ pub(super) struct Batch {
 /// The queue of pending requests.
 pub(crate) struct LeaseRequests {
     clock: Arc<Clock>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     queue: Mutex<Queue>,
     wake: Notify,
 }
@@ -55,7 +55,7 @@ pub(crate) struct LeaseRequests {
 struct Queue {
     waiting: Batch,
     /// True from the moment the handling task is woken until it finds the queue empty.
-    called: bool,
+    is_awake: bool,
     stopped: bool,
 }
 
@@ -121,8 +121,8 @@ fn take_wanted<A>(waiting: &mut VecDeque<PendingRequest<A>>) -> VecDeque<Pending
 
 impl LeaseRequests {
     pub(crate) fn new(clock: Arc<Clock>) -> LeaseRequests {
-        let places = Arc::new(Semaphore::new(REQUESTS_MAX));
-        LeaseRequests { clock, places, queue: Mutex::default(), wake: Notify::new() }
+        let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
+        LeaseRequests { clock, permits, queue: Mutex::default(), wake: Notify::new() }
     }
 
     /// Renews a lease. Returns its TTL in seconds, or 0 if the lease does not exist.
@@ -140,20 +140,20 @@ impl LeaseRequests {
         id: LeaseId,
         among: impl FnOnce(&mut Batch) -> &mut VecDeque<PendingRequest<A>>,
     ) -> Result<A, LeaseError> {
-        let place = self.places.clone().try_acquire_owned();
-        let place = place.map_err(|_| LeaseError::TooManyRequests)?;
+        let permit = self.permits.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| LeaseError::TooManyRequests)?;
         let (answer, answered) = oneshot::channel();
-        let request = PendingRequest { id, answer, since: self.clock.now(), _place: place };
+        let request = PendingRequest { id, answer, since: self.clock.now(), _permit: permit };
         // In a block, so that the guard is dropped before the wait.
-        let call = {
+        let needs_wake = {
             let mut queue = self.queue.lock();
             if queue.stopped {
                 return Err(LeaseError::Stopped);
             }
             among(&mut queue.waiting).push_back(request);
-            !std::mem::replace(&mut queue.called, true)
+            !std::mem::replace(&mut queue.is_awake, true)
         };
-        if call {
+        if needs_wake {
             self.wake.notify_one();
         }
         answered.await.unwrap_or(Err(LeaseError::Stopped))
@@ -170,7 +170,7 @@ impl LeaseRequests {
         let waiting = &mut queue.waiting;
         let renew = take_wanted(&mut waiting.renew);
         let batch = Batch { renew, look_up: take_wanted(&mut waiting.look_up) };
-        queue.called = !batch.is_empty();
+        queue.is_awake = !batch.is_empty();
         batch
     }
 
@@ -213,16 +213,16 @@ impl LeaseRequests {
             return batch.fail(LeaseError::Stopped);
         }
         put(&mut queue.waiting, batch);
-        let call = !std::mem::replace(&mut queue.called, true);
+        let needs_wake = !std::mem::replace(&mut queue.is_awake, true);
         drop(queue);
-        if call {
+        if needs_wake {
             self.wake.notify_one();
         }
     }
 
     /// True if no request waits for its answer.
     pub(crate) fn is_idle(&self) -> bool {
-        self.places.available_permits() == REQUESTS_MAX
+        self.permits.available_permits() == REQUESTS_MAX
     }
 
     /// Fails the requests that have waited longer than `timeout`.
@@ -247,10 +247,10 @@ mod tests {
     use super::*;
 
     fn request(id: i64) -> (PendingRequest<i64>, oneshot::Receiver<Result<i64, LeaseError>>) {
-        let place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
         let (answer, answered) = oneshot::channel();
         let since = Duration::from_secs(1);
-        (PendingRequest { id: LeaseId(id), answer, since, _place: place }, answered)
+        (PendingRequest { id: LeaseId(id), answer, since, _permit: permit }, answered)
     }
 
     fn batch(requests: impl IntoIterator<Item = PendingRequest<i64>>) -> Batch {

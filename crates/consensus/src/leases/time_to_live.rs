@@ -5,8 +5,7 @@ use std::time::Duration;
 use kvorum_lease::LeaseView;
 use kvorum_types::LeaseId;
 
-use super::LeaseContext;
-use super::lease_deadlines::LeaseDeadlines;
+use super::Leases;
 use super::requests::Remaining;
 use crate::environment::{Environment, LeaseError, ReadBarrierError};
 
@@ -28,34 +27,35 @@ impl TimeToLive {
     }
 }
 
-/// Queries a lease. None if it does not exist.
-pub(crate) async fn time_to_live<E: Environment>(
-    shared: &LeaseContext<E>,
-    id: LeaseId,
-) -> Result<Option<TimeToLive>, LeaseError> {
-    let Remaining { left, read } = shared.lease_requests.look_up(id).await?;
-    let Some(left) = left else { return Ok(None) };
-    if let Some(read) = read {
-        shared.reads.applied_up_to(read.index).await.map_err(|error| match error {
-            ReadBarrierError::TooManyRequests => LeaseError::TooManyRequests,
-            ReadBarrierError::Timeout | ReadBarrierError::TimeoutApplying => LeaseError::Timeout,
-            ReadBarrierError::Stopped => LeaseError::Stopped,
-        })?;
+impl<E: Environment> Leases<E> {
+    /// Queries a lease. None if it does not exist.
+    pub(crate) async fn time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, LeaseError> {
+        let Remaining { left, read } = self.requests.look_up(id).await?;
+        let Some(left) = left else { return Ok(None) };
+        if let Some(read) = read {
+            self.reads.applied_up_to(read.index).await.map_err(|error| match error {
+                ReadBarrierError::TooManyRequests => LeaseError::TooManyRequests,
+                ReadBarrierError::Timeout | ReadBarrierError::TimeoutApplying => {
+                    LeaseError::Timeout
+                }
+                ReadBarrierError::Stopped => LeaseError::Stopped,
+            })?;
+        }
+        let leases = self.raft.reader.leases();
+        let Some(lease) = leases.get(id) else { return Ok(None) };
+        let ttl = i64::try_from(left.as_secs()).unwrap_or(i64::MAX);
+        Ok(Some(TimeToLive { ttl, granted_ttl: lease.ttl, id, leases }))
     }
-    let leases = shared.reader.leases();
-    let Some(lease) = leases.get(id) else { return Ok(None) };
-    let ttl = i64::try_from(left.as_secs()).unwrap_or(i64::MAX);
-    Ok(Some(TimeToLive { ttl, granted_ttl: lease.ttl, id, leases }))
-}
 
-/// The ids of all leases that are applied on this member. If it knows the remaining times, those that expire first come
-/// first.
-pub(crate) fn ids_by_remaining(lease_deadlines: &LeaseDeadlines) -> Vec<LeaseId> {
-    let ids = lease_deadlines.reader.leases().iter().map(|(id, _)| id).collect::<Vec<_>>();
-    let Some(remaining) = lease_deadlines.remaining_here(&ids) else { return ids };
-    let unknown = Duration::MAX;
-    let mut sorted = ids.into_iter().zip(remaining).collect::<Vec<_>>();
-    // The sort is stable: leases that expire at the same time stay ordered by id.
-    sorted.sort_by_key(|(_, remaining)| remaining.unwrap_or(unknown));
-    sorted.into_iter().map(|(id, _)| id).collect()
+    /// The ids of all leases that are applied on this member. If it knows the remaining times, those that expire first come
+    /// first.
+    pub(crate) fn ids_by_remaining(&self) -> Vec<LeaseId> {
+        let ids = self.raft.reader.leases().iter().map(|(id, _)| id).collect::<Vec<_>>();
+        let Some(remaining) = self.deadlines.remaining(None, &ids) else { return ids };
+        let unknown = Duration::MAX;
+        let mut sorted = ids.into_iter().zip(remaining).collect::<Vec<_>>();
+        // The sort is stable: leases that expire at the same time stay ordered by id.
+        sorted.sort_by_key(|(_, remaining)| remaining.unwrap_or(unknown));
+        sorted.into_iter().map(|(id, _)| id).collect()
+    }
 }

@@ -1,70 +1,97 @@
-//! The parts of one running member, for the code that connects them.
+//! The components of one running member.
 
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::environment::{Environment, FatalError};
-use crate::health::HealthContext;
-use crate::leases::LeaseContext;
-use crate::membership::ChangeContext;
-use crate::membership::autopilot::PilotContext;
-use crate::reads::ReadContext;
-use crate::snapshots::SnapshotContext;
-use crate::storage::{Backups, Repairs};
-use crate::writes::WriteContext;
+use super::peer_service::PeerService;
+use crate::elections::Elections;
+use crate::environment::{Bell, Environment, FatalError};
+use crate::health::Health;
+use crate::leases::Leases;
+use crate::membership::Changes;
+use crate::membership::autopilot::Pilot;
+use crate::raft::RaftMember;
+use crate::reads::{ReadIndex, Reads};
+use crate::snapshots::Snapshots;
+use crate::storage::{Backups, Budget, Repairs};
+use crate::writes::{Proposals, Writer};
 
-/// The time limit for the engine's shutdown. The engine waits for a vote that is being made durable, and for nothing
+/// The time limit for Raft's shutdown. Raft waits for a vote that is being made durable, and for nothing
 /// else.
-const ENGINE_END_TIME_MAX: Duration = Duration::from_secs(5);
+const RAFT_END_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The contexts of all parts of one running member.
-pub(crate) struct Shared<E: Environment> {
-    pub(crate) health: Arc<HealthContext<E>>,
-    pub(crate) reading: Arc<ReadContext<E>>,
-    pub(crate) writing: Arc<WriteContext<E>>,
-    pub(crate) leasing: Arc<LeaseContext<E>>,
-    pub(crate) changes: Arc<ChangeContext<E>>,
-    pub(crate) piloting: Arc<PilotContext<E>>,
-    pub(crate) snapshots: Arc<SnapshotContext<E>>,
+/// The components that the public handle calls. No task holds this, but the one that shuts the member down.
+pub(crate) struct Components<E: Environment> {
+    pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) health: Arc<Health<E>>,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) reads: Arc<Reads>,
+    pub(crate) proposals: Arc<Proposals>,
+    pub(crate) writer: Arc<Writer<E>>,
+    pub(crate) read_index: Arc<ReadIndex<E>>,
+    pub(crate) elections: Arc<Elections<E>>,
+    pub(crate) leases: Arc<Leases<E>>,
+    pub(crate) snapshots: Arc<Snapshots<E>>,
+    pub(crate) changes: Arc<Changes<E>>,
+    pub(crate) pilot: Arc<Pilot<E>>,
     pub(crate) backups: Backups,
     pub(crate) repairs: Repairs,
-    /// Wakes every worker.
-    pub(crate) ring_all: Box<dyn Fn() + Send + Sync>,
+    pub(crate) bells: Bells,
 }
 
-impl<E: Environment> Deref for Shared<E> {
-    type Target = HealthContext<E>;
-
-    fn deref(&self) -> &HealthContext<E> {
-        &self.health
+impl<E: Environment> Components<E> {
+    /// The service for the connections of peers. It has no state of its own.
+    pub(crate) fn peer_service(&self) -> Arc<PeerService<E>> {
+        Arc::new(PeerService {
+            raft: self.raft.clone(),
+            health: self.health.clone(),
+            peers: self.raft.peers.clone(),
+            writer: self.writer.clone(),
+            read_index: self.read_index.clone(),
+            elections: self.elections.clone(),
+            leases: self.leases.clone(),
+            snapshots: self.snapshots.clone(),
+            changes: self.changes.clone(),
+        })
     }
-}
 
-impl<E: Environment> Shared<E> {
-    /// Stops the engine, the connections and the workers.
+    /// Stops Raft, the connections and the workers.
     pub(crate) async fn shut_down(&self) {
-        self.stop.stop();
-        match E::timeout(ENGINE_END_TIME_MAX, self.engine.shutdown()).await {
-            Ok(Ok(())) => self.note_engines_end(),
+        self.raft.stop.stop();
+        match E::timeout(RAFT_END_TIME_MAX, self.raft.openraft.shutdown()).await {
+            Ok(Ok(())) if self.raft.failure().is_some() => {}
+            // Any end but a panic leaves its reason in the metrics. A panic is fatal even during a shutdown.
+            Ok(Ok(())) => self.raft.stop.fail(FatalError::Engine("it panicked".to_owned())),
             Ok(Err(error)) => {
                 tracing::warn!(%error, "Raft failed while it stopped: the shutdown continues");
             }
-            // The engine waits for a vote to become durable. No other part of the member depends on it any more.
+            // Raft waits for a vote to become durable. No other part of the member depends on it any more.
             Err(_) => tracing::warn!(
                 "Raft still waits for the disk: the shutdown continues without it; check the disk"
             ),
         }
-        self.peers.close().await;
-        self.stop.stop_workers();
-        (self.ring_all)();
+        self.raft.peers.close().await;
+        self.raft.stop.stop_workers();
+        self.bells.ring_all();
     }
+}
 
-    /// Records a panic of the engine. An engine that ended otherwise has a reason in its state. A panic is a fatal
-    /// error even during a shutdown.
-    fn note_engines_end(&self) {
-        if self.view.failure().is_none() {
-            self.stop.fail(FatalError::Engine("it panicked".to_owned()));
+/// The bells that wake the workers.
+#[derive(Clone, Default)]
+pub(crate) struct Bells {
+    pub(super) writer: Bell,
+    pub(super) reader: Bell,
+    pub(super) applier: Bell,
+    pub(super) maintainer: Bell,
+    pub(super) checkpointer: Bell,
+    pub(super) lease_deadlines: Bell,
+}
+
+impl Bells {
+    pub(super) fn ring_all(&self) {
+        let Bells { writer, reader, applier, maintainer, checkpointer, lease_deadlines } = self;
+        for bell in [writer, reader, applier, maintainer, checkpointer, lease_deadlines] {
+            bell.ring();
         }
     }
 }

@@ -148,6 +148,7 @@ impl DiskWatch {
         // The store has hit a quota of the file system, or another program took the space first.
         let lacks_room = member.reader().store().lacks_room();
         let is_short = lacks_room || check.is_some_and(DiskCheck::is_short);
+        // Backups go first: their space may be enough, so check again at once.
         if is_short && member.abort_backups() {
             info!(
                 available_bytes = check.map(|check| check.available_bytes),

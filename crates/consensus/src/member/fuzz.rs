@@ -10,6 +10,7 @@
 //! | [`membership()`] | an encoded membership |
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,7 @@ use tokio::sync::Semaphore;
 
 use crate::environment::{Bell, Clock, Lane, PipeRx, PipeTx, Stop, TokioRuntime, Transport};
 use crate::peers::messages::{
-    CodecError, Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
+    Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
 };
 use crate::peers::{Addresses, Greeter, Peers};
 use crate::raft::adapters::{Network, NetworkFactory};
@@ -53,16 +54,16 @@ static NODE: Node = Node { peer_urls: Vec::new(), name: String::new() };
 type Config = TypeConfig<TokioRuntime>;
 
 /// Decodes a message of any lane, and encodes the result again.
-pub fn message(bytes: Bytes) -> Result<Bytes, String> {
-    let (id, body) = codec::decode(bytes).map_err(shown)?;
+pub fn message(bytes: Bytes) -> Result<Bytes, Box<dyn Error>> {
+    let (id, body) = codec::decode(bytes)?;
     match body {
         Body::AppendRequest(append) => {
-            let request = codec::append_from_wire::<TokioRuntime>(append).map_err(shown)?;
+            let request = codec::append_from_wire::<TokioRuntime>(append)?;
             Ok(codec::encode_append(id, &request, None).concat().into())
         }
         Body::VoteRequest(vote) => {
             let pre_vote = vote.pre_vote;
-            let request = codec::vote_request_from_wire::<TokioRuntime>(vote).map_err(shown)?;
+            let request = codec::vote_request_from_wire::<TokioRuntime>(vote)?;
             let again = codec::vote_request_to_wire(&request, pre_vote);
             Ok(codec::encode(id, Body::VoteRequest(again)))
         }
@@ -74,11 +75,9 @@ pub fn message(bytes: Bytes) -> Result<Bytes, String> {
                 .and_then(|before| before.checked_add(chunk_bytes as u64));
             let file_bytes = file_bytes.ok_or("a chunk of a file that is too long")?;
             let body = Body::SnapshotChunk(chunk);
-            let chunk = snapshot_receive::expect_chunk(body, number, file_bytes)
-                .map_err(|error| error.to_string())?;
+            let chunk = snapshot_receive::expect_chunk(body, number, file_bytes)?;
             if raw_bytes > 0 {
-                compression::decompress(&chunk.bytes, raw_bytes)
-                    .map_err(|error| error.to_string())?;
+                compression::decompress(&chunk.bytes, raw_bytes)?;
             }
             Ok(codec::encode(id, Body::SnapshotChunk(chunk)))
         }
@@ -87,25 +86,23 @@ pub fn message(bytes: Bytes) -> Result<Bytes, String> {
 }
 
 /// Decodes the votes in a reply. Replies without a vote hold only numbers and texts, and every value of those is valid.
-fn reply(body: Body) -> Result<Body, String> {
+fn reply(body: Body) -> Result<Body, Box<dyn Error>> {
     let vote = |vote| codec::vote_from_wire(vote).map(|vote| codec::vote_to_wire(&vote));
     Ok(match body {
         Body::AppendReply(reply) => {
             let outcome = match reply.outcome.ok_or("an answer without an outcome")? {
-                Outcome::HigherVote(higher) => {
-                    Outcome::HigherVote(vote(Some(higher)).map_err(shown)?)
-                }
+                Outcome::HigherVote(higher) => Outcome::HigherVote(vote(Some(higher))?),
                 outcome => outcome,
             };
             Body::AppendReply(peer::AppendReply { outcome: Some(outcome) })
         }
         Body::VoteReply(reply) => {
-            let vote = Some(vote(reply.vote).map_err(shown)?);
+            let vote = Some(vote(reply.vote)?);
             Body::VoteReply(peer::VoteReply { vote, ..reply })
         }
         // Without a vote, it reports the progress of a transfer or ends a requested one.
         Body::SnapshotAck(ack) if ack.vote.is_some() => {
-            let vote = Some(vote(ack.vote).map_err(shown)?);
+            let vote = Some(vote(ack.vote)?);
             Body::SnapshotAck(peer::SnapshotAck { vote, ..ack })
         }
         other => other,
@@ -128,16 +125,13 @@ pub struct Taken {
 /// Sends a member's requests, each over a connection of its own. Every connection returns the same `answers` after its
 /// last request, and then ends. The first request on a connection has the id 1.
 pub async fn answers(answers: Vec<Bytes>) -> Taken {
-    let (mut factory, option) = (factory(answers), || RPCOption::new(PATIENCE));
+    let mut factory = Arc::new(factory(answers));
+    let option = || RPCOption::new(PATIENCE);
     let (vote, last) = (Vote::new(TERM, 1), log_id(Position::new(TERM - 1, 6)));
     let mut network = client(&mut factory, MemberId(2)).await;
     let request = VoteRequest { vote, last_log_id: Some(last), leadership_transfer: false };
     let voted = NetVote::<Config>::vote(&mut network, request, option()).await;
-    let voted = voted.ok().map(|reply| peer::VoteReply {
-        vote: Some(codec::vote_to_wire(&reply.vote)),
-        granted: reply.vote_granted,
-        last: reply.last_log_id.as_ref().map(codec::log_id_to_wire),
-    });
+    let voted = voted.ok().map(codec::vote_reply_to_wire);
 
     let mut network = client(&mut factory, MemberId(3)).await;
     let request = TransferLeaderRequest::new(Vote::new_committed(TERM, 1), 3, Some(last));
@@ -153,14 +147,10 @@ pub async fn answers(answers: Vec<Bytes>) -> Taken {
 }
 
 /// Decodes a membership, in the format of entries, checkpoints and snapshot headers, and encodes it again.
-pub fn membership(bytes: Bytes) -> Result<Bytes, String> {
-    let membership = membership::decode(bytes).map_err(|error| error.to_string())?;
+pub fn membership(bytes: Bytes) -> Result<Bytes, Box<dyn Error>> {
+    let membership = membership::decode(bytes)?;
     assert!(!membership::seeds(&membership).is_empty(), "a membership without members");
     Ok(membership::encode(&membership))
-}
-
-fn shown(error: CodecError) -> String {
-    error.to_string()
 }
 
 /// The network factory of openraft, connected to [`Script`].
@@ -185,7 +175,7 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
     }
 }
 
-async fn client(factory: &mut NetworkFactory<Script>, to: MemberId) -> Network<Script> {
+async fn client(factory: &mut Arc<NetworkFactory<Script>>, to: MemberId) -> Network<Script> {
     RaftNetworkFactory::<Config>::new_client(factory, to.0, &NODE).await
 }
 

@@ -12,46 +12,39 @@ use kvorum_types::{Incarnation, LeaseId, MemberId};
 use kvorum_wal::WalStats;
 use tokio::sync::watch;
 
-use super::components::Shared;
-use super::peer_service::accept;
-use super::start::{Started, start};
-use crate::elections::{request, transfer};
+use super::components::Components;
+use super::start::start;
 use crate::environment::{
     Environment, EraseError, FatalError, Lane, LeaseError, Observation, ProposeError,
     ReadBarrierError, SnapshotSaved, Start, StartError, TransferError, Transport, WallClock,
     Workers,
 };
-use crate::health::{clocks, full_disks, member_probe};
-use crate::leases::{self, TimeToLive};
-use crate::membership::{
-    MemberChange, MemberChangeError, Reconfiguration, autopilot, discovery, reconfigure,
-};
+use crate::leases::TimeToLive;
+use crate::membership::{MemberChange, MemberChangeError, Reconfiguration};
 use crate::peers::messages::SnapshotTraffic;
 use crate::raft::{Leadership, Status};
-use crate::reads::catch_up;
-use crate::snapshots::{erase, retention};
 use crate::storage::{ApplyFigures, Backup, BackupError, BackupRules, Repairs, backup};
-use crate::writes::{ForwardCheck, MilestoneRecorder, Sender, append, cluster_version, space};
+use crate::writes::{ForwardCheck, MilestoneRecorder, Sender};
 
 /// A member of the Raft group. Clones are handles to the same member.
 pub struct Member<E: Environment> {
-    pub(crate) shared: Arc<Shared<E>>,
+    pub(crate) inner: Arc<Components<E>>,
     #[allow(deprecated, reason = "programs written for 0.2.0 borrow it")]
     pub(crate) defragmenter: OnceLock<machine::Defragmenter>,
 }
 
 impl<E: Environment> Clone for Member<E> {
     fn clone(&self) -> Member<E> {
-        Member { shared: self.shared.clone(), defragmenter: OnceLock::new() }
+        Member { inner: self.inner.clone(), defragmenter: OnceLock::new() }
     }
 }
 
 impl<E: Environment> Member<E> {
-    /// Opens the log and the state, applies entries that are known to be committed, and starts the consensus engine on
+    /// Opens the log and the state, applies entries that are known to be committed, and starts Raft on
     /// the runtime this is called on. The member answers nothing before all of the returned workers run.
     pub async fn start(given: Start<E::Transport>) -> Result<(Member<E>, Workers), StartError> {
-        let Started { shared, workers } = start::<E>(given).await?;
-        Ok((Member { shared, defragmenter: OnceLock::new() }, workers))
+        let (inner, workers) = start::<E>(given).await?;
+        Ok((Member { inner, defragmenter: OnceLock::new() }, workers))
     }
 
     /// Proposes one command of the member's own and waits for its outcome. It needs no permission: requests of clients go
@@ -89,8 +82,8 @@ impl<E: Environment> Member<E> {
         request: Bytes,
         milestones: Option<Arc<MilestoneRecorder>>,
     ) -> Result<PartialReply, ProposeError> {
-        let _admitted = space::admit(&self.shared, kind, &request)?;
-        cluster_version::propose(&self.shared.writing, sender, kind, request, milestones).await
+        let _admitted = self.inner.writer.admit(kind, &request)?;
+        self.inner.writer.propose(sender, kind, request, milestones).await
     }
 
     /// Appends an encoded entry to the log of this leader. Its commands are applied together: no other command comes
@@ -103,86 +96,86 @@ impl<E: Environment> Member<E> {
     /// Appends an entry as [`Member::append`] does, if this member leads in `term`. So no other leader can have written
     /// since the caller read the state in that term.
     pub async fn append_in_term(&self, term: u64, entry: Bytes) -> Result<(), ProposeError> {
-        append::append(&self.shared.writing, &self.shared.reading.reads, term, entry).await
+        self.inner.writer.append(term, entry).await
     }
 
     /// Waits until the entry at `index` is applied here, at most for the time limit of a read. May be called on any runtime.
     pub async fn applied_up_to(&self, index: u64) -> Result<(), ReadBarrierError> {
-        self.shared.reading.reads.applied_up_to(index).await
+        self.inner.reads.applied_up_to(index).await
     }
 
     /// Sets a check for entries that followers forward while this member leads. Commands that it refuses end with
     /// [`ProposeError::NoMemory`]; the others of the entry are sent again. To be called once, when the member has
     /// started.
     pub fn judge_forwarded(&self, admission: ForwardCheck) {
-        self.shared.writing.proposals.judge_forwarded(admission);
+        self.inner.proposals.judge_forwarded(admission);
     }
 
     /// Sets the clock with which this member marks its entries while it leads. Without one, changes have no time. To be
     /// called once, when the member has started.
     pub fn set_wall_clock(&self, clock: WallClock) {
-        self.shared.peer_health.clocks.set_own(clock, self.shared.leadership.now());
+        self.inner.health.clocks.set_own(clock, self.inner.raft.now());
     }
 
     /// True if this member's wall clock is over a minute from those of the majority, or, just after a start without other
     /// voters, behind the whole history. As the leader it then gives changes no time.
     pub fn is_clock_skewed(&self) -> bool {
-        let own = self.shared.peer_health.clocks.own();
-        own.and_then(|own| clocks::skew(&self.shared.health, own)).is_some()
+        let own = self.inner.health.clocks.own();
+        own.and_then(|own| self.inner.health.clock_skew(own)).is_some()
     }
 
     /// Sets a function that is told what a server counts and measures. It must return at once. To be called once, when
     /// the member has started.
     pub fn observe(&self, observer: impl Fn(Observation) + Send + Sync + 'static) {
-        self.shared.observers.set(Box::new(observer));
+        drop(self.inner.health.observers.general.set(Box::new(observer)));
     }
 
     /// Like [`Self::observe`], for the snapshots that this member receives.
     pub fn observe_saves(&self, observer: impl Fn(SnapshotSaved) + Send + Sync + 'static) {
-        self.shared.observers.set_for_saves(Box::new(observer));
+        drop(self.inner.health.observers.saves.set(Box::new(observer)));
     }
 
     /// Waits until this member has applied every write that any member acknowledged before the call, so that a read of
     /// its state is linearizable. May be called on any runtime.
     pub async fn read_barrier(&self) -> Result<(), ReadBarrierError> {
-        if self.shared.voters.decides_alone() && !self.shared.stop.is_stopped() {
+        if self.inner.raft.sole_member.decides_alone() && !self.inner.raft.stop.is_stopped() {
             return Ok(());
         }
-        self.shared.reading.reads.barrier().await
+        self.inner.reads.barrier().await
     }
 
     /// Waits until this member has caught up with its cluster after its start, which means it has applied everything
     /// that was committed then. Its state must not be read before that. May be called on any runtime.
     pub async fn caught_up(&self) -> Result<(), ReadBarrierError> {
-        catch_up::wait(&self.shared.reading).await
+        self.inner.read_index.wait_until_caught_up().await
     }
 
     /// True if the member has caught up, so that [`Member::caught_up`] returns at once.
     pub fn has_caught_up(&self) -> bool {
-        catch_up::is_done(&self.shared.reading)
+        self.inner.read_index.has_caught_up()
     }
 
     /// Renews a lease. Returns the number of seconds it lives at least from now on, whoever leads, or 0 if there is no
     /// such lease. May be called on any runtime.
     pub async fn keep_alive(&self, id: LeaseId) -> Result<i64, LeaseError> {
-        leases::keep_alive(&self.shared.leasing, id).await
+        self.inner.leases.keep_alive(id).await
     }
 
     /// Renews a lease without asking other members, as [`Member::keep_alive`] does where this member is alone in its
     /// cluster. None if the renewal has to wait.
     pub fn keep_alive_now(&self, id: LeaseId) -> Option<i64> {
-        leases::keep_alive_now(&self.shared.leasing, id)
+        self.inner.leases.keep_alive_now(id)
     }
 
     /// The remaining time of a lease and its keys; none if there is no such lease. May be called on any runtime.
     pub async fn time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, LeaseError> {
-        leases::time_to_live(&self.shared.leasing, id).await
+        self.inner.leases.time_to_live(id).await
     }
 
     /// All leases that are applied here; on the leader, in the order in which they expire. With a million leases this
     /// takes a while.
     pub fn leases(&self) -> Vec<LeaseId> {
-        leases::ids_by_remaining(&self.shared.leasing.lease_deadlines)
+        self.inner.leases.ids_by_remaining()
     }
 
     /// Makes a backup of the state as it is currently published. May be called on any runtime.
@@ -192,7 +185,7 @@ impl<E: Environment> Member<E> {
 
     /// Pins the state as it is currently published.
     pub async fn pin(&self) -> Result<machine::Pin, BackupError> {
-        self.shared.backups.pin().await
+        self.inner.backups.pin().await
     }
 
     /// Makes a backup of a pinned state, or of the current one.
@@ -201,14 +194,14 @@ impl<E: Environment> Member<E> {
         pin: Option<machine::Pin>,
         rules: BackupRules,
     ) -> Result<Backup, BackupError> {
-        let shared = &self.shared;
-        let (backups, state) = (&shared.backups, (&shared.reader, &*shared.stop));
-        backup::back_up::<E::Runtime>(backups, state, (shared.settings.cluster, pin), rules).await
+        let Components { raft, backups, .. } = &*self.inner;
+        let cluster = raft.settings.cluster;
+        backup::back_up::<E::Runtime>(backups, &raft.reader, &raft.stop, cluster, pin, rules).await
     }
 
     /// Ends backups that take up disk space; their readers get an error. True if there were any.
     pub fn abort_backups(&self) -> bool {
-        self.shared.backups.abort_all()
+        self.inner.backups.abort_all()
     }
 
     /// The former name of [`Member::abort_backups`].
@@ -219,71 +212,71 @@ impl<E: Environment> Member<E> {
 
     /// True if the member is stopping or has stopped. Long operations should end then.
     pub fn is_stopped(&self) -> bool {
-        self.shared.stop.is_stopped()
+        self.inner.raft.stop.is_stopped()
     }
 
     /// Frees disk space that this member can spare while one of its disks has only `available_bytes` left; None: there
     /// is enough.
     pub async fn make_room(&self, available_bytes: Option<u64>) {
-        retention::make_room(&self.shared.snapshots, available_bytes).await;
+        self.inner.snapshots.make_room(available_bytes).await;
     }
 
     /// Shortens the log while a disk of this member nears its limit. Unlike [`Member::make_room`], this keeps the
     /// entries that followers still need.
     pub fn shorten_log(&self, available_bytes: u64) {
-        retention::shorten_log(&self.shared.snapshots, available_bytes);
+        self.inner.snapshots.shorten_log(available_bytes);
     }
 
     /// Removes the files of the log and the manifests that exist now. After a defragmentation of the store, no file then holds
     /// what its compaction has removed. Followers that lag behind need a snapshot afterwards.
     pub async fn erase_old_files(&self) -> Result<(), EraseError> {
-        erase::erase(&self.shared.snapshots).await
+        self.inner.snapshots.erase().await
     }
 
     /// The amount of snapshot data that this member has sent to others.
     pub fn snapshot_traffic(&self) -> SnapshotTraffic {
-        self.shared.snapshots.transfers.sent.read()
+        *self.inner.snapshots.transfers.sent.lock()
     }
 
     /// Reports whether a disk of this member is full. A member with a full disk gives up the leadership, and does not
     /// count towards the majority with free space that writes need.
     pub fn set_disk_full(&self, is_full: bool) {
-        full_disks::set_own_full(&self.shared, is_full);
+        self.inner.health.set_disk_full(is_full);
     }
 
     /// The members whose disk is full, as far as this one knows.
     pub fn full_disks(&self) -> BTreeSet<MemberId> {
-        full_disks::full_disks(&self.shared)
+        self.inner.health.full_members()
     }
 
     /// True while writes that add data are refused because no majority of the voters has free disk space.
     pub fn is_refusing_for_room(&self) -> bool {
-        self.shared.full_disks.is_refusing()
+        self.inner.health.full_disks.is_refusing()
     }
 
     /// True while this member takes no entries from its leader, for lack of disk space.
     pub fn is_stuck_for_space(&self) -> bool {
-        self.shared.budget.is_stuck()
+        self.inner.budget.is_stuck()
     }
 
     /// The time for which a request may wait for its outcome.
     pub fn request_timeout(&self) -> Duration {
-        self.shared.settings.request_timeout()
+        self.inner.raft.request_timeout()
     }
 
     /// The state machine, for reading.
     pub fn reader(&self) -> &MachineReader {
-        &self.shared.reader
+        &self.inner.raft.reader
     }
 
     /// The repairs of damaged records, for reads that have met one.
     pub fn repairs(&self) -> &Repairs {
-        &self.shared.repairs
+        &self.inner.repairs
     }
 
     /// Reads and verifies the manifests, and returns the errors. If one is damaged, a new checkpoint is begun.
     pub async fn verify_manifests(&self) -> Vec<machine::CheckpointError> {
-        let snapshots = &self.shared.snapshots;
+        let snapshots = &self.inner.snapshots;
         let checkpoints = snapshots.transfers.checkpoints.clone();
         let errors =
             snapshots.transfers.run(move || checkpoints.examine()).await.unwrap_or_default();
@@ -295,41 +288,41 @@ impl<E: Environment> Member<E> {
 
     /// The counters and the state of the write-ahead log.
     pub fn log_stats(&self) -> WalStats {
-        self.shared.log.stats()
+        self.inner.raft.log.stats()
     }
 
     /// The counters of applied entries.
     pub fn apply_figures(&self) -> ApplyFigures {
-        self.shared.snapshots.applier.figures()
+        self.inner.snapshots.applier.figures()
     }
 
     /// The number of this run of the member.
     pub fn incarnation(&self) -> Incarnation {
-        self.shared.incarnation
+        self.inner.raft.incarnation
     }
 
     /// This member's view of the cluster and of its own log.
     pub fn status(&self) -> Status {
-        let shared = &self.shared;
-        let leadership = shared.leadership.current();
-        let applied_index = shared.reader.applied().map(|position| position.index);
+        let raft = &self.inner.raft;
+        let leadership = raft.leadership.current();
+        let applied_index = raft.reader.applied().map(|position| position.index);
         // Read after `applied_index`, so that it is not below it.
-        let committed_index = shared.log.committed().map(|position| position.index);
+        let committed_index = raft.log.committed().map(|position| position.index);
         let committed_index = committed_index.max(applied_index);
-        let last = shared.log.last().or(shared.log.purged());
-        let id = shared.settings.id;
-        let members = shared.reader.members();
+        let last = raft.log_end();
+        let id = raft.id;
+        let members = raft.reader.members();
         let is_learner = members.iter().any(|member| member.id == id && member.is_learner);
         Status {
             id,
-            cluster: shared.settings.cluster,
-            incarnation: shared.incarnation,
+            cluster: raft.settings.cluster,
+            incarnation: raft.incarnation,
             leader: leadership.leader,
             term: leadership.term,
             last_index: last.map(|position| position.index).max(committed_index),
             committed_index,
             applied_index,
-            purged_index: shared.view.purged_index().min(applied_index),
+            purged_index: raft.purged_index().min(applied_index),
             is_leader: leadership.leader == Some(id),
             is_learner,
         }
@@ -337,40 +330,40 @@ impl<E: Environment> Member<E> {
 
     /// The last index that is synced to this member's own disks, either as an entry or as a state that covers it.
     pub fn durable_index(&self) -> Option<u64> {
-        let log = &self.shared.log;
+        let log = &self.inner.raft.log;
         log.durable_index().max(log.purged().map(|purged| purged.index))
     }
 
     /// The voters of the newest membership that this member knows: one set, or two in a joint configuration. Each set
     /// needs a majority of its own.
     pub fn voters(&self) -> Vec<BTreeSet<MemberId>> {
-        self.shared.view.voter_sets()
+        self.inner.raft.voter_sets()
     }
 
     /// The other members that currently answer this one.
     pub fn reachable(&self) -> Vec<MemberId> {
-        self.shared.peer_health.reachable()
+        self.inner.health.reachable()
     }
 
     /// The last log index that another member is known to hold. Only the leader knows.
     pub fn matched(&self, id: MemberId) -> Option<u64> {
-        self.shared.view.matched(id).map(|position| position.index)
+        self.inner.raft.matched(id).map(|position| position.index)
     }
 
     /// The last log index that another member is known to hold. A follower knows it from that member's own reports,
     /// several in an election timeout.
     pub fn held_by(&self, id: MemberId) -> Option<u64> {
-        self.matched(id).or_else(|| self.shared.standings.held_by(id))
+        self.matched(id).or_else(|| self.inner.health.standings.held_by(id))
     }
 
     /// A channel that follows the current leader and term.
     pub fn watch_status(&self) -> watch::Receiver<Leadership> {
-        self.shared.leadership.watch()
+        self.inner.raft.leadership.watch()
     }
 
     /// The time since this member lost its last leader. None while it has one, and before the first.
     pub fn leaderless_time(&self) -> Option<Duration> {
-        self.shared.leadership.leaderless_time()
+        self.inner.raft.leadership.leaderless_time()
     }
 
     /// Serves one connection that a peer opened, until it closes. To be called on the runtime the member was started
@@ -382,63 +375,63 @@ impl<E: Environment> Member<E> {
         tx: <E::Transport as Transport>::Tx,
         rx: <E::Transport as Transport>::Rx,
     ) {
-        accept(self.shared.clone(), lane, from, (tx, rx)).await;
+        self.inner.peer_service().accept(lane, from, tx, rx).await;
     }
 
     /// The reason why this member waits instead of taking part in its cluster, with the next step: it may be a copy, or
     /// its peers have gone on without it. None if it has no such doubt.
     pub fn doubt(&self) -> Option<String> {
-        self.shared.doubts.first()
+        self.inner.health.doubts.first()
     }
 
     /// Transfers the leadership to `to`, or to the voter whose log is most complete, and waits until another member
     /// leads. To be called on the runtime the member was started on.
     pub async fn transfer_leadership(&self, to: Option<MemberId>) -> Result<(), TransferError> {
-        transfer(&self.shared, to).await
+        self.inner.elections.transfer(to).await
     }
 
     /// Asks the leader to transfer the leadership to this member; the status shows the result. To be called on the runtime
     /// the member was started on.
     pub async fn request_leadership(&self) {
-        request::ask(&self.shared).await;
+        self.inner.elections.ask_to_lead().await;
     }
 
     /// True if any member has seen `id` with a log, false if none has, none if that is not known now. To be called on
     /// the runtime the member was started on.
     pub async fn has_seen_log(&self, id: MemberId) -> Option<bool> {
-        member_probe::has_log(&self.shared, id, self.shared.peer_timeout()).await
+        self.inner.health.has_any_seen_log(id, self.inner.raft.election_timeout()).await
     }
 
     /// True if a start of `id` is recorded on this member's disk, so that `id` is refused here after a wipe.
     pub fn has_recorded_start(&self, id: MemberId) -> bool {
-        self.shared.starts.is_saved(id)
+        self.inner.health.starts.is_saved(id)
     }
 
     /// The members of the cluster, for a member that joins it. To be called on the runtime the member was started on.
     pub async fn discovery_reply(&self) -> DiscoverReply {
-        discovery::reply(&self.shared.changes).await
+        self.inner.changes.discovery_reply().await
     }
 
     /// Answers a member with autopilot that has no usable log. The caller has checked its proof. To be called on the runtime
     /// the member was started on.
     pub async fn answer_newcomer(&self, newcomer: Newcomer) -> JoinReply {
-        autopilot::answer(&self.shared.piloting, newcomer).await
+        self.inner.pilot.answer(newcomer).await
     }
 
     /// True if `id` was removed and counts for no majority any more, so that its connections can be refused. Until then
     /// a removed member must still be let in.
     pub fn has_removed(&self, id: MemberId) -> bool {
-        self.shared.has_removed(id)
+        self.inner.raft.has_removed(id)
     }
 
     /// True if this member's vote counts, as far as it knows. A new voter may get it only after it has caught up.
     pub fn has_vote(&self) -> bool {
-        self.shared.view.has_vote(self.shared.settings.id)
+        self.inner.raft.has_vote(self.inner.raft.id)
     }
 
     /// True if this member has autopilot, and is a listed learner for which no vote is free.
     pub fn is_spare(&self) -> bool {
-        autopilot::is_spare(&self.shared.health)
+        self.inner.pilot.is_spare()
     }
 
     /// Changes the members of the cluster, and returns them once the change is applied here and counts for the quorum. To
@@ -448,24 +441,24 @@ impl<E: Environment> Member<E> {
         change: MemberChange,
         rules: Reconfiguration,
     ) -> Result<Vec<machine::Member>, MemberChangeError> {
-        reconfigure::change(&self.shared.changes, change, rules).await
+        self.inner.changes.change(change, rules).await
     }
 
-    /// Stops the engine, answers all waiting requests, and lets the workers finish. Does not transfer the leadership
+    /// Stops Raft, answers all waiting requests, and lets the workers finish. Does not transfer the leadership
     /// first. To be called on the runtime the member was started on.
     pub async fn shutdown(&self) {
-        self.shared.shut_down().await;
+        self.inner.shut_down().await;
     }
 
     /// Stops the member because of an error found outside of it, in a read of its state. The first error counts.
     pub fn fail(&self, error: FatalError) {
-        self.shared.stop.fail(error);
+        self.inner.raft.stop.fail(error);
     }
 
     /// Resolves with the error that stopped the member, or that came up while it stopped. Never resolves while the
     /// member runs, or after a clean shutdown.
     pub fn fatal(&self) -> impl Future<Output = FatalError> + Send + 'static {
-        let stop = self.shared.stop.clone();
+        let stop = self.inner.raft.stop.clone();
         async move { stop.wait_for_fatal().await }
     }
 }

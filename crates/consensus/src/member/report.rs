@@ -18,10 +18,9 @@ use kvorum_proto::peer::{
 };
 use kvorum_types::{KeyRange, MemberId, UsageCounter};
 
+use super::components::Components;
 use super::handle::Member;
 use crate::environment::Environment;
-use crate::health::{full_disks, peer_health};
-use crate::writes::space;
 
 /// The time limit of [`Member::checked_report`].
 pub const PROGRESS_CHECK_TIME_MAX: Duration = Duration::from_secs(2);
@@ -29,7 +28,7 @@ pub const PROGRESS_CHECK_TIME_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The first cluster version whose members send reports.
-const REPORT_LEVEL: u32 = 2;
+const REPORT_VERSION: u32 = 2;
 
 /// The indexes of a member's log at one moment.
 #[derive(Clone, Copy)]
@@ -60,11 +59,8 @@ impl<E: Environment> Member<E> {
         // Boxed, since the type of a dial is too deep for the callers of this one.
         let probing = self.probe_peers().boxed();
         let (mut progress, reachable) = join(self.check_progress(), probing).await;
-        let answers = |id: &&MemberId| self.shared.is_me(**id) || reachable.contains(id);
-        let reaches = |leader| match self.shared.is_me(leader) {
-            true => {
-                self.voters().iter().all(|all| all.iter().filter(answers).count() > all.len() / 2)
-            }
+        let reaches = |leader| match self.inner.raft.is_me(leader) {
+            true => self.inner.raft.is_quorum(|id| id == leader || reachable.contains(&id)),
             false => reachable.contains(&leader),
         };
         if progress != Progress::Current && !self.status().leader.is_some_and(reaches) {
@@ -75,7 +71,7 @@ impl<E: Environment> Member<E> {
 
     /// The members, to be asked for their reports. Before the first entry is applied they come from the settings.
     pub fn known_members(&self) -> Vec<machine::Member> {
-        let settings = &self.shared.settings;
+        let settings = &self.inner.raft.settings;
         let mut members = self.reader().members().to_vec();
         if members.is_empty() {
             members.extend(settings.initial_members.iter().map(|initial| machine::Member {
@@ -101,18 +97,19 @@ impl<E: Environment> Member<E> {
         reports: Vec<(machine::Member, Option<Report>)>,
         alarms: &[Alarm],
     ) -> ClusterView {
-        let settings = &self.shared.settings;
+        let settings = &self.inner.raft.settings;
         let members = reports.into_iter().map(|(member, report)| MemberView {
             id: member.id.0,
             name: member.name,
             peer_urls: member.peer_urls,
             client_urls: member.client_urls,
             is_learner: member.is_learner,
-            predates_reports: self.shared.peers.levels.is_below(member.id, REPORT_LEVEL),
+            predates_reports: self.inner.raft.peers.versions.is_below(member.id, REPORT_VERSION),
             report,
         });
         let corrupt = alarms.iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);
         let view = self.reader().store().view();
+        let heartbeat_millis = settings.heartbeat_interval.as_millis();
         let quotas = self.reader().quotas();
         ClusterView {
             cluster_id: settings.cluster.0,
@@ -125,11 +122,7 @@ impl<E: Environment> Member<E> {
             compact_revision: view.compact_revision(),
             has_users: self.reader().auth().is_enabled(),
             has_autopilot: settings.autopilot.is_some(),
-            heartbeat_millis: settings
-                .heartbeat_interval
-                .as_millis()
-                .try_into()
-                .unwrap_or(u64::MAX),
+            heartbeat_millis: heartbeat_millis.try_into().unwrap_or(u64::MAX),
             ..ClusterView::default()
         }
     }
@@ -137,10 +130,10 @@ impl<E: Environment> Member<E> {
     /// The peers that answer now. The regular probes take an election timeout to notice one that has just failed.
     async fn probe_peers(&self) -> Vec<MemberId> {
         let probe = |id: MemberId| async move {
-            let asking = async move { peer_health::ask(&self.shared.health, &[id]).await };
+            let asking = async move { self.inner.health.uptimes(&[id]).await };
             E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(asking)).await.ok()?.into_keys().next()
         };
-        let probes = peer_health::others(&self.shared.health).into_iter().map(probe);
+        let probes = self.inner.health.others().into_iter().map(probe);
         join_all(probes).await.into_iter().flatten().collect()
     }
 
@@ -162,6 +155,7 @@ impl<E: Environment> Member<E> {
         if E::timeout(PROGRESS_CHECK_TIME_MAX, Box::pin(checking)).await.is_ok() {
             return Progress::Current;
         }
+        // The check has timed out: name the first stage that has not moved at all.
         let now = self.indexes();
         let is_stuck = |before: u64, after: u64| before == after && after < target(now);
         if is_stuck(before.committed, now.committed) {
@@ -188,13 +182,13 @@ impl<E: Environment> Member<E> {
     }
 
     fn raft_state(&self, progress: Progress, reachable: &[MemberId]) -> RaftState {
-        let shared = &self.shared;
+        let Components { raft, health, writer, .. } = &*self.inner;
         let status = self.status();
-        let last = shared.log.last().or(shared.log.purged()).max(shared.reader.applied());
+        let last = raft.log_end().max(raft.reader.applied());
         let voters = self.voters().into_iter();
         let voters = voters.map(|ids| VoterSet { ids: ids.iter().map(|id| id.0).collect() });
-        let others = peer_health::others(shared).into_iter();
-        let split_from = others.filter(|id| shared.peers.refusals.has_split(*id));
+        let others = health.others().into_iter();
+        let split_from = others.filter(|id| raft.peers.refusals.has_split(*id));
         let wait =
             || self.doubt().unwrap_or_else(|| "its peers have yet to confirm its start".to_owned());
         RaftState {
@@ -206,10 +200,10 @@ impl<E: Environment> Member<E> {
             last_term: last.map_or(0, |last| last.term),
             last_index: last.map_or(0, |last| last.index),
             purged_index: status.purged_index.unwrap_or(0),
-            wait: (!shared.is_admitted()).then(wait),
+            wait: (!raft.is_admitted()).then(wait),
             split_from: split_from.map(|id| id.0).collect(),
-            is_disk_full: full_disks::is_own_full(shared),
-            refuses_puts: space::refuses_puts(shared),
+            is_disk_full: health.is_disk_full(),
+            refuses_puts: writer.refuses_puts(),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Membership changes, and the reasons why one is refused.
 
+use kvorum_machine::CommandError;
+use kvorum_policy::membership::rules::Violation;
 use kvorum_types::MemberId;
 
 use crate::environment::ProposeError;
@@ -59,4 +61,15 @@ pub enum MemberChangeError {
     /// The change could not be proposed, or was refused when it was applied.
     #[error(transparent)]
     Propose(#[from] ProposeError),
+}
+
+impl From<Violation> for MemberChangeError {
+    fn from(violation: Violation) -> MemberChangeError {
+        match violation {
+            Violation::NotEnoughStarted => MemberChangeError::NotEnoughStarted,
+            Violation::Unhealthy => MemberChangeError::Unhealthy,
+            Violation::LearnerNotReady => MemberChangeError::LearnerNotReady,
+            Violation::Observer => ProposeError::Command(CommandError::MemberNotLearner).into(),
+        }
+    }
 }

@@ -1,26 +1,23 @@
-//! The leader's task that keeps openraft's configuration in line with the members: it takes the steps of `config_diff`.
+//! The leader's task that keeps openraft's configuration in line with the members: it takes the steps of [`ConfigDiff`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvorum_machine as machine;
+use kvorum_policy::membership::configuration::{ConfigDiff, Step};
 use kvorum_proto::entry::{CommandKind, MemberPromote};
 use kvorum_types::MemberId;
-use openraft::async_runtime::Select2;
 use openraft::entry::RaftPayload;
 use openraft::{ChangeMembers, Precondition};
 use prost::Message;
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
-use super::ChangeContext;
-use super::config_diff::{ConfigDiff, Step};
-use crate::elections::transfer;
+use super::Changes;
 use crate::environment::Environment;
-use crate::health::peer_health;
 use crate::peers::messages::{Membership, Node, Payload, StoredMembership};
-use crate::raft::progress;
 
 /// Wakes the task that changes the configuration, and serializes membership changes.
 #[derive(Default)]
@@ -75,147 +72,138 @@ impl Configure {
     }
 }
 
-/// Runs until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<ChangeContext<E>>) {
-    let mut kept_up = BTreeMap::new();
-    let following = async {
+impl<E: Environment> Changes<E> {
+    /// Runs until the member stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut kept_up = BTreeMap::new();
         loop {
-            let called = Box::pin(shared.configure.wake.notified());
-            drop(E::timeout(shared.interval(shared.settings.heartbeat_interval), called).await);
-            while take_next_step(&shared).await {}
-            if shared.settings.auto_promote && shared.settings.autopilot.is_none() {
-                promote(&shared, &mut kept_up).await;
+            let called = Box::pin(self.configure.wake.notified());
+            drop(E::timeout(self.raft.interval(self.raft.heartbeat_interval()), called).await);
+            while self.take_next_step().await {}
+            if self.raft.settings.auto_promote && self.raft.settings.autopilot.is_none() {
+                self.promote(&mut kept_up).await;
             }
         }
-    };
-    match E::select2(Box::pin(shared.stop.stopped()), Box::pin(following)).await {
-        Select2::First(()) | Select2::Second(()) => {}
     }
-}
 
-/// openraft's configuration, if this member leads and may change it now.
-pub(crate) fn committed_config<E: Environment>(
-    shared: &ChangeContext<E>,
-) -> Option<Arc<StoredMembership>> {
-    let term = shared.view.leading_term()?;
-    let applied = shared.reader.applied()?;
-    shared.view.settled_membership().filter(|_| applied.term == term)
-}
+    /// openraft's configuration, if this member leads and may change it now.
+    pub(crate) fn committed_config(&self) -> Option<Arc<StoredMembership>> {
+        self.current_term()?;
+        self.raft.settled_membership()
+    }
 
-/// Takes the next step. False if there is none, or if it is not possible now.
-async fn take_next_step<E: Environment>(shared: &ChangeContext<E>) -> bool {
-    let _turn = shared.configure.lock().await;
-    let Some((stored, step)) = next(shared) else { return false };
-    take_step(shared, &stored, step).await
-}
+    /// Takes the next step. False if there is none, or if it is not possible now.
+    async fn take_next_step(&self) -> bool {
+        let _turn = self.configure.lock().await;
+        let Some(stored) = self.committed_config() else { return false };
+        let within = self.raft.election_timeout();
+        let is_heard = |id| self.raft.is_heard(MemberId(id), within);
+        let next = self.config_diff(&stored).step(is_heard, |id| self.keeps_up(id));
+        let Some(step) = next else { return false };
+        tracing::info!("{step}");
+        let taken = E::timeout(2 * within, Box::pin(self.take_step(&stored, step))).await;
+        if let Ok(Err(error)) = &taken {
+            let error = error.to_string();
+            tracing::debug!(error, "cannot change the Raft configuration now, will retry");
+        }
+        // The change is committed. The metrics may show it a moment later.
+        matches!(taken, Ok(Ok(())))
+    }
 
-fn next<E: Environment>(shared: &ChangeContext<E>) -> Option<(Arc<StoredMembership>, Step)> {
-    let stored = committed_config(shared)?;
-    let members = shared.reader.members();
-    let membership = stored.membership();
-    let diff = ConfigDiff { me: shared.settings.id.0, membership, members: &members };
-    let step = diff.step(is_heard(shared), keeps_up(shared))?;
-    Some((stored, step))
-}
+    /// Compares a Raft configuration with the members.
+    pub(super) fn config_diff(&self, stored: &StoredMembership) -> ConfigDiff {
+        ConfigDiff {
+            me: self.raft.id.0,
+            members: self.raft.member_facts(),
+            nodes: stored.nodes().map(|(id, node)| (*id, node.peer_urls.clone())).collect(),
+            voters: stored.voter_ids().collect(),
+            is_joint: stored.membership().get_joint_config().len() > 1,
+        }
+    }
 
-fn is_heard<E: Environment>(shared: &ChangeContext<E>) -> impl Fn(u64) -> bool + '_ {
-    |id| progress::is_heard(shared, MemberId(id), shared.settings.election_timeout)
-}
+    /// True for a member that can be counted on for a majority: it has all entries from an election timeout ago.
+    fn keeps_up(&self, id: u64) -> bool {
+        self.raft.keeps_up(MemberId(id), self.raft.election_timeout())
+    }
 
-/// True for a member that can be counted on for a majority: it has all entries from an election timeout ago.
-fn keeps_up<E: Environment>(shared: &ChangeContext<E>) -> impl Fn(u64) -> bool + '_ {
-    |id| progress::keeps_up(shared, MemberId(id), shared.settings.election_timeout)
-}
+    /// Asks the other voters now, and returns true if those that respond are a majority after the step. A voter that responded
+    /// a moment ago may be gone.
+    async fn keeps_quorum(&self, stored: &StoredMembership, step: &Step) -> bool {
+        let diff = self.config_diff(stored);
+        let changed = match *step {
+            Step::Remove(id) if diff.is_voter(id) => id,
+            Step::Promote(id) if !self.keeps_up(id) => id,
+            _ => return true,
+        };
+        let others = stored.voter_ids().filter(|other| ![changed, diff.me].contains(other));
+        let answers = self.health.uptimes(&others.map(MemberId).collect::<Vec<_>>()).await;
+        let responds = |other| other == diff.me || answers.contains_key(&MemberId(other));
+        if diff.is_voter(changed) {
+            diff.can_lose(changed, responds)
+        } else {
+            diff.can_gain(responds)
+        }
+    }
 
-/// Asks the other voters now, and returns true if those that respond are a majority after the step. A voter that responded
-/// a moment ago may be gone.
-async fn keeps_quorum<E: Environment>(
-    shared: &ChangeContext<E>,
-    stored: &StoredMembership,
-    step: &Step,
-) -> bool {
-    let (members, membership) = (shared.reader.members(), stored.membership());
-    let diff = ConfigDiff { me: shared.settings.id.0, membership, members: &members };
-    let changed = match *step {
-        Step::Remove(id) if diff.is_voter(id) => id,
-        Step::Promote(id) if !keeps_up(shared)(id) => id,
-        _ => return true,
-    };
-    let others = membership.voter_ids().filter(|other| ![changed, diff.me].contains(other));
-    let answers = peer_health::ask(shared, &others.map(MemberId).collect::<Vec<_>>()).await;
-    let responds = |other| other == diff.me || answers.contains_key(&MemberId(other));
-    if diff.is_voter(changed) { diff.can_lose(changed, responds) } else { diff.can_gain(responds) }
-}
-
-/// Takes a step. False if that is not possible now.
-async fn take_step<E: Environment>(
-    shared: &ChangeContext<E>,
-    stored: &StoredMembership,
-    step: Step,
-) -> bool {
-    tracing::info!("{step}");
-    let taking = async {
-        match &step {
-            Step::TransferLeadership => {
-                transfer(shared, None).await.map_err(|error| error.to_string())
-            }
+    /// Takes a step, and waits until it is committed. An error is only logged: the next comparison finds the step again.
+    async fn take_step(
+        &self,
+        stored: &StoredMembership,
+        step: Step,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        if !self.keeps_quorum(stored, &step).await {
+            return Err("too few of the other voters respond".into());
+        }
+        let mut voters: BTreeSet<u64> = stored.voter_ids().collect();
+        let mut nodes: BTreeMap<_, _> = stored.nodes().map(|(id, it)| (*id, it.clone())).collect();
+        match step.clone() {
+            Step::TransferLeadership => return Ok(self.elections.transfer(None).await?),
             Step::Finish => {
                 let none = ChangeMembers::AddVoterIds(BTreeSet::new());
-                let finished = shared.engine.change_membership(none, false).await;
-                finished.map(drop).map_err(|error| error.to_string())
+                return Ok(self.raft.openraft.change_membership(none, false).await.map(drop)?);
             }
-            Step::UpdateUrls(id, node) => {
-                let moved = ChangeMembers::SetNodes(BTreeMap::from([(*id, node.clone())]));
-                let moved = shared.engine.change_membership(moved, false).await;
-                moved.map(drop).map_err(|error| error.to_string())
+            Step::UpdateUrls(id, peer_urls) => {
+                let node = Node { peer_urls, ..nodes.remove(&id).unwrap_or_default() };
+                let moved = ChangeMembers::SetNodes(BTreeMap::from([(id, node)]));
+                return Ok(self.raft.openraft.change_membership(moved, false).await.map(drop)?);
             }
-            _ if !keeps_quorum(shared, stored, &step).await => {
-                Err("too few of the other voters respond".to_owned())
+            Step::Remove(id) => {
+                voters.remove(&id);
+                nodes.remove(&id);
             }
-            Step::Remove(_) | Step::Add(..) | Step::Promote(_) => {
-                append(shared, stored, &step).await
-            }
+            Step::Add(id, peer_urls) => nodes.entry(id).or_default().peer_urls = peer_urls,
+            Step::Promote(id) => voters.extend([id]),
         }
-    };
-    let time_limit = 2 * shared.settings.election_timeout;
-    match E::timeout(time_limit, Box::pin(taking)).await {
-        // The change is committed. The metrics may show it a moment later.
-        Ok(Ok(())) => true,
-        Ok(Err(error)) => {
-            tracing::debug!(error, "cannot change the Raft configuration now, will retry");
-            false
-        }
-        Err(_) => false,
+        // One voter changes at most, so the new configuration needs no joint one before it.
+        check_step(stored.membership(), &voters, &step);
+        let membership = Membership::new(vec![voters], nodes)?;
+        let unchanged =
+            Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
+        self.raft.openraft.append_membership(membership, Payload::blank(), [unchanged]).await?;
+        Ok(())
     }
-}
 
-async fn append<E: Environment>(
-    shared: &ChangeContext<E>,
-    stored: &StoredMembership,
-    step: &Step,
-) -> Result<(), String> {
-    let membership = stored.membership();
-    let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
-    let mut nodes: BTreeMap<u64, Node> =
-        membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
-    match step {
-        Step::Remove(id) => {
-            voters.remove(id);
-            nodes.remove(id);
+    /// Promotes learners that have kept up with the leader for an election timeout.
+    async fn promote(&self, kept_up: &mut BTreeMap<MemberId, Duration>) {
+        let Some(term) = self.raft.leading_term() else { return kept_up.clear() };
+        let now = self.raft.now();
+        let members = self.raft.reader.members();
+        let keeping_up = |member: &&machine::Member| {
+            member.is_learner && !member.is_observer && self.keeps_up(member.id.0)
+        };
+        let since = |member: &machine::Member| kept_up.get(&member.id).copied().unwrap_or(now);
+        *kept_up = members.iter().filter(keeping_up).map(|m| (m.id, since(m))).collect();
+        let ready = kept_up.iter().find(|(_, since)| now - **since >= self.raft.election_timeout());
+        let Some((id, _)) = ready else { return };
+        tracing::info!(member = %id, "promoting a learner that keeps up with the leader");
+        let request = MemberPromote { member_id: id.0 }.encode_to_vec().into();
+        let kind = CommandKind::MemberPromote;
+        let proposed = self.proposals.propose_as_leader(term, kind, request).await;
+        if let Err(error) = proposed {
+            tracing::debug!(%error, "the learner was not promoted, will retry");
         }
-        Step::Add(id, node) => {
-            nodes.insert(*id, node.clone());
-        }
-        Step::Promote(id) => {
-            voters.insert(*id);
-        }
-        Step::Finish | Step::UpdateUrls(..) | Step::TransferLeadership => {}
+        kept_up.clear();
     }
-    check_step(membership, &voters, step);
-    let membership = Membership::new(vec![voters], nodes).map_err(|error| error.to_string())?;
-    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
-    let appended = shared.engine.append_membership(membership, Payload::blank(), [unchanged]).await;
-    appended.map(drop).map_err(|error| error.to_string())
 }
 
 /// Checks that every quorum of `voters` overlaps every quorum of the configuration before the step (Raft thesis 4.1).
@@ -223,31 +211,4 @@ fn check_step(before: &Membership, voters: &BTreeSet<u64>, step: &Step) {
     assert!(before.get_joint_config().len() <= 1, "{step:?} from the joint configuration {before}");
     let changed_count = voters.symmetric_difference(&before.voter_ids().collect()).count();
     assert!(changed_count <= 1 && !voters.is_empty(), "{step:?} turns {before} into {voters:?}");
-}
-
-/// Promotes learners that have kept up with the leader for an election timeout.
-async fn promote<E: Environment>(
-    shared: &ChangeContext<E>,
-    kept_up: &mut BTreeMap<MemberId, Duration>,
-) {
-    let Some(leader) = shared.voted_leader().filter(|leader| shared.is_me(leader.id)) else {
-        return kept_up.clear();
-    };
-    let now = shared.leadership.now();
-    let members = shared.reader.members();
-    let keeping_up = |member: &&machine::Member| {
-        member.is_learner && !member.is_observer && keeps_up(shared)(member.id.0)
-    };
-    let since = |member: &machine::Member| kept_up.get(&member.id).copied().unwrap_or(now);
-    *kept_up = members.iter().filter(keeping_up).map(|m| (m.id, since(m))).collect();
-    let ready = kept_up.iter().find(|(_, since)| now - **since >= shared.settings.election_timeout);
-    let Some((id, _)) = ready else { return };
-    tracing::info!(member = %id, "promoting a learner that keeps up with the leader");
-    let request = MemberPromote { member_id: id.0 }.encode_to_vec().into();
-    let kind = CommandKind::MemberPromote;
-    let proposed = shared.proposals.propose_as_leader(leader.term, kind, request).await;
-    if let Err(error) = proposed {
-        tracing::debug!(%error, "the learner was not promoted, will retry");
-    }
-    kept_up.clear();
 }

@@ -3,42 +3,31 @@
 pub(crate) mod admission;
 pub(crate) mod autopilot;
 mod change;
-mod config_diff;
-pub(crate) mod configure;
-pub(crate) mod discovery;
-mod exclusion;
+mod configure;
+mod discovery;
 mod following;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
-mod rules;
 
-use std::ops::Deref;
 use std::sync::Arc;
 
+use crate::elections::Elections;
 use crate::environment::Environment;
-use crate::health::HealthContext;
+use crate::health::Health;
+use crate::raft::RaftMember;
 use crate::reads::Reads;
-use crate::storage::Transfers;
-use crate::writes::Proposals;
+use crate::writes::{Proposals, Writer};
 
 pub use self::change::{MemberChange, MemberChangeError, Reconfiguration};
 pub(crate) use self::configure::Configure;
-pub(crate) use self::removal::RemovalMarker;
 
-/// Shared state of the tasks that change the members.
-pub(crate) struct ChangeContext<E: Environment> {
-    pub(crate) health: Arc<HealthContext<E>>,
+/// Changes the members, and makes the Raft configuration follow.
+pub(crate) struct Changes<E: Environment> {
+    pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) health: Arc<Health<E>>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) proposals: Arc<Proposals>,
-    pub(crate) transfers: Transfers,
-    pub(crate) configure: Configure,
-    pub(crate) removal_marker: RemovalMarker,
-}
-
-impl<E: Environment> Deref for ChangeContext<E> {
-    type Target = HealthContext<E>;
-
-    fn deref(&self) -> &HealthContext<E> {
-        &self.health
-    }
+    pub(crate) writer: Arc<Writer<E>>,
+    pub(crate) elections: Arc<Elections<E>>,
+    pub(crate) configure: Arc<Configure>,
 }

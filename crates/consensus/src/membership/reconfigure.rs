@@ -4,11 +4,11 @@
 //! they cannot be repeated when the change is applied. What depends on the list of members alone is checked there.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_machine::{self as machine, BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandError};
+use kvorum_policy::membership::rules::ChangeRules;
 use kvorum_proto::entry::{
     Batch, Command, CommandKind, Entry, MemberAdd, MemberPromote, MemberRemove, MemberUpdate,
 };
@@ -19,15 +19,11 @@ use kvorum_types::{Incarnation, MemberId, Position};
 use openraft::async_runtime::Select2;
 use prost::Message;
 
+use super::Changes;
 use super::change::{MemberChange, MemberChangeError, Reconfiguration};
-use super::rules::ChangeRules;
-use super::{ChangeContext, following};
 use crate::environment::{Environment, ProposeError};
-use crate::health::peer_health;
 use crate::peers::CallError;
 use crate::peers::messages::codec;
-use crate::raft::progress;
-use crate::writes::{WriteContext, append};
 
 /// The delay before looking for a leader again.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -50,200 +46,252 @@ struct EncodedChange {
     request: Bytes,
 }
 
-/// Changes the members, and returns them as they are once this member has applied the change, and openraft's configuration
-/// has followed.
-pub(crate) async fn change<E: Environment>(
-    shared: &ChangeContext<E>,
-    change: MemberChange,
-    rules: Reconfiguration,
-) -> Result<Vec<machine::Member>, MemberChangeError> {
-    let _unanswered = shared.configure.register_change();
-    let since = shared.leadership.now();
-    let left =
-        || (since + shared.settings.request_timeout()).saturating_sub(shared.leadership.now());
-    let committed = commit(shared, &encode(change.clone(), rules), rules.strict).await;
-    let position = match &committed {
-        Ok(position) => *position,
-        // The retry of a removal that timed out must not say that it is done before it is.
-        Err(MemberChangeError::Propose(ProposeError::Command(CommandError::MemberNotFound)))
-            if matches!(change, MemberChange::Remove { id } if shared.view.has_member(id)) =>
-        {
-            shared.reader.applied().unwrap_or_default()
-        }
-        Err(_) => return committed.map(|_| Vec::new()),
-    };
-    let removed = match change {
-        MemberChange::Remove { id } => Some(id),
-        _ => None,
-    };
-    let following = async {
-        match removed.is_some_and(|id| shared.is_me(id)) {
-            true => following::wait_for_release(shared).await,
-            false => following::wait(shared, (&change, position), rules.strict).await,
-        }
-    };
-    let following = E::select2(Box::pin(following), Box::pin(shared.stop.stopped()));
-    match E::timeout(left(), following).await {
-        Ok(Select2::First(())) => {}
-        Ok(Select2::Second(())) => return Err(ProposeError::Stopped.into()),
-        Err(_) => return Err(ProposeError::Timeout.into()),
-    }
-    committed?;
-    if let MemberChange::Promote { id } = change {
-        // The promotion stands without the vote, as an addition does.
-        let time_limit = left().min(2 * shared.settings.election_timeout);
-        drop(E::timeout(time_limit, Box::pin(following::wait_for_vote(shared, id))).await);
-    }
-    // A removed member may never apply its removal.
-    Ok(shared
-        .reader
-        .members()
-        .iter()
-        .filter(|member| Some(member.id) != removed)
-        .cloned()
-        .collect())
-}
-
-/// Makes a change that this leader has decided and checked itself. No other leader is asked.
-pub(crate) async fn decide<E: Environment>(
-    shared: &ChangeContext<E>,
-    change: MemberChange,
-) -> Result<(), MemberChangeError> {
-    match change_as_leader(shared, &encode(change, UNCHECKED), UNCHECKED.strict).await {
-        Attempt::Done(_) => Ok(()),
-        Attempt::Refused(error) => Err(error),
-        Attempt::NotLeader => Err(ProposeError::NotLeader.into()),
-    }
-}
-
-/// Removes members and adds or promotes their successor, as this leader has decided and checked itself. All changes are in
-/// one entry, so no later leader finds only some of them.
-pub(crate) async fn replace<E: Environment>(
-    shared: &ChangeContext<E>,
-    removed: &[MemberId],
-    successor: MemberChange,
-) -> Result<(), MemberChangeError> {
-    let _turn = shared.configure.lock().await;
-    let term = current_term(shared).ok_or(ProposeError::NotLeader)?;
-    let members = shared.reader.members();
-    // An operator may have removed one of them since the decision.
-    let is_listed = |id: &MemberId| members.iter().any(|member| member.id == *id);
-    let is_heir_gone = matches!(&successor, MemberChange::Promote { id } if !is_listed(id));
-    if is_heir_gone || !removed.iter().all(is_listed) {
-        return Err(applied(CommandError::MemberNotFound));
-    }
-    let changes = removed.iter().map(|id| MemberChange::Remove { id: *id }).chain([successor]);
-    let entry = encode_entry(shared.incarnation, changes);
-    let writing =
-        WriteContext { health: shared.health.clone(), proposals: shared.proposals.clone() };
-    let appending = Box::pin(append::append(&writing, &shared.reads, term, entry));
-    let time_limit = shared.settings.request_timeout();
-    E::timeout(time_limit, appending).await.map_err(|_| ProposeError::Timeout)??;
-    shared.configure.wake();
-    match removed.iter().all(|id| shared.reader.removed().contains(id)) {
-        true => Ok(()),
-        false => Err(ProposeError::LeaderChanged.into()),
-    }
-}
-
-/// The term in which this member leads, once its list of members is current: everything of earlier terms is applied.
-fn current_term<E: Environment>(shared: &ChangeContext<E>) -> Option<u64> {
-    let term = shared.view.leading_term()?;
-    shared.reader.applied().is_some_and(|applied| applied.term == term).then_some(term)
-}
-
-/// Has the leader check and apply a change. Returns a position at which it is applied.
-async fn commit<E: Environment>(
-    shared: &ChangeContext<E>,
-    encoded: &EncodedChange,
-    is_strict: bool,
-) -> Result<Position, MemberChangeError> {
-    let since = shared.leadership.now();
-    loop {
-        if shared.stop.is_stopped() {
-            return Err(ProposeError::Stopped.into());
-        }
-        let waited = shared.leadership.now().saturating_sub(since);
-        let Some(left) = shared.settings.request_timeout().checked_sub(waited) else {
-            let timeout = shared.settings.election_timeout;
-            return Err(shared.leadership.timeout_error(since, timeout).into());
-        };
-        let tried = match shared.voted_leader() {
-            Some(leader) if shared.is_me(leader.id) => {
-                change_as_leader(shared, encoded, is_strict).await
+impl<E: Environment> Changes<E> {
+    /// Changes the members, and returns them as they are once this member has applied the change, and openraft's configuration
+    /// has followed.
+    pub(crate) async fn change(
+        &self,
+        change: MemberChange,
+        rules: Reconfiguration,
+    ) -> Result<Vec<machine::Member>, MemberChangeError> {
+        let _unanswered = self.configure.register_change();
+        let since = self.raft.now();
+        let left = || (since + self.raft.request_timeout()).saturating_sub(self.raft.now());
+        let committed = self.commit(&encode(change.clone(), rules), rules.strict).await;
+        let position = match &committed {
+            Ok(position) => *position,
+            // The retry of a removal that timed out must not say that it is done before it is.
+            Err(MemberChangeError::Propose(ProposeError::Command(
+                CommandError::MemberNotFound,
+            ))) if matches!(change, MemberChange::Remove { id } if self.raft.has_member(id)) => {
+                self.raft.reader.applied().unwrap_or_default()
             }
-            Some(leader) => forward_to_leader(shared, leader.id, encoded, is_strict, left).await,
-            None => Attempt::NotLeader,
+            Err(_) => return committed.map(|_| Vec::new()),
         };
-        match tried {
-            Attempt::Done(position) => return Ok(position),
-            Attempt::Refused(error) => return Err(error),
-            Attempt::NotLeader => E::sleep(RETRY_DELAY).await,
+        let removed = match change {
+            MemberChange::Remove { id } => Some(id),
+            _ => None,
+        };
+        // The change is applied. The answer waits until it also counts for the quorum.
+        let following = async {
+            match removed.is_some_and(|id| self.raft.is_me(id)) {
+                true => self.wait_for_release().await,
+                false => self.wait_until_followed(&change, position, rules.strict).await,
+            }
+        };
+        let following = E::select2(Box::pin(following), Box::pin(self.raft.stop.stopped()));
+        match E::timeout(left(), following).await {
+            Ok(Select2::First(())) => {}
+            Ok(Select2::Second(())) => return Err(ProposeError::Stopped.into()),
+            Err(_) => return Err(ProposeError::Timeout.into()),
+        }
+        committed?;
+        if let MemberChange::Promote { id } = change {
+            // The promotion stands without the vote, as an addition does.
+            let time_limit = left().min(2 * self.raft.election_timeout());
+            drop(E::timeout(time_limit, Box::pin(self.wait_for_vote(id))).await);
+        }
+        // A removed member may never apply its removal.
+        let members = self.raft.reader.members();
+        Ok(members.iter().filter(|member| Some(member.id) != removed).cloned().collect())
+    }
+
+    /// Makes a change that this leader has decided and checked itself. No other leader is asked.
+    pub(crate) async fn change_unchecked(
+        &self,
+        change: MemberChange,
+    ) -> Result<(), MemberChangeError> {
+        match self.change_as_leader(&encode(change, UNCHECKED), UNCHECKED.strict).await {
+            Attempt::Done(_) => Ok(()),
+            Attempt::Refused(error) => Err(error),
+            Attempt::NotLeader => Err(ProposeError::NotLeader.into()),
         }
     }
-}
 
-/// Checks and proposes a change as the leader.
-async fn change_as_leader<E: Environment>(
-    shared: &ChangeContext<E>,
-    encoded: &EncodedChange,
-    is_strict: bool,
-) -> Attempt {
-    let _turn = shared.configure.lock().await;
-    let Some(term) = current_term(shared) else { return Attempt::NotLeader };
-    if let Err(error) = check_with_barrier(shared, encoded, is_strict).await {
-        return Attempt::Refused(error);
-    }
-    let request = encoded.request.clone();
-    let proposing = shared.proposals.propose_as_leader(term, encoded.kind, request);
-    match proposing.await {
-        Ok(_) => {}
-        Err(ProposeError::NotLeader | ProposeError::LeaderChanged) => return Attempt::NotLeader,
-        Err(error) => return Attempt::Refused(error.into()),
-    }
-    shared.configure.wake();
-    Attempt::Done(shared.reader.applied().unwrap_or_default())
-}
-
-async fn forward_to_leader<E: Environment>(
-    shared: &ChangeContext<E>,
-    leader: MemberId,
-    encoded: &EncodedChange,
-    strict: bool,
-    left: Duration,
-) -> Attempt {
-    let (change, kind) = (encoded.request.clone(), encoded.kind as u32);
-    let request = peer::AdminRequest { change, kind, strict, asks_to_lead: false };
-    let question = Body::AdminRequest(request);
-    let peer = shared.peers.get(leader);
-    let asking = peer.forward.call::<E::Runtime>(question);
-    match E::timeout(left, Box::pin(asking)).await {
-        Ok(Ok(Body::AdminReply(reply))) => from_wire(&reply),
-        Ok(Err(CallError::NotSent(_))) => Attempt::NotLeader,
-        // The change may have been applied, or may be later.
-        Ok(Ok(_) | Err(CallError::Lost)) | Err(_) => Attempt::Refused(ProposeError::Timeout.into()),
-    }
-}
-
-/// Handles a follower's request for a change of members.
-pub(crate) async fn answer_follower<E: Environment>(
-    shared: &Arc<ChangeContext<E>>,
-    request: peer::AdminRequest,
-) -> peer::AdminReply {
-    let kind = i32::try_from(request.kind).ok().and_then(|kind| CommandKind::try_from(kind).ok());
-    let is_change = |kind: &CommandKind| {
-        use CommandKind as K;
-        matches!(kind, K::MemberAdd | K::MemberRemove | K::MemberUpdate | K::MemberPromote)
-    };
-    let outcome = match kind.filter(is_change) {
-        Some(kind) => {
-            let _unanswered = shared.configure.register_change();
-            let encoded = EncodedChange { kind, request: request.change };
-            to_wire(change_as_leader(shared, &encoded, request.strict).await)
+    /// Removes members and adds or promotes their successor, as this leader has decided and checked itself. All changes are in
+    /// one entry, so no later leader finds only some of them.
+    pub(crate) async fn replace(
+        &self,
+        removed: &[MemberId],
+        successor: MemberChange,
+    ) -> Result<(), MemberChangeError> {
+        let _turn = self.configure.lock().await;
+        let term = self.current_term().ok_or(ProposeError::NotLeader)?;
+        let members = self.raft.reader.members();
+        // An operator may have removed one of them since the decision.
+        let is_listed = |id: &MemberId| members.iter().any(|member| member.id == *id);
+        let is_heir_gone = matches!(&successor, MemberChange::Promote { id } if !is_listed(id));
+        if is_heir_gone || !removed.iter().all(is_listed) {
+            return Err(applied(CommandError::MemberNotFound));
         }
-        None => Outcome::Refusal(Refusal::Malformed.into()),
-    };
-    peer::AdminReply { outcome: Some(outcome) }
+        let changes = removed.iter().map(|id| MemberChange::Remove { id: *id }).chain([successor]);
+        let entry = encode_entry(MemberId::default(), self.raft.incarnation, changes);
+        let appending = Box::pin(self.writer.append(term, entry));
+        let time_limit = self.raft.request_timeout();
+        E::timeout(time_limit, appending).await.map_err(|_| ProposeError::Timeout)??;
+        self.configure.wake();
+        match removed.iter().all(|id| self.raft.reader.removed().contains(id)) {
+            true => Ok(()),
+            false => Err(ProposeError::LeaderChanged.into()),
+        }
+    }
+
+    /// The term in which this member leads, once its list of members is current: everything of earlier terms is applied.
+    pub(super) fn current_term(&self) -> Option<u64> {
+        let term = self.raft.leading_term()?;
+        self.raft.reader.applied().is_some_and(|applied| applied.term == term).then_some(term)
+    }
+
+    /// Has the leader check and apply a change. Returns a position at which it is applied.
+    async fn commit(
+        &self,
+        encoded: &EncodedChange,
+        is_strict: bool,
+    ) -> Result<Position, MemberChangeError> {
+        let since = self.raft.now();
+        loop {
+            if self.raft.stop.is_stopped() {
+                return Err(ProposeError::Stopped.into());
+            }
+            let waited = self.raft.now().saturating_sub(since);
+            let Some(left) = self.raft.request_timeout().checked_sub(waited) else {
+                let timeout = self.raft.election_timeout();
+                return Err(self.raft.leadership.timeout_error(since, timeout).into());
+            };
+            let tried = match self.raft.voted_leader() {
+                Some(leader) if self.raft.is_me(leader.id) => {
+                    self.change_as_leader(encoded, is_strict).await
+                }
+                Some(leader) => self.forward_to_leader(leader.id, encoded, is_strict, left).await,
+                None => Attempt::NotLeader,
+            };
+            match tried {
+                Attempt::Done(position) => return Ok(position),
+                Attempt::Refused(error) => return Err(error),
+                Attempt::NotLeader => E::sleep(RETRY_DELAY).await,
+            }
+        }
+    }
+
+    /// Checks and proposes a change as the leader.
+    async fn change_as_leader(&self, encoded: &EncodedChange, is_strict: bool) -> Attempt {
+        let _turn = self.configure.lock().await;
+        let Some(term) = self.current_term() else { return Attempt::NotLeader };
+        if let Err(error) = self.check_with_barrier(encoded, is_strict).await {
+            return Attempt::Refused(error);
+        }
+        let request = encoded.request.clone();
+        let proposing = self.proposals.propose_as_leader(term, encoded.kind, request);
+        match proposing.await {
+            Ok(_) => {}
+            Err(ProposeError::NotLeader | ProposeError::LeaderChanged) => {
+                return Attempt::NotLeader;
+            }
+            Err(error) => return Attempt::Refused(error.into()),
+        }
+        self.configure.wake();
+        Attempt::Done(self.raft.reader.applied().unwrap_or_default())
+    }
+
+    async fn forward_to_leader(
+        &self,
+        leader: MemberId,
+        encoded: &EncodedChange,
+        strict: bool,
+        left: Duration,
+    ) -> Attempt {
+        let (change, kind) = (encoded.request.clone(), encoded.kind as u32);
+        let request = peer::AdminRequest { change, kind, strict, asks_to_lead: false };
+        let question = Body::AdminRequest(request);
+        let peer = self.raft.peers.get(leader);
+        let asking = peer.forward.call::<E::Runtime>(question);
+        match E::timeout(left, Box::pin(asking)).await {
+            Ok(Ok(Body::AdminReply(reply))) => from_wire(&reply),
+            Ok(Err(CallError::NotSent(_))) => Attempt::NotLeader,
+            // The change may have been applied, or may be later.
+            Ok(Ok(_) | Err(CallError::Lost)) | Err(_) => {
+                Attempt::Refused(ProposeError::Timeout.into())
+            }
+        }
+    }
+
+    /// Handles a follower's request for a change of members.
+    pub(crate) async fn answer_follower(&self, request: peer::AdminRequest) -> peer::AdminReply {
+        let kind =
+            i32::try_from(request.kind).ok().and_then(|kind| CommandKind::try_from(kind).ok());
+        let is_change = |kind: &CommandKind| {
+            use CommandKind as K;
+            matches!(kind, K::MemberAdd | K::MemberRemove | K::MemberUpdate | K::MemberPromote)
+        };
+        let outcome = match kind.filter(is_change) {
+            Some(kind) => {
+                let _unanswered = self.configure.register_change();
+                let encoded = EncodedChange { kind, request: request.change };
+                to_wire(self.change_as_leader(&encoded, request.strict).await)
+            }
+            None => Outcome::Refusal(Refusal::Malformed.into()),
+        };
+        peer::AdminReply { outcome: Some(outcome) }
+    }
+
+    /// Checks a change, and repeats the check after a read barrier if too few members seem to have started. Earlier changes
+    /// of members are applied here by now, but a member's announcement that it has started may be acknowledged elsewhere
+    /// before it is applied here.
+    async fn check_with_barrier(
+        &self,
+        encoded: &EncodedChange,
+        is_strict: bool,
+    ) -> Result<(), MemberChangeError> {
+        let checked = self.check(encoded, is_strict).await;
+        if !matches!(checked, Err(MemberChangeError::NotEnoughStarted)) {
+            return checked;
+        }
+        let time_limit = 2 * self.raft.election_timeout();
+        match E::timeout(time_limit, Box::pin(self.reads.barrier())).await {
+            Ok(Ok(())) => self.check(encoded, is_strict).await,
+            Ok(Err(_)) | Err(_) => checked,
+        }
+    }
+
+    async fn check(
+        &self,
+        encoded: &EncodedChange,
+        is_strict: bool,
+    ) -> Result<(), MemberChangeError> {
+        let members = self.raft.member_facts();
+        let rules = ChangeRules { members: &members, is_strict };
+        // The voters are asked anew, so that one that was lost a moment ago does not count.
+        let mut uptimes = BTreeMap::from([(self.raft.id, Duration::MAX)]);
+        if is_strict && matches!(encoded.kind, CommandKind::MemberAdd | CommandKind::MemberRemove) {
+            let others = members.iter().filter(|it| !it.is_learner && !self.raft.is_me(it.id));
+            let others: Vec<_> = others.map(|member| member.id).collect();
+            uptimes.extend(self.health.uptimes(&others).await);
+        }
+        let is_healthy = |id| uptimes.get(&id) >= Some(&self.raft.settings.health_interval);
+        let malformed = |_| applied(CommandError::Malformed);
+        let request = encoded.request.clone();
+        match encoded.kind {
+            CommandKind::MemberAdd => {
+                rules.add(MemberAdd::decode(request).map_err(malformed)?.is_learner, is_healthy)?;
+            }
+            CommandKind::MemberRemove => {
+                let id = MemberId(MemberRemove::decode(request).map_err(malformed)?.member_id);
+                rules.remove(id, uptimes.contains_key(&id), is_healthy)?;
+            }
+            CommandKind::MemberPromote => {
+                let id = MemberId(MemberPromote::decode(request).map_err(malformed)?.member_id);
+                rules.promote(id, self.is_in_sync(id))?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// True if a learner holds nine tenths of the log.
+    fn is_in_sync(&self, id: MemberId) -> bool {
+        let Some(matched) = self.raft.matched(id) else { return false };
+        matched.index.saturating_mul(10) >= self.raft.last_index().saturating_mul(9)
+    }
 }
 
 fn encode(change: MemberChange, rules: Reconfiguration) -> EncodedChange {
@@ -267,9 +315,13 @@ fn encode(change: MemberChange, rules: Reconfiguration) -> EncodedChange {
     EncodedChange { kind, request: request.into() }
 }
 
-/// Encodes an entry. No request waits for its outcomes, so it names no origin. Without an incarnation it would count as that
-/// of a forced cluster, and begin another history.
-fn encode_entry(incarnation: Incarnation, changes: impl Iterator<Item = MemberChange>) -> Bytes {
+/// Encodes changes as one entry, for whose outcomes no request waits. With the incarnation 0 it counts as that of a forced
+/// cluster, and begins another history.
+pub(crate) fn encode_entry(
+    origin: MemberId,
+    incarnation: Incarnation,
+    changes: impl Iterator<Item = MemberChange>,
+) -> Bytes {
     let command = |EncodedChange { kind, request }| Command {
         kind: kind.into(),
         format_version: COMMAND_FORMAT_VERSION,
@@ -277,106 +329,13 @@ fn encode_entry(incarnation: Incarnation, changes: impl Iterator<Item = MemberCh
         ..Command::default()
     };
     let batch = Batch {
+        origin: origin.0,
         incarnation: incarnation.0,
         commands: changes.map(|change| command(encode(change, UNCHECKED))).collect(),
         format_version: BATCH_FORMAT_VERSION,
         ..Batch::default()
     };
     Entry { batches: vec![batch], second: None }.encode_to_vec().into()
-}
-
-/// The part of a change that its checks depend on.
-enum ChangeDetails {
-    Add { is_learner: bool },
-    Remove(MemberId),
-    Promote(MemberId),
-    Other,
-}
-
-impl EncodedChange {
-    fn details(&self) -> Result<ChangeDetails, MemberChangeError> {
-        let malformed = |_| ProposeError::Command(CommandError::Malformed);
-        let request = self.request.clone();
-        Ok(match self.kind {
-            CommandKind::MemberAdd => {
-                let add = MemberAdd::decode(request).map_err(malformed)?;
-                ChangeDetails::Add { is_learner: add.is_learner }
-            }
-            CommandKind::MemberRemove => {
-                let remove = MemberRemove::decode(request).map_err(malformed)?;
-                ChangeDetails::Remove(MemberId(remove.member_id))
-            }
-            CommandKind::MemberPromote => {
-                let promote = MemberPromote::decode(request).map_err(malformed)?;
-                ChangeDetails::Promote(MemberId(promote.member_id))
-            }
-            _ => ChangeDetails::Other,
-        })
-    }
-}
-
-/// Checks a change, and repeats the check after a read barrier if too few members seem to have started. Earlier changes
-/// of members are applied here by now, but a member's announcement that it has started may be acknowledged elsewhere
-/// before it is applied here.
-async fn check_with_barrier<E: Environment>(
-    shared: &ChangeContext<E>,
-    encoded: &EncodedChange,
-    is_strict: bool,
-) -> Result<(), MemberChangeError> {
-    let checked = check(shared, encoded, is_strict).await;
-    if !matches!(checked, Err(MemberChangeError::NotEnoughStarted)) {
-        return checked;
-    }
-    let time_limit = 2 * shared.settings.election_timeout;
-    match E::timeout(time_limit, Box::pin(shared.reads.barrier())).await {
-        Ok(Ok(())) => check(shared, encoded, is_strict).await,
-        Ok(Err(_)) | Err(_) => checked,
-    }
-}
-
-async fn check<E: Environment>(
-    shared: &ChangeContext<E>,
-    encoded: &EncodedChange,
-    is_strict: bool,
-) -> Result<(), MemberChangeError> {
-    let members = shared.reader.members();
-    let rules = ChangeRules { members: &members, is_strict };
-    let details = encoded.details()?;
-    let reachable = match details {
-        ChangeDetails::Add { .. } | ChangeDetails::Remove(_) if is_strict => {
-            ask_voters(shared, &members).await
-        }
-        _ => BTreeMap::new(),
-    };
-    let is_up = |id| reachable.contains_key(&id);
-    let is_healthy =
-        |id| reachable.get(&id).is_some_and(|time| *time >= shared.settings.health_interval);
-    match details {
-        ChangeDetails::Add { is_learner } => rules.add(is_learner, is_healthy),
-        ChangeDetails::Remove(id) => rules.remove(id, is_up(id), is_healthy),
-        ChangeDetails::Promote(id) => rules.promote(id, is_in_sync(shared, id)),
-        ChangeDetails::Other => Ok(()),
-    }
-}
-
-/// The voters that answer now, each with the time for which it has been in touch. They are asked anew, so that a voter
-/// lost a moment ago does not count.
-async fn ask_voters<E: Environment>(
-    shared: &ChangeContext<E>,
-    members: &[machine::Member],
-) -> BTreeMap<MemberId, Duration> {
-    let others = members.iter().filter(|member| !member.is_learner && !shared.is_me(member.id));
-    let others = others.map(|member| member.id).collect::<Vec<_>>();
-    let mut reachable = peer_health::ask(shared, &others).await;
-    reachable.insert(shared.settings.id, Duration::MAX);
-    reachable
-}
-
-/// True if a learner holds nine tenths of the log.
-fn is_in_sync<E: Environment>(shared: &ChangeContext<E>, id: MemberId) -> bool {
-    let is_close =
-        |(matched, last): (u64, u64)| matched.saturating_mul(10) >= last.saturating_mul(9);
-    progress::matched(shared, id).is_some_and(is_close)
 }
 
 fn to_wire(tried: Attempt) -> Outcome {
@@ -448,7 +407,8 @@ mod tests {
     #[test]
     fn the_entry_of_a_replacement_names_its_incarnation() {
         let changes = [MemberChange::Remove { id: MemberId(2) }].into_iter();
-        let entry = Entry::decode(encode_entry(Incarnation(7), changes)).expect("an entry");
+        let encoded = encode_entry(MemberId::default(), Incarnation(7), changes);
+        let entry = Entry::decode(encoded).expect("an entry");
         assert_eq!(entry.batches[0].incarnation, 7);
     }
 }

@@ -16,7 +16,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::dialer::Dialer;
 use super::messages::codec;
-use super::versions::Levels;
 use crate::environment::{Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport, spawn};
 
 /// Size of a connection's send queue. Callers wait while it is full.
@@ -36,8 +35,6 @@ pub(crate) enum CallError {
 /// A client for one lane of one peer.
 pub(crate) struct Calls<T: Transport> {
     dialer: Arc<Dialer<T>>,
-    levels: Arc<Levels>,
-    warnings: Arc<RepeatLimit>,
     to: MemberId,
     lane: Lane,
     connection: tokio::sync::Mutex<Option<Connection>>,
@@ -45,11 +42,8 @@ pub(crate) struct Calls<T: Transport> {
     connection_count: AtomicU64,
 }
 
-/// Handle to an open connection. Closed when the last clone is dropped.
-#[derive(Clone)]
-struct Connection {
-    requests: mpsc::Sender<Request>,
-}
+/// The send queue of an open connection, which is closed when the last clone is dropped.
+type Connection = mpsc::Sender<Request>;
 
 struct Request {
     body: Body,
@@ -67,14 +61,9 @@ struct PendingReplies {
 type SharedReplies = Arc<Mutex<PendingReplies>>;
 
 impl<T: Transport> Calls<T> {
-    pub(crate) fn new(
-        dialer: Arc<Dialer<T>>,
-        levels: Arc<Levels>,
-        warnings: Arc<RepeatLimit>,
-        (to, lane): (MemberId, Lane),
-    ) -> Calls<T> {
-        let (connection, connection_count) = Default::default();
-        Calls { dialer, levels, warnings, to, lane, connection, connection_count }
+    pub(crate) fn new(dialer: Arc<Dialer<T>>, to: MemberId, lane: Lane) -> Calls<T> {
+        let connection = tokio::sync::Mutex::new(None);
+        Calls { dialer, to, lane, connection, connection_count: AtomicU64::new(0) }
     }
 
     /// Number of connections opened so far, including the current one.
@@ -84,17 +73,17 @@ impl<T: Transport> Calls<T> {
 
     /// Sends a request and waits for its reply. There is no timeout here: the caller drops the future to give up.
     pub(crate) async fn call<R: Runtime>(&self, body: Body) -> Result<Body, CallError> {
-        if !self.levels.understands(self.to, &body) {
+        if !self.dialer.versions.understands(self.to, &body) {
             return Err(not_sent(io::ErrorKind::Unsupported));
         }
         let (reply, replied) = oneshot::channel();
         let connection = self.connection::<R>().await?;
         let request = Request { body, reply };
-        if let Err(unsent) = connection.requests.send(request).await {
+        if let Err(unsent) = connection.send(request).await {
             // The connection broke since its last use. The request was not sent, so it is safe to retry on a new
             // connection.
             let connection = self.reconnect::<R>().await?;
-            if connection.requests.send(unsent.0).await.is_err() {
+            if connection.send(unsent.0).await.is_err() {
                 return Err(not_sent(io::ErrorKind::ConnectionReset));
             }
         }
@@ -105,11 +94,8 @@ impl<T: Transport> Calls<T> {
     async fn connection<R: Runtime>(&self) -> Result<Connection, CallError> {
         let mut slot = self.connection.lock().await;
         match &*slot {
-            Some(connection) if !connection.requests.is_closed() => Ok(connection.clone()),
-            Some(_) | None => {
-                let connection = self.connect::<R>().await?;
-                Ok(slot.insert(connection).clone())
-            }
+            Some(connection) if !connection.is_closed() => Ok(connection.clone()),
+            Some(_) | None => Ok(slot.insert(self.connect::<R>().await?).clone()),
         }
     }
 
@@ -128,12 +114,12 @@ impl<T: Transport> Calls<T> {
         let (ended_tx, ended_rx) = oneshot::channel();
         // The two tasks end together. Then the queue is closed, and the next request opens a new connection.
         spawn::<R>(send_requests::<R>(tx, queue, pending.clone(), ended_rx));
-        let (from, warnings) = (self.to, self.warnings.clone());
+        let (from, warnings) = (self.to, self.dialer.greeter.warnings.clone());
         spawn::<R>(async move {
             receive_replies(from, rx, &pending, &warnings).await;
             drop(ended_tx);
         });
-        Ok(Connection { requests })
+        Ok(requests)
     }
 
     /// Closes the connection once its last request is answered.
@@ -169,6 +155,7 @@ async fn send_requests<R: Runtime>(
     };
     let ended = async { drop(ended.await) };
     R::select2(Box::pin(sending), Box::pin(ended)).await;
+    // Requests that are still queued were certainly not sent. Those that wait for a reply may have been.
     queue.close();
     while let Ok(request) = queue.try_recv() {
         let _ = request.reply.send(Err(not_sent(io::ErrorKind::ConnectionReset)));

@@ -13,7 +13,7 @@ use super::calls::Calls;
 use super::dialer::Dialer;
 use super::greeting::Greeter;
 use super::refusals::Refusals;
-use super::versions::Levels;
+use super::versions::Versions;
 use crate::environment::{Lane, RepeatLimit, Transport};
 
 /// The connections to one peer.
@@ -55,8 +55,8 @@ pub(crate) struct Peers<T: Transport> {
     pub(crate) addresses: Arc<Addresses>,
     /// The peers that refuse this member.
     pub(crate) refusals: Arc<Refusals>,
-    /// The message level that each peer understands.
-    pub(crate) levels: Arc<Levels>,
+    /// The cluster version that each peer understands.
+    pub(crate) versions: Arc<Versions>,
     /// Limits the member's repeated warnings.
     pub(crate) warnings: Arc<RepeatLimit>,
     known: Mutex<BTreeMap<MemberId, Arc<Peer<T>>>>,
@@ -69,12 +69,13 @@ impl<T: Transport> Peers<T> {
         greeter: Greeter,
         connect_timeout: Duration,
     ) -> Peers<T> {
+        let dialer = Arc::new(Dialer::new(transport, addresses.clone(), greeter, connect_timeout));
         Peers {
-            refusals: greeter.refusals.clone(),
-            warnings: greeter.warnings.clone(),
-            dialer: Arc::new(Dialer::new(transport, addresses.clone(), greeter, connect_timeout)),
+            refusals: dialer.greeter.refusals.clone(),
+            warnings: dialer.greeter.warnings.clone(),
+            versions: dialer.versions.clone(),
+            dialer,
             addresses,
-            levels: Arc::default(),
             known: Mutex::default(),
         }
     }
@@ -85,9 +86,7 @@ impl<T: Transport> Peers<T> {
     }
 
     fn new_peer(&self, id: MemberId) -> Peer<T> {
-        let calls = |lane| {
-            Calls::new(self.dialer.clone(), self.levels.clone(), self.warnings.clone(), (id, lane))
-        };
+        let calls = |lane| Calls::new(self.dialer.clone(), id, lane);
         let (control, forward) = (calls(Lane::Control), calls(Lane::Forward));
         Peer { control, forward, repair: calls(Lane::Forward), kept_from: AtomicU64::new(0) }
     }

@@ -38,6 +38,7 @@ use super::greeting::{self, Greeter};
 use super::messages::codec;
 use super::pipe::{self, Pipe};
 use super::runs::OpenedBy;
+use super::versions::Versions;
 use crate::environment::{Lane, OtherRun, PipeRx, PipeTx, Runtime, Transport};
 
 /// A direct connection is tried alone for the time limit divided by this.
@@ -47,7 +48,8 @@ const HEAD_START_PART: u32 = 4;
 pub(crate) struct Dialer<T: Transport> {
     transport: Arc<T>,
     addresses: Arc<Addresses>,
-    greeter: Arc<Greeter>,
+    pub(super) greeter: Arc<Greeter>,
+    pub(super) versions: Arc<Versions>,
     /// True while this member calls no peer, because it may be a copy of a running one, or is being forced.
     is_quiet: AtomicBool,
     /// The time limit for getting a connection.
@@ -94,6 +96,7 @@ impl<T: Transport> Dialer<T> {
             transport,
             addresses,
             greeter: Arc::new(greeter),
+            versions: Arc::default(),
             is_quiet: AtomicBool::new(false),
             timeout,
             offers: Mutex::default(),
@@ -220,6 +223,7 @@ impl<T: Transport> Dialer<T> {
         to: MemberId,
         lane: Lane,
     ) -> io::Result<Pipe<T>> {
+        // The direct attempt gets a head start. An offered connection is used if that fails or hangs.
         let mut direct = Box::pin(self.connect_directly(to, lane));
         let reversed = async {
             R::sleep(self.timeout / HEAD_START_PART).await;
@@ -254,7 +258,7 @@ impl<T: Transport> Dialer<T> {
             }
         };
         let open = Body::ReverseOpen(peer::ReverseOpen { lane: lane.to_wire().into() });
-        tx.send(&[codec::encode(0, open.clone())]).await.ok()?;
+        codec::send(&mut tx, open.clone()).await.ok()?;
         let (_, reply) = codec::decode(rx.receive().await.ok()??).ok()?;
         if reply != open {
             return None;

@@ -38,14 +38,14 @@ pub(crate) struct History {
 impl History {
     /// True if no single history has both this one and `other`.
     pub(crate) fn has_split_from(&self, other: &History) -> bool {
-        let differs = |(this, that): (&History, &History)| {
+        let differs = |this: &History, that: &History| {
             that.applied.is_some_and(|at| contradicts(this.applied, &this.leaderships, at))
         };
         let is_rival = |own: &Leadership| {
             let mut theirs = other.leaderships.iter().filter(|it| it.id != 0);
             own.id != 0 && theirs.any(|it| it.first.term == own.first.term && it.id != own.id)
         };
-        differs((self, other)) || differs((other, self)) || self.leaderships.iter().any(is_rival)
+        differs(self, other) || differs(other, self) || self.leaderships.iter().any(is_rival)
     }
 
     pub(super) fn to_wire(&self) -> peer::History {

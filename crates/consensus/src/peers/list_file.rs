@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use kvorum_disk::{Disk, OpenMode, write_atomically};
+use kvorum_disk::{Disk, write_atomically};
 use kvorum_types::MemberId;
 
-/// Size limit for reading the file, larger than any real list.
-const BYTES_MAX: u64 = 1 << 20;
+use crate::environment::small_file;
 
 /// Peer URLs by member.
 pub(crate) type PeerList = BTreeMap<MemberId, Vec<String>>;
@@ -24,13 +23,7 @@ pub(crate) fn write(disk: &dyn Disk, path: &Path, peer_list: &PeerList) -> io::R
 }
 
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<PeerList> {
-    if !disk.exists(path)? {
-        return Ok(PeerList::new());
-    }
-    let file = disk.open(path, OpenMode::Read)?;
-    let mut bytes = vec![0; usize::try_from(file.len()?.min(BYTES_MAX)).unwrap_or(0)];
-    let length = file.read_at(0, &mut bytes)?;
-    let text = String::from_utf8_lossy(bytes.get(..length).unwrap_or_default());
+    let text = small_file::read_text(disk, path)?.unwrap_or_default();
     Ok(text.lines().filter_map(member).collect())
 }
 

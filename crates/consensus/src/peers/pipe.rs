@@ -21,11 +21,12 @@ pub(crate) type Pipe<T> = (GreetingTx<<T as Transport>::Tx>, GreetingRx<<T as Tr
 /// Adds greetings to both halves of a connection with `peer`.
 pub(super) fn wrap<Tx, Rx>(
     greeter: &Arc<Greeter>,
-    (tx, rx): (Tx, Rx),
+    pipe: (Tx, Rx),
     peer: MemberId,
     lane: Lane,
     opened_by: OpenedBy,
 ) -> (GreetingTx<Tx>, GreetingRx<Rx>) {
+    let (tx, rx) = pipe;
     let tx = GreetingTx { inner: tx, greeter: greeter.clone(), sent_version: None };
     let rx = GreetingRx {
         inner: rx,

@@ -19,6 +19,7 @@ pub(crate) enum Refusal {
 }
 
 /// The last refusal of each peer.
+#[derive(Default)]
 pub(crate) struct Refusals {
     /// The time for which a refusal counts. Probes repeat it sooner for as long as it holds.
     age_max: Duration,
@@ -30,12 +31,7 @@ pub(crate) struct Refusals {
 
 impl Refusals {
     pub(super) fn new(age_max: Duration) -> Refusals {
-        Refusals {
-            age_max,
-            last: Mutex::default(),
-            removed_by: Mutex::default(),
-            wake: Notify::new(),
-        }
+        Refusals { age_max, ..Refusals::default() }
     }
 
     /// Records that the peer `by` reports this member as removed.

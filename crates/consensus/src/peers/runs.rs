@@ -2,7 +2,7 @@
 //!
 //! A copy of a disk has the member's id and the addresses of its peers. So each **run** of a member draws a random id, and
 //! this member talks to one run of each peer. The run that is in touch wins, and nothing is recorded of the other. Once a
-//! run is silent, any other takes its place, and the old connections end. No run's number says anything about its data.
+//! run is unresponsive, any other takes its place, and the old connections end. No run's number says anything about its data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ impl Drop for ControlConnection {
 
 /// The run that counts for each peer.
 pub(super) struct Runs {
-    /// The time without a message after which a run is silent.
+    /// The time without a message after which a run is unresponsive.
     silence_min: Duration,
     current: BTreeMap<MemberId, Arc<Run>>,
 }

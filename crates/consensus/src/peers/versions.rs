@@ -1,13 +1,13 @@
-//! Compatibility levels: the ones that the other members announce, and the one of the cluster.
+//! Cluster versions: the ones that the other members announce, and the one of the cluster.
 //!
-//! [`kvorum_machine::level`] explains what a level is. Members probe each other every quarter of an election timeout
-//! (`peer_health`). Both the probe and its answer carry the newest level that the sender understands.
+//! [`kvorum_machine::level`] explains what a cluster version is. Members probe each other every quarter of an election timeout
+//! (`peer_health`). Both the probe and its answer carry the newest cluster version that the sender understands.
 //!
-//! - **Commands** depend on the cluster's level, which is replicated. The member that first needs a command of a higher
-//!   level proposes to raise it, if every member, voter or learner, has announced that level lately. Otherwise the
+//! - **Commands** depend on the cluster version, which is replicated. The member that first needs a command of a higher
+//!   cluster version proposes to raise it, if every member, voter or learner, has announced that cluster version lately. Otherwise the
 //!   command is refused, and the error names the member. So an upgrade alone changes nothing that an older version
 //!   cannot read.
-//! - **Peer messages** depend on the level of the peer that receives them.
+//! - **Peer messages** depend on the cluster version of the peer that receives them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,23 +19,23 @@ use parking_lot::Mutex;
 
 use crate::environment::ProposeError;
 
-/// The newest level that each other member has announced.
+/// The newest cluster version that each other member has announced.
 #[derive(Default)]
-pub(crate) struct Levels {
+pub(crate) struct Versions {
     announced: Mutex<BTreeMap<MemberId, Announcement>>,
 }
 
 #[derive(Clone, Copy)]
 struct Announcement {
-    level: u32,
+    version: u32,
     /// Time by the clock of [`LeadershipTracker`](crate::raft::LeadershipTracker).
     at: Duration,
 }
 
-impl Levels {
-    /// Records the level that a member has announced.
-    pub(crate) fn announce(&self, id: MemberId, level: u32, now: Duration) {
-        self.announced.lock().insert(id, Announcement { level, at: now });
+impl Versions {
+    /// Records the cluster version that a member has announced.
+    pub(crate) fn announce(&self, id: MemberId, version: u32, now: Duration) {
+        self.announced.lock().insert(id, Announcement { version, at: now });
     }
 
     /// True if a peer understands a message. A peer closes the connection when it gets an unknown message.
@@ -43,30 +43,30 @@ impl Levels {
         self.is_at_least(peer, level::of_message(body))
     }
 
-    /// True if a peer has announced a lower level.
-    pub(crate) fn is_below(&self, peer: MemberId, level: u32) -> bool {
-        self.announced.lock().get(&peer).is_some_and(|last| last.level < level)
+    /// True if a peer has announced a lower cluster version.
+    pub(crate) fn is_below(&self, peer: MemberId, version: u32) -> bool {
+        self.announced.lock().get(&peer).is_some_and(|last| last.version < version)
     }
 
-    fn is_at_least(&self, peer: MemberId, level: u32) -> bool {
-        level == 0 || self.announced.lock().get(&peer).is_some_and(|last| last.level >= level)
+    fn is_at_least(&self, peer: MemberId, version: u32) -> bool {
+        version == 0 || self.announced.lock().get(&peer).is_some_and(|last| last.version >= version)
     }
 
-    /// Checks whether the cluster's level can rise to `level`. The error names the first of the `others` that is too
-    /// old, or that has not announced a level since `since`.
+    /// Checks whether the cluster version can rise to `version`. The error names the first of the `others` that is too
+    /// old, or that has not announced a cluster version since `since`.
     pub(crate) fn check(
         &self,
         others: &[Member],
-        level: u32,
+        version: u32,
         since: Duration,
     ) -> Result<(), ProposeError> {
         let announced = self.announced.lock();
         for other in others {
             let (member, name) = (other.id, other.name.clone());
             match announced.get(&member) {
-                Some(last) if last.at >= since && last.level >= level => {}
+                Some(last) if last.at >= since && last.version >= version => {}
                 Some(last) if last.at >= since => {
-                    let first_version = level::first_version(level);
+                    let first_version = level::first_version(version);
                     return Err(ProposeError::MemberTooOld { member, name, first_version });
                 }
                 Some(_) | None => return Err(ProposeError::MemberSilent { member, name }),
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn the_level_rises_only_when_every_member_has_announced_it_lately() {
-        let levels = Levels::default();
+        let versions = Versions::default();
         let others = [member(OLD), member(NEW)];
         let named = |found: Result<(), ProposeError>| match found {
             Ok(()) => "nobody".to_owned(),
@@ -101,27 +101,27 @@ mod tests {
             Err(ProposeError::MemberSilent { name, .. }) => format!("{name} is silent"),
             Err(other) => panic!("{other}"),
         };
-        let check = |since| named(levels.check(&others, 1, seconds(since)));
+        let check = |since| named(versions.check(&others, 1, seconds(since)));
         assert_eq!(check(0), "m1 is silent");
-        levels.announce(OLD, 0, seconds(10));
-        levels.announce(NEW, 1, seconds(10));
+        versions.announce(OLD, 0, seconds(10));
+        versions.announce(NEW, 1, seconds(10));
         assert_eq!(check(9), "m1 is too old");
-        levels.announce(OLD, 1, seconds(11));
+        versions.announce(OLD, 1, seconds(11));
         assert_eq!(check(9), "nobody");
         assert_eq!(check(11), "m2 is silent", "what it said is too long ago");
-        levels.announce(NEW, 0, seconds(12));
+        versions.announce(NEW, 0, seconds(12));
         assert_eq!(check(9), "m2 is too old", "an older version was started again");
     }
 
     #[test]
     fn a_peer_gets_no_message_that_it_has_not_said_it_understands() {
-        let levels = Levels::default();
-        assert!(levels.is_at_least(OLD, 0), "every member knows the first messages");
-        assert!(!levels.is_at_least(OLD, 1));
-        levels.announce(OLD, 0, seconds(1));
-        levels.announce(NEW, 2, seconds(1));
-        assert!(!levels.is_at_least(OLD, 1));
-        assert!(levels.is_at_least(NEW, 1) && levels.is_at_least(NEW, 2));
-        assert!(!levels.is_at_least(NEW, 3));
+        let versions = Versions::default();
+        assert!(versions.is_at_least(OLD, 0), "every member knows the first messages");
+        assert!(!versions.is_at_least(OLD, 1));
+        versions.announce(OLD, 0, seconds(1));
+        versions.announce(NEW, 2, seconds(1));
+        assert!(!versions.is_at_least(OLD, 1));
+        assert!(versions.is_at_least(NEW, 1) && versions.is_at_least(NEW, 2));
+        assert!(!versions.is_at_least(NEW, 3));
     }
 }

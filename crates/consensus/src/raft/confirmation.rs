@@ -39,7 +39,7 @@ use openraft::{RaftState, ServerState};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::{RaftMember, VotedLeader};
+use super::RaftMember;
 use crate::environment::{Environment, Runtime};
 use crate::peers::messages::{Membership, TypeConfig, codec, position};
 
@@ -56,7 +56,7 @@ const ANSWERS_MAX: usize = 64;
 #[derive(Default)]
 pub(crate) struct Confirmations {
     confirmed: Mutex<Confirmed>,
-    /// Time of the last round that was started for [`is_round_due`] and not for a read.
+    /// Time of the last round that was started for [`RaftMember::is_round_due`] and not for a read.
     asked_at: Mutex<Option<Duration>>,
 }
 
@@ -91,7 +91,8 @@ impl Confirmations {
         &self,
         term: u64,
         membership: &Membership,
-        (me, now): (MemberId, Duration),
+        me: MemberId,
+        now: Duration,
     ) -> Option<Duration> {
         let time_of = |id: &u64| match MemberId(*id) {
             id if id == me => Some(now),
@@ -107,46 +108,81 @@ impl Confirmations {
     }
 }
 
-/// True from time to time, for a round even without reads: so a leader knows which members respond, and notices when it
-/// has lost its majority. Must be called often. `is_unconfirmed` is true while no majority has confirmed this leader
-/// lately.
-pub(crate) fn is_round_due<E: Environment>(
-    shared: &RaftMember<E>,
-    voted: Option<VotedLeader>,
-    is_unconfirmed: bool,
-) -> bool {
-    let now = shared.leadership.now();
-    let mut asked_at = shared.confirmations.asked_at.lock();
-    if voted.is_none_or(|leader| !shared.is_me(leader.id)) {
-        *asked_at = None;
-        return false;
+impl<E: Environment> RaftMember<E> {
+    /// True from time to time, for a round even without reads: so a leader knows which members respond, and notices when it
+    /// has lost its majority. Must be called often. `is_unconfirmed` is true while no majority has confirmed this leader
+    /// lately.
+    pub(crate) fn is_round_due(&self, leading_term: Option<u64>, is_unconfirmed: bool) -> bool {
+        let now = self.now();
+        let mut asked_at = self.confirmations.asked_at.lock();
+        if leading_term.is_none() {
+            *asked_at = None;
+            return false;
+        }
+        let interval = if is_unconfirmed { RETRY_DELAY } else { self.election_timeout() / 4 };
+        if asked_at.is_some_and(|at| now.saturating_sub(at) < interval) {
+            return false;
+        }
+        *asked_at = Some(now);
+        true
     }
-    let interval = if is_unconfirmed { RETRY_DELAY } else { shared.settings.election_timeout / 4 };
-    if asked_at.is_some_and(|at| now.saturating_sub(at) < interval) {
-        return false;
+
+    /// Answers a leader's request for confirmation with the newest vote that this member has saved or is saving.
+    pub(crate) fn confirmation_reply(&self) -> peer::VoteReply {
+        let vote = self.log.vote().as_ref().map(codec::log_vote_to_wire);
+        peer::VoteReply { vote, granted: false, last: None }
     }
-    *asked_at = Some(now);
-    true
-}
 
-/// Answers a leader's request for confirmation with the newest vote that this member has saved or is saving.
-pub(crate) fn answer<E: Environment>(shared: &RaftMember<E>) -> peer::VoteReply {
-    let vote = shared.log.vote().as_ref().map(codec::log_vote_to_wire);
-    peer::VoteReply { vote, granted: false, last: None }
-}
+    /// Answers a follower's request for the commit index without asking other members. Returns the newest committed entry
+    /// if this member leads and the two of them are a majority. `vote` is the newest vote that the follower had saved when
+    /// it asked.
+    pub(crate) async fn confirm_with_follower(
+        &self,
+        follower: MemberId,
+        vote: Option<peer::Vote>,
+    ) -> Option<Position> {
+        let asker = (follower, vote?.term);
+        let start = self.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
+        let own_term = self.log.vote().map_or(0, |vote| vote.term);
+        start.confirmed_by([(self.id, own_term), asker])
+    }
 
-/// Answers a follower's request for the commit index without asking other members. Returns the newest committed entry
-/// if this member leads and the two of them are a majority. `vote` is the newest vote that the follower had saved when
-/// it asked.
-pub(crate) async fn confirm_with_follower<E: Environment>(
-    shared: &RaftMember<E>,
-    follower: MemberId,
-    vote: Option<peer::Vote>,
-) -> Option<Position> {
-    let asker = (follower, vote?.term);
-    let start = shared.engine.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
-    let own_term = shared.log.vote().map_or(0, |vote| vote.term);
-    start.confirmed_by([(shared.settings.id, own_term), asker])
+    /// Asks one peer and records its answer. If the peer has voted in a later term, makes openraft step down.
+    async fn ask_to_confirm(
+        self: Arc<Self>,
+        answers: mpsc::Sender<Answer>,
+        by: MemberId,
+        term: u64,
+        round: u64,
+    ) {
+        let asked_at = self.now();
+        let voted_term = self.newest_vote(by, term).await;
+        match voted_term {
+            Some(voted) if voted <= term => self.confirmations.record(term, by, asked_at),
+            // The reply to a heartbeat tells openraft of the later vote.
+            Some(_) => drop(self.openraft.trigger().heartbeat().await),
+            None => E::sleep(RETRY_DELAY).await,
+        }
+        drop(answers.send(Answer { by, round, voted_term }).await);
+    }
+
+    /// The term of the newest vote that a peer has saved. None if it does not answer within an election timeout.
+    async fn newest_vote(&self, by: MemberId, term: u64) -> Option<u64> {
+        let candidate = self.id.0;
+        let question = Body::VoteRequest(peer::VoteRequest {
+            vote: Some(peer::Vote { term, candidate, has_candidate: true, committed: false }),
+            // Members of version 0.1.0 take the request for a pre-vote: they reply with their vote and change nothing.
+            pre_vote: true,
+            confirm_leader: true,
+            ..peer::VoteRequest::default()
+        });
+        let peer = self.peers.get(by);
+        let asking = peer.control.call::<E::Runtime>(question);
+        match E::timeout(self.election_timeout(), Box::pin(asking)).await {
+            Ok(Ok(Body::VoteReply(reply))) => Some(reply.vote.map_or(0, |vote| vote.term)),
+            Ok(_) | Err(_) => None,
+        }
+    }
 }
 
 /// The leader's state at the beginning of a round.
@@ -197,7 +233,7 @@ struct Answer {
 ///   resumes, however many rounds there were in the meantime.
 /// - A round never begins with a lower commit index than an earlier one, so reads do not go back in time.
 pub(crate) struct Rounds<E: Environment> {
-    shared: Arc<RaftMember<E>>,
+    raft: Arc<RaftMember<E>>,
     answers: mpsc::Receiver<Answer>,
     answers_tx: mpsc::Sender<Answer>,
     /// Peers with an outstanding request, from this round or an earlier one.
@@ -208,23 +244,16 @@ pub(crate) struct Rounds<E: Environment> {
 }
 
 impl<E: Environment> Rounds<E> {
-    pub(crate) fn new(shared: Arc<RaftMember<E>>) -> Rounds<E> {
+    pub(crate) fn new(raft: Arc<RaftMember<E>>) -> Rounds<E> {
         let (answers_tx, answers) = mpsc::channel(ANSWERS_MAX);
-        Rounds {
-            shared,
-            answers,
-            answers_tx,
-            unanswered: BTreeSet::new(),
-            round: 0,
-            committed: None,
-        }
+        Rounds { raft, answers, answers_tx, unanswered: BTreeSet::new(), round: 0, committed: None }
     }
 
     /// Runs a round and returns the newest entry that was committed when it began. None if this member does not lead,
     /// has committed nothing in its term yet, or too many voters have voted for a later leader.
     pub(crate) async fn confirm(&mut self) -> Option<Position> {
         let start =
-            self.shared.engine.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
+            self.raft.openraft.with_raft_state(RoundStart::of::<E::Runtime>).await.ok()??;
         self.round += 1;
         if let Some(committed) = start.committed {
             let before = self.committed.replace(committed);
@@ -233,8 +262,8 @@ impl<E: Environment> Rounds<E> {
                 "a read at {committed} after one at {before:?}"
             );
         }
-        let me = self.shared.settings.id;
-        let own_term = self.shared.log.vote().map_or(0, |vote| vote.term);
+        let me = self.raft.settings.id;
+        let own_term = self.raft.log.vote().map_or(0, |vote| vote.term);
         // True for members that have not voted for a later leader, false for those that have.
         let mut confirmed_by_id = BTreeMap::from([(me, own_term <= start.term)]);
         let mut to_ask = self.to_ask(&start);
@@ -243,9 +272,10 @@ impl<E: Environment> Rounds<E> {
                 self.handle_answer(answer, start.term, &mut confirmed_by_id, &mut to_ask);
             }
             for id in to_ask.extract_if(.., |id| self.unanswered.insert(*id)) {
-                let (shared, answers) = (self.shared.clone(), self.answers_tx.clone());
-                E::spawn(ask(shared, answers, id, (start.term, self.round)));
+                let answers = self.answers_tx.clone();
+                E::spawn(self.raft.clone().ask_to_confirm(answers, id, start.term, self.round));
             }
+            // The round ends once a quorum has confirmed, or none can any more.
             if start.is_majority(|id| confirmed_by_id.get(&id) == Some(&true)) {
                 return start.committed;
             }
@@ -260,14 +290,14 @@ impl<E: Environment> Rounds<E> {
     /// The members to ask: every other voter, and learners that were not asked for a while, to keep their state up to
     /// date.
     fn to_ask(&self, start: &RoundStart) -> BTreeSet<MemberId> {
-        let (shared, now) = (&self.shared, self.shared.leadership.now());
+        let now = self.raft.now();
         let is_voter = |id: MemberId| start.membership.voter_ids().any(|voter| voter == id.0);
         let is_due = |id: MemberId| {
-            let last = shared.confirmations.last_by(start.term, id);
-            last.is_none_or(|at| now.saturating_sub(at) >= shared.settings.election_timeout / 8)
+            let last = self.raft.confirmations.last_by(start.term, id);
+            last.is_none_or(|at| now.saturating_sub(at) >= self.raft.election_timeout() / 8)
         };
         let others = start.membership.nodes().map(|(id, _)| MemberId(*id));
-        others.filter(|id| !shared.is_me(*id) && (is_voter(*id) || is_due(*id))).collect()
+        others.filter(|id| !self.raft.is_me(*id) && (is_voter(*id) || is_due(*id))).collect()
     }
 
     /// Handles an answer. A peer that answered an earlier round, or did not answer, is asked again.
@@ -292,46 +322,6 @@ impl<E: Environment> Rounds<E> {
     }
 }
 
-/// Asks one peer and records its answer. If the peer has voted in a later term, makes openraft step down.
-async fn ask<E: Environment>(
-    shared: Arc<RaftMember<E>>,
-    answers: mpsc::Sender<Answer>,
-    by: MemberId,
-    (term, round): (u64, u64),
-) {
-    let asked_at = shared.leadership.now();
-    let voted_term = newest_vote(&shared, by, term).await;
-    match voted_term {
-        Some(voted) if voted <= term => shared.confirmations.record(term, by, asked_at),
-        // The reply to a heartbeat tells openraft of the later vote.
-        Some(_) => drop(shared.engine.trigger().heartbeat().await),
-        None => E::sleep(RETRY_DELAY).await,
-    }
-    drop(answers.send(Answer { by, round, voted_term }).await);
-}
-
-/// The term of the newest vote that a peer has saved. None if it does not answer within an election timeout.
-async fn newest_vote<E: Environment>(
-    shared: &RaftMember<E>,
-    by: MemberId,
-    term: u64,
-) -> Option<u64> {
-    let candidate = shared.settings.id.0;
-    let question = Body::VoteRequest(peer::VoteRequest {
-        vote: Some(peer::Vote { term, candidate, has_candidate: true, committed: false }),
-        // Members of version 0.1.0 take the request for a pre-vote: they reply with their vote and change nothing.
-        pre_vote: true,
-        confirm_leader: true,
-        ..peer::VoteRequest::default()
-    });
-    let peer = shared.peers.get(by);
-    let asking = peer.control.call::<E::Runtime>(question);
-    match E::timeout(shared.peer_timeout(), Box::pin(asking)).await {
-        Ok(Ok(Body::VoteReply(reply))) => Some(reply.vote.map_or(0, |vote| vote.term)),
-        Ok(_) | Err(_) => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -351,7 +341,7 @@ mod tests {
     }
 
     fn last(confirmations: &Confirmations, configs: &[&[u64]]) -> Option<Duration> {
-        confirmations.last_by_majority(7, &membership(configs), (ME, seconds(9)))
+        confirmations.last_by_majority(7, &membership(configs), ME, seconds(9))
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::{RaftMember, VotedLeader};
+use super::RaftMember;
 use crate::environment::Environment;
 
 /// The number of samples that cover the time for which they are kept.
@@ -65,61 +65,42 @@ impl Progress {
     }
 }
 
-/// Records the last log index while this member leads.
-pub(crate) fn record_last_index<E: Environment>(
-    shared: &RaftMember<E>,
-    voted: Option<VotedLeader>,
-) {
-    let Some(me) = voted.filter(|leader| shared.is_me(leader.id)) else { return };
-    let end = shared.view.last_index();
-    shared.progress.record(me.term, shared.leadership.now(), end, shared.settings.election_timeout);
-}
-
-/// True if `id` has confirmed this leader within the given time. This member always hears itself; if it does not lead,
-/// it hears no other.
-pub(crate) fn is_heard<E: Environment>(
-    shared: &RaftMember<E>,
-    id: MemberId,
-    within: Duration,
-) -> bool {
-    if shared.is_me(id) {
-        return true;
+impl<E: Environment> RaftMember<E> {
+    /// Records the last log index while this member leads.
+    pub(crate) fn record_last_index(&self, leading_term: Option<u64>) {
+        let Some(term) = leading_term else { return };
+        let end = self.last_index();
+        self.progress.record(term, self.now(), end, self.election_timeout());
     }
-    let Some(me) = shared.voted_leader().filter(|leader| shared.is_me(leader.id)) else {
-        return false;
-    };
-    let last = shared.confirmations.last_by(me.term, id);
-    last.is_some_and(|at| shared.leadership.now().saturating_sub(at) < within)
-}
 
-/// The last index that `id` is known to hold of this leader's log, and the last index of that log.
-pub(crate) fn matched<E: Environment>(shared: &RaftMember<E>, id: MemberId) -> Option<(u64, u64)> {
-    let matched = shared.view.matched(id)?.index;
-    Some((matched, shared.view.last_index()))
-}
+    /// True if `id` has confirmed this leader within the given time. This member always hears itself; if it does not lead,
+    /// it hears no other.
+    pub(crate) fn is_heard(&self, id: MemberId, within: Duration) -> bool {
+        if self.is_me(id) {
+            return true;
+        }
+        let Some(term) = self.leading_term() else { return false };
+        let last = self.confirmations.last_by(term, id);
+        last.is_some_and(|at| self.now().saturating_sub(at) < within)
+    }
 
-/// The last index that all other members hold, as far as this leader knows, and that is applied here. None if some
-/// member holds nothing.
-pub(crate) fn held_by_all<E: Environment>(shared: &RaftMember<E>) -> Option<u64> {
-    let applied = shared.reader.applied().map(|applied| applied.index);
-    let others = shared.view.matched_by_others().into_iter();
-    others.map(|(_, matched)| matched).fold(applied, Option::min)
-}
+    /// The last index that all other members hold, as far as this leader knows, and that is applied here. None if some
+    /// member holds nothing.
+    pub(crate) fn held_by_all(&self) -> Option<u64> {
+        let applied = self.reader.applied().map(|applied| applied.index);
+        let others = self.matched_by_others().into_iter();
+        others.map(|(_, matched)| matched).fold(applied, Option::min)
+    }
 
-/// True if `id` answers, and holds what this leader's log held at the time `within` before now, an election timeout at
-/// most.
-pub(crate) fn keeps_up<E: Environment>(
-    shared: &RaftMember<E>,
-    id: MemberId,
-    within: Duration,
-) -> bool {
-    let Some(me) = shared.voted_leader().filter(|leader| shared.is_me(leader.id)) else {
-        return false;
-    };
-    let end = shared.progress.end(me.term, shared.leadership.now(), within);
-    let is_close = |(matched, last): (u64, u64)| matched >= end.unwrap_or(last);
-    is_heard(shared, id, shared.settings.election_timeout)
-        && matched(shared, id).is_some_and(is_close)
+    /// True if `id` answers, and holds what this leader's log held at the time `within` before now, an election timeout at
+    /// most.
+    pub(crate) fn keeps_up(&self, id: MemberId, within: Duration) -> bool {
+        let Some(term) = self.leading_term() else { return false };
+        let end = self.progress.end(term, self.now(), within);
+        let end = end.unwrap_or_else(|| self.last_index());
+        self.is_heard(id, self.election_timeout())
+            && self.matched(id).is_some_and(|matched| matched.index >= end)
+    }
 }
 
 #[cfg(test)]

@@ -12,75 +12,59 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_types::MemberId;
-use openraft::async_runtime::Select2;
-use tokio::sync::watch;
 
-use super::{ReadContext, rounds};
+use super::ReadIndex;
 use crate::environment::{Environment, ReadBarrierError};
+use crate::health::Health;
 
 /// Retry interval while there is no leader.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// True once this member has caught up since its start. Never goes back to false.
-pub(crate) struct CatchUp {
-    is_done: watch::Sender<bool>,
-}
-
-impl Default for CatchUp {
-    fn default() -> CatchUp {
-        CatchUp { is_done: watch::Sender::new(false) }
+impl<E: Environment> ReadIndex<E> {
+    /// True if this member has caught up, and has not [deleted its state](crate::snapshots::replace) since.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        *self.caught_up.borrow() && !self.budget.awaits_snapshot()
     }
-}
 
-/// True if this member has caught up, and has not [deleted its state](crate::snapshots::replace) since.
-pub(crate) fn is_done<E: Environment>(shared: &ReadContext<E>) -> bool {
-    *shared.catch_up.is_done.borrow() && !shared.budget.awaits_snapshot()
-}
-
-/// Waits until this member has caught up, at most for the request timeout.
-pub(crate) async fn wait<E: Environment>(shared: &ReadContext<E>) -> Result<(), ReadBarrierError> {
-    if is_done(shared) {
-        return Ok(());
-    }
-    let mut followed = shared.catch_up.is_done.subscribe();
-    let done = Box::pin(async {
-        let is_done = followed.wait_for(|is_done| *is_done).await.is_ok();
-        while shared.budget.awaits_snapshot() {
-            E::sleep(RETRY_DELAY).await;
+    /// Waits until this member has caught up, at most for the request timeout.
+    pub(crate) async fn wait_until_caught_up(&self) -> Result<(), ReadBarrierError> {
+        if self.has_caught_up() {
+            return Ok(());
         }
-        is_done
-    });
-    let waiting = E::timeout(shared.settings.request_timeout(), done);
-    match E::select2(Box::pin(shared.stop.stopped()), Box::pin(waiting)).await {
-        Select2::First(()) => Err(ReadBarrierError::Stopped),
-        Select2::Second(Ok(true)) => Ok(()),
-        Select2::Second(Ok(false) | Err(_)) => Err(ReadBarrierError::Timeout),
+        let done = async {
+            // The sender outlives this wait.
+            drop(self.caught_up.subscribe().wait_for(|is_done| *is_done).await);
+            while self.budget.awaits_snapshot() {
+                E::sleep(RETRY_DELAY).await;
+            }
+        };
+        let waited = self.raft.or_stopped(E::timeout(self.raft.request_timeout(), done)).await;
+        waited.ok_or(ReadBarrierError::Stopped)?.map_err(|_| ReadBarrierError::Timeout)
     }
-}
 
-fn awaits_vote<E: Environment>(shared: &ReadContext<E>) -> bool {
-    let id = shared.settings.id;
-    shared.settings.autopilot.is_some()
-        && shared.reader.members().iter().any(|member| member.id == id && !member.is_learner)
-        && !shared.view.has_vote(id)
-}
+    fn awaits_vote(&self) -> bool {
+        let id = self.raft.id;
+        self.raft.settings.autopilot.is_some()
+            && self.raft.reader.members().iter().any(|member| member.id == id && !member.is_learner)
+            && !self.raft.has_vote(id)
+    }
 
-/// Catches up with the cluster. Returns when that is done, or when the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<ReadContext<E>>) {
-    let catching_up = async {
+    /// Catches up with the cluster. Returns when that is done, or when the member stops.
+    pub(crate) async fn catch_up(self: Arc<Self>, health: Arc<Health<E>>) {
         let mut has_warned = false;
-        let begun = shared.leadership.now();
+        let begun = self.raft.now();
+        // Learn the commit index from a confirmed leader, and then apply up to it.
         let committed = loop {
-            if let Some(position) = rounds::newest_committed(&shared).await {
+            if let Some(position) = self.newest_committed().await {
                 break position;
             }
-            let waited = shared.leadership.now().saturating_sub(begun);
-            if !has_warned && waited >= 3 * shared.settings.election_timeout {
+            let waited = self.raft.now().saturating_sub(begun);
+            if !has_warned && waited >= 3 * self.raft.election_timeout() {
                 has_warned = true;
-                let reachable = shared.peer_health.reachable();
+                let reachable = health.reachable();
                 let reachable: Vec<String> = reachable.iter().map(MemberId::to_string).collect();
                 tracing::warn!(
-                    member = %shared.settings.id,
+                    member = %self.raft.id,
                     ?waited,
                     reachable_peers = reachable.join(", "),
                     "no leader since this member started: it answers only Status, health checks and snapshots; start \
@@ -89,29 +73,26 @@ pub(crate) async fn run<E: Environment>(shared: Arc<ReadContext<E>>) {
             }
             E::sleep(RETRY_DELAY).await;
         };
-        while shared.reads.applied_up_to(committed.index).await.is_err() {
+        while self.reads.applied_up_to(committed.index).await.is_err() {
             E::sleep(RETRY_DELAY).await;
         }
         debug_assert!(
-            shared.reader.applied().is_some_and(|applied| applied.index >= committed.index),
+            self.raft.reader.applied().is_some_and(|applied| applied.index >= committed.index),
             "caught up with {committed} at {:?}",
-            shared.reader.applied()
+            self.raft.reader.applied()
         );
-        while awaits_vote(&shared) {
+        while self.awaits_vote() {
             E::sleep(RETRY_DELAY).await;
         }
         // The leader's id is published shortly after the leader answers. Many clients ask for it first, so wait for it
         // too.
-        let _ = shared.leadership.watch().wait_for(|known| known.leader.is_some()).await;
-        let waited = shared.leadership.now().saturating_sub(begun);
+        let _ = self.raft.leadership.watch().wait_for(|known| known.leader.is_some()).await;
+        let waited = self.raft.now().saturating_sub(begun);
         tracing::info!(
             index = committed.index,
             ?waited,
             "caught up with the cluster: serving reads"
         );
-        shared.catch_up.is_done.send_replace(true);
-    };
-    match E::select2(Box::pin(shared.stop.stopped()), Box::pin(catching_up)).await {
-        Select2::First(()) | Select2::Second(()) => {}
+        self.caught_up.send_replace(true);
     }
 }

@@ -1,30 +1,25 @@
 //! Linearizable reads, and the wait for the cluster after a start.
 
-pub(crate) mod catch_up;
+mod catch_up;
 mod queue;
 pub(crate) mod repair;
-pub(crate) mod rounds;
+mod rounds;
 
-use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::environment::Environment;
-use crate::health::HealthContext;
+use tokio::sync::watch;
 
-pub(crate) use self::catch_up::CatchUp;
+use crate::environment::Environment;
+use crate::raft::RaftMember;
+use crate::storage::Budget;
+
 pub(crate) use self::queue::Reads;
 
-/// Shared state of the tasks that confirm linearizable reads.
-pub(crate) struct ReadContext<E: Environment> {
-    pub(crate) health: Arc<HealthContext<E>>,
+/// Confirms the index that linearizable reads wait for, and that a starting member catches up with.
+pub(crate) struct ReadIndex<E: Environment> {
+    pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) reads: Arc<Reads>,
-    pub(crate) catch_up: CatchUp,
-}
-
-impl<E: Environment> Deref for ReadContext<E> {
-    type Target = HealthContext<E>;
-
-    fn deref(&self) -> &HealthContext<E> {
-        &self.health
-    }
+    /// True once this member has caught up since its start. Never goes back to false.
+    pub(crate) caught_up: watch::Sender<bool>,
 }

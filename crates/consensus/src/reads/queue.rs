@@ -54,7 +54,7 @@ struct Queue {
     /// Confirmed reads by the index that must be applied before they are served.
     confirmed: BTreeMap<u64, Vec<WaitingRead>>,
     count: usize,
-    called: bool,
+    is_awake: bool,
     stopped: bool,
 }
 
@@ -117,10 +117,10 @@ impl Reads {
         let mut queue = self.queue.lock();
         queue.admit()?;
         queue.waiting.push(WaitingRead { waiter, since: self.clock.now() });
-        let call = !queue.called;
-        queue.called = true;
+        let needs_wake = !queue.is_awake;
+        queue.is_awake = true;
         drop(queue);
-        if call {
+        if needs_wake {
             self.wake.notify_one();
         }
         Ok(())
@@ -145,7 +145,7 @@ impl Reads {
             queue.count -= refused.len();
         }
         queue.check_count(waiting.len());
-        queue.called = !waiting.is_empty();
+        queue.is_awake = !waiting.is_empty();
         drop(queue);
         drop(refused);
         waiting
@@ -182,19 +182,17 @@ impl Reads {
 
     /// Puts reads back after a failed round, to wait for the next one. Followers' reads are dropped: followers ask
     /// again.
-    pub(crate) fn requeue(&self, reads: Vec<WaitingRead>) {
+    pub(crate) fn requeue(&self, mut reads: Vec<WaitingRead>) {
         let mut queue = self.queue.lock();
         if queue.stopped {
             drop(queue);
             serve(reads, Err(ReadBarrierError::Stopped));
             return;
         }
-        let count = reads.len();
-        let (here, followers) = reads
-            .into_iter()
-            .partition::<Vec<_>, _>(|read| matches!(read.waiter, Waiter::Client(_)));
-        queue.count -= count - here.len();
-        queue.waiting.splice(..0, here);
+        let is_followers = |read: &mut WaitingRead| matches!(read.waiter, Waiter::Follower(_));
+        let followers: Vec<_> = reads.extract_if(.., is_followers).collect();
+        queue.count -= followers.len();
+        queue.waiting.splice(..0, reads);
         queue.check_count(0);
         drop(queue);
         drop(followers);
@@ -312,8 +310,8 @@ mod tests {
             *now.lock() += TIMEOUT;
             act(&reads);
             assert_eq!(client.now_or_never(), Some(served), "{name}");
-            let told = follower.now_or_never().expect("an answer");
-            assert_eq!(told.map(|position| position.index), confirmed, "{name}");
+            let reported = follower.now_or_never().expect("an answer");
+            assert_eq!(reported.map(|position| position.index), confirmed, "{name}");
             assert!(reads.is_idle(), "{name}");
         }
     }

@@ -13,16 +13,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_proto::peer;
-use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
-use super::SnapshotContext;
-use super::install::{self, begin};
-use crate::environment::{Direction, Environment, Lane, PipeTx};
-use crate::peers::messages::codec;
-use crate::peers::{Rx, Tx};
-use crate::storage::snapshot_receive::whole_bytes;
-use crate::storage::{Incoming, receive, receive_checkpoint, refuse, with_acks};
+use super::Snapshots;
+use crate::environment::{Direction, Environment, Lane, SmallFile};
+use crate::peers::{Rx, Tx, list_file};
+use crate::storage::snapshot_receive::{self, whole_bytes};
+use crate::storage::{Incoming, refuse, with_acks};
+
+/// The file with the members at the time when this one deleted its state. Without manifests, nothing else may name those
+/// that it has to ask for a snapshot after a restart.
+pub(crate) const LAST_MEMBERS: &str = "last-members";
 
 /// The time between two requests, in election timeouts. Before the first, a checkpoint may still free the space.
 const PAUSE_ELECTIONS: u32 = 2;
@@ -72,21 +73,23 @@ fn decide(facts: Facts) -> Decision {
     }
 }
 
-/// Asks the leader for snapshots while this member is stuck, until it stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<SnapshotContext<E>>) {
-    let replacing = async {
+impl<E: Environment> Snapshots<E> {
+    /// Asks the leader for snapshots while this member is stuck, until it stops.
+    pub(crate) async fn replace_when_stuck(self: Arc<Self>) {
         let mut was_stuck = false;
         loop {
-            shared.pause(PAUSE_ELECTIONS * shared.settings.election_timeout).await;
-            let store = shared.reader.store();
+            self.raft.pause(PAUSE_ELECTIONS * self.raft.election_timeout()).await;
+            let store = self.raft.reader.store();
+            // Replaced segments free their space by themselves. So the member must be stuck without them, twice in a row.
             let is_freeing =
-                store.retired_bytes() > 0 && !store.lacks_room() && !shared.schedule.lacks_room();
-            let is_stuck = shared.budget.is_stuck() && !is_freeing;
+                store.retired_bytes() > 0 && !store.lacks_room() && !self.schedule.lacks_space();
+            let is_stuck = self.budget.is_stuck() && !is_freeing;
             let is_due = std::mem::replace(&mut was_stuck, is_stuck) && is_stuck;
-            let leader = shared.voted_leader().filter(|leader| is_due && !shared.is_me(leader.id));
+            let leader =
+                self.raft.voted_leader().filter(|leader| is_due && !self.raft.is_me(leader.id));
             let Some(leader) = leader else { continue };
-            if let Err(error) = fetch(&shared, leader.id).await
-                && let Some(suppressed) = shared.transfers.warnings.pass("stuck")
+            if let Err(error) = self.fetch(leader.id).await
+                && let Some(suppressed) = self.raft.may_warn("stuck")
             {
                 tracing::warn!(
                     %error,
@@ -95,118 +98,116 @@ pub(crate) async fn run<E: Environment>(shared: Arc<SnapshotContext<E>>) {
                 );
             }
         }
-    };
-    E::select2(Box::pin(shared.stop.stopped()), Box::pin(replacing)).await;
-}
-
-async fn fetch<E: Environment>(shared: &SnapshotContext<E>, leader: MemberId) -> io::Result<()> {
-    let mut incoming = shared.incoming.lock().await;
-    let (mut tx, mut rx) =
-        shared.peers.dialer.connect::<E::Runtime>(leader, Lane::Snapshot).await?;
-    let request = peer::SnapshotRequest { index_min: last_index(shared) + 1 };
-    tx.send(&[codec::encode(0, Body::SnapshotRequest(request))]).await?;
-    let header = match receive::<E::Runtime>(&mut rx).await? {
-        Body::SnapshotHeader(header) => peer::SnapshotHeader { offers_increment: false, ..header },
-        Body::SnapshotAck(ack) => return Err(io::Error::other(ack.refusal)),
-        _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer sent no snapshot")),
-    };
-    let transfer = begin(shared, leader, Direction::Received);
-    if let Err(error) = replace(shared, (&mut tx, &mut rx), &header, &mut incoming).await {
-        refuse(&mut tx, error.to_string()).await;
-        return Err(error);
     }
-    transfer.succeed();
-    let ack = peer::SnapshotAck { installed: true, ..peer::SnapshotAck::default() };
-    // The sender only needs this to close the connection.
-    drop(tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await);
-    Ok(())
-}
 
-async fn replace<E: Environment>(
-    shared: &SnapshotContext<E>,
-    (tx, rx): (&mut Tx<E>, &mut Rx<E>),
-    header: &peer::SnapshotHeader,
-    incoming: &mut Incoming,
-) -> io::Result<()> {
-    let facts = gather(shared, header, incoming).await?;
-    match decide(facts) {
-        Decision::NotAhead => return Err(io::Error::other("the log already reaches the snapshot")),
-        Decision::TooLarge => {
-            let needed = facts.snapshot_bytes.saturating_add(facts.reserve_bytes);
-            let usable = facts.available_bytes + facts.state_bytes;
-            let what = format!("the cluster's data needs {needed} bytes, the disk has {usable}");
-            return Err(io::Error::new(io::ErrorKind::StorageFull, what));
+    async fn fetch(&self, leader: MemberId) -> io::Result<()> {
+        let mut incoming = self.incoming.lock().await;
+        let (mut tx, mut rx) =
+            self.raft.peers.dialer.connect::<E::Runtime>(leader, Lane::Snapshot).await?;
+        let index_min = self.last_index() + 1;
+        let mut header =
+            snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, index_min).await?;
+        // An increment would need the state that may have to be deleted.
+        header.offers_increment = false;
+        let transfer = self.transfers.begin(leader, Direction::Received);
+        if let Err(error) = self.replace(&mut tx, &mut rx, &header, &mut incoming).await {
+            refuse(&mut tx, error.to_string()).await;
+            return Err(error);
         }
-        Decision::ReceiveBesideState => {}
-        Decision::DeleteStateFirst => {
-            with_acks::<E::Runtime, _>(tx, delete_state(shared, header.index)).await??;
+        transfer.succeed();
+        snapshot_receive::confirm(&mut tx).await;
+        Ok(())
+    }
+
+    async fn replace(
+        &self,
+        tx: &mut Tx<E>,
+        rx: &mut Rx<E>,
+        header: &peer::SnapshotHeader,
+        incoming: &mut Incoming,
+    ) -> io::Result<()> {
+        let facts = self.gather(header, incoming).await?;
+        match decide(facts) {
+            Decision::NotAhead => {
+                return Err(io::Error::other("the log already reaches the snapshot"));
+            }
+            Decision::TooLarge => {
+                let needed = facts.snapshot_bytes.saturating_add(facts.reserve_bytes);
+                let usable = facts.available_bytes + facts.state_bytes;
+                let what =
+                    format!("the cluster's data needs {needed} bytes, the disk has {usable}");
+                return Err(io::Error::new(io::ErrorKind::StorageFull, what));
+            }
+            Decision::ReceiveBesideState => {}
+            Decision::DeleteStateFirst => {
+                with_acks::<E::Runtime, _>(tx, self.delete_state(header.index)).await??;
+            }
         }
+        let checkpoint = incoming.receive::<E::Runtime>(tx, rx, header, 0, &self.transfers).await?;
+        with_acks::<E::Runtime, _>(tx, self.install_requested(checkpoint)).await?
     }
-    let transfers = &shared.transfers;
-    let observers = &shared.applier.observers;
-    let checkpoint =
-        receive_checkpoint::<E::Runtime>(tx, rx, header, 0, transfers, incoming, observers).await?;
-    with_acks::<E::Runtime, _>(tx, install::install_requested(shared, checkpoint)).await?
-}
 
-/// Deletes what earlier transfers have left, and measures the disk.
-async fn gather<E: Environment>(
-    shared: &SnapshotContext<E>,
-    header: &peer::SnapshotHeader,
-    incoming: &mut Incoming,
-) -> io::Result<Facts> {
-    let partial = std::mem::take(incoming);
-    let checkpoints = shared.transfers.checkpoints.clone();
-    let store = shared.reader.store();
-    let is_deleted = store.is_discarded();
-    let measure = move || {
-        drop(partial);
-        if is_deleted {
-            checkpoints.remove_all().map_err(io::Error::other)?;
+    /// Deletes what earlier transfers have left, and measures the disk.
+    async fn gather(
+        &self,
+        header: &peer::SnapshotHeader,
+        incoming: &mut Incoming,
+    ) -> io::Result<Facts> {
+        let partial = std::mem::take(incoming);
+        let checkpoints = self.transfers.checkpoints.clone();
+        let store = self.raft.reader.store();
+        let is_deleted = store.is_discarded();
+        let measure = move || {
+            drop(partial);
+            if is_deleted {
+                checkpoints.remove_all().map_err(io::Error::other)?;
+            }
+            checkpoints.free_all_unused();
+            io::Result::Ok(checkpoints.available_bytes().unwrap_or(u64::MAX))
+        };
+        let available_bytes = self.transfers.run(measure).await??;
+        Ok(Facts {
+            snapshot_index: header.index,
+            snapshot_bytes: whole_bytes(header),
+            last_index: self.last_index(),
+            state_bytes: if is_deleted {
+                0
+            } else {
+                store.sizes().disk_bytes + store.retired_bytes()
+            },
+            available_bytes,
+            reserve_bytes: self.budget.reserve_bytes,
+        })
+    }
+
+    /// Deletes the manifests and the segments, for a snapshot at this index.
+    async fn delete_state(&self, snapshot_index: u64) -> io::Result<()> {
+        let SmallFile { disk, path } = self.last_members.clone();
+        let list =
+            self.raft.reader.members().iter().map(|it| (it.id, it.peer_urls.clone())).collect();
+        self.transfers.run(move || list_file::write(&*disk, &path, &list)).await??;
+        let alone = self.feed.write().await;
+        self.budget.set_awaits_snapshot(true);
+        // The member may have taken entries since the decision.
+        if !self.has_applied_all().await || self.last_index() >= snapshot_index {
+            self.budget.set_awaits_snapshot(false);
+            return Err(io::Error::other("the member still applies entries"));
         }
-        checkpoints.free_all_unused();
-        io::Result::Ok(checkpoints.available_bytes().unwrap_or(u64::MAX))
-    };
-    let available_bytes = shared.transfers.run(measure).await??;
-    Ok(Facts {
-        snapshot_index: header.index,
-        snapshot_bytes: whole_bytes(header),
-        last_index: last_index(shared),
-        state_bytes: if is_deleted { 0 } else { store.sizes().disk_bytes + store.retired_bytes() },
-        available_bytes,
-        reserve_bytes: shared.budget.reserve_bytes,
-    })
-}
-
-/// Deletes the manifests and the segments, for a snapshot at this index.
-async fn delete_state<E: Environment>(
-    shared: &SnapshotContext<E>,
-    snapshot_index: u64,
-) -> io::Result<()> {
-    let last_members = shared.last_members.clone();
-    let members = shared.reader.members();
-    shared.transfers.run(move || last_members.save(&members)).await??;
-    let alone = shared.feed.write().await;
-    shared.budget.set_awaits_snapshot(true);
-    // The member may have taken entries since the decision.
-    if !install::has_applied_all(shared).await || last_index(shared) >= snapshot_index {
-        shared.budget.set_awaits_snapshot(false);
-        return Err(io::Error::other("the member still applies entries"));
+        drop(alone);
+        tracing::warn!(
+            snapshot_index,
+            "no disk space for a snapshot beside this member's state: deleting the state, which a quorum has; no action needed"
+        );
+        while !self.raft.reader.store().discard() || self.schedule.skip_pauses() {
+            E::sleep(HALT_INTERVAL).await;
+        }
+        let checkpoints = self.transfers.checkpoints.clone();
+        self.transfers.run(move || checkpoints.remove_all()).await?.map_err(io::Error::other)
     }
-    drop(alone);
-    tracing::warn!(
-        snapshot_index,
-        "no disk space for a snapshot beside this member's state: deleting the state, which a quorum has; no action needed"
-    );
-    while !shared.reader.store().discard() || shared.schedule.skip_pauses() {
-        E::sleep(HALT_INTERVAL).await;
-    }
-    let checkpoints = shared.transfers.checkpoints.clone();
-    shared.transfers.run(move || checkpoints.remove_all()).await?.map_err(io::Error::other)
-}
 
-fn last_index<E: Environment>(shared: &SnapshotContext<E>) -> u64 {
-    shared.log.last().max(shared.reader.applied()).map_or(0, |last| last.index)
+    fn last_index(&self) -> u64 {
+        self.raft.log.last().max(self.raft.reader.applied()).map_or(0, |last| last.index)
+    }
 }
 
 #[cfg(test)]

@@ -12,9 +12,9 @@
 //! Entries before the fallback are kept for lagging followers. Their number and their bytes are limited, so that large
 //! entries do not fill the disk. Most of these bytes are kept only by a leader, while a follower needs them.
 //!
-//! The engine is told of every checkpoint, and purges only what it is asked to. If it also decided by itself, it could
+//! Raft is told of every checkpoint, and purges only what it is asked to. If it also decided by itself, it could
 //! ask for less than before while a follower is still being sent those entries, which it does not tolerate. It never
-//! asks twice for the same entries, so the log may keep more than the engine knows of: the entries that the fallback
+//! asks twice for the same entries, so the log may keep more than Raft knows of: the entries that the fallback
 //! needs are withheld from its purge, and it learns of them at the next start. Entries that a follower still needs are
 //! purged later.
 //!
@@ -34,10 +34,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_machine::{CheckpointInfo, Checkpoints};
 use kvorum_types::Position;
 use kvorum_wal::{Log, SegmentSize};
-use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 
-use super::SnapshotContext;
+use super::Snapshots;
 use crate::environment::{Environment, Settings};
 use crate::storage::{Transfers, snapshot_receive};
 
@@ -126,14 +125,14 @@ impl Retention {
         let by_number = self.checkpoints.latest()?.position.index.checked_sub(self.entries);
         let Some(fallback) = self.checkpoints.fallback() else { return by_number };
         let fallback = fallback.position.index;
-        let for_room = if self.is_disk_nearly_full() {
+        let for_space = if self.is_disk_nearly_full() {
             Some(fallback)
         } else if self.has_lagging_follower.load(Ordering::Relaxed) {
             self.last_index_over(self.bytes_max, fallback)
         } else {
             self.last_index_over(self.bytes_max / UNNEEDED_PART, fallback)
         };
-        by_number.max(for_room).max(*self.erased_index.lock())
+        by_number.max(for_space).max(*self.erased_index.lock())
     }
 
     /// The last index that may be purged. None: no entry may be.
@@ -182,89 +181,82 @@ pub(crate) fn bytes_behind(log: &Log, index: Option<u64>) -> u64 {
     sizes.filter(|size| size.last_index > index).map(|size| size.bytes).sum()
 }
 
-/// Tells the engine of every checkpoint, and then asks it to purge the entries that are no longer needed.
-pub(crate) async fn run<E: Environment>(shared: Arc<SnapshotContext<E>>) {
-    loop {
-        let stopped = Box::pin(shared.stop.stopped());
-        match E::select2(stopped, Box::pin(shared.schedule.written())).await {
-            Select2::First(()) => return,
-            Select2::Second(()) => {}
+impl<E: Environment> Snapshots<E> {
+    /// Tells Raft of every checkpoint, and then asks it to purge the entries that are no longer needed.
+    pub(crate) async fn purge_after_checkpoints(self: Arc<Self>) {
+        loop {
+            self.schedule.written().await;
+            if self.raft.openraft.trigger().snapshot().await.is_err() {
+                return;
+            }
+            // Before Raft knows the newest checkpoint it purges nothing behind the one before.
+            let newest = self.retention.checkpoints.latest().map(|info| info.position.index);
+            let known = self.raft.knows_snapshot(newest);
+            drop(E::timeout(self.raft.election_timeout(), known).await);
+            if !self.purge().await {
+                return;
+            }
         }
-        if shared.engine.trigger().snapshot().await.is_err() {
+    }
+
+    /// Asks Raft to purge the entries that are no longer needed. False once Raft has stopped.
+    pub(super) async fn purge(&self) -> bool {
+        let matched = self.raft.matched_by_others().into_iter();
+        let followers = matched.filter(|(id, _)| !self.raft.is_observer(*id));
+        self.retention.note_followers(followers.map(|(_, matched)| matched));
+        let Some(index) = self.retention.last_index_to_purge() else { return true };
+        let is_running = self.raft.openraft.trigger().purge_log(index).await.is_ok();
+        self.end_lagging_streams();
+        is_running
+    }
+
+    /// Ends the append streams of followers that lag so far behind that the log would grow without end for them: they are
+    /// alive, but slower than the writes. Raft sends them a snapshot instead.
+    fn end_lagging_streams(&self) {
+        let (not_waited_for, limit) =
+            (self.retention.last_index_not_waited_for(), self.retention.purge_limit());
+        for (id, matched) in self.raft.matched_by_others() {
+            let last = if self.raft.is_observer(id) { limit } else { not_waited_for };
+            let Some((matched, last)) = matched.zip(last) else { continue };
+            if matched < last && self.raft.peers.get(id).drop_entries_up_to(last) {
+                tracing::info!(
+                    follower = %id,
+                    matched_index = matched,
+                    first_kept_index = last + 1,
+                    "the log no longer keeps the entries this follower needs: sending it a snapshot"
+                );
+            }
+        }
+    }
+
+    /// Frees disk space while a disk of this member has only `available_bytes` left; None: there is enough.
+    ///
+    /// Entries kept for followers are purged at once, and so is the received part of a snapshot whose transfer broke. A
+    /// follower that is still being sent an older checkpoint is sent the newest instead. The rest of the log, and older
+    /// checkpoints, can only go when there are newer checkpoints: so one is written whenever there is something new.
+    pub(crate) async fn make_room(&self, available_bytes: Option<u64>) {
+        self.retention.set_disk_nearly_full(available_bytes.is_some());
+        self.raft.reader.store().hurry_maintenance(available_bytes.is_some());
+        let Some(available_bytes) = available_bytes else { return };
+        self.purge().await;
+        snapshot_receive::delete_partial(&self.incoming, &self.transfers).await;
+        self.shorten_log(available_bytes);
+    }
+
+    /// Writes a checkpoint if there is anything new, or if that frees a segment, so that the log before it can be purged.
+    /// Entries kept for followers stay.
+    pub(crate) fn shorten_log(&self, available_bytes: u64) {
+        let written = self.schedule.latest().map(|info| info.position);
+        let helps = |applied: &Position| {
+            Some(*applied) > written || self.retention.is_segment_kept_for_fallback()
+        };
+        let Some(applied) = self.raft.reader.applied().filter(helps) else { return };
+        // A request while a checkpoint is being written is lost, and has to be repeated.
+        if self.schedule.skip_pauses() {
             return;
         }
-        // Before the engine knows the newest checkpoint it purges nothing behind the one before.
-        let newest = shared.retention.checkpoints.latest().map(|info| info.position.index);
-        let known = shared.view.knows_snapshot(newest);
-        let known = E::timeout(shared.settings.election_timeout, known);
-        let stopped = Box::pin(shared.stop.stopped());
-        let is_stopped = matches!(E::select2(stopped, Box::pin(known)).await, Select2::First(()));
-        if is_stopped || !purge(&shared).await {
-            return;
+        if self.retention.is_worth_asking(applied, available_bytes) {
+            self.applier.want_checkpoint();
         }
-    }
-}
-
-/// Asks the engine to purge the entries that are no longer needed. False once the engine has stopped.
-pub(super) async fn purge<E: Environment>(shared: &SnapshotContext<E>) -> bool {
-    let matched = shared.view.matched_by_others().into_iter();
-    let followers = matched.filter(|(id, _)| !shared.is_observer(*id));
-    shared.retention.note_followers(followers.map(|(_, matched)| matched));
-    let Some(index) = shared.retention.last_index_to_purge() else { return true };
-    let is_running = shared.engine.trigger().purge_log(index).await.is_ok();
-    end_lagging_streams(shared);
-    is_running
-}
-
-/// Ends the append streams of followers that lag so far behind that the log would grow without end for them: they are
-/// alive, but slower than the writes. The engine sends them a snapshot instead.
-fn end_lagging_streams<E: Environment>(shared: &SnapshotContext<E>) {
-    let (not_waited_for, limit) =
-        (shared.retention.last_index_not_waited_for(), shared.retention.purge_limit());
-    for (id, matched) in shared.view.matched_by_others() {
-        let last = if shared.is_observer(id) { limit } else { not_waited_for };
-        let Some((matched, last)) = matched.zip(last) else { continue };
-        if matched < last && shared.peers.get(id).drop_entries_up_to(last) {
-            tracing::info!(
-                follower = %id,
-                matched_index = matched,
-                first_kept_index = last + 1,
-                "the log no longer keeps the entries this follower needs: sending it a snapshot"
-            );
-        }
-    }
-}
-
-/// Frees disk space while a disk of this member has only `available_bytes` left; None: there is enough.
-///
-/// Entries kept for followers are purged at once, and so is the received part of a snapshot whose transfer broke. A
-/// follower that is still being sent an older checkpoint is sent the newest instead. The rest of the log, and older
-/// checkpoints, can only go when there are newer checkpoints: so one is written whenever there is something new.
-pub(crate) async fn make_room<E: Environment>(
-    shared: &SnapshotContext<E>,
-    available_bytes: Option<u64>,
-) {
-    shared.retention.set_disk_nearly_full(available_bytes.is_some());
-    shared.reader.store().hurry_maintenance(available_bytes.is_some());
-    let Some(available_bytes) = available_bytes else { return };
-    purge(shared).await;
-    snapshot_receive::delete_partial(&shared.incoming, &shared.transfers).await;
-    shorten_log(shared, available_bytes);
-}
-
-/// Writes a checkpoint if there is anything new, or if that frees a segment, so that the log before it can be purged.
-/// Entries kept for followers stay.
-pub(crate) fn shorten_log<E: Environment>(shared: &SnapshotContext<E>, available_bytes: u64) {
-    let written = shared.schedule.latest().map(|info| info.position);
-    let helps = |applied: &Position| {
-        Some(*applied) > written || shared.retention.is_segment_kept_for_fallback()
-    };
-    let Some(applied) = shared.reader.applied().filter(helps) else { return };
-    // A request while a checkpoint is being written is lost, and has to be repeated.
-    if shared.schedule.skip_pauses() {
-        return;
-    }
-    if shared.retention.is_worth_asking(applied, available_bytes) {
-        shared.applier.want_checkpoint();
     }
 }

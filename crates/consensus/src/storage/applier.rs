@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use super::checkpoints::Schedule;
 use super::counters::{ApplyCounters, ApplyFigures};
 use super::repairs::Repairs;
-use crate::environment::{Bell, Clock, FatalError, Observers, Step, Stop};
+use crate::environment::{Bell, Clock, FatalError, Step, Stop};
 use crate::peers::messages::{Entry, Payload, membership};
 
 /// Limit of the job queue. openraft submits one job at a time and waits for it.
@@ -29,7 +29,7 @@ const ENTRY_OVERHEAD_BYTES: u64 = 64;
 /// Retry interval while the store's tail of unwritten revisions is full.
 const BEHIND_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The interval at which a suspended job looks at the repair of its record.
+/// The interval at which a suspended job checks the repair of its record.
 const REPAIR_INTERVAL: Duration = Duration::from_millis(5);
 
 type Done = oneshot::Sender<io::Result<()>>;
@@ -40,7 +40,7 @@ enum Job {
 }
 
 /// Submits jobs to the applier.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct ApplierHandle {
     jobs: Arc<Mutex<VecDeque<Job>>>,
     /// Requests for a pin of the state. None once the applier has stopped.
@@ -48,16 +48,13 @@ pub(crate) struct ApplierHandle {
     /// Set to request a checkpoint before one is due.
     checkpoint_wanted: Arc<AtomicBool>,
     counters: Arc<ApplyCounters>,
-    /// Reports to the server what it counts.
-    pub(crate) observers: Arc<Observers>,
     bell: Bell,
 }
 
 impl ApplierHandle {
     pub(crate) fn new(bell: Bell) -> ApplierHandle {
         let pins = Arc::new(Mutex::new(Some(Vec::new())));
-        let (checkpoint_wanted, counters, observers) = Default::default();
-        ApplierHandle { jobs: Arc::default(), pins, checkpoint_wanted, counters, observers, bell }
+        ApplierHandle { pins, bell, ..ApplierHandle::default() }
     }
 
     /// Statistics about applying.
@@ -212,9 +209,10 @@ impl Applier {
         let job = self.handle.jobs.lock().pop_front();
         match job {
             Some(Job::Apply(entries, done)) => {
-                let (entries, outcomes) = (entries.into_iter(), Vec::new());
-                let (before, began) = (self.machine.applied(), self.clock.now());
-                self.run(ApplyJob { entries, outcomes, before, began, done }, false)
+                let entries = entries.into_iter();
+                let before = self.machine.applied();
+                let began = self.clock.now();
+                self.run(ApplyJob { entries, outcomes: Vec::new(), before, began, done }, false)
             }
             Some(Job::Install(checkpoint, done)) => {
                 let installed = self.install(checkpoint);
@@ -253,14 +251,11 @@ impl Applier {
     }
 
     fn finish(&self, result: Result<(), machine::FatalError>, done: Done) {
-        let reply = match result {
-            Ok(()) => Ok(()),
-            Err(error) => {
-                let error = Arc::new(error);
-                self.stop.fail(FatalError::Machine(error.clone()));
-                Err(io::Error::other(error))
-            }
-        };
+        let reply = result.map_err(|error| {
+            let error = Arc::new(error);
+            self.stop.fail(FatalError::Machine(error.clone()));
+            io::Error::other(error)
+        });
         let _ = done.send(reply);
     }
 

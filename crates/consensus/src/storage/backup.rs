@@ -18,12 +18,11 @@ use kvorum_machine::{
 };
 use kvorum_mvcc::ReadError;
 use kvorum_types::ClusterId;
-use openraft::async_runtime::Select2;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::applier::ApplierHandle;
-use super::backup_throttle::BackupPace;
+use super::backup_throttle::BackupThrottle;
 use super::checkpoints::Transfers;
 use super::min_rate::{MinRate, RateMeter, TooSlow};
 use super::repairs::{RepairError, RepairWaiter, Repairs};
@@ -141,8 +140,14 @@ pub(crate) struct Backups {
 impl Backups {
     pub(crate) fn new(applier: ApplierHandle, transfers: Transfers, repairs: Repairs) -> Backups {
         let slots = Arc::new(Semaphore::new(BACKUPS_MAX));
-        let (open, reserved) = Default::default();
-        Backups { applier, transfers, repairs, slots, open, reserved }
+        Backups {
+            applier,
+            transfers,
+            repairs,
+            slots,
+            open: Mutex::default(),
+            reserved: Arc::default(),
+        }
     }
 
     pub(crate) async fn pin(&self) -> Result<Pin, BackupError> {
@@ -162,7 +167,7 @@ pub struct Backup {
     open: Arc<OpenBackup>,
     transfers: Transfers,
     repairs: Repairs,
-    pace: BackupPace,
+    throttle: BackupThrottle,
     revision: i64,
     bytes: u64,
 }
@@ -174,7 +179,7 @@ struct OpenBackup {
 }
 
 enum Reading {
-    Open { backup: Arc<Mutex<machine::Backup>>, meter: Meter, _place: OwnedSemaphorePermit },
+    Open { backup: Arc<Mutex<machine::Backup>>, meter: Meter, _permit: OwnedSemaphorePermit },
     Ended(BackupError),
 }
 
@@ -201,17 +206,17 @@ impl Backup {
         };
         // The guard also ends the read if its future is dropped.
         let clock = &self.transfers.clock;
-        let mut under_way = PendingRead { open: &self.open, clock, reached: 0 };
+        let mut in_flight = PendingRead { open: &self.open, clock, reached: 0 };
         let mut waiter = self.repairs.waiter();
         let read = loop {
             let backup = backup.clone();
             let read = self.transfers.run(move || backup.lock().read_at(offset, bytes_max));
-            match self.pace.step(read).await.map_err(|_| BackupError::Stopped)? {
+            match self.throttle.step(read).await.map_err(|_| BackupError::Stopped)? {
                 Ok(read) => break read,
                 Err(error) => BackupError::from(error).wait_for_repair(&mut waiter).await?,
             }
         };
-        under_way.reached = offset.saturating_add(read.len() as u64);
+        in_flight.reached = offset.saturating_add(read.len() as u64);
         Ok(read)
     }
 }
@@ -259,9 +264,9 @@ impl OpenBackup {
             Reading::Ended(_) => return None,
         };
         match verdict {
-            // While a read is under way, the time that is left does not pass.
-            Pace::Fast { left } => Some(left.max(self.rate.window / 8)),
-            Pace::Slow => {
+            // While a read is in flight, the time that is left does not pass.
+            ReadRate::Fast { left } => Some(left.max(self.rate.window / 8)),
+            ReadRate::Slow => {
                 let error = BackupError::TooSlow { rate: self.rate };
                 tracing::warn!(
                     %error,
@@ -271,7 +276,7 @@ impl OpenBackup {
                 None
             }
             // The client has read everything, but the last part may still be on its way to it.
-            Pace::Done => {
+            ReadRate::Done => {
                 self.end(BackupError::TooSlow { rate: self.rate });
                 None
             }
@@ -285,12 +290,12 @@ struct Meter {
     bytes: u64,
     reached: u64,
     /// The number of reads that wait for the disk.
-    under_way: u64,
+    in_flight: u64,
     rate_meter: RateMeter,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Pace {
+enum ReadRate {
     /// Nothing is wrong so far.
     Fast {
         /// The time that the client is still waited for before the next check.
@@ -303,29 +308,29 @@ enum Pace {
 
 impl Meter {
     fn new(bytes: u64, rate_meter: RateMeter) -> Meter {
-        Meter { bytes, reached: 0, under_way: 0, rate_meter }
+        Meter { bytes, reached: 0, in_flight: 0, rate_meter }
     }
 
     fn begin(&mut self, now: Duration) {
-        self.under_way += 1;
+        self.in_flight += 1;
         self.rate_meter.pause(now);
     }
 
     fn end(&mut self, now: Duration, reached: u64) {
-        self.under_way -= 1;
+        self.in_flight -= 1;
         self.reached = self.reached.max(reached);
-        if self.under_way == 0 {
+        if self.in_flight == 0 {
             self.rate_meter.resume(now);
         }
     }
 
-    fn check(&mut self, now: Duration) -> Pace {
+    fn check(&mut self, now: Duration) -> ReadRate {
         if self.rate_meter.left(now).is_zero() && self.reached >= self.bytes {
-            return Pace::Done;
+            return ReadRate::Done;
         }
         match self.rate_meter.check(now, self.reached) {
-            Ok(()) => Pace::Fast { left: self.rate_meter.left(now) },
-            Err(TooSlow { .. }) => Pace::Slow,
+            Ok(()) => ReadRate::Fast { left: self.rate_meter.left(now) },
+            Err(TooSlow { .. }) => ReadRate::Slow,
         }
     }
 }
@@ -333,13 +338,15 @@ impl Meter {
 /// Creates a backup of a pinned state. Without one it is of the current published state, or of a newer one.
 pub(crate) async fn back_up<R: Runtime>(
     backups: &Backups,
-    (reader, stop): (&MachineReader, &Stop),
-    (cluster, pin): (ClusterId, Option<Pin>),
+    reader: &MachineReader,
+    stop: &Stop,
+    cluster: ClusterId,
+    pin: Option<Pin>,
     rules: BackupRules,
 ) -> Result<Backup, BackupError> {
-    let place = backups.slots.clone().try_acquire_owned();
-    let place = place.map_err(|_| BackupError::TooManyRequests)?;
-    let pace = BackupPace::new::<R>(reader, (*backups.transfers.clock).clone());
+    let permit = backups.slots.clone().try_acquire_owned();
+    let permit = permit.map_err(|_| BackupError::TooManyRequests)?;
+    let throttle = BackupThrottle::new::<R>(reader, (*backups.transfers.clock).clone());
     let beginning = async {
         let pin = match pin {
             Some(pin) => pin,
@@ -352,19 +359,15 @@ pub(crate) async fn back_up<R: Runtime>(
                 let bytes = reader.store().sizes().in_use_bytes.saturating_mul(2);
                 let reserved = backups.reserved.clone();
                 let reservation = SpaceReservation::new(bytes, rules.left_bytes, reserved);
-                write_for_etcd(backups, pin, reservation, &pace).await
+                write_for_etcd(backups, pin, reservation, &throttle).await
             }
         }
     };
-    let stopped = Box::pin(stop.stopped());
-    let backup = match R::select2(stopped, Box::pin(beginning)).await {
-        Select2::First(()) => return Err(BackupError::Stopped),
-        Select2::Second(begun) => begun?,
-    };
+    let backup = stop.or_stopped::<R, _>(beginning).await.ok_or(BackupError::Stopped)??;
     let (revision, bytes) = (backup.revision(), backup.bytes());
     let clock = backups.transfers.clock.clone();
     let meter = Meter::new(bytes, RateMeter::new(rules.rate, clock.now()));
-    let reading = Reading::Open { backup: Arc::new(Mutex::new(backup)), meter, _place: place };
+    let reading = Reading::Open { backup: Arc::new(Mutex::new(backup)), meter, _permit: permit };
     let open = Arc::new(OpenBackup { reading: Mutex::new(reading), rate: rules.rate });
     {
         let mut all = backups.open.lock();
@@ -373,7 +376,7 @@ pub(crate) async fn back_up<R: Runtime>(
     }
     spawn::<R>(watch::<R>(Arc::downgrade(&open), clock));
     let (transfers, repairs) = (backups.transfers.clone(), backups.repairs.clone());
-    Ok(Backup { open, transfers, repairs, pace, revision, bytes })
+    Ok(Backup { open, transfers, repairs, throttle, revision, bytes })
 }
 
 /// Checks the read rate of a backup once per window, until the backup is done or dropped.
@@ -402,7 +405,7 @@ async fn write_for_etcd(
     backups: &Backups,
     pin: Pin,
     mut reservation: SpaceReservation,
-    pace: &BackupPace,
+    throttle: &BackupThrottle,
 ) -> Result<machine::Backup, BackupError> {
     let checkpoints = backups.transfers.checkpoints.clone();
     let (mut writer, mut waiter) = (checkpoints.etcd_backup_writer(pin), backups.repairs.waiter());
@@ -418,7 +421,7 @@ async fn write_for_etcd(
             (written, reservation, writer)
         };
         let (written, reservation_after, writer_after) =
-            pace.step(backups.transfers.run(step)).await.map_err(|_| BackupError::Stopped)?;
+            throttle.step(backups.transfers.run(step)).await.map_err(|_| BackupError::Stopped)?;
         (reservation, writer) = (reservation_after, writer_after);
         match written {
             Ok(Progress::Done(backup)) => return Ok(backup),
@@ -450,18 +453,18 @@ impl SpaceReservation {
     /// Checks that there is disk space for everything that is still to be written.
     fn check_disk(&mut self, checkpoints: &Checkpoints) -> Result<(), BackupError> {
         // If the free space is unknown, the disk counts as having enough.
-        if let Some(available) = checkpoints.available_bytes() {
-            self.check(available)?;
-        }
-        Ok(())
+        checkpoints.available_bytes().map_or(Ok(()), |available| self.check(available))
     }
 
     fn check(&mut self, available: u64) -> Result<(), BackupError> {
         let mut reserved = self.reserved.lock();
-        let (needed, left) = match self.is_reserved {
-            true => (self.missing_bytes, self.left_bytes),
-            false => (self.bytes.saturating_add(*reserved), self.left_bytes),
+        // The first check also leaves space for the files of other backups.
+        let needed = if self.is_reserved {
+            self.missing_bytes
+        } else {
+            self.bytes.saturating_add(*reserved)
         };
+        let left = self.left_bytes;
         if available < needed.saturating_add(left) {
             return Err(BackupError::NoRoom { needed, left, available });
         }
@@ -511,18 +514,18 @@ mod tests {
             meter.begin(Duration::ZERO);
             meter.end(Duration::ZERO, up_to);
         };
-        let fast = Pace::Fast { left: 10 * SECOND };
+        let fast = ReadRate::Fast { left: 10 * SECOND };
         read(&mut meter, 100);
-        assert_eq!(meter.check(4 * SECOND), Pace::Fast { left: 6 * SECOND });
+        assert_eq!(meter.check(4 * SECOND), ReadRate::Fast { left: 6 * SECOND });
         assert_eq!(meter.check(10 * SECOND), fast);
         read(&mut meter, 300);
         // Reading the beginning again is no progress.
         read(&mut meter, 100);
         assert_eq!(meter.check(20 * SECOND), fast);
         read(&mut meter, 399);
-        assert_eq!(meter.check(30 * SECOND), Pace::Slow);
+        assert_eq!(meter.check(30 * SECOND), ReadRate::Slow);
         read(&mut meter, 1_000);
-        assert_eq!(meter.check(100 * SECOND), Pace::Done, "there is no more");
+        assert_eq!(meter.check(100 * SECOND), ReadRate::Done, "there is no more");
     }
 
     #[test]
@@ -531,10 +534,14 @@ mod tests {
         meter.begin(Duration::ZERO);
         meter.begin(5 * SECOND);
         meter.end(50 * SECOND, 50);
-        assert_eq!(meter.check(60 * SECOND), Pace::Fast { left: 10 * SECOND }, "one still waits");
+        assert_eq!(
+            meter.check(60 * SECOND),
+            ReadRate::Fast { left: 10 * SECOND },
+            "one still waits"
+        );
         meter.end(60 * SECOND, 60);
-        assert_eq!(meter.check(69 * SECOND), Pace::Fast { left: SECOND });
-        assert_eq!(meter.check(70 * SECOND), Pace::Slow);
+        assert_eq!(meter.check(69 * SECOND), ReadRate::Fast { left: SECOND });
+        assert_eq!(meter.check(70 * SECOND), ReadRate::Slow);
     }
 
     #[test]

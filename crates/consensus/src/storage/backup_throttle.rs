@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use super::checkpoints::pause_after;
 use crate::environment::{Clock, Runtime};
 
-/// The pace of one backup.
-pub(super) struct BackupPace {
+/// The throttle of one backup.
+pub(super) struct BackupThrottle {
     applied: Box<dyn Fn() -> Option<Position> + Send + Sync>,
     /// The applied entry at the end of the last step.
     last_applied: Mutex<Option<Position>>,
@@ -22,11 +22,11 @@ pub(super) struct BackupPace {
     sleep: fn(Duration) -> BoxFuture<'static, ()>,
 }
 
-impl BackupPace {
-    pub(super) fn new<R: Runtime>(reader: &MachineReader, clock: Clock) -> BackupPace {
+impl BackupThrottle {
+    pub(super) fn new<R: Runtime>(reader: &MachineReader, clock: Clock) -> BackupThrottle {
         let (last_applied, reader) = (Mutex::new(reader.applied()), reader.clone());
         let applied = Box::new(move || reader.applied());
-        BackupPace { applied, last_applied, clock, sleep: |time| Box::pin(R::sleep(time)) }
+        BackupThrottle { applied, last_applied, clock, sleep: |time| Box::pin(R::sleep(time)) }
     }
 
     /// Runs a step. It is followed by a pause if an entry was applied since the end of the step before.
@@ -60,7 +60,7 @@ mod tests {
     fn a_step_is_followed_by_a_pause_only_while_entries_are_applied() {
         let [index, millis] = [(); 2].map(|()| Arc::new(AtomicU64::new(0)));
         let (applied, time) = (index.clone(), millis.clone());
-        let pace = BackupPace {
+        let throttle = BackupThrottle {
             applied: Box::new(move || Some(Position::new(1, applied.load(Ordering::SeqCst)))),
             last_applied: Mutex::new(Some(Position::new(1, 0))),
             clock: Clock::new(move || Duration::from_millis(time.load(Ordering::SeqCst))),
@@ -68,7 +68,7 @@ mod tests {
         };
         let pauses = [0, 1, 5, 0].map(|entry_count| {
             index.fetch_add(entry_count, Ordering::SeqCst);
-            pace.step(async { millis.fetch_add(3, Ordering::SeqCst) }).now_or_never().unwrap();
+            throttle.step(async { millis.fetch_add(3, Ordering::SeqCst) }).now_or_never().unwrap();
             PAUSE.take().map(|pause| pause.as_millis())
         });
         assert_eq!(pauses, [None, Some(6), Some(6), None]);

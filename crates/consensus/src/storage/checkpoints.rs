@@ -16,13 +16,15 @@ use kvorum_machine::{
     PendingCheckpoint,
 };
 use kvorum_mvcc::Wake;
-use kvorum_types::Position;
+use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::environment::{Bell, Clock, FatalError, RepeatLimit, Step, Stop};
-use crate::peers::messages::Counter;
+use crate::environment::{
+    Bell, Clock, Direction, FatalError, Observers, RepeatLimit, SnapshotTransfer, Step, Stop,
+};
+use crate::peers::messages::SnapshotTraffic;
 
 /// Limit of the queue of transfer jobs. Callers wait while it is full.
 const JOBS_MAX: usize = 16;
@@ -58,10 +60,16 @@ pub(crate) struct Transfers {
     /// True while the disk is too full to keep log entries and old checkpoints for other members.
     pub(crate) is_disk_nearly_full: Arc<AtomicBool>,
     /// Counts the snapshot bytes sent.
-    pub(crate) sent: Counter,
+    pub(crate) sent: Arc<Mutex<SnapshotTraffic>>,
+    pub(crate) observers: Arc<Observers>,
 }
 
 impl Transfers {
+    /// Reports to the server that a transfer begins.
+    pub(crate) fn begin(&self, peer: MemberId, direction: Direction) -> SnapshotTransfer {
+        SnapshotTransfer::begin(&self.observers, &self.clock, peer, direction)
+    }
+
     /// Runs `job` on the worker and returns its result.
     pub(crate) async fn run<A: Send + 'static>(
         &self,
@@ -75,7 +83,7 @@ impl Transfers {
         answered.await.map_err(|_| gone())
     }
 
-    /// True if a checkpoint that is still being sent should be given up to free disk space: the disk is nearly full,
+    /// True if a checkpoint that is still being sent should be aborted to free disk space: the disk is nearly full,
     /// and newer checkpoints have replaced this one.
     pub(crate) fn should_drop(&self, info: &CheckpointInfo) -> bool {
         let is_known = || self.checkpoints.newest_first().iter().any(|one| one.path == info.path);
@@ -95,11 +103,12 @@ pub(crate) struct Schedule {
     /// True while a rewrite waits for replaced segments to be deleted.
     is_store_held_back: AtomicBool,
     /// True if the last checkpoint has found the disk full.
-    lacks_room: AtomicBool,
+    lacks_space: AtomicBool,
     /// Limits the member's repeated warnings.
     pub(crate) warnings: Arc<RepeatLimit>,
 }
 
+#[derive(Default)]
 struct State {
     next: Next,
     /// True if the requested or running checkpoint is to be written without pauses.
@@ -109,17 +118,12 @@ struct State {
     is_aborted: bool,
 }
 
-impl State {
-    /// Removes the pauses. True if the worker has to be woken for it.
-    fn hurry(&mut self) -> bool {
-        !matches!(self.next, Next::Idle) && !std::mem::replace(&mut self.is_hurried, true)
-    }
-}
-
+#[derive(Default)]
 enum Next {
+    #[default]
     Idle,
     Wanted(Box<PendingCheckpoint>),
-    UnderWay,
+    InFlight,
 }
 
 impl Schedule {
@@ -128,11 +132,8 @@ impl Schedule {
     pub(crate) fn want(&self, begin: impl FnOnce(Wake) -> Option<PendingCheckpoint>) -> bool {
         let mut state = self.state.lock();
         if !matches!(state.next, Next::Idle) {
-            let is_news = state.hurry();
             drop(state);
-            if is_news {
-                self.ring();
-            }
+            self.skip_pauses();
             return false;
         }
         let bell = self.bell.clone();
@@ -157,12 +158,12 @@ impl Schedule {
     /// Makes the running checkpoint continue without pauses. False if there is none.
     pub(crate) fn skip_pauses(&self) -> bool {
         let mut state = self.state.lock();
-        let (is_any, is_news) = (!matches!(state.next, Next::Idle), state.hurry());
-        drop(state);
-        if is_news {
+        let is_busy = !matches!(state.next, Next::Idle);
+        if is_busy && !std::mem::replace(&mut state.is_hurried, true) {
+            drop(state);
             self.ring();
         }
-        is_any
+        is_busy
     }
 
     /// Notes whether a rewrite waits for replaced segments to be deleted.
@@ -176,8 +177,8 @@ impl Schedule {
         self.is_store_held_back.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn lacks_room(&self) -> bool {
-        self.lacks_room.load(Ordering::Relaxed)
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.lacks_space.load(Ordering::Relaxed)
     }
 
     /// Notes that no further checkpoint is requested, because the member stops.
@@ -218,12 +219,12 @@ impl Schedule {
         self.state.lock().is_hurried
     }
 
-    /// Marks the running checkpoint as ended. Later calls of `hurry` apply to the next one.
+    /// Marks the running checkpoint as ended. Later calls of `skip_pauses` apply to the next one.
     fn end(&self) {
         let mut state = self.state.lock();
         state.is_hurried = false;
         let ended = std::mem::replace(&mut state.next, Next::Idle);
-        assert!(matches!(ended, Next::UnderWay), "a checkpoint ends that was not running");
+        assert!(matches!(ended, Next::InFlight), "a checkpoint ends that was not running");
     }
 
     pub(crate) fn latest(&self) -> Option<CheckpointInfo> {
@@ -237,7 +238,7 @@ pub(crate) struct Checkpointer {
     jobs: mpsc::Receiver<Job>,
     writer: Option<CheckpointWriter>,
     /// Pauses between steps. None: there are no pauses.
-    pace: Option<Pace>,
+    throttle: Option<Throttle>,
     /// The member's log. None while a start only receives a snapshot.
     log: Option<Log>,
     stop: Arc<Stop>,
@@ -254,30 +255,32 @@ pub(crate) fn new(
     let warnings = Arc::new(RepeatLimit::new((*clock).clone()));
     let schedule = Arc::new(Schedule {
         checkpoints: checkpoints.clone(),
-        state: Mutex::new(State {
-            next: Next::Idle,
-            is_hurried: false,
-            is_closed: false,
-            is_aborted: false,
-        }),
+        state: Mutex::default(),
         bell: bell.clone(),
         written: Notify::new(),
         is_store_held_back: AtomicBool::new(false),
-        lacks_room: AtomicBool::new(false),
+        lacks_space: AtomicBool::new(false),
         warnings: warnings.clone(),
     });
-    let (is_disk_nearly_full, sent) = (Arc::default(), Counter::default());
-    let transfers =
-        Transfers { checkpoints, jobs: jobs_tx, bell, clock, warnings, is_disk_nearly_full, sent };
+    let transfers = Transfers {
+        checkpoints,
+        jobs: jobs_tx,
+        bell,
+        clock,
+        warnings,
+        is_disk_nearly_full: Arc::default(),
+        sent: Arc::default(),
+        observers: Arc::default(),
+    };
     let checkpointer =
-        Checkpointer { schedule: schedule.clone(), jobs, writer: None, pace: None, log, stop };
+        Checkpointer { schedule: schedule.clone(), jobs, writer: None, throttle: None, log, stop };
     (checkpointer, schedule, transfers)
 }
 
 impl Checkpointer {
     /// Adds pauses between the steps of a checkpoint, measured by `clock`.
-    pub(crate) fn paced(self, clock: Arc<Clock>) -> Checkpointer {
-        Checkpointer { pace: Some(Pace { clock, resumes_at: Duration::ZERO }), ..self }
+    pub(crate) fn throttled(self, clock: Arc<Clock>) -> Checkpointer {
+        Checkpointer { throttle: Some(Throttle { clock, resumes_at: Duration::ZERO }), ..self }
     }
 
     pub(crate) fn step(&mut self) -> Step {
@@ -306,7 +309,7 @@ impl Checkpointer {
             self.schedule.abort();
             return Step::Stopped;
         }
-        self.pace = None;
+        self.throttle = None;
         match self.write() {
             // A worker that panics closes nothing.
             Step::Wait(_) => Step::Wait(Some(STOP_INTERVAL)),
@@ -316,22 +319,23 @@ impl Checkpointer {
 
     /// Runs one step of the current checkpoint, if there is one.
     fn write(&mut self) -> Step {
-        let pause_left = self.pace.as_ref().and_then(Pace::pause_left);
+        let pause_left = self.throttle.as_ref().and_then(Throttle::pause_left);
         if let Some(pause_left) = pause_left.filter(|_| !self.schedule.is_hurried()) {
             return Step::Wait(Some(pause_left));
         }
         if self.writer.is_none() {
+            // Start the checkpoint that was requested, if any.
             let mut state = self.schedule.state.lock();
             match std::mem::replace(&mut state.next, Next::Idle) {
                 Next::Wanted(pending) => {
-                    state.next = Next::UnderWay;
+                    state.next = Next::InFlight;
                     self.writer = Some(self.schedule.checkpoints.writer(*pending));
                 }
                 other => state.next = other,
             }
         }
         let Some(writer) = &mut self.writer else { return Step::Wait(None) };
-        let begun = self.pace.as_ref().map(|pace| pace.clock.now());
+        let begun = self.throttle.as_ref().map(|throttle| throttle.clock.now());
         let is_in_log = |at: Position| {
             let has = |log: &Log| {
                 log.term_at(at.index) == Some(at.term) && log.durable_index() >= Some(at.index)
@@ -341,7 +345,9 @@ impl Checkpointer {
         let ended = match writer.step(is_in_log) {
             Ok(CheckpointStep::Sealing) => return Step::Wait(None),
             Ok(CheckpointStep::More) => {
-                self.pace.iter_mut().zip(begun).for_each(|(pace, begun)| pace.step_ended(begun));
+                if let Some((throttle, begun)) = self.throttle.as_mut().zip(begun) {
+                    throttle.step_ended(begun);
+                }
                 return Step::Again;
             }
             Ok(CheckpointStep::Done(info)) => Ok(Some(info)),
@@ -356,8 +362,8 @@ impl Checkpointer {
 
     fn report(&self, ended: Result<Option<CheckpointInfo>, CheckpointError>) {
         let warnings = &self.schedule.warnings;
-        let lacks_room = ended.as_ref().is_err_and(CheckpointError::is_out_of_space);
-        self.schedule.lacks_room.store(lacks_room, Ordering::Relaxed);
+        let lacks_space = ended.as_ref().is_err_and(CheckpointError::is_out_of_space);
+        self.schedule.lacks_space.store(lacks_space, Ordering::Relaxed);
         match ended {
             Ok(None) => {}
             Ok(Some(info)) => {
@@ -387,12 +393,12 @@ pub(super) fn pause_after(took: Duration) -> Duration {
 }
 
 /// The pauses between the steps of a checkpoint.
-struct Pace {
+struct Throttle {
     clock: Arc<Clock>,
     resumes_at: Duration,
 }
 
-impl Pace {
+impl Throttle {
     /// Plans the pause after a step that began at `begun` and has just ended.
     fn step_ended(&mut self, begun: Duration) {
         let now = self.clock.now();
@@ -426,18 +432,18 @@ mod tests {
     #[test]
     fn a_pause_is_twice_as_long_as_the_step_before_it() {
         let (millis, clock) = clock();
-        let mut pace = Pace { clock, resumes_at: Duration::ZERO };
-        assert_eq!(pace.pause_left(), None, "before the first step");
+        let mut throttle = Throttle { clock, resumes_at: Duration::ZERO };
+        assert_eq!(throttle.pause_left(), None, "before the first step");
         millis.store(5, Ordering::Relaxed);
-        pace.step_ended(Duration::ZERO);
-        assert_eq!(pace.pause_left(), Some(Duration::from_millis(10)));
+        throttle.step_ended(Duration::ZERO);
+        assert_eq!(throttle.pause_left(), Some(Duration::from_millis(10)));
         millis.store(14, Ordering::Relaxed);
-        assert_eq!(pace.pause_left(), Some(Duration::from_millis(1)));
+        assert_eq!(throttle.pause_left(), Some(Duration::from_millis(1)));
         millis.store(15, Ordering::Relaxed);
-        assert_eq!(pace.pause_left(), None);
+        assert_eq!(throttle.pause_left(), None);
         millis.store(600_000, Ordering::Relaxed);
-        pace.step_ended(Duration::ZERO);
-        assert_eq!(pace.pause_left(), Some(PAUSE_MAX), "the machine stood still");
+        throttle.step_ended(Duration::ZERO);
+        assert_eq!(throttle.pause_left(), Some(PAUSE_MAX), "the machine stood still");
     }
 
     #[test]
@@ -450,7 +456,7 @@ mod tests {
         assert!(!schedule.is_hurried());
         assert!(!schedule.skip_pauses(), "there is none, and the next is not hurried for it");
         assert!(!schedule.is_hurried());
-        schedule.state.lock().next = Next::UnderWay;
+        schedule.state.lock().next = Next::InFlight;
         assert!(!schedule.want(|_| unreachable!("one is under way")));
         assert!(schedule.is_hurried());
         schedule.end();

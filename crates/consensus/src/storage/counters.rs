@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The time from which on applying an entry counts as slow, as with etcd's requests.
 const SLOW_TIME: Duration = Duration::from_millis(100);
 
-/// Figures about applying entries.
+/// Statistics about applying entries.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ApplyFigures {
     /// The number of entries that took longer than 100 ms to apply, since the member was started.

@@ -7,7 +7,7 @@ const BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
 /// Default time over which the rate is measured. It is long, so that a client may pause for a while.
 const RATE_WINDOW: Duration = Duration::from_secs(30);
 
-/// The minimum rate of a reader. What is read more slowly, such as a backup, is given up.
+/// The minimum rate of a reader. What is read more slowly, such as a backup, is aborted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct MinRate {
     /// Bytes per second.

@@ -23,7 +23,4 @@ pub(crate) use self::checkpoints::{Checkpointer, Schedule, SnapshotData, Transfe
 pub use self::counters::ApplyFigures;
 pub use self::min_rate::MinRate;
 pub use self::repairs::{RepairError, RepairWaiter, Repairs};
-pub(crate) use self::snapshot_receive::{
-    Incoming, IncomingSlot, receive_checkpoint, refuse, with_acks,
-};
-pub(crate) use self::snapshot_send::receive;
+pub(crate) use self::snapshot_receive::{Incoming, IncomingSlot, refuse, with_acks};

@@ -7,13 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_disk::RemovedFiles;
-use kvorum_machine::Checkpoints;
 use kvorum_mvcc::StoreReader;
 
 use super::applier::ApplierHandle;
 use super::checkpoints::Schedule;
 
-/// The interval between two looks at the files while somebody waits for space, and otherwise.
+/// The interval between two checks of the files while somebody waits for space, and otherwise.
 pub(crate) const URGENT_INTERVAL: Duration = Duration::from_millis(20);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,11 +21,10 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The part of the checkpoint worker that frees disk space.
 pub(crate) struct Reclaimer {
-    checkpoints: Checkpoints,
     schedule: Arc<Schedule>,
     applier: ApplierHandle,
     store: StoreReader,
-    looks_at: Duration,
+    scans_at: Duration,
     frees_at: Duration,
     requests_at: Duration,
 }
@@ -37,19 +35,19 @@ impl Reclaimer {
         applier: ApplierHandle,
         store: StoreReader,
     ) -> Reclaimer {
-        let (checkpoints, (looks_at, frees_at, requests_at)) =
-            (schedule.checkpoints().clone(), Default::default());
-        Reclaimer { checkpoints, schedule, applier, store, looks_at, frees_at, requests_at }
+        let due = Duration::ZERO;
+        Reclaimer { schedule, applier, store, scans_at: due, frees_at: due, requests_at: due }
     }
 
     /// Does what is due. Returns the time after which it should be called again.
     pub(crate) fn step(&mut self, now: Duration) -> Duration {
+        let checkpoints = self.schedule.checkpoints();
         let is_urgent = self.schedule.is_store_held_back() || self.store.is_hurried();
-        if now >= self.looks_at {
-            self.looks_at = now + URGENT_INTERVAL;
-            self.checkpoints.remove_unused_segments(now);
+        if now >= self.scans_at {
+            self.scans_at = now + URGENT_INTERVAL;
+            checkpoints.remove_unused_segments(now);
             let is_due = (is_urgent || now >= self.requests_at) && self.schedule.is_idle();
-            if is_due && self.checkpoints.has_obsolete() {
+            if is_due && checkpoints.has_obsolete() {
                 self.requests_at = now + CHECKPOINT_INTERVAL;
                 self.applier.want_checkpoint();
             }
@@ -57,7 +55,7 @@ impl Reclaimer {
         if now < self.frees_at {
             return self.frees_at - now;
         }
-        if self.checkpoints.free_piece() {
+        if checkpoints.free_piece() {
             self.frees_at = now + RemovedFiles::PAUSE;
             return RemovedFiles::PAUSE;
         }

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use crate::environment::{Clock, Runtime, Stop};
 
-/// The shortest and the longest pause between two looks at a record. A pause is as long as the wait so far.
+/// The shortest and the longest pause between two checks of a record. A pause is as long as the wait so far.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -73,14 +73,13 @@ impl Repairs {
         clock: Arc<Clock>,
         stop: Arc<Stop>,
     ) -> Repairs {
-        let (lost, is_alone, is_applier_suspended, requested) = Default::default();
         let sleep = |time| Box::pin(R::sleep(time)) as BoxFuture<'static, ()>;
         Repairs(Arc::new(Inner {
             store,
-            lost,
-            is_alone,
-            is_applier_suspended,
-            requested,
+            lost: Mutex::default(),
+            is_alone: AtomicBool::new(false),
+            is_applier_suspended: AtomicBool::new(false),
+            requested: Notify::new(),
             timeout,
             clock,
             sleep,

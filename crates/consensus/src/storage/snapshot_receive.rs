@@ -17,8 +17,8 @@ use kvorum_types::Position;
 use openraft::async_runtime::Select2;
 
 use super::checkpoints::Transfers;
-use super::snapshot_send::{CHUNK_BYTES, receive};
-use crate::environment::{Observers, PipeRx, PipeTx, Runtime, SnapshotSaved};
+use super::snapshot_send::{CHUNK_BYTES, invalid, receive};
+use crate::environment::{PipeRx, PipeTx, Runtime, SnapshotSaved};
 use crate::peers::messages::{codec, compression};
 
 /// The interval at which a busy receiver sends acknowledgements.
@@ -47,60 +47,61 @@ struct PartialSnapshot {
     receiver: CheckpointReceiver,
 }
 
-/// Receives a checkpoint, beginning where an earlier transfer of it broke off. The disk must keep `left_bytes` free
-/// beside it.
-pub(crate) async fn receive_checkpoint<R: Runtime>(
-    tx: &mut impl PipeTx,
-    rx: &mut impl PipeRx,
-    header: &peer::SnapshotHeader,
-    left_bytes: u64,
-    transfers: &Transfers,
-    incoming: &mut Incoming,
-    observers: &Observers,
-) -> io::Result<Checkpoint> {
-    let begun = transfers.clock.now();
-    let (header, base) = incoming.agree::<R>(tx, rx, header, transfers).await?;
-    let is_increment = base.is_some();
-    let mut partial = incoming.resume(&header, base, left_bytes, transfers).await?;
-    loop {
-        let received_bytes = partial.receiver.received_bytes();
-        debug_assert!(
-            received_bytes.is_multiple_of(CHUNK_BYTES as u64) && received_bytes <= partial.bytes,
-            "a snapshot of {} bytes resumes at {received_bytes}",
-            partial.bytes
-        );
-        let next_number = received_bytes / CHUNK_BYTES as u64;
-        let ack = peer::SnapshotAck { next_number, ..peer::SnapshotAck::default() };
-        let received = async {
-            tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await?;
-            receive::<R>(rx).await
-        };
-        let chunk = received.await.and_then(|body| expect_chunk(body, next_number, partial.bytes));
-        let chunk = match chunk {
-            Ok(chunk) => chunk,
-            Err(error) => {
-                // The part received so far is intact, and is kept.
-                incoming.partial = Some(partial);
-                return Err(error);
-            }
-        };
-        let last = chunk.last;
-        // Set until the chunk turns out usable.
-        let needed_whole = std::mem::replace(&mut incoming.needs_whole, is_increment);
-        partial = write(partial, chunk, transfers).await?;
-        if last {
-            let (checkpoint, sync_took) =
-                with_acks::<R, _>(tx, finish(partial, transfers)).await??;
-            let took = transfers.clock.now().saturating_sub(begun);
-            observers.report_save(SnapshotSaved { took, sync_took });
-            incoming.needs_whole = false;
-            return Ok(checkpoint);
-        }
-        incoming.needs_whole = needed_whole;
-    }
-}
-
 impl Incoming {
+    /// Receives a checkpoint, beginning where an earlier transfer of it broke off. The disk must keep `left_bytes` free
+    /// beside it.
+    pub(crate) async fn receive<R: Runtime>(
+        &mut self,
+        tx: &mut impl PipeTx,
+        rx: &mut impl PipeRx,
+        header: &peer::SnapshotHeader,
+        left_bytes: u64,
+        transfers: &Transfers,
+    ) -> io::Result<Checkpoint> {
+        let begun = transfers.clock.now();
+        let (header, base) = self.agree::<R>(tx, rx, header, transfers).await?;
+        let is_increment = base.is_some();
+        let mut partial = self.resume(&header, base, left_bytes, transfers).await?;
+        loop {
+            let received_bytes = partial.receiver.received_bytes();
+            debug_assert!(
+                received_bytes.is_multiple_of(CHUNK_BYTES as u64)
+                    && received_bytes <= partial.bytes,
+                "a snapshot of {} bytes resumes at {received_bytes}",
+                partial.bytes
+            );
+            let next_number = received_bytes / CHUNK_BYTES as u64;
+            let ack = peer::SnapshotAck { next_number, ..peer::SnapshotAck::default() };
+            let received = async {
+                codec::send(tx, Body::SnapshotAck(ack)).await?;
+                receive::<R>(rx).await
+            };
+            let chunk =
+                received.await.and_then(|body| expect_chunk(body, next_number, partial.bytes));
+            let chunk = match chunk {
+                Ok(chunk) => chunk,
+                Err(error) => {
+                    // The part received so far is intact, and is kept.
+                    self.partial = Some(partial);
+                    return Err(error);
+                }
+            };
+            let last = chunk.last;
+            // Set until the chunk turns out usable.
+            let needed_whole = std::mem::replace(&mut self.needs_whole, is_increment);
+            partial = write(partial, chunk, transfers).await?;
+            if last {
+                let (checkpoint, sync_took) =
+                    with_acks::<R, _>(tx, finish(partial, transfers)).await??;
+                let took = transfers.clock.now().saturating_sub(begun);
+                transfers.observers.report_save(SnapshotSaved { took, sync_took });
+                self.needs_whole = false;
+                return Ok(checkpoint);
+            }
+            self.needs_whole = needed_whole;
+        }
+    }
+
     /// Asks for an increment if the sender offers one. Returns the header of what it will send, and the state that this
     /// continues.
     async fn agree<R: Runtime>(
@@ -119,7 +120,7 @@ impl Incoming {
         };
         let Some(base) = base else { return Ok((offered.clone(), None)) };
         let ack = peer::SnapshotAck { since_revision: base.revision(), ..Default::default() };
-        tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await?;
+        codec::send(tx, Body::SnapshotAck(ack)).await?;
         match receive::<R>(rx).await? {
             Body::SnapshotHeader(header) if position(&header) == position(offered) => {
                 let base = (header.since_revision != 0).then_some(base);
@@ -150,11 +151,8 @@ impl Incoming {
                 partial.as_ref().map_or(0, |partial| partial.receiver.received_bytes());
             // A disk that does not report its free space counts as having enough.
             if let Some(available_bytes) = checkpoints.available_bytes() {
-                check_room(
-                    needed_bytes(disk_bytes, received_bytes, bytes),
-                    left_bytes,
-                    available_bytes,
-                )?;
+                let needed_bytes = needed_bytes(disk_bytes, received_bytes, bytes);
+                check_space(needed_bytes, left_bytes, available_bytes)?;
             }
             Ok(partial.unwrap_or_else(|| {
                 let receiver = checkpoints.receive(base.clone());
@@ -183,7 +181,7 @@ fn needed_bytes(disk_bytes: u64, received_bytes: u64, bytes: u64) -> u64 {
     u64::try_from(whole.saturating_mul(missing) / u128::from(bytes.max(1))).unwrap_or(u64::MAX)
 }
 
-fn check_room(needed: u64, left: u64, available: u64) -> io::Result<()> {
+fn check_space(needed: u64, left: u64, available: u64) -> io::Result<()> {
     if available < needed.saturating_add(left) {
         let what = format!(
             "not enough disk space for a snapshot: it needs {needed} bytes and must leave {left} free, but only \
@@ -202,10 +200,6 @@ pub(crate) async fn delete_partial(slot: &IncomingSlot, transfers: &Transfers) {
         // If the worker has stopped, the files are deleted at the next start.
         drop(transfers.run(move || drop(partial)).await);
     }
-}
-
-fn invalid(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
 /// The offset in the file at which chunk `number` begins; `None` beyond any file.
@@ -294,17 +288,37 @@ pub(crate) async fn with_acks<R: Runtime, A: Send>(
             Select2::First(done) => return Ok(done),
             Select2::Second(()) => {
                 let ack = peer::SnapshotAck { next_number: u64::MAX, ..Default::default() };
-                tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await?;
+                codec::send(tx, Body::SnapshotAck(ack)).await?;
             }
         }
     }
+}
+
+/// Asks a peer for a snapshot that reaches `index_min`, and returns the header of the one that it offers.
+pub(crate) async fn request<R: Runtime>(
+    tx: &mut impl PipeTx,
+    rx: &mut impl PipeRx,
+    index_min: u64,
+) -> io::Result<peer::SnapshotHeader> {
+    codec::send(tx, Body::SnapshotRequest(peer::SnapshotRequest { index_min })).await?;
+    match receive::<R>(rx).await? {
+        Body::SnapshotHeader(header) => Ok(header),
+        Body::SnapshotAck(ack) => Err(io::Error::other(ack.refusal)),
+        _ => Err(invalid("the peer sent no snapshot")),
+    }
+}
+
+/// Ends the transfer of a requested snapshot. The sender only needs this to close the connection.
+pub(crate) async fn confirm(tx: &mut impl PipeTx) {
+    let ack = peer::SnapshotAck { installed: true, ..peer::SnapshotAck::default() };
+    drop(codec::send(tx, Body::SnapshotAck(ack)).await);
 }
 
 /// Tells the sender why its snapshot is refused.
 pub(crate) async fn refuse(tx: &mut impl PipeTx, reason: String) {
     let ack = peer::SnapshotAck { refusal: reason, ..peer::SnapshotAck::default() };
     // Sending fails if the sender has gone away.
-    drop(tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await);
+    drop(codec::send(tx, Body::SnapshotAck(ack)).await);
 }
 
 /// The received part of a snapshot. Its lock lets in one transfer at a time.
@@ -329,12 +343,12 @@ mod tests {
         assert_eq!(needed_bytes(800, 0, 4_000), 900);
         assert_eq!(needed_bytes(800, 1_000, 4_000), 675, "a part was received before");
         assert_eq!(needed_bytes(u64::MAX, 0, 1), u64::MAX);
-        assert!(check_room(2_100, 100, 2_200).is_ok());
-        let refused = check_room(2_100, 100, 2_199).unwrap_err();
+        assert!(check_space(2_100, 100, 2_200).is_ok());
+        let refused = check_space(2_100, 100, 2_199).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         let text = "not enough disk space for a snapshot: it needs 2100 bytes and must leave 100 free, but only \
                     2199 are available";
         assert_eq!(refused.to_string(), text);
-        assert!(check_room(u64::MAX, u64::MAX, u64::MAX - 1).is_err());
+        assert!(check_space(u64::MAX, u64::MAX, u64::MAX - 1).is_err());
     }
 }

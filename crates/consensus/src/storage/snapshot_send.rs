@@ -12,7 +12,7 @@
 //!          <------------------------ ack: installed
 //! ```
 //!
-//! The snapshot is encoded from the checkpoint's segments, which cannot be freed meanwhile. So a transfer is given up if
+//! The snapshot is encoded from the checkpoint's segments, which cannot be freed meanwhile. So a transfer is aborted if
 //! the receiver takes it too slowly, or if newer checkpoints have replaced this one and the disk gets full. The receiver
 //! keeps what it has by then, and goes on from there if it is offered the same snapshot again.
 //!
@@ -25,22 +25,20 @@ use std::time::Duration;
 use kvorum_machine::{CheckpointError, CheckpointInfo, CheckpointReader};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
-use openraft::storage::Snapshot;
-use openraft::vote::leader_id_std::CommittedLeaderId;
 use parking_lot::Mutex;
 
 use super::applier::ApplierHandle;
-use super::checkpoints::{SnapshotData, Transfers};
+use super::checkpoints::Transfers;
 use super::min_rate::{MinRate, RateMeter};
-use crate::environment::{Environment, MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime};
-use crate::peers::messages::{Node, Vote, codec, compression};
+use crate::environment::{MESSAGE_BYTES_MAX, PipeRx, PipeTx, Runtime};
+use crate::peers::messages::{Vote, codec, compression};
 
 /// The size of every chunk but the last.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
 const _: () = assert!(CHUNK_BYTES < MESSAGE_BYTES_MAX, "a chunk is sent as one message");
 /// The most chunks that are sent before the receiver acknowledges them.
 const CHUNKS_AHEAD_MAX: u64 = 8;
-/// The longest silence of the other side before the transfer is given up.
+/// The longest silence of the other side before the transfer is aborted.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The lowest rate at which a receiver may take a snapshot, counting only the time spent waiting for it.
 const RATE_MIN: MinRate = MinRate { bytes_per_second: 200 * 1024, window: Duration::from_secs(30) };
@@ -49,35 +47,14 @@ const RATE_MIN: MinRate = MinRate { bytes_per_second: 200 * 1024, window: Durati
 type Opened = (peer::SnapshotHeader, Arc<Mutex<CheckpointReader>>);
 
 /// A checkpoint to send.
-pub(crate) struct Source {
-    transfers: Transfers,
+pub(crate) struct Source<'a> {
+    pub(crate) transfers: &'a Transfers,
     /// The applier, which is asked for a new checkpoint if the manifest of this one is damaged.
-    applier: ApplierHandle,
-    info: CheckpointInfo,
+    pub(crate) applier: &'a ApplierHandle,
+    pub(crate) info: CheckpointInfo,
 }
 
-impl Source {
-    pub(crate) fn new(
-        transfers: &Transfers,
-        applier: &ApplierHandle,
-        snapshot: &Snapshot<CommittedLeaderId<u64>, u64, Node, SnapshotData>,
-    ) -> io::Result<Source> {
-        match &snapshot.snapshot {
-            SnapshotData::Own(info) => Ok(Source::of(transfers, applier, info.clone())),
-            SnapshotData::Received(_) => {
-                Err(io::Error::other("a received snapshot is not sent to others"))
-            }
-        }
-    }
-
-    pub(crate) fn of(
-        transfers: &Transfers,
-        applier: &ApplierHandle,
-        info: CheckpointInfo,
-    ) -> Source {
-        Source { transfers: transfers.clone(), applier: applier.clone(), info }
-    }
-
+impl Source<'_> {
     /// Begins the snapshot, with only the changes after `since` if that is possible.
     async fn open(&self, since: Option<i64>, vote: Option<&Vote>) -> io::Result<Opened> {
         let (checkpoints, info) = (self.transfers.checkpoints.clone(), self.info.clone());
@@ -110,53 +87,36 @@ impl Source {
         let reader = reader.clone();
         let read = move || {
             let raw = reader.lock().read_at(number * CHUNK_BYTES as u64, CHUNK_BYTES)?;
-            Ok::<_, CheckpointError>((raw.len(), compression::compress(&raw).ok_or(raw)))
+            let compressed = compression::compress(&raw);
+            Ok::<_, CheckpointError>((raw, compressed))
         };
-        let (raw_bytes, bytes) = self.transfers.run(read).await?.map_err(io::Error::other)?;
-        let (bytes, raw_bytes) = match bytes {
-            Ok(compressed) => (compressed, raw_bytes),
-            Err(raw) => (raw, 0),
-        };
-        self.transfers.sent.add(raw_bytes.max(bytes.len()), bytes.len());
+        let (raw, compressed) = self.transfers.run(read).await?.map_err(io::Error::other)?;
+        let raw_bytes = if compressed.is_some() { raw.len() } else { 0 };
+        let mut sent = self.transfers.sent.lock();
+        sent.bytes += raw.len() as u64;
+        let bytes = compressed.unwrap_or(raw);
+        sent.sent_bytes += bytes.len() as u64;
         let crc32c = crc32c::crc32c(&bytes);
         let raw_bytes = u32::try_from(raw_bytes).unwrap_or(u32::MAX);
         Ok(peer::SnapshotChunk { number, crc32c, bytes, last: false, raw_bytes })
     }
 }
 
-/// Sends a snapshot, waits until it is installed, and returns the receiver's vote. A snapshot sent without a vote is
-/// only received, and the vote in its answer means nothing.
-pub(crate) async fn push<E: Environment>(
-    tx: impl PipeTx,
-    rx: impl PipeRx,
-    source: Source,
-    vote: Vote,
-) -> io::Result<Vote> {
-    let ack = transfer::<E>(tx, rx, source, Some(&vote)).await?;
-    codec::vote_from_wire(ack.vote).map_err(io::Error::other)
-}
-
-/// Sends a snapshot that the other member has requested.
-pub(crate) async fn answer<E: Environment>(
-    tx: impl PipeTx,
-    rx: impl PipeRx,
-    source: Source,
-) -> io::Result<()> {
-    transfer::<E>(tx, rx, source, None).await.map(drop)
-}
-
-async fn transfer<E: Environment>(
+/// Sends a snapshot, and returns the receiver's last acknowledgement. A leader sends its `vote`, and the acknowledgement
+/// then has the receiver's. A snapshot that the receiver has requested is sent without one.
+pub(crate) async fn transfer<R: Runtime>(
     mut tx: impl PipeTx,
     mut rx: impl PipeRx,
-    source: Source,
+    source: Source<'_>,
     vote: Option<&Vote>,
 ) -> io::Result<peer::SnapshotAck> {
+    // Offer the whole snapshot. A receiver that has an earlier state asks for the increment, and gets a second header.
     let mut since = None;
     let (bytes, reader, mut ack) = loop {
         let (header, reader) = source.open(since, vote).await?;
         let bytes = header.bytes;
-        tx.send(&[codec::encode(0, Body::SnapshotHeader(header))]).await?;
-        let ack = accepted(receive_ack::<E::Runtime>(&mut rx).await?)?;
+        codec::send(&mut tx, Body::SnapshotHeader(header)).await?;
+        let ack = receive_ack::<R>(&mut rx).await?;
         if since.is_some() || ack.since_revision == 0 {
             break (bytes, reader, ack);
         }
@@ -166,6 +126,7 @@ async fn transfer<E: Environment>(
     let mut number = ack.next_number;
     let clock = &source.transfers.clock;
     let mut rate_meter = RateMeter::new(RATE_MIN, clock.now());
+    // Keep a few chunks in flight, from the one that the receiver wants next.
     while !ack.installed {
         if source.transfers.should_drop(&source.info) {
             return Err(io::Error::other("the disk is full, and a newer snapshot replaces this"));
@@ -175,10 +136,10 @@ async fn transfer<E: Environment>(
             let mut chunk = source.read(&reader, number).await?;
             rate_meter.resume(clock.now());
             chunk.last = number + 1 == chunk_count;
-            tx.send(&[codec::encode(0, Body::SnapshotChunk(chunk))]).await?;
+            codec::send(&mut tx, Body::SnapshotChunk(chunk)).await?;
             number += 1;
         } else {
-            ack = accepted(receive_ack::<E::Runtime>(&mut rx).await?)?;
+            ack = receive_ack::<R>(&mut rx).await?;
             // A receiver that has all chunks still has to verify and install the snapshot.
             if ack.next_number < chunk_count {
                 let taken_bytes = ack.next_number.saturating_mul(CHUNK_BYTES as u64);
@@ -194,16 +155,10 @@ async fn transfer<E: Environment>(
 
 async fn receive_ack<R: Runtime>(rx: &mut impl PipeRx) -> io::Result<peer::SnapshotAck> {
     match receive::<R>(rx).await? {
-        Body::SnapshotAck(ack) => Ok(ack),
-        _ => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "the peer sent another message instead of an ack",
-        )),
+        Body::SnapshotAck(ack) if ack.refusal.is_empty() => Ok(ack),
+        Body::SnapshotAck(ack) => Err(io::Error::other(ack.refusal)),
+        _ => Err(invalid("the peer sent another message instead of an ack")),
     }
-}
-
-fn accepted(ack: peer::SnapshotAck) -> io::Result<peer::SnapshotAck> {
-    if ack.refusal.is_empty() { Ok(ack) } else { Err(io::Error::other(ack.refusal)) }
 }
 
 /// Receives the next message of a transfer.
@@ -214,4 +169,8 @@ pub(crate) async fn receive<R: Runtime>(rx: &mut impl PipeRx) -> io::Result<Body
     let (_, body) = codec::decode(message)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     Ok(body)
+}
+
+pub(super) fn invalid(what: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
 }

@@ -1,53 +1,67 @@
-//! Appends an entry that the caller has encoded, so that its commands are applied together.
+//! Appends entries that are encoded already: a follower's, or a caller's whose commands are to be applied together.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_proto::peer::forward_reply::Outcome;
+use kvorum_proto::peer::not_appended::Reason;
+use kvorum_proto::peer::{ForwardRequest, NotAppended};
 
-use super::senders::{AppendRefusal, Forwarded};
-use super::{WriteContext, space};
+use super::Writer;
 use crate::environment::{Environment, ProposeError, ReadBarrierError};
-use crate::reads::Reads;
+use crate::peers::messages::codec;
 
-/// The pause before the wait for an entry goes on that takes long.
+/// The pause before a wait for the entry that has timed out is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// Appends an entry to this leader's log, and waits until it is known whether it is applied.
-///
-/// The entry takes the way of one that a follower forwards: it goes to the log in `term`, or never.
-pub(crate) async fn append<E: Environment>(
-    shared: &WriteContext<E>,
-    reads: &Reads,
-    term: u64,
-    entry: Bytes,
-) -> Result<(), ProposeError> {
-    if !shared.voted_leader().is_some_and(|leader| shared.is_me(leader.id) && leader.term == term) {
-        return Err(ProposeError::NotLeader);
-    }
-    if !space::refused_of(shared, &entry).is_empty() {
-        return Err(ProposeError::NoSpace);
-    }
-    let position = match shared.proposals.forwarded(entry, term).await {
-        Ok(Forwarded::Appended(position)) => position,
-        Ok(Forwarded::NotAppended(refusal)) => {
-            return Err(match refusal {
-                AppendRefusal::NotLeader => ProposeError::NotLeader,
-                AppendRefusal::TooManyRequests => ProposeError::TooManyRequests,
-                AppendRefusal::NoSpace => ProposeError::NoSpace,
-            });
+impl<E: Environment> Writer<E> {
+    /// Appends an entry to this leader's log, and waits until it is known whether it is applied.
+    ///
+    /// The entry takes the way of one that a follower forwards: it goes to the log in `term`, or never.
+    pub(crate) async fn append(&self, term: u64, entry: Bytes) -> Result<(), ProposeError> {
+        if self.raft.leading_term() != Some(term) {
+            return Err(ProposeError::NotLeader);
         }
-        Err(_) => return Err(ProposeError::Stopped),
-    };
-    loop {
-        match reads.applied_up_to(position.index).await {
-            Ok(()) => return Ok(()),
-            Err(ReadBarrierError::Stopped) => return Err(ProposeError::Stopped),
-            Err(_) => E::sleep(RETRY_DELAY).await,
+        if !self.refused_of(&entry).is_empty() {
+            return Err(ProposeError::NoSpace);
         }
-        // Entries of an older term that are not applied before this one never will be.
-        let applied = shared.reader.applied();
-        if applied.is_some_and(|applied| applied.term > position.term) {
-            return Ok(());
+        let position = match self.proposals.forwarded(entry, term).await {
+            Ok(Ok(position)) => position,
+            Ok(Err(Reason::TooManyRequests)) => return Err(ProposeError::TooManyRequests),
+            Ok(Err(Reason::NoSpace)) => return Err(ProposeError::NoSpace),
+            Ok(Err(_)) => return Err(ProposeError::NotLeader),
+            Err(_) => return Err(ProposeError::Stopped),
+        };
+        loop {
+            match self.reads.applied_up_to(position.index).await {
+                Ok(()) => return Ok(()),
+                Err(ReadBarrierError::Stopped) => return Err(ProposeError::Stopped),
+                Err(_) => E::sleep(RETRY_DELAY).await,
+            }
+            // Entries of an older term that are not applied before this one never will be.
+            let applied = self.raft.reader.applied();
+            if applied.is_some_and(|applied| applied.term > position.term) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Appends an entry that a follower forwards. None if this member stops: the entry may be in the log.
+    pub(crate) async fn answer_follower(&self, request: ForwardRequest) -> Option<Outcome> {
+        let refuse = |reason: Reason, refused| {
+            Some(Outcome::NotAppended(NotAppended { reason: reason.into(), refused }))
+        };
+        let refused = self.proposals.refused_of(&request.entry).await;
+        if !refused.is_empty() {
+            return refuse(Reason::NoMemory, refused);
+        }
+        let refused = self.refused_of(&request.entry);
+        if !refused.is_empty() {
+            return refuse(Reason::NoSpace, refused);
+        }
+        match self.proposals.forwarded(request.entry, request.term).await.ok()? {
+            Ok(position) => Some(Outcome::Appended(codec::position_to_wire(position))),
+            Err(reason) => refuse(reason, Vec::new()),
         }
     }
 }

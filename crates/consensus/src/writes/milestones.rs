@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 /// The milestones of one write request. A stage that the request has not reached yet has no time.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Milestones {
-    /// An entry with the request went to the engine, or to the leader.
+    /// An entry with the request went to Raft, or to the leader.
     pub sent: Option<Duration>,
     /// The leader appended the entry to its log.
     pub appended: Option<Duration>,

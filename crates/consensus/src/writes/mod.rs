@@ -1,36 +1,32 @@
 //! Clients' write requests, from their arrival to the log.
 
-pub(crate) mod append;
-pub(crate) mod cluster_version;
+mod append;
+mod cluster_version;
 mod milestones;
 mod proposals;
-pub(crate) mod proposer;
+mod proposer;
 mod senders;
-pub(crate) mod space;
+mod space;
 mod ticket;
 mod time_marks;
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::environment::Environment;
-use crate::health::HealthContext;
+use crate::health::Health;
+use crate::raft::RaftMember;
+use crate::reads::Reads;
+use crate::storage::Budget;
 
 pub use self::milestones::{MilestoneRecorder, Milestones};
 pub(crate) use self::proposals::Proposals;
 pub use self::proposals::{BatchName, ForwardCheck, RefusedCommands, Sender, encode_entry};
-pub(crate) use self::senders::{AppendRefusal, Forwarded};
 
-/// Shared state of the tasks that handle clients' writes.
-pub(crate) struct WriteContext<E: Environment> {
-    pub(crate) health: Arc<HealthContext<E>>,
+/// Admits writes, and takes them to the log: this member's or the leader's.
+pub(crate) struct Writer<E: Environment> {
+    pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) health: Arc<Health<E>>,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) proposals: Arc<Proposals>,
-}
-
-impl<E: Environment> Deref for WriteContext<E> {
-    type Target = HealthContext<E>;
-
-    fn deref(&self) -> &HealthContext<E> {
-        &self.health
-    }
+    pub(crate) reads: Arc<Reads>,
 }

@@ -1,16 +1,17 @@
-//! The proposer task: takes waiting requests to the local engine if this member leads, otherwise to the leader.
+//! The proposer task: takes waiting requests to Raft if this member leads, otherwise to the leader.
 
 use std::sync::Arc;
 
 use kvorum_proto::peer;
+use kvorum_proto::peer::forward_reply::Outcome;
 use kvorum_proto::peer::message::Body;
-use openraft::async_runtime::Select2;
+use kvorum_proto::peer::not_appended::Reason;
 use openraft::errors::ClientWriteError;
 use openraft::vote::leader_id_std::CommittedLeaderId;
 
-use super::WriteContext;
+use super::Writer;
 use super::proposals::{NextEntry, Slot};
-use super::space::{self, NoRoom};
+use super::space::ReserveError;
 use super::ticket::Ticket;
 use super::time_marks::TimeMarker;
 use crate::environment::{Environment, ProposeError};
@@ -18,134 +19,114 @@ use crate::peers::CallError;
 use crate::peers::messages::{Completion, Proposal, codec};
 use crate::raft::VotedLeader;
 
-/// Runs until the member stops.
-pub(crate) async fn run<E: Environment>(shared: Arc<WriteContext<E>>) {
-    let marker = TimeMarker::default();
-    loop {
-        while let Some(leader) = shared.voted_leader() {
-            let as_leader = shared.is_me(leader.id);
-            if !as_leader {
-                shared.proposals.refuse_as_follower();
-                // Peers take a member's announcement in the log for proof that the member has had a log, so it must not
-                // forward one before.
-                if !shared.has_log() {
-                    shared.proposals.hold();
-                    break;
+impl<E: Environment> Writer<E> {
+    /// Runs until the member stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let marker = TimeMarker::default();
+        loop {
+            while let Some(leader) = self.raft.voted_leader() {
+                let as_leader = self.raft.is_me(leader.id);
+                if !as_leader {
+                    self.proposals.refuse_as_follower();
+                    // Peers take a member's announcement in the log for proof that the member has had a log, so it must not
+                    // forward one before.
+                    if !self.raft.has_log() {
+                        self.proposals.hold();
+                        break;
+                    }
+                }
+                let Some(next) = self.proposals.next_entry(leader.term, as_leader) else { break };
+                if as_leader {
+                    self.propose_here(&marker, leader.term, next).await;
+                } else {
+                    E::spawn(self.clone().propose_there(leader, next));
                 }
             }
-            let Some(next) = shared.proposals.next_entry(leader.term, as_leader) else { break };
-            if as_leader {
-                propose_here(&shared, &marker, leader.term, next).await;
-            } else {
-                E::spawn(propose_there(shared.clone(), leader, next));
+            if self.raft.voted_leader().is_none() {
+                self.proposals.wait_for_leader();
+                // A leader elected between the two checks was announced before `wait_for_leader`, so the change is repeated
+                // here.
+                if self.raft.voted_leader().is_some() {
+                    self.proposals.leadership_changed();
+                }
             }
-        }
-        if shared.voted_leader().is_none() {
-            shared.proposals.wait_for_leader();
-            // A leader elected between the two checks was announced before `wait_for_leader`, so the change is repeated
-            // here.
-            if shared.voted_leader().is_some() {
-                shared.proposals.leadership_changed();
+            if self.raft.or_stopped(self.wait()).await.is_none() {
+                return;
             }
-        }
-        if wait(&shared).await.is_err() {
-            return;
         }
     }
-}
 
-struct Stopped;
-
-async fn wait<E: Environment>(shared: &WriteContext<E>) -> Result<(), Stopped> {
-    let called = async {
-        match shared.proposals.hold_back() {
-            None => shared.proposals.wait_for_work().await,
-            Some(time) => {
-                let called = Box::pin(shared.proposals.wait_for_work());
-                E::select2(called, Box::pin(E::sleep(time))).await;
-            }
+    /// Waits until there may be something to send, or a delay after a refusal has ended.
+    async fn wait(&self) {
+        let woken = self.proposals.wait_for_work();
+        match self.proposals.hold_back() {
+            None => woken.await,
+            Some(time) => _ = E::select2(Box::pin(woken), Box::pin(E::sleep(time))).await,
         }
-    };
-    match E::select2(Box::pin(shared.stop.stopped()), Box::pin(called)).await {
-        Select2::First(()) => Err(Stopped),
-        Select2::Second(()) => Ok(()),
     }
-}
 
-/// Proposes an entry to the local engine, as the leader.
-async fn propose_here<E: Environment>(
-    shared: &WriteContext<E>,
-    marker: &TimeMarker,
-    term: u64,
-    next: NextEntry,
-) {
-    let ticket = Arc::new(Ticket::new(shared.proposals.clone(), next.parts));
-    let slot = Slot::new(shared.proposals.clone());
-    let (entry, marked_by) = match marker.next(shared, term) {
-        Some(second) => (shared.proposals.with_time_mark(next.entry, second), Some(marker.clone())),
-        None => (next.entry, None),
-    };
-    let room = space::for_proposal(shared, entry.len()).await;
-    let room = match room.inspect_err(|_| marker.repeat()) {
-        Ok(room) => room,
-        Err(NoRoom::Full) => return ticket.refused_for_space(),
-        Err(NoRoom::Busy) => return ticket.refused(),
-    };
-    let refused = ticket.clone();
-    // The slot is freed when the entry is applied, refused or lost.
-    let completion = Completion::new(move |result: Result<_, ClientWriteError<_>>| {
-        if let Err(ClientWriteError::ForwardToLeader(_)) = result {
-            marked_by.inspect(TimeMarker::repeat);
-            refused.refused();
-        }
-        drop(slot);
-    });
-    let room = Some(Arc::new(room));
-    let proposal = Proposal { entry, ticket: Some(ticket), room };
-    let write = shared.engine.write(proposal);
-    let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
-    // A stopped engine answers no write; the waiting clients get their error when the member stops.
-    drop(write.await);
-}
-
-/// Forwards a batch to the leader, and records whether it was appended, refused, not appended, or may be either.
-async fn propose_there<E: Environment>(
-    shared: Arc<WriteContext<E>>,
-    leader: VotedLeader,
-    next: NextEntry,
-) {
-    use peer::forward_reply::Outcome;
-    use peer::not_appended::Reason;
-    let Some(sequence) = next.parts.own.first().copied() else { return };
-    let proposals = &shared.proposals;
-    let request = peer::ForwardRequest { entry: next.entry, term: leader.term };
-    let peer = shared.peers.get(leader.id);
-    let call = peer.forward.call::<E::Runtime>(Body::ForwardRequest(request));
-    let reply = E::timeout(shared.peer_timeout(), call).await;
-    match reply.unwrap_or(Err(CallError::Lost)) {
-        Ok(Body::ForwardReply(reply)) => match reply.outcome {
-            Some(Outcome::Appended(at)) => {
-                proposals.appended(&[sequence], codec::position_from_wire(at));
+    /// Proposes an entry to Raft, as the leader.
+    async fn propose_here(&self, marker: &TimeMarker, term: u64, next: NextEntry) {
+        let ticket = Arc::new(Ticket::new(self.proposals.clone(), next.parts));
+        let slot = Slot(self.proposals.clone());
+        let (entry, marked_by) = match self.time_mark(marker, term) {
+            Some(second) => {
+                (self.proposals.with_time_mark(next.entry, second), Some(marker.clone()))
             }
-            Some(Outcome::NotAppended(refusal)) => match refusal.reason() {
-                Reason::TooManyRequests => {
-                    proposals.refused(sequence, &ProposeError::TooManyRequests);
-                }
-                Reason::NoSpace => {
-                    let refused = &refusal.refused;
-                    proposals.refused_in_part(sequence, refused, &ProposeError::NoSpace);
-                }
-                Reason::NoMemory => {
-                    let refused = &refusal.refused;
-                    proposals.refused_in_part(sequence, refused, &ProposeError::NoMemory);
-                }
-                Reason::Unspecified | Reason::NotLeader | Reason::Stopped => {
-                    proposals.not_appended(&[sequence]);
-                }
-            },
-            None => proposals.unknown(sequence),
-        },
-        Err(CallError::NotSent(_)) => proposals.not_appended(&[sequence]),
-        Ok(_) | Err(CallError::Lost) => proposals.unknown(sequence),
+            None => (next.entry, None),
+        };
+        // Raft appends whatever it is given, so the log space is reserved before.
+        let reservation = self.reserve_for_proposal(entry.len()).await;
+        let reservation = match reservation.inspect_err(|_| marker.repeat()) {
+            Ok(reservation) => reservation,
+            Err(ReserveError::Full) => return ticket.refused_for_space(),
+            Err(ReserveError::Busy) => return ticket.refused(),
+        };
+        let refused = ticket.clone();
+        // The slot is freed when the entry is applied, refused or lost.
+        let completion = Completion::new(move |result: Result<_, ClientWriteError<_>>| {
+            if let Err(ClientWriteError::ForwardToLeader(_)) = result {
+                marked_by.inspect(TimeMarker::repeat);
+                refused.refused();
+            }
+            drop(slot);
+        });
+        let reservation = Some(Arc::new(reservation));
+        let proposal = Proposal { entry, ticket: Some(ticket), reservation };
+        let write = self.raft.openraft.write(proposal);
+        let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
+        // Once stopped, Raft answers no write; the waiting clients get their error when the member stops.
+        drop(write.await);
+    }
+
+    /// Forwards a batch to the leader, and records whether it was appended, refused, not appended, or may be either.
+    async fn propose_there(self: Arc<Self>, leader: VotedLeader, next: NextEntry) {
+        let Some(sequence) = next.parts.own.first().copied() else { return };
+        let proposals = &self.proposals;
+        let request = peer::ForwardRequest { entry: next.entry, term: leader.term };
+        let peer = self.raft.peers.get(leader.id);
+        let call = peer.forward.call::<E::Runtime>(Body::ForwardRequest(request));
+        let reply = E::timeout(self.raft.election_timeout(), call).await;
+        let outcome = match reply.unwrap_or(Err(CallError::Lost)) {
+            Ok(Body::ForwardReply(peer::ForwardReply { outcome: Some(outcome) })) => outcome,
+            Err(CallError::NotSent(_)) => return proposals.not_appended(&[sequence]),
+            Ok(_) | Err(CallError::Lost) => return proposals.unknown(sequence),
+        };
+        let refusal = match outcome {
+            Outcome::NotAppended(refusal) => refusal,
+            Outcome::Appended(at) => {
+                return proposals.appended(&[sequence], codec::position_from_wire(at));
+            }
+        };
+        // A lack of resources is the client's to handle. After any other refusal the batch is sent again.
+        let error = match refusal.reason() {
+            Reason::TooManyRequests => ProposeError::TooManyRequests,
+            Reason::NoSpace => ProposeError::NoSpace,
+            Reason::NoMemory => ProposeError::NoMemory,
+            Reason::Unspecified | Reason::NotLeader | Reason::Stopped => {
+                return proposals.not_appended(&[sequence]);
+            }
+        };
+        proposals.refused(sequence, &refusal.refused, &error);
     }
 }

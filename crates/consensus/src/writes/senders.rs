@@ -1,5 +1,6 @@
 //! The senders of the batches in an entry, and what a leader answers to those that are followers.
 
+use kvorum_proto::peer::not_appended::Reason;
 use kvorum_types::Position;
 use tokio::sync::oneshot;
 
@@ -11,22 +12,6 @@ pub(crate) struct Parts {
     pub(crate) forwarded: Vec<oneshot::Sender<Forwarded>>,
 }
 
-/// A leader's answer to a follower about a forwarded entry.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Forwarded {
-    /// The entry is in the leader's log, at this position.
-    Appended(Position),
-    /// The entry is not in the leader's log, and will not be unless it is sent again.
-    NotAppended(AppendRefusal),
-}
-
-/// The reason why a leader did not append an entry.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum AppendRefusal {
-    /// The member does not lead in the term that the sender named, or cannot reach a majority.
-    NotLeader,
-    /// Too many requests are waiting on the leader.
-    TooManyRequests,
-    /// The leader's log has no space.
-    NoSpace,
-}
+/// A leader's answer about a forwarded entry: its position in the log, or why it is not there and never will be, unless it
+/// is sent again.
+pub(crate) type Forwarded = Result<Position, Reason>;

@@ -1,12 +1,12 @@
-//! Reserves space in the log before entries go to the engine.
+//! Reserves space in the log before entries go to Raft.
 //!
-//! The engine appends every entry it has been given, and a vote that it saves later waits behind them. So entries for
+//! Raft appends every entry it has been given, and a vote that it saves later waits behind them. So entries for
 //! which the disk has no space are refused before they reach it: a leader refuses them with an error, and a follower
-//! leaves its leader without an answer. A reserve exists for what the engine writes by itself, votes and the first
+//! leaves its leader without an answer. A reserve exists for what Raft writes by itself, votes and the first
 //! entry of a term: see [`kvorum_wal::Log::reserve`].
 //!
 //! While no majority of the voters has space on its disk, every member refuses commands that add data even earlier: see
-//! [`crate::health::full_disks`]. And the member that takes a request refuses it if a quorum could not store it, be it a
+//! `health::full_disks`. And the member that takes a request refuses it if a quorum could not store it, be it a
 //! delete: see [`crate::storage::budget`].
 
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_machine::txn::may_put;
 use kvorum_mvcc::disk_bytes_max;
-use kvorum_proto::entry::{Command, CommandKind, Entry as EntryMessage};
+use kvorum_proto::entry::{Command, CommandKind};
 use kvorum_proto::wire::TxnRequest;
 use kvorum_wal::{Reservation, Room};
 use prost::Message;
 
+use super::Writer;
 use crate::environment::{Environment, ProposeError};
-use crate::health::{HealthContext, full_disks};
-use crate::peers::messages::{Entry, Payload, Proposal};
+use crate::peers::messages::{Entry, Payload, Proposal, codec};
 use crate::storage::budget::Admitted;
 use crate::storage::cost::{Cost, copied_bytes};
 
@@ -33,80 +33,145 @@ const FULL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The reason why the log has no space.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum NoRoom {
+pub(crate) enum ReserveError {
     /// The disk is full.
     Full,
     /// The log is busy, and makes no progress.
     Busy,
 }
 
-/// Admits a client's request. Its cost counts until the result is dropped; None if the disks are so empty that it need not.
-pub(crate) fn admit<'a, E: Environment>(
-    shared: &'a HealthContext<E>,
-    kind: CommandKind,
-    request: &Bytes,
-) -> Result<Option<Admitted<'a>>, ProposeError> {
-    if refuses_puts(shared) && adds_data(kind, request) {
-        return Err(ProposeError::NoSpace);
+impl<E: Environment> Writer<E> {
+    /// Admits a client's request. Its cost counts until the result is dropped; None if the disks are so empty that it need not.
+    pub(crate) fn admit(
+        &self,
+        kind: CommandKind,
+        request: &Bytes,
+    ) -> Result<Option<Admitted<'_>>, ProposeError> {
+        if self.refuses_puts() && adds_data(kind, request) {
+            return Err(ProposeError::NoSpace);
+        }
+        let budget = &self.budget;
+        let spare_bytes = self.budget.quorum_spare_bytes();
+        if budget.is_ample(spare_bytes) && copied_bytes(&self.raft.reader, kind, request) == 0 {
+            return Ok(None);
+        }
+        // Space is short, so count the worst case. A put must also leave space for the deletes that free it again.
+        let mut cost = Cost::new(&self.raft.reader, spare_bytes);
+        cost.add_command(kind, request);
+        let left_bytes = if cost.adds_data { budget.deletes_bytes() } else { 0 };
+        let admitted = cost.bytes().and_then(|bytes| budget.admit(bytes, left_bytes));
+        if admitted.is_none()
+            && !cost.adds_data
+            && let Some(suppressed) = self.raft.may_warn("delete refused")
+        {
+            tracing::warn!(
+                spare_bytes,
+                suppressed,
+                "delete refused: the disks have no space for its tombstones; compact and defrag, and delete fewer keys at a time"
+            );
+        }
+        admitted.map(Some).ok_or(ProposeError::NoSpace)
     }
-    let budget = &shared.budget;
-    let spare_bytes = shared.budget.quorum_spare_bytes();
-    if budget.is_ample(spare_bytes) && copied_bytes(&shared.reader, kind, request) == 0 {
-        return Ok(None);
+
+    /// True while this member refuses its clients' requests that add data.
+    pub(crate) fn refuses_puts(&self) -> bool {
+        self.refuses_data() || self.cannot_follow()
     }
-    let mut cost = Cost::new(&shared.reader, spare_bytes);
-    cost.add_command(kind, request);
-    let left_bytes = if cost.adds_data { budget.deletes_bytes() } else { 0 };
-    let admitted = cost.bytes().and_then(|bytes| budget.admit(bytes, left_bytes));
-    if admitted.is_none()
-        && !cost.adds_data
-        && let Some(suppressed) = shared.peers.warnings.pass("delete refused")
-    {
-        tracing::warn!(
-            spare_bytes,
-            suppressed,
-            "delete refused: the disks have no space for its tombstones; compact and defrag, and delete fewer keys at a time"
-        );
+
+    /// True while no majority of the voters has space, or while changes pile up in this member's memory for lack of it.
+    fn refuses_data(&self) -> bool {
+        self.health.full_disks.is_refusing() || self.raft.reader.store().is_filling_up()
     }
-    admitted.map(Some).ok_or(ProposeError::NoSpace)
-}
 
-/// True while this member refuses its clients' requests that add data.
-pub(crate) fn refuses_puts<E: Environment>(shared: &HealthContext<E>) -> bool {
-    refuses_data(shared) || cannot_follow(shared)
-}
+    /// True if the others would commit a put without this member, whose client would then wait for an answer in vain.
+    fn cannot_follow(&self) -> bool {
+        self.health.full_disks.was_reported_full()
+            && (self.budget.is_stuck() || !self.budget.has_space_to_follow(0))
+            && !self.health.is_needed()
+    }
 
-/// True while no majority of the voters has space, or while changes pile up in this member's memory for lack of it.
-fn refuses_data<E: Environment>(shared: &HealthContext<E>) -> bool {
-    shared.full_disks.is_refusing() || shared.reader.store().is_filling_up()
-}
+    /// The positions of the commands in a follower's entry that are refused because no majority of the voters has space.
+    /// Followers check their clients' requests themselves, but only a leader counts voters that are unresponsive, and members of
+    /// version 0.1.0 do not know of full disks.
+    pub(crate) fn refused_of(&self, entry: &Bytes) -> Vec<u32> {
+        if self.refuses_data() { adding_commands(entry) } else { Vec::new() }
+    }
 
-/// True if the others would commit a put without this member, whose client would then wait for an answer in vain.
-fn cannot_follow<E: Environment>(shared: &HealthContext<E>) -> bool {
-    shared.full_disks.was_reported_full()
-        && (shared.budget.is_stuck() || !shared.budget.has_space_to_follow(0))
-        && !full_disks::is_needed(shared)
-}
+    /// Reserves log space for one entry of this leader's. Fails at once on a full disk.
+    pub(crate) async fn reserve_for_proposal(
+        &self,
+        entry_bytes: usize,
+    ) -> Result<Reservation, ReserveError> {
+        let asking = async {
+            loop {
+                match self.raft.log.reserve(1, entry_bytes) {
+                    Room::Reserved(reservation) => return Ok(reservation),
+                    Room::Full => return Err(ReserveError::Full),
+                    Room::Later => E::sleep(LATER_INTERVAL).await,
+                }
+            }
+        };
+        E::timeout(self.raft.election_timeout(), asking).await.unwrap_or(Err(ReserveError::Busy))
+    }
 
-/// The positions of the commands in a follower's entry that are refused because no majority of the voters has space.
-/// Followers check their clients' requests themselves, but only a leader counts voters that are silent, and members of
-/// version 0.1.0 do not know of full disks.
-pub(crate) fn refused_of<E: Environment>(shared: &HealthContext<E>, entry: &Bytes) -> Vec<u32> {
-    if refuses_data(shared) { adding_commands(entry) } else { Vec::new() }
+    /// Reserves log space for entries that a leader sent; the entries carry the reservation into the log. False if there is
+    /// no space for as long as the leader waits for an answer.
+    pub(crate) async fn reserve_for_entries(&self, entries: &mut [Entry]) -> bool {
+        let bytes =
+            entries.iter().filter_map(proposal_of).map(|proposal| proposal.entry.len()).sum();
+        // Entries without commands are few and short, and use the reserve.
+        if bytes == 0 {
+            return true;
+        }
+        let mut is_full = false;
+        let asking = async {
+            loop {
+                let reservation = match self.has_space_in_store(entries) {
+                    true => self.raft.log.reserve(entries.len(), bytes),
+                    false => Room::Full,
+                };
+                is_full = matches!(reservation, Room::Full);
+                match reservation {
+                    Room::Reserved(reservation) => return reservation,
+                    Room::Later => E::sleep(LATER_INTERVAL).await,
+                    Room::Full => E::sleep(FULL_INTERVAL).await,
+                }
+            }
+        };
+        let reservation = E::timeout(self.raft.election_timeout(), asking).await.ok();
+        self.budget.set_refused(is_full);
+        let Some(carrier) = entries.iter_mut().find_map(proposal_of_mut) else { return true };
+        carrier.reservation = reservation.map(Arc::new);
+        carrier.reservation.is_some()
+    }
+
+    /// True if a follower may take these entries. It keeps its reserve from puts, unless no quorum can commit them without it.
+    fn has_space_in_store(&self, entries: &[Entry]) -> bool {
+        // After a snapshot that this member has asked for, the leader goes on with entries that it holds.
+        let committed =
+            self.raft.log.committed().max(self.raft.reader.applied()).map(|at| at.index);
+        let new = || {
+            let new = entries.iter().filter(|entry| Some(entry.position().index) > committed);
+            new.filter_map(proposal_of).map(|proposal| &proposal.entry)
+        };
+        let mut bytes = new().map(|entry| entry.len() as u64).sum();
+        if self.budget.own_spare_bytes().is_some_and(|spare| !self.budget.is_ample(spare)) {
+            let copied = |it: Command| copied_bytes(&self.raft.reader, it.kind(), &it.request);
+            bytes += new().flat_map(codec::commands).map(copied).sum::<u64>();
+        }
+        let bytes = disk_bytes_max(bytes);
+        let has_space = !self.raft.reader.store().is_filling_up()
+            && (self.budget.has_space_to_follow(bytes) || self.health.is_needed());
+        has_space || new().all(|entry| adding_commands(entry).is_empty())
+    }
 }
 
 /// The positions of the commands in an entry that may add data.
 fn adding_commands(entry: &Bytes) -> Vec<u32> {
     let adding = (0..)
-        .zip(commands(entry))
+        .zip(codec::commands(entry))
         .filter(|(_, command)| adds_data(command.kind(), &command.request));
-    adding.map(|(place, _)| place).collect()
-}
-
-fn commands(entry: &Bytes) -> impl Iterator<Item = Command> + use<> {
-    // An entry that cannot be decoded is refused elsewhere, with that reason.
-    let batches = EntryMessage::decode(entry.clone()).map(|entry| entry.batches);
-    batches.unwrap_or_default().into_iter().flat_map(|batch| batch.commands)
+    adding.map(|(index, _)| index).collect()
 }
 
 /// True for commands that may add data.
@@ -118,75 +183,6 @@ fn adds_data(kind: CommandKind, request: &Bytes) -> bool {
         }
         _ => false,
     }
-}
-
-/// Reserves log space for one entry of this leader's. Fails at once on a full disk.
-pub(crate) async fn for_proposal<E: Environment>(
-    shared: &HealthContext<E>,
-    entry_bytes: usize,
-) -> Result<Reservation, NoRoom> {
-    let asking = async {
-        loop {
-            match shared.log.reserve(1, entry_bytes) {
-                Room::Reserved(reservation) => return Ok(reservation),
-                Room::Full => return Err(NoRoom::Full),
-                Room::Later => E::sleep(LATER_INTERVAL).await,
-            }
-        }
-    };
-    E::timeout(shared.peer_timeout(), asking).await.unwrap_or(Err(NoRoom::Busy))
-}
-
-/// Reserves log space for entries that a leader sent; the entries carry the reservation into the log. False if there is
-/// no space for as long as the leader waits for an answer.
-pub(crate) async fn for_entries<E: Environment>(
-    shared: &HealthContext<E>,
-    entries: &mut [Entry],
-) -> bool {
-    let bytes = entries.iter().filter_map(proposal_of).map(|proposal| proposal.entry.len()).sum();
-    // Entries without commands are few and short, and use the reserve.
-    if bytes == 0 {
-        return true;
-    }
-    let mut is_full = false;
-    let asking = async {
-        loop {
-            let room = match has_space_in_store(shared, entries) {
-                true => shared.log.reserve(entries.len(), bytes),
-                false => Room::Full,
-            };
-            is_full = matches!(room, Room::Full);
-            match room {
-                Room::Reserved(reservation) => return reservation,
-                Room::Later => E::sleep(LATER_INTERVAL).await,
-                Room::Full => E::sleep(FULL_INTERVAL).await,
-            }
-        }
-    };
-    let reservation = E::timeout(shared.peer_timeout(), asking).await.ok();
-    shared.budget.set_refused(is_full);
-    let Some(carrier) = entries.iter_mut().find_map(proposal_of_mut) else { return true };
-    carrier.room = reservation.map(Arc::new);
-    carrier.room.is_some()
-}
-
-/// True if a follower may take these entries. It keeps its reserve from puts, unless no quorum can commit them without it.
-fn has_space_in_store<E: Environment>(shared: &HealthContext<E>, entries: &[Entry]) -> bool {
-    // After a snapshot that this member has asked for, the leader goes on with entries that it holds.
-    let committed = shared.log.committed().max(shared.reader.applied()).map(|at| at.index);
-    let new = || {
-        let new = entries.iter().filter(|entry| Some(entry.position().index) > committed);
-        new.filter_map(proposal_of).map(|proposal| &proposal.entry)
-    };
-    let mut bytes = new().map(|entry| entry.len() as u64).sum();
-    if shared.budget.own_spare_bytes().is_some_and(|spare| !shared.budget.is_ample(spare)) {
-        let copied = |it: Command| copied_bytes(&shared.reader, it.kind(), &it.request);
-        bytes += new().flat_map(commands).map(copied).sum::<u64>();
-    }
-    let bytes = disk_bytes_max(bytes);
-    let has_space = !shared.reader.store().is_filling_up()
-        && (shared.budget.has_space_to_follow(bytes) || full_disks::is_needed(shared));
-    has_space || new().all(|entry| adding_commands(entry).is_empty())
 }
 
 fn proposal_of(entry: &Entry) -> Option<&Proposal> {

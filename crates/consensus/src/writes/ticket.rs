@@ -1,19 +1,20 @@
-//! Reports whether an entry that was handed to the engine has reached the log.
+//! Reports whether an entry that was handed to Raft has reached the log.
 
 use std::sync::Arc;
 
+use kvorum_proto::peer::not_appended::Reason;
 use kvorum_types::Position;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::proposals::Proposals;
-use super::senders::{AppendRefusal, Forwarded, Parts};
+use super::senders::{Forwarded, Parts};
 use crate::environment::ProposeError;
 use crate::peers::messages::AppendListener;
 
 /// Travels with an entry from the proposals into the log.
 ///
-/// - The senders of the entry's parts are told exactly once whether the entry is in the log. Only if the engine itself
+/// - The senders of the entry's parts are told exactly once whether the entry is in the log. Only if Raft itself
 ///   stops do they get no answer.
 pub(crate) struct Ticket {
     proposals: Arc<Proposals>,
@@ -29,16 +30,16 @@ impl Ticket {
     pub(crate) fn refused_for_space(&self) {
         let Some(parts) = self.parts.lock().take() else { return };
         for sequence in parts.own {
-            self.proposals.refused(sequence, &ProposeError::NoSpace);
+            self.proposals.refused(sequence, &[], &ProposeError::NoSpace);
         }
-        tell(parts.forwarded, Forwarded::NotAppended(AppendRefusal::NoSpace));
+        notify(parts.forwarded, Err(Reason::NoSpace));
     }
 
-    /// Reports that the entry is not in the log: the engine refused it, or was not even asked.
+    /// Reports that the entry is not in the log: Raft refused it, or was not even asked.
     pub(crate) fn refused(&self) {
         let Some(parts) = self.parts.lock().take() else { return };
         self.proposals.not_appended(&parts.own);
-        tell(parts.forwarded, Forwarded::NotAppended(AppendRefusal::NotLeader));
+        notify(parts.forwarded, Err(Reason::NotLeader));
     }
 }
 
@@ -46,11 +47,11 @@ impl AppendListener for Ticket {
     fn appended(&self, position: Position) {
         let Some(parts) = self.parts.lock().take() else { return };
         self.proposals.appended(&parts.own, position);
-        tell(parts.forwarded, Forwarded::Appended(position));
+        notify(parts.forwarded, Ok(position));
     }
 }
 
-fn tell(forwarded: Vec<oneshot::Sender<Forwarded>>, outcome: Forwarded) {
+fn notify(forwarded: Vec<oneshot::Sender<Forwarded>>, outcome: Forwarded) {
     for reply in forwarded {
         // Sending fails if the follower has gone away.
         let _ = reply.send(outcome);

@@ -3,15 +3,15 @@
 //! The state machine gives each change the second of the last mark in its term, so all members agree on the time of every
 //! revision. A mark never makes an entry of its own: an idle cluster writes none.
 //!
-//! A leader whose clock is not believed ([`clocks`]) marks its entries with [`NO_TIME`].
+//! A leader whose clock is not believed (`health::clocks`) marks its entries with [`NO_TIME`].
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
+use super::Writer;
 use crate::environment::Environment;
-use crate::health::{HealthContext, clocks};
 
 /// The mark of changes whose time is not known.
 const NO_TIME: u64 = 0;
@@ -29,46 +29,48 @@ struct State {
 }
 
 impl TimeMarker {
-    /// The mark for the next entry in `term`, if it needs one. Most entries cost one reading of the clock.
-    pub(super) fn next<E: Environment>(&self, shared: &HealthContext<E>, term: u64) -> Option<u64> {
-        let second = shared.peer_health.clocks.own()?;
-        let mut state = self.0.lock();
-        if state.last.replace((term, second)) == Some((term, second)) {
-            return None;
-        }
-        let Some(ahead_seconds) = clocks::skew(shared, second) else {
-            if state.skewed_in.take() == Some(term) {
-                info!("the clock is believed again: changes get a time");
-            }
-            warn_of_setback(shared, second);
-            return Some(second);
-        };
-        if state.skewed_in.replace(term) != Some(term) {
-            warn!(
-                member = %shared.settings.id,
-                ahead_seconds,
-                "the leader's clock is over a minute from the other members', or behind the whole history: changes get no time; \
-                 set the clocks"
-            );
-        }
-        Some(NO_TIME)
-    }
-
     /// Makes the next entry carry a mark, because the one with the last mark has not reached the log.
     pub(super) fn repeat(&self) {
         self.0.lock().last = None;
     }
 }
 
-fn warn_of_setback<E: Environment>(shared: &HealthContext<E>, second: u64) {
-    if let Some(ahead_seconds) = clocks::behind_newest_change(shared, second)
-        && let Some(suppressed) = shared.peers.warnings.pass("clock went back")
-    {
-        warn!(
-            ahead_seconds,
-            suppressed,
-            "the clock is over a minute behind the newest change: times that history now has twice cannot be read; check \
-             the clock"
-        );
+impl<E: Environment> Writer<E> {
+    fn warn_of_setback(&self, second: u64) {
+        if let Some(ahead_seconds) = self.health.behind_newest_change(second)
+            && let Some(suppressed) = self.raft.may_warn("clock went back")
+        {
+            warn!(
+                ahead_seconds,
+                suppressed,
+                "the clock is over a minute behind the newest change: times that history now has twice cannot be read; check \
+                 the clock"
+            );
+        }
+    }
+
+    /// The mark for the next entry in `term`, if it needs one. Most entries cost one reading of the clock.
+    pub(super) fn time_mark(&self, marker: &TimeMarker, term: u64) -> Option<u64> {
+        let second = self.health.clocks.own()?;
+        let mut state = marker.0.lock();
+        if state.last.replace((term, second)) == Some((term, second)) {
+            return None;
+        }
+        let Some(ahead_seconds) = self.health.clock_skew(second) else {
+            if state.skewed_in.take() == Some(term) {
+                info!("the clock is believed again: changes get a time");
+            }
+            self.warn_of_setback(second);
+            return Some(second);
+        };
+        if state.skewed_in.replace(term) != Some(term) {
+            warn!(
+                member = %self.raft.id,
+                ahead_seconds,
+                "the leader's clock is over a minute from the other members', or behind the whole history: changes get no time; \
+                 set the clocks"
+            );
+        }
+        Some(NO_TIME)
     }
 }

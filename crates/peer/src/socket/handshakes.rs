@@ -1,7 +1,7 @@
-//! A bound on handshakes that are under way.
+//! A bound on handshakes that are in flight.
 //!
 //! A client that connects and then says nothing must not keep others out. So a handshake beyond the bound is not
-//! refused: the oldest one, which has had the most time, is given up instead.
+//! refused: the oldest one, which has had the most time, is aborted instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// The handshakes under way of one port.
+/// The handshakes in flight of one port.
 ///
 /// - There are at most `max`.
 pub struct Handshakes {
@@ -21,8 +21,8 @@ pub struct Handshakes {
 struct State {
     /// Number of handshakes begun so far, which numbers the next one.
     begun: u64,
-    /// By number. A handshake is given up when its sender is dropped.
-    under_way: BTreeMap<u64, oneshot::Sender<()>>,
+    /// By number. A handshake is aborted when its sender is dropped.
+    in_flight: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 impl Handshakes {
@@ -31,21 +31,21 @@ impl Handshakes {
         Arc::new(Handshakes { max: max.max(1), state: Mutex::default() })
     }
 
-    /// Begins a handshake. If there are too many, the oldest one is given up.
+    /// Begins a handshake. If there are too many, the oldest one is aborted.
     pub fn begin(self: &Arc<Handshakes>) -> Handshake {
         let (sender, given_up) = oneshot::channel();
         let mut state = self.state.lock();
         let number = state.begun;
         state.begun += 1;
-        if state.under_way.len() >= self.max {
-            drop(state.under_way.pop_first());
+        if state.in_flight.len() >= self.max {
+            drop(state.in_flight.pop_first());
         }
-        state.under_way.insert(number, sender);
+        state.in_flight.insert(number, sender);
         Handshake { handshakes: self.clone(), number, given_up }
     }
 }
 
-/// A handshake under way, until dropped.
+/// A handshake in flight, until dropped.
 pub struct Handshake {
     handshakes: Arc<Handshakes>,
     number: u64,
@@ -53,7 +53,7 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    /// Waits for `shaking`. `None`: the handshake was given up for a newer one.
+    /// Waits for `shaking`. `None`: the handshake was aborted for a newer one.
     pub async fn run<T>(mut self, shaking: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -65,7 +65,7 @@ impl Handshake {
 
 impl Drop for Handshake {
     fn drop(&mut self) {
-        self.handshakes.state.lock().under_way.remove(&self.number);
+        self.handshakes.state.lock().in_flight.remove(&self.number);
     }
 }
 
@@ -85,6 +85,6 @@ mod tests {
         assert_eq!(first.run(pending::<u8>()).await, None);
         assert_eq!(third.run(ready(3)).await, Some(3));
         drop(fourth);
-        assert!(handshakes.state.lock().under_way.is_empty());
+        assert!(handshakes.state.lock().in_flight.is_empty());
     }
 }

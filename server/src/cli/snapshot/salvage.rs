@@ -53,8 +53,9 @@ fn salvage(
         .map_err(|error| format!("cannot write to {}: {error}", beside.display()))?;
     let mut log = Remains::read(&disk, &wal_dir).map_err(|error| error.to_string())?;
     // Nothing in the scratch directory has to survive a crash.
-    let (unsynced, dirs) = (Arc::new(RealDisk::without_sync()), (&*member_dir, scratch.path()));
-    let mut salvaged = kvorum_consensus::salvage(unsynced, dirs, &mut log).map_err(|error| {
+    let unsynced = Arc::new(RealDisk::without_sync());
+    let salvaged = kvorum_consensus::salvage(unsynced, &member_dir, scratch.path(), &mut log);
+    let mut salvaged = salvaged.map_err(|error| {
         let SalvageError::NothingLeft(rejected) = &error else { return error.to_string() };
         format!("{error}\n{}", damage_lines(rejected, log_damage(&disk, &wal_dir)).trim_end())
     })?;

@@ -12,7 +12,7 @@ use crate::samples;
 /// Runs the target.
 pub fn membership(bytes: &[u8]) {
     if let Ok(once) = hostile::membership(Bytes::copy_from_slice(bytes)) {
-        assert_eq!(hostile::membership(once.clone()), Ok(once));
+        assert_eq!(hostile::membership(once.clone()).ok(), Some(once));
     }
 }
 

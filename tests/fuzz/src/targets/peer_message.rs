@@ -20,7 +20,7 @@ use crate::samples;
 /// Runs the target.
 pub fn peer_message(bytes: &[u8]) {
     if let Ok(once) = hostile::message(Bytes::copy_from_slice(bytes)) {
-        assert_eq!(hostile::message(once.clone()), Ok(once));
+        assert_eq!(hostile::message(once.clone()).ok(), Some(once));
     }
 }
 

@@ -80,10 +80,11 @@ impl World {
         &self,
         id: MachineId,
     ) -> Result<Identity, IdentityError<NotListed>> {
-        let dirs = (Path::new(DATA_DIR), self.configured_wal_dir(id));
+        let wal_dir = self.configured_wal_dir(id);
+        let machines = Machines { world: self, me: id };
         let disk = self.on_disk(id, Clone::clone).ok_or(IdentityError::List(NotListed))?;
         loop {
-            match identify(&disk, dirs, self.configured(id), &Machines { world: self, me: id })
+            match identify(&disk, Path::new(DATA_DIR), wal_dir, self.configured(id), &machines)
                 .await
             {
                 Err(IdentityError::NoAnswer(_)) => SimRuntime::sleep(RESTART_DELAY).await,

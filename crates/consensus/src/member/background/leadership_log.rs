@@ -6,8 +6,8 @@ use kvorum_machine::Member;
 use kvorum_types::MemberId;
 
 use crate::environment::Environment;
-use crate::raft::Leadership;
-use crate::reads::{ReadContext, catch_up};
+use crate::health::Health;
+use crate::raft::{Leadership, RaftMember};
 
 /// The leader and the outage that have been logged last.
 #[derive(Default)]
@@ -22,16 +22,18 @@ pub(crate) struct LeadershipLog {
 impl LeadershipLog {
     /// Logs what has changed; called each time the current leader is determined.
     ///
-    /// A missing leader is no outage while a majority of the voters answers: an election is under way. `catch_up`
+    /// A missing leader is no outage while a majority of the voters answers: an election is in flight. `catch_up`
     /// reports on a member that has just started.
     pub(crate) fn update<E: Environment>(
         &mut self,
-        shared: &ReadContext<E>,
+        raft: &RaftMember<E>,
+        health: &Health<E>,
+        has_caught_up: bool,
         leadership: Leadership,
     ) {
-        let now = shared.leadership.now();
-        self.log_leader(shared, leadership);
-        if catch_up::is_done(shared) {
+        let now = raft.now();
+        self.log_leader(raft, leadership);
+        if has_caught_up {
             self.caught_up_at.get_or_insert(now);
         }
         if let Some(leader) = leadership.leader {
@@ -42,13 +44,13 @@ impl LeadershipLog {
             return;
         }
         let (None, Some(caught_up_at)) = (self.outage_since, self.caught_up_at) else { return };
-        let voters = shared.view.voters();
-        let silent = silent(shared, &voters, caught_up_at, now);
+        let voters = raft.voters();
+        let silent = silent(raft, health, &voters, caught_up_at, now);
         if voters.len() - silent.len() > voters.len() / 2 {
             return;
         }
         self.outage_since = Some(now);
-        if !voters.contains(&shared.settings.id) {
+        if !voters.contains(&raft.id) {
             return tracing::warn!(
                 silent = silent.join(", "),
                 "this member without a vote reaches no quorum: check the network to the voters, and their logs"
@@ -63,16 +65,16 @@ impl LeadershipLog {
         );
     }
 
-    fn log_leader<E: Environment>(&mut self, shared: &ReadContext<E>, leadership: Leadership) {
+    fn log_leader<E: Environment>(&mut self, raft: &RaftMember<E>, leadership: Leadership) {
         let Leadership { leader, term } = leadership;
         let before = std::mem::replace(&mut self.leader, leader);
         match (before, leader) {
             (before, Some(leader)) if before != Some(leader) => {
-                let name = name_of(&shared.reader.members(), leader).to_owned();
+                let name = name_of(&raft.reader.members(), leader).to_owned();
                 tracing::info!(%leader, name, term, "the cluster has a leader");
             }
             (Some(lost), None) => {
-                let name = name_of(&shared.reader.members(), lost).to_owned();
+                let name = name_of(&raft.reader.members(), lost).to_owned();
                 tracing::info!(%lost, name, term, "lost the leader: writes wait for the next one");
             }
             _ => {}
@@ -89,20 +91,21 @@ fn name_of(members: &[Member], id: MemberId) -> &str {
 ///
 /// One that has never answered counts from `caught_up_at`: the only probe so far may have come before its start.
 fn silent<E: Environment>(
-    shared: &ReadContext<E>,
+    raft: &RaftMember<E>,
+    health: &Health<E>,
     voters: &[MemberId],
     caught_up_at: Duration,
     now: Duration,
 ) -> Vec<String> {
-    let members = shared.reader.members();
-    let tell = |id: &MemberId| {
-        let silence = shared.peer_health.heard_at(*id).map(|at| now.saturating_sub(at));
+    let members = raft.reader.members();
+    let describe = |id: &MemberId| {
+        let silence = health.peer_health.heard_at(*id).map(|at| now.saturating_sub(at));
         let waited = silence.unwrap_or(now.saturating_sub(caught_up_at));
-        if waited < shared.settings.election_timeout / 2 {
+        if waited < raft.election_timeout() / 2 {
             return None;
         }
         let since = silence.map_or("no answer yet".to_owned(), |silence| format!("{silence:.1?}"));
         Some(format!("{} ({id}): {since}", name_of(&members, *id)))
     };
-    voters.iter().filter(|id| !shared.is_me(**id)).filter_map(tell).collect()
+    voters.iter().filter(|id| !raft.is_me(**id)).filter_map(describe).collect()
 }

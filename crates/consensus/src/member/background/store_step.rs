@@ -39,7 +39,7 @@ pub(crate) struct StoreStep {
     stop: Arc<Stop>,
     observers: Arc<Observers>,
     /// True if the last step has found the disk full.
-    lacks_room: bool,
+    lacks_space: bool,
 }
 
 impl StoreStep {
@@ -56,7 +56,7 @@ impl StoreStep {
             clock: workers.clock.clone(),
             stop: workers.stop.clone(),
             observers: workers.observers.clone(),
-            lacks_room: false,
+            lacks_space: false,
         }
     }
 
@@ -77,7 +77,7 @@ impl StoreStep {
             self.observers.report(Observation::StoreWritten { took });
         }
         self.budget.measure(|| self.free_space());
-        self.note_room(maintained.lacks_room);
+        self.note_space(maintained.lacks_room);
         self.next_step(maintained)
     }
 
@@ -91,8 +91,8 @@ impl StoreStep {
     }
 
     /// Logs each change, and gives up the older manifest for its space.
-    fn note_room(&mut self, lacks_room: bool) {
-        match (std::mem::replace(&mut self.lacks_room, lacks_room), lacks_room) {
+    fn note_space(&mut self, lacks_space: bool) {
+        match (std::mem::replace(&mut self.lacks_space, lacks_space), lacks_space) {
             (false, true) => tracing::warn!(
                 "the disk is full, so the store cannot be written: changes stay in memory and in the log; free or add \
                  disk space"
@@ -100,7 +100,7 @@ impl StoreStep {
             (true, false) => tracing::info!("the disk has space again: writing the store"),
             (false, false) | (true, true) => {}
         }
-        if lacks_room {
+        if lacks_space {
             self.schedule.checkpoints().drop_fallback();
             self.schedule.ring();
         }

@@ -43,7 +43,7 @@ impl WorkerSteps {
                 let _ = writer.mark_stop();
                 Step::Stopped
             }
-            // The engine may wait for a vote that does not fit on the disk, and would never end.
+            // Raft may wait for a vote that does not fit on the disk, and would never end.
             Ok(_) if log.is_full() && stop.is_stopped() => Step::Stopped,
             Ok(_) if log.is_full() => Step::Wait(Some(FULL_INTERVAL)),
             Ok(_) => Step::Wait(None),
@@ -99,7 +99,7 @@ impl WorkerSteps {
         mut reclaimer: Reclaimer,
     ) -> BoxStep {
         let clock = self.clock.clone();
-        let mut checkpointer = checkpointer.paced(clock.clone());
+        let mut checkpointer = checkpointer.throttled(clock.clone());
         Box::new(move || {
             let step = checkpointer.step();
             if step == Step::Stopped {

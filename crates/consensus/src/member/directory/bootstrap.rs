@@ -14,7 +14,7 @@ use kvorum_types::{ClusterId, MemberId};
 use kvorum_wal::Wal;
 
 use crate::environment::InitialMember;
-use crate::peers::messages::{Membership, Node, membership};
+use crate::peers::messages::{Membership, membership};
 
 /// Settings for a cluster that is restored from a backup.
 #[derive(Clone, Debug)]
@@ -64,10 +64,7 @@ pub fn found(
     if !members.iter().any(|other| other.id == member) {
         return Err(FoundError::NotAMember);
     }
-    let nodes = members
-        .into_iter()
-        .map(|member| (member.id.0, Node { peer_urls: member.peer_urls, name: member.name }));
-    let nodes: std::collections::BTreeMap<u64, Node> = nodes.collect();
+    let nodes = membership::initial_nodes(&members);
     let membership = Membership::new(vec![voters], nodes).map_err(|_| FoundError::NotAMember)?;
 
     let Wal { log, mut writer, .. } =

@@ -78,7 +78,8 @@ pub enum IdentityError<E> {
 /// or a join by [`Identity::initialise`]. Changes no file.
 pub async fn identify<D: Discovery>(
     disk: &dyn Disk,
-    (member_dir, wal_dir): (&Path, &Path),
+    member_dir: &Path,
+    wal_dir: &Path,
     configured: Identity,
     discovery: &D,
 ) -> Result<Identity, IdentityError<D::Error>> {
@@ -86,8 +87,8 @@ pub async fn identify<D: Discovery>(
     let stored = kvorum_wal::identity(disk, wal_dir).map_err(IdentityError::Log)?;
     let stored = stored.map(|kvorum_wal::Identity { cluster, member, .. }| {
         let is_configured = (cluster, member) == (configured.cluster, configured.member);
-        let told = Identity { cluster, member, initial_members: Vec::new(), initialise: false };
-        if is_configured { configured.clone() } else { told }
+        let joined = Identity { cluster, member, initial_members: Vec::new(), initialise: false };
+        if is_configured { configured.clone() } else { joined }
     });
     let is_unused = kvorum_wal::is_unused(disk, wal_dir).map_err(IdentityError::Log)?;
     let joined = match stored {
@@ -140,6 +141,7 @@ async fn join<D: Discovery>(discovery: &D) -> Result<Identity, IdentityError<D::
             }
         }
     }
+    // No peer has a leader. A voter still joins, because the cluster may need its vote to elect one.
     let newest =
         unconfirmed.iter().max_by_key(|it| it.configuration_at.map(codec::position_from_wire));
     if let Some(reply) = newest
@@ -214,7 +216,7 @@ mod tests {
         for operation in 1.. {
             let disk = disk.fork();
             disk.fail_nth(None, operation, io::ErrorKind::Other);
-            let identifying = identify(&disk, (member_dir, wal_dir), flags.clone(), &NoPeers);
+            let identifying = identify(&disk, member_dir, wal_dir, flags.clone(), &NoPeers);
             let Ok(found) = identifying.now_or_never().unwrap() else { continue };
             assert_eq!(found.member, MemberId(1), "operation {operation}");
             // The fault is still to come if the start has fewer operations.

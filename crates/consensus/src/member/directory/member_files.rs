@@ -1,4 +1,4 @@
-//! The names of all files that a member writes, and access to the small ones.
+//! The names of all files that a member writes.
 //!
 //! A file in a member's directory is moved or deleted only if it is named here, or by the crate that writes it. A new kind
 //! of file needs its pattern, or it outlives the identity that it belongs to.
@@ -6,15 +6,19 @@
 use std::io;
 use std::path::Path;
 
-use kvorum_disk::{BallastDisk, Disk, KnownFiles, OpenMode, remove_if_empty};
+use kvorum_disk::{BallastDisk, Disk, KnownFiles, remove_if_empty};
 use kvorum_machine::{Layout, old_layout};
 
 use crate::membership::admission::old_copy;
 use crate::membership::autopilot::known_urls;
-use crate::snapshots::last_members;
+use crate::membership::removal;
+use crate::snapshots::replace;
 
 /// The directory of the log in a member's directory, without `--wal-dir`.
 pub(super) const DEFAULT_WAL_DIR: &str = "wal";
+
+/// The file with the peer list given to a joining member.
+pub(super) const JOINED: &str = "joined";
 
 /// The file with the id that a newcomer has drawn, in hexadecimal.
 pub(super) const ID: &str = "id";
@@ -34,10 +38,10 @@ pub(super) const WAL_LOCATION: &str = "wal-location";
 /// The files directly in a member's directory. Each is written by way of `NAME.tmp`.
 const SMALL_FILES: &[&str] = &[
     "starts",
-    "joined",
-    "removed",
+    JOINED,
+    removal::MARKER,
     BallastDisk::FILE,
-    last_members::FILE,
+    replace::LAST_MEMBERS,
     old_copy::FILE,
     known_urls::FILE,
     WAL_LOCATION,
@@ -55,9 +59,6 @@ const CATALOG_PATTERNS: &[&str] = &[
     "catalog/snap.????????????????.generating",
     "catalog/blobs/#",
 ];
-
-/// The most bytes that are read of a small file.
-const FILE_BYTES_MAX: usize = 16 << 10;
 
 /// The files of the log in `wal_dir`, its identity first.
 pub(super) fn of_log(disk: &dyn Disk, wal_dir: &Path) -> io::Result<KnownFiles> {
@@ -94,20 +95,4 @@ pub fn remove_member_files(disk: &dyn Disk, member_dir: &Path) -> io::Result<()>
 pub fn remove_log_files(disk: &dyn Disk, wal_dir: &Path) -> io::Result<()> {
     of_log(disk, wal_dir)?.remove(disk)?;
     remove_if_empty(disk, wal_dir)
-}
-
-/// The text of a small file. None if it is missing.
-pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
-    if !disk.exists(path)? {
-        return Ok(None);
-    }
-    let mut bytes = vec![0; FILE_BYTES_MAX];
-    let length = disk.open(path, OpenMode::Read)?.read_at(0, &mut bytes)?;
-    bytes.truncate(length);
-    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
-}
-
-/// Deletes a file, if it exists.
-pub(super) fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    if disk.exists(path)? { disk.remove(path) } else { Ok(()) }
 }

@@ -9,11 +9,9 @@ use std::path::Path;
 use kvorum_disk::Disk;
 use kvorum_wal::OpenError;
 
+use super::member_files::JOINED;
 use crate::environment::Start;
 use crate::peers::list_file::{PeerList, read, write};
-
-/// Name of the file in the member's directory.
-const FILE: &str = "joined";
 
 /// The peer list from the operator's settings, or else the saved one from when the member joined.
 pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
@@ -24,7 +22,7 @@ pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
     if settings.initialise && settings.autopilot.is_none() {
         return peer_list;
     }
-    let path = start.data_dir.join(FILE);
+    let path = start.data_dir.join(JOINED);
     let warn = |error: &io::Error| {
         tracing::warn!(
             member = %settings.id,
@@ -43,12 +41,6 @@ pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
 
 /// True if a member has joined a cluster in this directory.
 pub(crate) fn is_saved(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenError> {
-    let path = dir.join(FILE);
+    let path = dir.join(JOINED);
     disk.exists(&path).map_err(|source| OpenError::Io { path, source })
-}
-
-/// Removes the saved list, if there is one.
-pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let path = dir.join(FILE);
-    if disk.exists(&path)? { disk.remove(&path) } else { Ok(()) }
 }

@@ -29,7 +29,8 @@ impl ReadableLog for DecodedLog<'_> {
 /// is an empty directory, which must stay until the backup has been read.
 pub fn salvage(
     disk: Arc<dyn Disk>,
-    (member_dir, scratch): (&Path, &Path),
+    member_dir: &Path,
+    scratch: &Path,
     log: &mut Remains,
 ) -> Result<Salvaged, SalvageError> {
     let cluster = log.cluster().unwrap_or_default();

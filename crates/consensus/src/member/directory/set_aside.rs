@@ -29,6 +29,7 @@ use kvorum_machine::old_layout;
 use kvorum_types::MemberId;
 
 use super::member_files::{self, DEFAULT_WAL_DIR};
+use crate::environment::small_file;
 
 /// The beginning of the marker's name for [`Disposal::Preserve`].
 const PRESERVING: &str = "preserving-";
@@ -78,7 +79,7 @@ impl Disposal {
     }
 }
 
-/// The directories of a member whose data is given up.
+/// The directories of a member whose data is discarded.
 pub(super) struct OldData<'a> {
     pub(super) disk: &'a dyn Disk,
     pub(super) member_dir: &'a Path,
@@ -87,7 +88,7 @@ pub(super) struct OldData<'a> {
 
 impl OldData<'_> {
     /// Sets the data aside, or deletes it. Returns the directories that hold it now. Durable on return.
-    pub(super) fn give_up(&self, has_data: bool) -> io::Result<BTreeSet<PathBuf>> {
+    pub(super) fn discard(&self, has_data: bool) -> io::Result<BTreeSet<PathBuf>> {
         if has_data {
             self.remove_earlier()?;
         }
@@ -96,21 +97,21 @@ impl OldData<'_> {
         self.dispose(disposal)
     }
 
-    /// Sets the data aside for good. `successor` is the member's new id. Returns as [`OldData::give_up`] does.
+    /// Sets the data aside for good. `successor` is the member's new id. Returns as [`OldData::discard`] does.
     pub(super) fn preserve(&self, successor: MemberId) -> io::Result<BTreeSet<PathBuf>> {
         self.dispose(Disposal::Preserve(successor))
     }
 
     fn dispose(&self, disposal: Disposal) -> io::Result<BTreeSet<PathBuf>> {
         self.disk.create_dir_all(self.member_dir)?;
-        member_files::remove(self.disk, &self.member_dir.join(BallastDisk::FILE))?;
+        small_file::remove(self.disk, &self.member_dir.join(BallastDisk::FILE))?;
         // An empty file needs no space.
         self.disk.open(&self.member_dir.join(disposal.marker()), OpenMode::Replace)?;
         self.disk.sync_dir(self.member_dir)?;
         self.clear(disposal)
     }
 
-    /// Completes an interrupted [`OldData::give_up`], or cancels one that has not touched the data.
+    /// Completes an interrupted [`OldData::discard`], or cancels one that has not touched the data.
     pub(super) fn finish_interrupted(&self) -> io::Result<()> {
         if !self.disk.exists(self.member_dir)? {
             return Ok(());
@@ -274,7 +275,7 @@ mod tests {
             for changes in 0.. {
                 let (disk, at) = (before.fork(), format!("{wal_dir}, after {changes} changes"));
                 disk.halt_after(changes);
-                let is_done = old_data(&disk, wal_dir).give_up(true).is_ok();
+                let is_done = old_data(&disk, wal_dir).discard(true).is_ok();
                 disk.clear_faults();
                 disk.power_loss(changes);
                 old_data(&disk, wal_dir).finish_interrupted().expect(&at);
@@ -302,7 +303,7 @@ mod tests {
             let disk = before.fork();
             disk.set_capacity(Some(1));
             disk.halt_after(changes);
-            let kept = old_data(&disk, "/log").give_up(true);
+            let kept = old_data(&disk, "/log").discard(true);
             disk.clear_faults();
             disk.power_loss(changes);
             old_data(&disk, "/log").finish_interrupted().unwrap();
@@ -334,7 +335,7 @@ mod tests {
             if is_done {
                 disk.set_capacity(None);
                 own.iter().for_each(|path| put(&disk, path, "next"));
-                old_data(&disk, "/log").give_up(true).unwrap();
+                old_data(&disk, "/log").discard(true).unwrap();
                 return assert!(all_are(&disk, &preserved, Some("own")));
             }
             assert!(changes < 200, "it never succeeds");
@@ -347,9 +348,9 @@ mod tests {
         let within = [PathBuf::from("/data/member/wal/kvorum.old/identity")];
         put(&disk, &Path::new(wal_dir).join("identity"), "own");
         disk.fail_next_on("identity", OpKind::Rename, io::ErrorKind::CrossesDevices);
-        old_data(&disk, wal_dir).give_up(true).unwrap();
+        old_data(&disk, wal_dir).discard(true).unwrap();
         assert!(all_are(&disk, &within, Some("own")));
-        old_data(&disk, wal_dir).give_up(true).unwrap();
+        old_data(&disk, wal_dir).discard(true).unwrap();
         assert!(all_are(&disk, &within, None));
     }
 }

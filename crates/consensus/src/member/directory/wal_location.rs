@@ -16,7 +16,7 @@ use kvorum_types::{ClusterId, Incarnation, MemberId};
 use kvorum_wal::{Identity, OpenError};
 
 use super::member_files::{self, DEFAULT_WAL_DIR, WAL_LOCATION};
-use crate::environment::StartError;
+use crate::environment::{StartError, small_file};
 use crate::health::start_records;
 
 /// The cause inside an [`OpenError::Io`] if the settings name another directory than the one with the member's newest log.
@@ -202,7 +202,7 @@ fn read(disk: &dyn Disk, member_dir: &Path) -> io::Result<Option<Record>> {
         let wal_dir = if path.is_empty() { member_dir.join(DEFAULT_WAL_DIR) } else { path.into() };
         Some(Record { identity, wal_dir })
     };
-    Ok(member_files::read(disk, &member_dir.join(WAL_LOCATION))?.and_then(parse))
+    Ok(small_file::read_text(disk, &member_dir.join(WAL_LOCATION))?.and_then(parse))
 }
 
 #[cfg(test)]
@@ -247,7 +247,7 @@ mod tests {
         let text_after = |wal_dir: &str, run| {
             record(&disk, dir, Path::new(wal_dir), identity(11, run)).unwrap();
             assert_eq!(last_wal_dir(&disk, dir).unwrap(), Path::new(wal_dir));
-            member_files::read(&disk, &dir.join(WAL_LOCATION)).unwrap()
+            small_file::read_text(&disk, &dir.join(WAL_LOCATION)).unwrap()
         };
         assert_eq!(text_after("/member/wal", 1), None);
         assert_eq!(text_after("/log", 2).unwrap(), "c b 2\n/log\n");

@@ -7,5 +7,6 @@ mod rebuild;
 mod replay;
 mod sequence;
 mod startup_workers;
+mod workers;
 
-pub(crate) use self::sequence::{Started, start};
+pub(crate) use self::sequence::start;

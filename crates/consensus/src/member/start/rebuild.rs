@@ -1,7 +1,7 @@
 //! Recovery of a member that has lost its state but not its log.
 //!
 //! The member's votes and acknowledgements are in its log, so it can go on under its id. It only lacks the state that
-//! the purged part of the log had built. This is fetched from any other member before the engine starts, as a snapshot
+//! the purged part of the log had built. This is fetched from any other member before Raft starts, as a snapshot
 //! that ends at or after the last purged entry. The log stays as it is, unless it disagrees with the snapshot: then its
 //! end was never committed, and is truncated.
 
@@ -10,22 +10,19 @@ use std::sync::Arc;
 
 use kvorum_disk::is_out_of_space;
 use kvorum_machine::Checkpoints;
-use kvorum_proto::peer;
-use kvorum_proto::peer::message::Body;
 use kvorum_types::{MemberId, Position};
 use kvorum_wal::Log;
 
 use super::replay;
 use super::startup_workers::StartupWorkers;
 use crate::environment::{
-    Bell, Clock, Environment, FatalError, Lane, Observers, PipeTx, Start, StartError, Stop,
-    Transport,
+    Bell, Clock, Environment, FatalError, Lane, Start, StartError, Stop, Transport,
 };
 use crate::member::directory::peer_list;
-use crate::peers::Addresses;
-use crate::peers::messages::{Membership, Payload, codec, membership};
-use crate::snapshots::last_members::LastMembers;
-use crate::storage::{Incoming, Transfers, checkpoints, receive, receive_checkpoint, refuse};
+use crate::peers::messages::{Entry, Membership, Payload, membership};
+use crate::peers::{Addresses, list_file};
+use crate::snapshots::replace;
+use crate::storage::{Incoming, Transfers, checkpoints, refuse, snapshot_receive};
 
 /// The number of times all members are asked before the start fails.
 const ROUNDS_MAX: u32 = 10;
@@ -45,15 +42,24 @@ pub(crate) async fn fetch<E: Environment>(
         checkpoints::new(found, None, clock, Bell::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
     let addresses = Addresses::new(None, peer_list::load(start));
-    for (id, urls) in LastMembers::of(start).load().map_err(|error| no_snapshot(&error))? {
+    let last_members = list_file::read(&*start.disk, &start.data_dir.join(replace::LAST_MEMBERS));
+    for (id, urls) in last_members.map_err(no_snapshot)? {
         addresses.set_fallback(id, &urls);
     }
-    add_addresses_from_checkpoints(&transfers.checkpoints, &addresses);
-    add_addresses_from_log(log, &addresses, startup).await?;
+    // A member that has joined gets no addresses from its operator. Damaged checkpoints may still name the members, and
+    // the log names those that joined later.
+    for membership in transfers.checkpoints.memberships().into_iter().flat_map(membership::decode) {
+        add_addresses(&membership, &addresses);
+    }
+    let visit = |entry: Entry| {
+        if let Payload::Membership(membership) = &entry.payload {
+            add_addresses(membership, &addresses);
+        }
+    };
+    replay::scan(log, log.first_index().unwrap_or(u64::MAX), startup, visit).await?;
     let fetching = fetch_from_any::<E>(start, purged, &addresses, &transfers);
-    let fetched = startup.drive(fetching).await;
-    let at = fetched.and_then(|fetched| fetched).map_err(|error| no_snapshot(&error))?;
-    truncate_conflicting_end(log, at, startup).await.map_err(|error| no_snapshot(&error))?;
+    let at = startup.drive(fetching).await.flatten().map_err(no_snapshot)?;
+    truncate_conflicting_end(log, at, startup).await.map_err(no_snapshot)?;
     startup.checkpointer = None;
     Ok(())
 }
@@ -61,7 +67,7 @@ pub(crate) async fn fetch<E: Environment>(
 /// Truncates the end of a log that holds another entry at the position where the state ends: that end was never
 /// committed. Durable on return.
 ///
-/// This happens if a snapshot became this member's newest checkpoint, and the power failed before the engine could
+/// This happens if a snapshot became this member's newest checkpoint, and the power failed before Raft could
 /// truncate the log.
 pub(crate) async fn truncate_conflicting_end(
     log: &Log,
@@ -80,13 +86,10 @@ pub(crate) async fn truncate_conflicting_end(
         last_kept_index = keep,
         "the end of the log conflicts with the state and was never committed: truncating it, no action needed"
     );
-    let (done_tx, done) = tokio::sync::oneshot::channel();
-    log.truncate_after(keep, Box::new(move |done| drop(done_tx.send(done))));
-    let waited = async { done.await.map_err(io::Error::other)? };
-    startup.drive(waited).await.and_then(|cut| cut)
+    startup.write(|done| log.truncate_after(keep, done)).await
 }
 
-fn no_snapshot(error: &io::Error) -> StartError {
+fn no_snapshot(error: io::Error) -> StartError {
     StartError::NoSnapshot(error.to_string())
 }
 
@@ -142,34 +145,6 @@ async fn fetch_from_any<E: Environment>(
     Err(last_error)
 }
 
-/// Adds the members' addresses from all checkpoints. Damaged checkpoints give no state, but may still name the members
-/// to ask: a member that has joined gets no addresses from its operator.
-fn add_addresses_from_checkpoints(checkpoints: &Checkpoints, addresses: &Addresses) {
-    for encoded in checkpoints.memberships() {
-        if let Ok(membership) = membership::decode(encoded) {
-            add_addresses(&membership, addresses);
-        }
-    }
-}
-
-/// Adds the addresses of members that joined later, as far as the log shows them.
-async fn add_addresses_from_log(
-    log: &Log,
-    addresses: &Addresses,
-    startup: &mut StartupWorkers,
-) -> Result<(), StartError> {
-    let (Some(mut next), Some(last)) = (log.first_index(), log.last()) else { return Ok(()) };
-    while next <= last.index {
-        for entry in replay::read(log, next..last.index + 1, startup).await? {
-            next = entry.position().index + 1;
-            if let Payload::Membership(membership) = &entry.payload {
-                add_addresses(membership, addresses);
-            }
-        }
-    }
-    Ok(())
-}
-
 fn add_addresses(membership: &Membership, addresses: &Addresses) {
     for (id, node) in membership.nodes() {
         addresses.set_fallback(MemberId(*id), &node.peer_urls);
@@ -187,24 +162,12 @@ async fn fetch_from<E: Environment>(
     let connecting = start.transport.connect(from, &urls, Lane::Snapshot);
     let connected = E::timeout(start.settings.election_timeout, connecting).await;
     let (mut tx, mut rx) = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-    let request = peer::SnapshotRequest { index_min: purged };
-    tx.send(&[codec::encode(0, Body::SnapshotRequest(request))]).await?;
-    let header = match receive::<E::Runtime>(&mut rx).await? {
-        Body::SnapshotHeader(header) if header.index >= purged => header,
-        Body::SnapshotAck(ack) => return Err(io::Error::other(ack.refusal)),
-        _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer sent no snapshot")),
-    };
+    let header = snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, purged).await?;
+    if header.index < purged {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer sent no snapshot"));
+    }
     let mut incoming = Incoming::default();
-    let received = receive_checkpoint::<E::Runtime>(
-        &mut tx,
-        &mut rx,
-        &header,
-        0,
-        transfers,
-        &mut incoming,
-        &Observers::default(),
-    )
-    .await;
+    let received = incoming.receive::<E::Runtime>(&mut tx, &mut rx, &header, 0, transfers).await;
     if let Err(error) = &received {
         refuse(&mut tx, error.to_string()).await;
         drop(incoming);
@@ -221,8 +184,6 @@ async fn fetch_from<E: Environment>(
         transfers.run(free).await??;
     }
     let checkpoint = received?;
-    let ack = peer::SnapshotAck { installed: true, ..peer::SnapshotAck::default() };
-    // The sender only needs this to close the connection.
-    drop(tx.send(&[codec::encode(0, Body::SnapshotAck(ack))]).await);
+    snapshot_receive::confirm(&mut tx).await;
     Ok(checkpoint.position())
 }

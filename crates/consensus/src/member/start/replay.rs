@@ -1,17 +1,16 @@
-//! Replays entries from the log at a start, before the engine runs.
+//! Replays entries from the log at a start, before Raft runs.
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 
-use kvorum_machine::{self as machine, Applying, Machine};
+use kvorum_machine::{Applying, Machine};
 use kvorum_mvcc::Maintainer;
-use kvorum_wal::{Log, LogEntry};
+use kvorum_wal::Log;
 
 use super::startup_workers::StartupWorkers;
-use crate::environment::{FatalError, StartError};
-use crate::peers::messages::{Entry, Payload};
-use crate::raft::adapters::entry_from_log;
+use crate::environment::{FatalError, StartError, disk_error};
+use crate::peers::messages::Entry;
+use crate::raft::adapters::{entry_from_log, read_entries};
 use crate::storage::to_machine;
 
 /// The most bytes of entries that are read and applied at a time.
@@ -34,17 +33,18 @@ pub(crate) fn committed_end(log: &Log) -> u64 {
 /// Applies the entries between the state and the index `end`.
 pub(crate) async fn up_to(
     end: u64,
-    (machine, maintainer): (&mut Machine, &mut Maintainer),
+    machine: &mut Machine,
+    maintainer: &mut Maintainer,
     log: &Log,
     startup: &mut StartupWorkers,
 ) -> Result<Replayed, StartError> {
-    let mut next = machine.applied().map_or(0, |applied| applied.index + 1);
+    let mut next = next_index(machine);
     let first = next;
     while next < end {
         for entry in read(log, next..end, startup).await? {
             let position = entry.position();
             let applying = machine.try_apply(position, to_machine(entry.payload), None);
-            if let Applying::Suspended(_) = applying.map_err(fatal)? {
+            if let Applying::Suspended(_) = applying.map_err(|it| FatalError::Machine(it.into()))? {
                 return Ok(Replayed::Damaged { index: position.index });
             }
             next = position.index + 1;
@@ -52,9 +52,7 @@ pub(crate) async fn up_to(
         machine.publish();
         // A log of the old layout may hold gigabytes after its checkpoint.
         if machine.reader().store().sizes().tail_is_full {
-            maintainer
-                .flush()
-                .map_err(|error| StartError::Fatal(FatalError::Store(error.into())))?;
+            maintainer.flush().map_err(|error| FatalError::Store(error.into()))?;
         }
     }
     if next > first {
@@ -63,58 +61,39 @@ pub(crate) async fn up_to(
     Ok(Replayed::All)
 }
 
-/// The leaderships that begin in the log after the applied entry.
-pub(super) async fn unapplied_leaderships(
-    machine: &Machine,
+/// The index of the first entry that is not applied.
+pub(super) fn next_index(machine: &Machine) -> u64 {
+    machine.applied().map_or(0, |applied| applied.index + 1)
+}
+
+/// Visits the entries from the index `next` to the end of the log.
+pub(super) async fn scan(
     log: &Log,
+    mut next: u64,
     startup: &mut StartupWorkers,
-) -> Result<Vec<machine::Leadership>, StartError> {
-    let mut leaderships = Vec::new();
-    let mut next = machine.applied().map_or(0, |applied| applied.index + 1);
+    mut visit: impl FnMut(Entry),
+) -> Result<(), StartError> {
     let end = log.last().map_or(0, |last| last.index + 1);
     while next < end {
         for entry in read(log, next..end, startup).await? {
             next = entry.position().index + 1;
-            if let Payload::Leadership(id) = entry.payload {
-                leaderships.push(machine::Leadership { first: entry.position(), id });
-            }
+            visit(entry);
         }
     }
-    Ok(leaderships)
-}
-
-fn fatal(error: machine::FatalError) -> StartError {
-    StartError::Fatal(FatalError::Machine(Arc::new(error)))
-}
-
-/// The error of a start that failed because of the log.
-pub(crate) fn log_error(error: io::Error) -> StartError {
-    StartError::Fatal(FatalError::Log(Arc::new(error)))
+    Ok(())
 }
 
 /// Reads the next entries of the range, at least one.
-pub(crate) async fn read(
+async fn read(
     log: &Log,
     range: Range<u64>,
     startup: &mut StartupWorkers,
 ) -> Result<Vec<Entry>, StartError> {
-    let read = startup.drive(read_from(log, range)).await.and_then(|read| read);
-    let entries = read.map_err(log_error)?.into_iter();
-    entries.map(|entry| entry_from_log(entry).map_err(log_error)).collect()
-}
-
-async fn read_from(log: &Log, range: Range<u64>) -> io::Result<Vec<LogEntry>> {
-    match log.read(range.clone(), REPLAY_BYTES_MAX) {
-        kvorum_wal::Read::Entries(entries) if entries.is_empty() => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("entry {} is missing from the log", range.start),
-        )),
-        kvorum_wal::Read::Entries(entries) => Ok(entries),
-        kvorum_wal::Read::OnDisk => {
-            let (tx, rx) = tokio::sync::oneshot::channel();
-            let reply = Box::new(move |read| drop(tx.send(read)));
-            log.read_on_disk(range, REPLAY_BYTES_MAX, reply);
-            rx.await.map_err(|_| io::Error::other("the log's reader has stopped"))?
-        }
+    let reading = read_entries(log, range.clone(), REPLAY_BYTES_MAX);
+    let entries = startup.drive(reading).await.flatten().flatten().map_err(disk_error)?;
+    if entries.is_empty() {
+        let what = format!("entry {} is missing from the log", range.start);
+        return Err(disk_error(io::Error::new(io::ErrorKind::InvalidData, what)));
     }
+    entries.into_iter().map(|entry| entry_from_log(entry).map_err(disk_error)).collect()
 }

@@ -1,9 +1,9 @@
-//! Starts a member: opens the log and the state, applies committed entries beyond the state, and starts the engine.
+//! Starts a member: opens the log and the state, applies committed entries beyond the state, and starts Raft.
 //!
 //! ```text
 //! log opened -> state opened -(lost, and the log is purged)-> snapshot from a peer -> state opened
 //!            -> old layout removed -> committed entries beyond the state applied
-//!            -> engine built -> tasks started -> workers returned
+//!            -> Raft built -> tasks started -> workers returned
 //! ```
 //!
 //! Until the workers are returned, no thread runs them, so code here that needs a worker steps it itself.
@@ -13,36 +13,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_machine::{self as machine, LogExtent, OpenError, RejectedState};
+use kvorum_types::Position;
 use kvorum_wal::{Log, Wal};
 
-use super::assembly::{Assembly, Bells, Parts, build_workers};
-use super::raft_setup::build_engine;
+use super::assembly::{Parts, assemble};
+use super::force_new_cluster::{self, make_only_member, pending_force_entry};
+use super::raft_setup::build_raft;
+use super::rebuild;
 use super::replay::{self, Replayed};
 use super::startup_workers::StartupWorkers;
-use super::{force_new_cluster, rebuild};
+use super::workers::build_workers;
 use crate::environment::{
-    Clock, Environment, FatalError, Settings, Start, StartError, Stop, Transport, Workers, random,
+    Clock, Environment, FatalError, Settings, SmallFile, Start, StartError, Stop, Transport,
+    Workers, disk_error, random,
 };
 use crate::member::background::{store_step, tasks};
-use crate::member::components::Shared;
+use crate::member::components::{Bells, Components};
 use crate::member::directory::conversion;
 use crate::member::directory::open::{self, Directory};
+use crate::membership::admission::StartCheck;
 use crate::membership::admission::old_copy::{self, OutdatedFile};
-use crate::membership::admission::{first_start, moved};
+use crate::membership::autopilot::known_urls::KnownUrls;
 use crate::membership::removal;
-use crate::peers::OwnHistory;
-use crate::snapshots::{replace, retention};
-use crate::storage::checkpoints;
-
-/// The result of [`start`].
-pub(crate) struct Started<E: Environment> {
-    pub(crate) shared: Arc<Shared<E>>,
-    pub(crate) workers: Workers,
-}
+use crate::raft::RaftMember;
+use crate::snapshots::Retention;
+use crate::storage::{ApplierHandle, checkpoints};
+use crate::writes::Proposals;
 
 pub(crate) async fn start<E: Environment>(
     start: Start<E::Transport>,
-) -> Result<Started<E>, StartError> {
+) -> Result<(Arc<Components<E>>, Workers), StartError> {
     check(&start.settings)?;
     let Directory { wal: opened, starts, peer_list, is_unused } = open::open::<E>(&start)?;
     let stop = Arc::new(stop_of(&start.settings));
@@ -57,71 +57,87 @@ pub(crate) async fn start<E: Environment>(
     let machine::Opened { machine, maintainer, checkpoints, .. } = opened;
     removal::check_state(&machine, settings.id)?;
     let run_id = random::<E::Runtime>().max(1);
-    let forced =
-        force_new_cluster::force_entry(settings, run_id, &machine, &log, &mut startup).await?;
-    let outdated = OutdatedFile::load(start.disk.clone(), &start.data_dir, forced.is_some());
-    let outdated = outdated.map_err(replay::log_error)?;
-    let logged = replay::unapplied_leaderships(&machine, &log, &mut startup).await?;
-    let history = Arc::new(OwnHistory::new(machine.reader(), log.clone(), logged));
-    let known_urls = open::known_urls(&start, forced.is_some())?;
+    // An earlier start with the flag may have been interrupted before its entry was applied.
+    let forced = match settings.force_new_cluster {
+        true => make_only_member(settings, run_id, &machine, &log, &mut startup).await?,
+        false => pending_force_entry(settings.id, &machine, &log, &mut startup).await?,
+    };
+    let outdated = OutdatedFile::load(start.file(old_copy::FILE), forced.is_some());
+    let outdated = outdated.map_err(disk_error)?;
+    let is_forced = forced.is_some() || settings.force_new_cluster;
+    let known_urls = KnownUrls::load(start.disk.clone(), &start.data_dir, is_forced);
+
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
-    let (checkpointer, schedule, transfers) = checkpoints::new(
-        checkpoints,
-        Some(log.clone()),
-        clock,
-        bells.checkpointer.clone(),
-        stop.clone(),
-    );
+    let bell = bells.checkpointer.clone();
+    let (checkpointer, schedule, transfers) =
+        checkpoints::new(checkpoints, Some(log.clone()), clock.clone(), bell, stop.clone());
     startup.checkpointer = Some(checkpointer);
 
+    let proposals = Proposals::new::<E>(&start, incarnation, log.clone(), clock);
     let parts = Parts {
+        known_urls: Arc::new(known_urls.map_err(disk_error)?),
+        proposals: Arc::new(proposals),
+        applier: ApplierHandle::new(bells.applier.clone()),
+        retention: Retention::new(log.clone(), &transfers, settings),
         stop,
         bells,
         log,
         incarnation,
         run_id,
-        history,
-        is_unused,
         starts,
-        known_urls,
         schedule,
         transfers,
-        forced,
     };
-    let member = Assembly::new::<E>(&start, peer_list, &parts, &machine);
-    let engine = build_engine::<E>(&start, &parts, &member, &machine, &mut startup).await?;
-    let shared = member.build_contexts::<E>(start, &parts, engine);
-    let workers = build_workers(&shared, &parts, startup, machine, maintainer, &member);
-    run(&shared, &parts, outdated);
-    Ok(Started { shared, workers })
+    let raft = build_raft::<E>(&start, &parts, peer_list, &machine, &mut startup).await?;
+    let components = Arc::new(assemble(&start, parts, Arc::new(raft)));
+    let workers = build_workers(&components, startup, machine, maintainer);
+    run(&components, is_unused, forced, outdated, start.file(removal::MARKER));
+    Ok((components, workers))
 }
 
-/// Starts the engine and all tasks. One of them decides when the member may vote.
-fn run<E: Environment>(shared: &Arc<Shared<E>>, parts: &Parts, outdated: OutdatedFile) {
-    let is_checked = parts.forced.is_none() && !shared.is_admitted();
-    let old_urls = moved::old_urls(shared).filter(|_| is_checked && !parts.is_unused);
-    if old_urls.is_some() || parts.forced.is_some() {
-        shared.peers.dialer.forbid_calls();
+/// Starts Raft and all tasks. One of them decides when the member may vote.
+fn run<E: Environment>(
+    components: &Arc<Components<E>>,
+    is_unused: bool,
+    forced: Option<Position>,
+    outdated: OutdatedFile,
+    marker: SmallFile,
+) {
+    let Components { raft, health, snapshots, budget, .. } = &**components;
+    // A member without others has nobody to ask. A forced one elects itself, but answers no peer yet.
+    let is_checked = forced.is_none() && (is_unused || has_others(raft));
+    raft.admitted.send_replace(forced.is_none() && !is_checked);
+    let peers = raft.peers.clone();
+    let check = StartCheck { raft: raft.clone(), health: health.clone(), peers };
+    // A member that may be a copy must not disturb the peers of its original.
+    let old_urls = check.old_urls().filter(|_| is_checked && !is_unused);
+    if old_urls.is_some() || forced.is_some() {
+        raft.peers.dialer.forbid_calls();
     }
-    shared.engine.runtime_config().elect(!is_checked);
-    shared.engine.run();
-    tasks::spawn_all(shared);
-    if parts.is_unused {
-        E::spawn(first_start::run(shared.health.clone()));
+    raft.openraft.runtime_config().elect(!is_checked);
+    raft.openraft.run();
+    tasks::spawn_all(components, marker);
+    if is_unused {
+        raft.spawn(check.admit_first_start());
     } else if is_checked {
-        E::spawn(old_copy::check(
-            shared.health.clone(),
-            old_urls,
-            outdated,
-            parts.transfers.clone(),
-        ));
+        raft.spawn(check.admit_restart(old_urls, outdated, snapshots.transfers.clone()));
     }
-    E::spawn(retention::run(shared.snapshots.clone()));
-    if shared.budget.reserve_bytes > 0 {
-        E::spawn(replace::run(shared.snapshots.clone()));
+    raft.spawn(snapshots.clone().purge_after_checkpoints());
+    if budget.reserve_bytes > 0 {
+        raft.spawn(snapshots.clone().replace_when_stuck());
     }
-    if let Some(last) = parts.forced {
-        E::spawn(force_new_cluster::run(shared.raft.clone(), last));
+    if let Some(last) = forced {
+        raft.spawn(force_new_cluster::run(raft.clone(), last));
+    }
+}
+
+/// True if there are other members that may have seen this one. Before the first entry is applied, only the operator's
+/// list names others.
+fn has_others<E: Environment>(raft: &RaftMember<E>) -> bool {
+    let members = raft.reader.members();
+    match members.is_empty() {
+        true => raft.peers.addresses.known().iter().any(|id| !raft.is_me(*id)),
+        false => members.iter().any(|member| !raft.is_me(member.id)),
     }
 }
 
@@ -168,9 +184,7 @@ async fn open_and_replay<E: Environment>(
         store_step::keep_space(&mut opened.maintainer, &start.wal);
         conversion::finish(&*start.disk, &start.data_dir, &start.wal_dir)?;
         let end = damaged_index.unwrap_or_else(|| replay::committed_end(log));
-        match replay::up_to(end, (&mut opened.machine, &mut opened.maintainer), log, startup)
-            .await?
-        {
+        match replay::up_to(end, &mut opened.machine, &mut opened.maintainer, log, startup).await? {
             Replayed::All => return Ok(opened),
             Replayed::Damaged { index } => {
                 tracing::info!(
@@ -203,7 +217,7 @@ async fn open_machine<E: Environment>(
     };
     if let Some(applied) = opened.machine.applied() {
         let cut = rebuild::truncate_conflicting_end(log, applied, startup).await;
-        cut.map_err(replay::log_error)?;
+        cut.map_err(disk_error)?;
     }
     log_rejected(&opened.refused);
     if let count @ 1.. = opened.machine.reader().store().damaged_segment_count() {

@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use kvorum_wal::{Reader, Writer};
+use kvorum_wal::{Done, Reader, Writer};
+use tokio::sync::oneshot;
 
 use crate::environment::{Runtime, Step};
 use crate::storage::Checkpointer;
@@ -38,6 +39,13 @@ impl StartupWorkers {
         let checkpointer = self.checkpointer.as_mut();
         let stepped = checkpointer.is_some_and(|worker| worker.step() == Step::Again);
         Ok(!written.idle || !read.idle || stepped)
+    }
+
+    /// Submits a write to the log, and waits until it is durable.
+    pub(crate) async fn write(&mut self, submit: impl FnOnce(Done)) -> io::Result<()> {
+        let (done_tx, done) = oneshot::channel();
+        submit(Box::new(move |done| drop(done_tx.send(done))));
+        self.drive(done).await?.map_err(io::Error::other)?
     }
 
     /// Runs `future` to its end, and steps the workers meanwhile.
@@ -85,16 +93,16 @@ mod tests {
             kvorum_wal::open(disk, Path::new("/wal"), ClusterId(1), MemberId(1), options)
                 .expect("an empty log");
         let mut startup = StartupWorkers::new::<TokioRuntime>(writer, reader);
-        let looks = TokioRuntime::new(1).block_on(async {
-            let (mut looks, mut waited) = (0, Box::pin(TokioRuntime::sleep(20 * REST)));
+        let checks = TokioRuntime::new(1).block_on(async {
+            let (mut checks, mut waited) = (0, Box::pin(TokioRuntime::sleep(20 * REST)));
             let waiting = poll_fn(|context| {
-                looks += 1;
+                checks += 1;
                 waited.as_mut().poll(context)
             });
             startup.drive(waiting).await.expect("the log works");
-            looks
+            checks
         });
         // There are fewer polls if the machine pauses.
-        assert!(looks <= 40, "polled {looks} times");
+        assert!(checks <= 40, "polled {checks} times");
     }
 }

@@ -3,56 +3,52 @@
 //! Every initial member that finds no leader writes the same first entry, before it votes. So it does not matter who is
 //! first, and those who elect the first leader can elect another one if it dies before it has sent anything.
 //!
-//! The engine stands for election as soon as it has that entry, so members that start together split the vote. They need
+//! Raft stands for election as soon as it has that entry, so members that start together split the vote. They need
 //! not wait for an election timeout, since there is no leader whose silence it would measure. They stand again in the
 //! order of their ids, a heartbeat apart. After that the timeouts decide as always.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_proto::peer;
 use kvorum_types::MemberId;
 
+use super::StartCheck;
 use crate::environment::Environment;
-use crate::health::HealthContext;
-use crate::peers::messages::Node;
+use crate::peers::messages::membership;
 
-/// The interval for checking whether the engine has reported its first voters.
+/// The interval for checking whether Raft has reported its first voters.
 const REPORT_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Admits an initial member whose start the peers in `replies` have recorded.
-pub(super) async fn run<E: Environment>(
-    shared: &HealthContext<E>,
-    replies: &[(MemberId, peer::ProbeReply)],
-) {
-    let is_initialised = !replies.iter().any(|(_, reply)| reply.leads) && initialise(shared).await;
-    // The first message of a peer is judged by the voters, which the engine reports a moment later.
-    while is_initialised && shared.view.voters().into_iter().next().is_none() {
-        E::sleep(REPORT_INTERVAL).await;
+impl<E: Environment> StartCheck<E> {
+    /// Admits an initial member whose start the peers in `replies` have recorded.
+    pub(super) async fn bootstrap(&self, replies: &[(MemberId, peer::ProbeReply)]) {
+        let is_initialised =
+            !replies.iter().any(|(_, reply)| reply.leads) && self.initialise().await;
+        // The first message of a peer is judged by the voters, which Raft reports a moment later.
+        while is_initialised && self.raft.voters().into_iter().next().is_none() {
+            E::sleep(REPORT_INTERVAL).await;
+        }
+        self.raft.set_admitted();
+        if is_initialised {
+            self.stand_again().await;
+        }
     }
-    shared.set_admitted();
-    if is_initialised {
-        stand_again(shared).await;
-    }
-}
 
-/// Writes the first entry of the cluster. False if the engine has stopped.
-async fn initialise<E: Environment>(shared: &HealthContext<E>) -> bool {
-    let members = shared.settings.initial_members.iter().map(|member| {
-        let node = Node { peer_urls: member.peer_urls.clone(), name: member.name.clone() };
-        (member.id.0, node)
-    });
-    let initialised = shared.engine.initialize(members.collect::<BTreeMap<u64, Node>>()).await;
-    initialised.inspect(|()| tracing::info!("initialized a new cluster")).is_ok()
-}
-
-/// Stands when it is this member's turn, unless the first election was won or a second has begun.
-async fn stand_again<E: Environment>(shared: &HealthContext<E>) {
-    for _ in shared.view.voters().into_iter().filter(|id| *id <= shared.settings.id) {
-        E::sleep(shared.settings.heartbeat_interval).await;
+    /// Writes the first entry of the cluster. False if Raft has stopped.
+    async fn initialise(&self) -> bool {
+        let nodes = membership::initial_nodes(&self.raft.settings.initial_members);
+        let initialised = self.raft.openraft.initialize(nodes).await;
+        initialised.inspect(|()| tracing::info!("initialized a new cluster")).is_ok()
     }
-    if shared.view.term() <= 1 && shared.view.voted_leader().is_none() {
-        // The engine refuses only when it has stopped, which ends this task too.
-        drop(shared.engine.trigger().elect(shared.settings.pre_vote).await);
+
+    /// Stands when it is this member's turn, unless the first election was won or a second has begun.
+    async fn stand_again(&self) {
+        for _ in self.raft.voters().into_iter().filter(|id| *id <= self.raft.id) {
+            E::sleep(self.raft.heartbeat_interval()).await;
+        }
+        if self.raft.term() <= 1 && self.raft.voted_leader().is_none() {
+            // Raft refuses only when it has stopped, which ends this task too.
+            drop(self.raft.openraft.trigger().elect(self.raft.settings.pre_vote).await);
+        }
     }
 }

@@ -1,16 +1,16 @@
 //! Tells a member that has moved from a copy of one that still runs.
 //!
 //! Both start at other peer URLs than the stored ones, and know the addresses of the real peers. Such a member calls no peer
-//! until its old address is silent. If another run of it has answered there, the silence must last as long as that run was
+//! until its old address is unresponsive. If another run of it has answered there, the silence must last as long as that run was
 //! seen. So a restart of the original does not let a forgotten copy take its place.
 
 use std::time::Duration;
 
+use super::StartCheck;
 use crate::environment::Environment;
-use crate::health::HealthContext;
 
-/// The least number of election timeouts for which an original must be silent once it has been seen.
-const SILENT_ELECTIONS_MIN: u32 = 3;
+/// The least number of election timeouts for which an original must be unresponsive once it has been seen.
+const UNRESPONSIVE_ELECTIONS_MIN: u32 = 3;
 
 /// The longest silence that is needed, however long the original was seen.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
@@ -30,50 +30,53 @@ pub(super) fn see(seen: &mut Option<Seen>, now: Duration) {
 /// True if an original that does not answer now counts as gone.
 pub(super) fn is_gone(seen: Option<Seen>, now: Duration, election_timeout: Duration) -> bool {
     seen.is_none_or(|Seen { first, last }| {
-        let needed = (last - first).min(SILENCE_MAX).max(SILENT_ELECTIONS_MIN * election_timeout);
+        let needed =
+            (last - first).min(SILENCE_MAX).max(UNRESPONSIVE_ELECTIONS_MIN * election_timeout);
         now >= last + needed
     })
 }
 
-/// The stored peer URLs of this member, if it has started with others.
-pub(crate) fn old_urls<E: Environment>(shared: &HealthContext<E>) -> Option<Vec<String>> {
-    let stored = shared.peers.addresses.of(shared.settings.id);
-    let own = shared.settings.own_urls();
-    let is_known = !stored.is_empty() && !own.is_empty();
-    (is_known && !stored.iter().all(|url| own.contains(url))).then_some(stored)
-}
-
-/// Waits until no other run of this member answers at its old URLs, and then lets it call its peers.
-pub(super) async fn wait<E: Environment>(shared: &HealthContext<E>, old_urls: &[String]) {
-    let id = shared.settings.id;
-    let election_timeout = shared.settings.election_timeout;
-    let mut seen: Option<Seen> = None;
-    loop {
-        let has_answered = shared.peers.dialer.finds_other_run::<E::Runtime>(id, old_urls).await;
-        let now = shared.leadership.now();
-        if has_answered {
-            see(&mut seen, now);
-            report(shared, &old_urls.join(","));
-        } else if is_gone(seen, now, election_timeout) {
-            shared.doubts.set_at_start(None);
-            return shared.peers.dialer.allow_calls();
-        }
-        E::sleep(election_timeout).await;
+impl<E: Environment> StartCheck<E> {
+    /// The stored peer URLs of this member, if it has started with others.
+    pub(crate) fn old_urls(&self) -> Option<Vec<String>> {
+        let stored = self.peers.addresses.of(self.raft.id);
+        let own = self.raft.settings.own_urls();
+        let is_known = !stored.is_empty() && !own.is_empty();
+        (is_known && !stored.iter().all(|url| own.contains(url))).then_some(stored)
     }
-}
 
-fn report<E: Environment>(shared: &HealthContext<E>, urls: &str) {
-    shared.doubts.set_at_start(Some(format!(
-        "this data directory is a copy of member {}, which runs at {urls}: stop one of the two",
-        shared.settings.id
-    )));
-    if let Some(suppressed) = shared.peers.warnings.pass("the original runs") {
-        tracing::warn!(
-            urls,
-            suppressed,
-            "this data directory is a copy of a member that runs: calling no peer; stop one of the two, or start this one \
-             with --force-new-cluster for a test cluster"
-        );
+    /// Waits until no other run of this member answers at its old URLs, and then lets it call its peers.
+    pub(super) async fn wait_for_original(&self, old_urls: &[String]) {
+        let id = self.raft.id;
+        let election_timeout = self.raft.election_timeout();
+        let mut seen: Option<Seen> = None;
+        loop {
+            let has_answered = self.peers.dialer.finds_other_run::<E::Runtime>(id, old_urls).await;
+            let now = self.raft.now();
+            if has_answered {
+                see(&mut seen, now);
+                self.report_original(&old_urls.join(","));
+            } else if is_gone(seen, now, election_timeout) {
+                self.health.doubts.set_at_start(None);
+                return self.peers.dialer.allow_calls();
+            }
+            E::sleep(election_timeout).await;
+        }
+    }
+
+    fn report_original(&self, urls: &str) {
+        self.health.doubts.set_at_start(Some(format!(
+            "this data directory is a copy of member {}, which runs at {urls}: stop one of the two",
+            self.raft.id
+        )));
+        if let Some(suppressed) = self.raft.may_warn("the original runs") {
+            tracing::warn!(
+                urls,
+                suppressed,
+                "this data directory is a copy of a member that runs: calling no peer; stop one of the two, or start this one \
+                 with --force-new-cluster for a test cluster"
+            );
+        }
     }
 }
 

@@ -14,30 +14,26 @@
 //! # Limits
 //!
 //! - If all others were restarted between the copy and its first start, the copy is not detected.
-//! - A member waits for silent members for one election timeout, and then goes on without them.
+//! - A member waits for unresponsive members for one election timeout, and then goes on without them.
 //! - A member may not have reported what it did in its last moments. The leader still knows the entries that it
 //!   acknowledged.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kvorum_disk::{Disk, OpenMode, write_atomically};
 use kvorum_proto::peer;
 use kvorum_types::{MemberId, Position};
 
-use super::moved;
-use crate::environment::{Environment, FatalError};
+use super::{StartCheck, moved};
+use crate::environment::{Environment, FatalError, SmallFile, small_file};
 use crate::health::standings::term_of;
-use crate::health::{HealthContext, member_probe, peer_health};
 use crate::peers::Refusal;
 use crate::peers::messages::codec;
 use crate::storage::Transfers;
 
 /// The file with what the disk lacks: `vote TERM` or `entry TERM INDEX`.
 pub(crate) const FILE: &str = "outdated";
-const FILE_BYTES_MAX: usize = 64;
 
 /// A promise that this member has made, and that its disk lacks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -128,178 +124,156 @@ impl OwnDisk {
 /// The file in which a member saves what its disk lacks.
 #[derive(Clone)]
 pub(crate) struct OutdatedFile {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    file: SmallFile,
     saved: Option<Missing>,
 }
 
 impl OutdatedFile {
     /// Reads the file, if there is one. A member that `is_forced` goes on from what it has, and removes it.
-    pub(crate) fn load(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        is_forced: bool,
-    ) -> io::Result<OutdatedFile> {
-        let mut file = OutdatedFile { disk, path: dir.join(FILE), saved: None };
+    pub(crate) fn load(file: SmallFile, is_forced: bool) -> io::Result<OutdatedFile> {
         if is_forced {
-            file.write(None)?;
-        } else if file.disk.exists(&file.path)? {
-            let mut bytes = [0; FILE_BYTES_MAX];
-            let length = file.disk.open(&file.path, OpenMode::Read)?.read_at(0, &mut bytes)?;
-            file.saved = Missing::parse(&String::from_utf8_lossy(&bytes[..length]));
+            save(&file, None)?;
         }
-        Ok(file)
-    }
-
-    /// Blocks.
-    fn write(&self, missing: Option<Missing>) -> io::Result<()> {
-        match missing {
-            Some(missing) => {
-                write_atomically(&*self.disk, &self.path, &[missing.encode().as_bytes()])
-            }
-            None if self.disk.exists(&self.path)? => {
-                self.disk.remove(&self.path)?;
-                self.path.parent().map_or(Ok(()), |dir| self.disk.sync_dir(dir))
-            }
-            None => Ok(()),
-        }
+        let text = small_file::read_text(&*file.disk, &file.path)?;
+        Ok(OutdatedFile { file, saved: text.as_deref().and_then(Missing::parse) })
     }
 }
 
-/// Lets a member that has a log vote and accept entries once the others have confirmed that they know nothing newer of
-/// it. If one of them does know something newer, the member is stopped. Ends when that is decided, or when the member
-/// stops. `old_urls` are those of [`moved::old_urls`].
-pub(crate) async fn check<E: Environment>(
-    shared: Arc<HealthContext<E>>,
-    old_urls: Option<Vec<String>>,
-    file: OutdatedFile,
-    transfers: Transfers,
-) {
-    let log = &shared.log;
-    let found = OwnDisk {
-        voted_term: log.vote().map_or(0, |vote| vote.term),
-        last: log.last().or(log.purged()).max(shared.reader.applied()),
-        saved: None,
-    };
-    let found = found.with_saved(file.saved);
-    let checking = async {
+impl<E: Environment> StartCheck<E> {
+    /// Lets a member that has a log vote and accept entries once the others have confirmed that they know nothing newer of
+    /// it. If one of them does know something newer, the member is stopped. Ends when that is decided, or when the member
+    /// stops. `old_urls` are those of [`Self::old_urls`].
+    pub(crate) async fn admit_restart(
+        self,
+        old_urls: Option<Vec<String>>,
+        outdated: OutdatedFile,
+        transfers: Transfers,
+    ) {
+        let log = &self.raft.log;
+        let found = OwnDisk {
+            voted_term: log.vote().map_or(0, |vote| vote.term),
+            last: log.last().or(log.purged()).max(self.raft.reader.applied()),
+            saved: None,
+        };
+        let found = found.with_saved(outdated.saved);
         if let Some(old_urls) = old_urls {
-            moved::wait(&shared, &old_urls).await;
+            self.wait_for_original(&old_urls).await;
         }
-        let verdict = judge(&shared, found).await;
-        shared.doubts.set_at_start(None);
+        let verdict = self.judge(found).await;
+        self.health.doubts.set_at_start(None);
+        // Peers keep their knowledge in memory only, so the finding is saved for the next start.
         let missing = verdict.map(|(_, missing)| missing);
-        if missing != file.saved {
-            let written = transfers.run(move || file.write(missing)).await.flatten();
+        if missing != outdated.saved {
+            let written = transfers.run(move || save(&outdated.file, missing)).await.flatten();
             // The next start would stop on a finding that no longer holds. A lost finding is made again.
             if let (Err(error), None) = (written, missing) {
-                return shared.stop.fail(FatalError::Log(Arc::new(error)));
+                return self.raft.stop.fail(FatalError::Log(Arc::new(error)));
             }
         }
         if let Some((peer, missing)) = verdict {
             let what = found.describe(missing);
-            return shared.stop.fail(FatalError::Outdated { id: shared.settings.id, peer, what });
+            return self.raft.stop.fail(FatalError::Outdated { id: self.raft.id, peer, what });
         }
-        shared.set_admitted();
-    };
-    E::select2(Box::pin(shared.stop.stopped()), Box::pin(checking)).await;
-}
-
-/// Asks the peers until their answers count. A clone with the flags of its original learns of that one by their refusals,
-/// and then waits for it as a member at other URLs does.
-async fn judge<E: Environment>(
-    shared: &HealthContext<E>,
-    found: OwnDisk,
-) -> Option<(MemberId, Missing)> {
-    let election_timeout = shared.settings.election_timeout;
-    let mut original = None;
-    loop {
-        let verdict = ask_all(shared, found, &mut original).await;
-        if moved::is_gone(original, shared.leadership.now(), election_timeout) {
-            return verdict;
-        }
-        E::sleep(election_timeout).await;
+        self.raft.set_admitted();
     }
-}
 
-/// Asks all other members at once. Returns the first that knows something newer, and what it knows. Each answer is
-/// checked as it arrives, because another may never come.
-async fn ask_all<E: Environment>(
-    shared: &HealthContext<E>,
-    found: OwnDisk,
-    original: &mut Option<moved::Seen>,
-) -> Option<(MemberId, Missing)> {
-    let mut unanswered = peer_health::others(shared);
-    let peer_count = unanswered.len();
-    let ask = |&peer: &MemberId| async move { (peer, answer_of(shared, found, peer).await) };
-    let mut answers: FuturesUnordered<_> = unanswered.iter().map(ask).collect();
-    let mut deadline = shared.leadership.now() + shared.settings.election_timeout;
-    loop {
-        let left = deadline.saturating_sub(shared.leadership.now());
-        match E::timeout(left, answers.next()).await {
-            Ok(Some((peer, reply))) => match found.lacks(&reply) {
-                Some(missing) => return Some((peer, missing)),
-                None => unanswered.retain(|id| *id != peer),
-            },
-            Ok(None) => return None,
-            // Members that do not answer in time do not keep this one out. One that was refused needs one answer.
-            Err(_) => {
-                if let Some(reason) = duplicate(shared, &unanswered) {
-                    report(shared, reason);
-                    moved::see(original, shared.leadership.now());
-                } else if original.is_none() || unanswered.len() < peer_count {
-                    report(shared, silent_witness(shared, found, &unanswered)?);
+    /// Asks the peers until their answers count. A clone with the flags of its original learns of that one by their refusals,
+    /// and then waits for it as a member at other URLs does.
+    async fn judge(&self, found: OwnDisk) -> Option<(MemberId, Missing)> {
+        let election_timeout = self.raft.election_timeout();
+        let mut original = None;
+        loop {
+            let verdict = self.ask_all(found, &mut original).await;
+            if moved::is_gone(original, self.raft.now(), election_timeout) {
+                return verdict;
+            }
+            E::sleep(election_timeout).await;
+        }
+    }
+
+    /// Asks all other members at once. Returns the first that knows something newer, and what it knows. Each answer is
+    /// checked as it arrives, because another may never come.
+    async fn ask_all(
+        &self,
+        found: OwnDisk,
+        original: &mut Option<moved::Seen>,
+    ) -> Option<(MemberId, Missing)> {
+        let mut unanswered = self.health.others();
+        let peer_count = unanswered.len();
+        let ask = |&peer: &MemberId| async move { (peer, self.answer_of(found, peer).await) };
+        let mut answers: FuturesUnordered<_> = unanswered.iter().map(ask).collect();
+        let mut deadline = self.raft.now() + self.raft.election_timeout();
+        loop {
+            let left = deadline.saturating_sub(self.raft.now());
+            match E::timeout(left, answers.next()).await {
+                Ok(Some((peer, reply))) => match found.lacks(&reply) {
+                    Some(missing) => return Some((peer, missing)),
+                    None => unanswered.retain(|id| *id != peer),
+                },
+                Ok(None) => return None,
+                // Members that do not answer in time do not keep this one out. One that was refused needs one answer.
+                Err(_) => {
+                    if let Some(reason) = self.duplicate(&unanswered) {
+                        self.report(reason);
+                        moved::see(original, self.raft.now());
+                    } else if original.is_none() || unanswered.len() < peer_count {
+                        self.report(self.unresponsive_witness(found, &unanswered)?);
+                    }
+                    deadline = self.raft.now() + self.raft.election_timeout();
                 }
-                deadline = shared.leadership.now() + shared.settings.election_timeout;
             }
         }
     }
-}
 
-/// The reason to wait, if a peer refuses this member as a second process.
-fn duplicate<E: Environment>(shared: &HealthContext<E>, unanswered: &[MemberId]) -> Option<String> {
-    let refusing = shared.peers.refusals.peers(Refusal::Duplicate, shared.leadership.now());
-    let peer = refusing.iter().find(|peer| unanswered.contains(peer))?;
-    Some(format!(
-        "member {peer} has seen another process with this member's id: stop the one that runs on a copy"
-    ))
-}
-
-/// The reason to wait, if a silent voter may count on what an earlier start has found missing.
-fn silent_witness<E: Environment>(
-    shared: &HealthContext<E>,
-    found: OwnDisk,
-    unanswered: &[MemberId],
-) -> Option<String> {
-    let voters = shared.view.voters();
-    let (saved, silent) = found.saved.zip(unanswered.iter().find(|id| voters.contains(id)))?;
-    Some(format!(
-        "an earlier start found this disk to be an older copy ({}), and member {silent} may count on that: start it, or \
-         put the newer disk back",
-        found.describe(saved)
-    ))
-}
-
-fn report<E: Environment>(shared: &HealthContext<E>, reason: String) {
-    if let Some(suppressed) = shared.peers.warnings.pass("not voting yet") {
-        tracing::warn!(reason, suppressed, "this member does not vote yet; see the reason");
+    /// The reason to wait, if a peer refuses this member as a second process.
+    fn duplicate(&self, unanswered: &[MemberId]) -> Option<String> {
+        let refusing = self.peers.refusals.peers(Refusal::Duplicate, self.raft.now());
+        let peer = refusing.iter().find(|peer| unanswered.contains(peer))?;
+        Some(format!(
+            "member {peer} has seen another process with this member's id: stop the one that runs on a copy"
+        ))
     }
-    shared.doubts.set_at_start(Some(reason));
+
+    /// The reason to wait, if an unresponsive voter may count on what an earlier start has found missing.
+    fn unresponsive_witness(&self, found: OwnDisk, unanswered: &[MemberId]) -> Option<String> {
+        let voters = self.raft.voters();
+        let (saved, silent) = found.saved.zip(unanswered.iter().find(|id| voters.contains(id)))?;
+        Some(format!(
+            "an earlier start found this disk to be an older copy ({}), and member {silent} may count on that: start it, or \
+             put the newer disk back",
+            found.describe(saved)
+        ))
+    }
+
+    fn report(&self, reason: String) {
+        if let Some(suppressed) = self.raft.may_warn("not voting yet") {
+            tracing::warn!(reason, suppressed, "this member does not vote yet; see the reason");
+        }
+        self.health.doubts.set_at_start(Some(reason));
+    }
+
+    /// Asks one member until it answers. An empty one cannot refute a saved finding: its disk may only be missing.
+    async fn answer_of(&self, found: OwnDisk, peer: MemberId) -> peer::ProbeReply {
+        loop {
+            if let Some(reply) = self.health.probe(peer, self.raft.id).await
+                && (reply.begun || found.saved.is_none())
+            {
+                return reply;
+            }
+            E::sleep(self.raft.heartbeat_interval() / 2).await;
+        }
+    }
 }
 
-/// Asks one member until it answers. An empty one cannot refute a saved finding: its disk may only be missing.
-async fn answer_of<E: Environment>(
-    shared: &HealthContext<E>,
-    found: OwnDisk,
-    peer: MemberId,
-) -> peer::ProbeReply {
-    loop {
-        if let Some(reply) = member_probe::ask(shared, peer, shared.settings.id).await
-            && (reply.begun || found.saved.is_none())
-        {
-            return reply;
+/// Writes or removes the file, durably. Blocks.
+fn save(file: &SmallFile, missing: Option<Missing>) -> io::Result<()> {
+    match missing {
+        Some(missing) => file.write(missing.encode().as_bytes()),
+        None if file.disk.exists(&file.path)? => {
+            file.disk.remove(&file.path)?;
+            file.path.parent().map_or(Ok(()), |dir| file.disk.sync_dir(dir))
         }
-        E::sleep(shared.settings.heartbeat_interval / 2).await;
+        None => Ok(()),
     }
 }
 

@@ -14,15 +14,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kvorum_proto::peer::greeting::Refusal;
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{FormerIdentity, JoinDeferral, Newcomer};
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use super::PilotContext;
+use super::Pilot;
 use super::known_urls::UrlList;
 use crate::environment::{Autopilot, Environment};
+use crate::storage::Transfers;
 
 /// The number of announcements to a URL in an election timeout, which is the time that a newcomer waits for one.
 const ANNOUNCEMENTS_PER_ELECTION: u32 = 2;
@@ -30,118 +30,108 @@ const ANNOUNCEMENTS_PER_ELECTION: u32 = 2;
 /// The member that has last answered at each URL. The settings may list a member under another URL than its own.
 type Answerers = BTreeMap<String, MemberId>;
 
-/// Starts the task, which ends when the member stops.
-pub(super) fn spawn<E: Environment>(shared: Arc<PilotContext<E>>, autopilot: Autopilot) {
-    E::spawn(async move {
-        let working = E::select2(
-            Box::pin(run(&shared, &autopilot)),
-            Box::pin(remember_members(&shared, &autopilot)),
-        );
-        E::select2(Box::pin(shared.stop.stopped()), Box::pin(working)).await;
-    });
-}
-
-async fn run<E: Environment>(shared: &Arc<PilotContext<E>>, autopilot: &Autopilot) {
-    let interval = shared.settings.election_timeout / ANNOUNCEMENTS_PER_ELECTION;
-    let answerers = Arc::new(Mutex::new(Answerers::new()));
-    loop {
-        let mut in_touch = shared.peer_health.reachable();
-        in_touch.push(shared.settings.id);
-        let peers = in_touch.iter().filter(|id| !shared.is_me(**id));
-        let mut answering: Vec<String> =
-            peers.flat_map(|id| shared.peers.addresses.of(*id)).collect();
-        answerers.lock().retain(|_, id| in_touch.contains(id));
-        answering.extend(answerers.lock().keys().cloned());
-        let urls = targets(&shared.known_urls.list(), autopilot, &answering);
-        if urls.is_empty() {
-            shared.pause(interval).await;
-            continue;
-        }
-        let has_cluster = shared.has_log() || !shared.settings.initialise;
-        // An attempt that hangs delays no later one.
-        for url in urls.into_iter().filter(|_| has_cluster) {
-            let shared = shared.clone();
-            let answerers = answerers.clone();
-            let announcement = announcement(&shared, autopilot);
-            E::spawn(async move {
-                if let Some(id) = announce(&shared, &url, announcement).await {
-                    answerers.lock().insert(url, id);
-                }
-            });
-        }
-        E::sleep(interval).await;
-    }
-}
-
-/// Keeps the file of the known URLs current.
-async fn remember_members<E: Environment>(shared: &PilotContext<E>, autopilot: &Autopilot) {
-    loop {
-        let members = shared.reader.members();
-        // An older list may be from before a force.
-        let is_current = shared.is_admitted() && members.iter().any(|it| shared.is_me(it.id));
-        // A forced copy is listed under the URLs of its original at first.
-        let others = members.iter().filter(|it| !shared.is_me(it.id)).flat_map(|it| &it.peer_urls);
-        let present: Vec<String> = others.chain(&autopilot.peer_urls).cloned().collect();
-        if is_current && shared.known_urls.update(&present) {
-            let known_urls = shared.known_urls.clone();
-            if let Err(error) = shared.transfers.run(move || known_urls.save()).await.flatten() {
-                tracing::debug!(%error, "the members' URLs were not saved, will retry");
+impl<E: Environment> Pilot<E> {
+    pub(super) async fn run_announcements(self: Arc<Self>, autopilot: Autopilot) {
+        let interval = self.raft.election_timeout() / ANNOUNCEMENTS_PER_ELECTION;
+        let answerers = Arc::new(Mutex::new(Answerers::new()));
+        loop {
+            // A URL at which a member of this cluster answers needs no announcement.
+            let mut in_touch = self.health.reachable();
+            in_touch.push(self.raft.id);
+            let peers = in_touch.iter().filter(|id| !self.raft.is_me(**id));
+            let mut answering: Vec<String> =
+                peers.flat_map(|id| self.peers.addresses.of(*id)).collect();
+            answerers.lock().retain(|_, id| in_touch.contains(id));
+            answering.extend(answerers.lock().keys().cloned());
+            let urls = targets(&self.known_urls.list(), &autopilot, &answering);
+            if urls.is_empty() {
+                self.raft.pause(interval).await;
+                continue;
             }
+            let has_cluster = self.raft.has_log() || !self.raft.settings.initialise;
+            // An attempt that hangs delays no later one.
+            for url in urls.into_iter().filter(|_| has_cluster) {
+                let this = self.clone();
+                let answerers = answerers.clone();
+                let announcement = self.announcement(&autopilot);
+                E::spawn(async move {
+                    if let Some(id) = this.announce(&url, announcement).await {
+                        answerers.lock().insert(url, id);
+                    }
+                });
+            }
+            E::sleep(interval).await;
         }
-        shared.pause(shared.settings.election_timeout / ANNOUNCEMENTS_PER_ELECTION).await;
     }
-}
 
-/// The reply of a member to an announcement.
-pub(super) fn answer<E: Environment>(
-    shared: &PilotContext<E>,
-    announcement: &Newcomer,
-) -> JoinDeferral {
-    let sender = announcement.former.filter(|it| it.cluster_id == shared.settings.cluster.0);
-    let removed = sender.map(|it| MemberId(it.member_id)).filter(|id| shared.has_removed(*id));
-    let removal = removed.map(|id| match shared.reader.was_removed_by_force(id) {
-        true => shared.peers.dialer.refusal(Refusal::RemovedByForce),
-        false => shared.peers.dialer.refusal(Refusal::Removed),
-    });
-    JoinDeferral { removal: removal.unwrap_or_default(), ..JoinDeferral::default() }
+    /// Keeps the file of the known URLs current.
+    pub(super) async fn remember_members(
+        self: Arc<Self>,
+        autopilot: Autopilot,
+        transfers: Transfers,
+    ) {
+        loop {
+            let members = self.raft.reader.members();
+            // An older list may be from before a force.
+            let is_current =
+                self.raft.is_admitted() && members.iter().any(|it| self.raft.is_me(it.id));
+            // A forced copy is listed under the URLs of its original at first.
+            let others =
+                members.iter().filter(|it| !self.raft.is_me(it.id)).flat_map(|it| &it.peer_urls);
+            let present: Vec<String> = others.chain(&autopilot.peer_urls).cloned().collect();
+            if is_current && self.known_urls.update(&present) {
+                let known_urls = self.known_urls.clone();
+                if let Err(error) = transfers.run(move || known_urls.save()).await.flatten() {
+                    tracing::debug!(%error, "the members' URLs were not saved, will retry");
+                }
+            }
+            self.raft.pause(self.raft.election_timeout() / ANNOUNCEMENTS_PER_ELECTION).await;
+        }
+    }
+
+    /// The reply of a member to an announcement.
+    pub(super) fn answer_announcement(&self, announcement: &Newcomer) -> JoinDeferral {
+        let sender = announcement.former.filter(|it| it.cluster_id == self.raft.settings.cluster.0);
+        let removed =
+            sender.map(|it| MemberId(it.member_id)).filter(|id| self.raft.has_removed(*id));
+        let removal = removed.map(|id| self.peers.dialer.refusal(self.raft.removal_of(id)));
+        let holder_id = self.raft.id.0;
+        JoinDeferral { holder_id, removal: removal.unwrap_or_default(), ..JoinDeferral::default() }
+    }
+
+    /// Version 0.3.0 takes it for the request of a member with unusable data, which has no id to ask for.
+    fn announcement(&self, autopilot: &Autopilot) -> Newcomer {
+        let cluster_id = self.raft.settings.cluster.0;
+        let member_id = self.raft.id.0;
+        Newcomer {
+            name: autopilot.name.clone(),
+            peer_urls: autopilot.peer_urls.clone(),
+            former: Some(FormerIdentity { cluster_id, member_id }),
+            is_announcement: true,
+            ..Newcomer::default()
+        }
+    }
+
+    /// Returns the member with data that has answered, if any.
+    async fn announce(&self, url: &str, announcement: Newcomer) -> Option<MemberId> {
+        let reply = self.peers.dialer.announce::<E::Runtime>(url, announcement).await?;
+        let Some(Outcome::Deferral(deferral)) = reply.outcome else { return None };
+        let by = MemberId(deferral.holder_id);
+        // A member with a leader hears of its removal from its own cluster, and one that was removed itself speaks for another.
+        let is_believed = self.raft.leader().is_none() && !self.raft.reader.removed().contains(&by);
+        if is_believed {
+            self.peers.dialer.note_refusal(by, &deferral.removal);
+        }
+        (deferral.holder_id != 0).then_some(by)
+    }
 }
 
 /// The URLs that get an announcement. At those in `answering` is a member that is in touch.
 fn targets(known: &UrlList, autopilot: &Autopilot, answering: &[String]) -> BTreeSet<String> {
     let listed = autopilot.listed.values().flatten().filter(|_| !known.is_forced);
-    let is_silent = |url: &&String| !autopilot.peer_urls.contains(url) && !answering.contains(url);
-    known.urls.iter().chain(listed).filter(is_silent).cloned().collect()
-}
-
-/// Version 0.3.0 takes it for the request of a member with unusable data, which has no id to ask for.
-fn announcement<E: Environment>(shared: &PilotContext<E>, autopilot: &Autopilot) -> Newcomer {
-    let cluster_id = shared.settings.cluster.0;
-    let member_id = shared.settings.id.0;
-    Newcomer {
-        name: autopilot.name.clone(),
-        peer_urls: autopilot.peer_urls.clone(),
-        former: Some(FormerIdentity { cluster_id, member_id }),
-        is_announcement: true,
-        ..Newcomer::default()
-    }
-}
-
-/// Returns the member with data that has answered, if any.
-async fn announce<E: Environment>(
-    shared: &PilotContext<E>,
-    url: &str,
-    announcement: Newcomer,
-) -> Option<MemberId> {
-    let reply = shared.peers.dialer.announce::<E::Runtime>(url, announcement).await?;
-    let Some(Outcome::Deferral(deferral)) = reply.outcome else { return None };
-    let by = MemberId(deferral.holder_id);
-    // A member with a leader hears of its removal from its own cluster, and one that was removed itself speaks for another.
-    let is_believed =
-        shared.leadership.current().leader.is_none() && !shared.reader.removed().contains(&by);
-    if is_believed {
-        shared.peers.dialer.note_refusal(by, &deferral.removal);
-    }
-    (deferral.holder_id != 0).then_some(by)
+    let is_unresponsive =
+        |url: &&String| !autopilot.peer_urls.contains(url) && !answering.contains(url);
+    known.urls.iter().chain(listed).filter(is_unresponsive).cloned().collect()
 }
 
 #[cfg(test)]

@@ -10,12 +10,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_disk::{Disk, OpenMode, write_atomically};
+use kvorum_disk::{Disk, write_atomically};
 use parking_lot::Mutex;
+
+use crate::environment::small_file;
 
 /// The name of the file in the member's directory.
 pub(crate) const FILE: &str = "known-urls";
-const FILE_BYTES_MAX: usize = 64 << 10;
+
 const FORCED_LINE: &str = "forced";
 
 /// The most URLs of former members. The oldest half stays, because the initial members are among those.
@@ -51,13 +53,7 @@ impl UrlList {
     }
 
     fn read(disk: &dyn Disk, path: &Path) -> io::Result<UrlList> {
-        if !disk.exists(path)? {
-            return Ok(UrlList::default());
-        }
-        let mut bytes = vec![0; FILE_BYTES_MAX];
-        let length = disk.open(path, OpenMode::Read)?.read_at(0, &mut bytes)?;
-        bytes.truncate(length);
-        let text = String::from_utf8_lossy(&bytes);
+        let text = small_file::read_text(disk, path)?.unwrap_or_default();
         let urls = text.lines().filter(|line| line.contains(':')).map(str::to_owned).collect();
         Ok(UrlList { urls, is_forced: text.lines().any(|line| line == FORCED_LINE) })
     }

@@ -7,20 +7,20 @@
 use std::io;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
+use kvorum_proto::{entry, peer};
 use kvorum_types::Position;
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use super::compression;
 use super::membership::{self, MembershipError};
+use super::protobuf::{framed_len, number_len, put_len, put_number};
 use super::types::{
     ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, LogId, Payload, Proposal, TypeConfig,
     Vote, log_id,
 };
-use crate::environment::{MESSAGE_BYTES_MAX, Runtime};
+use crate::environment::{MESSAGE_BYTES_MAX, PipeTx, Runtime};
 
 /// Minimum size of a payload that becomes a part of its own. Copying a smaller one is cheaper.
 const PART_BYTES_MIN: usize = 1024;
@@ -58,6 +58,17 @@ pub(crate) enum CodecError {
 
 pub(crate) fn encode(id: u64, body: Body) -> Bytes {
     Bytes::from(peer::Message { id, body: Some(body) }.encode_to_vec())
+}
+
+/// Sends a message without an id: its connection carries one exchange at a time.
+pub(crate) async fn send(tx: &mut impl PipeTx, body: Body) -> io::Result<()> {
+    tx.send(&[encode(0, body)]).await
+}
+
+/// The commands of an encoded entry. One that cannot be decoded has none here, and fails when it is applied.
+pub(crate) fn commands(encoded: &Bytes) -> impl Iterator<Item = entry::Command> + use<> {
+    let batches = entry::Entry::decode(encoded.clone()).unwrap_or_default().batches;
+    batches.into_iter().flat_map(|batch| batch.commands)
 }
 
 pub(crate) fn decode(bytes: Bytes) -> Result<(u64, Body), CodecError> {
@@ -125,6 +136,16 @@ pub(crate) fn vote_request_to_wire<R: Runtime>(
     }
 }
 
+pub(crate) fn vote_reply_to_wire<R: Runtime>(
+    reply: VoteResponse<TypeConfig<R>>,
+) -> peer::VoteReply {
+    peer::VoteReply {
+        vote: Some(vote_to_wire(&reply.vote)),
+        granted: reply.vote_granted,
+        last: reply.last_log_id.as_ref().map(log_id_to_wire),
+    }
+}
+
 pub(crate) fn vote_request_from_wire<R: Runtime>(
     wire: peer::VoteRequest,
 ) -> Result<VoteRequest<TypeConfig<R>>, CodecError> {
@@ -147,18 +168,19 @@ pub(crate) fn encode_append<R: Runtime>(
     let prev = request.prev_log_id.as_ref().map(log_id_to_wire);
     let commit = request.leader_commit.as_ref().map(log_id_to_wire);
 
+    // Protobuf puts the length before a nested message, so all lengths are computed first.
     let entry_lens = request.entries.iter().zip(&payloads);
     let entry_lens = entry_lens.map(|(entry, sent)| entry_len(entry.position(), sent));
     let entry_lens = entry_lens.collect::<Vec<_>>();
-    let len = message_field_len(APPEND_VOTE, vote.encoded_len())
-        + prev.as_ref().map_or(0, |prev| message_field_len(APPEND_PREV, prev.encoded_len()))
+    let len = framed_len(APPEND_VOTE, vote.encoded_len())
+        + prev.as_ref().map_or(0, |prev| framed_len(APPEND_PREV, prev.encoded_len()))
         + commit
             .as_ref()
-            .map_or(0, |commit| message_field_len(APPEND_LEADER_COMMIT, commit.encoded_len()))
-        + entry_lens.iter().map(|len| message_field_len(APPEND_ENTRIES, *len)).sum::<usize>();
+            .map_or(0, |commit| framed_len(APPEND_LEADER_COMMIT, commit.encoded_len()))
+        + entry_lens.iter().map(|len| framed_len(APPEND_ENTRIES, *len)).sum::<usize>();
 
     let mut parts = Parts::default();
-    put_varint_field(MESSAGE_ID, id, &mut parts.head);
+    put_number(MESSAGE_ID, id, &mut parts.head);
     put_len(MESSAGE_APPEND_REQUEST, len, &mut parts.head);
     put_message(APPEND_VOTE, &vote, &mut parts.head);
     if let Some(prev) = prev {
@@ -174,12 +196,12 @@ pub(crate) fn encode_append<R: Runtime>(
             put_len(ENTRY_PAYLOAD, sent.payload.len(), &mut parts.head);
             parts.put(sent.payload);
         }
-        put_varint_field(ENTRY_RAW_BYTES, sent.raw_bytes, &mut parts.head);
+        put_number(ENTRY_RAW_BYTES, sent.raw_bytes, &mut parts.head);
     }
     let parts = parts.finish();
     debug_assert_eq!(
         parts.iter().map(Bytes::len).sum::<usize>(),
-        varint_field_len(MESSAGE_ID, id) + message_field_len(MESSAGE_APPEND_REQUEST, len),
+        number_len(MESSAGE_ID, id) + framed_len(MESSAGE_APPEND_REQUEST, len),
         "the length of append {id}"
     );
     parts
@@ -230,7 +252,7 @@ pub(crate) fn entry_from_parts(
             Err(_) => Payload::Blank,
         },
         Ok(ENTRY_COMMANDS) => {
-            Payload::Commands(Proposal { entry: payload, ticket: None, room: None })
+            Payload::Commands(Proposal { entry: payload, ticket: None, reservation: None })
         }
         Ok(ENTRY_MEMBERSHIP) => Payload::Membership(membership::decode(payload)?.into()),
         _ => return Err(CodecError::UnknownKind(kind)),
@@ -273,14 +295,6 @@ impl Parts {
     }
 }
 
-fn message_field_len(field: u32, len: usize) -> usize {
-    key_len(field) + encoded_len_varint(len as u64) + len
-}
-
-fn varint_field_len(field: u32, value: u64) -> usize {
-    if value == 0 { 0 } else { key_len(field) + encoded_len_varint(value) }
-}
-
 /// An entry's payload in the form in which it is sent.
 struct Sent {
     kind: u8,
@@ -303,33 +317,19 @@ impl Sent {
 
 fn entry_len(position: Position, sent: &Sent) -> usize {
     let Sent { kind, payload, raw_bytes } = sent;
-    let payload_len =
-        if payload.is_empty() { 0 } else { message_field_len(ENTRY_PAYLOAD, payload.len()) };
-    varint_field_len(ENTRY_TERM, position.term)
-        + varint_field_len(ENTRY_INDEX, position.index)
-        + varint_field_len(ENTRY_KIND, u64::from(*kind))
-        + varint_field_len(ENTRY_RAW_BYTES, *raw_bytes)
+    let payload_len = if payload.is_empty() { 0 } else { framed_len(ENTRY_PAYLOAD, payload.len()) };
+    number_len(ENTRY_TERM, position.term)
+        + number_len(ENTRY_INDEX, position.index)
+        + number_len(ENTRY_KIND, u64::from(*kind))
+        + number_len(ENTRY_RAW_BYTES, *raw_bytes)
         + payload_len
 }
 
 /// Writes the fields in front of the payload.
 fn put_entry_head(position: Position, sent: &Sent, into: &mut BytesMut) {
-    put_varint_field(ENTRY_TERM, position.term, into);
-    put_varint_field(ENTRY_INDEX, position.index, into);
-    put_varint_field(ENTRY_KIND, u64::from(sent.kind), into);
-}
-
-/// Writes a number field. Zero is left out, as in protobuf.
-fn put_varint_field(field: u32, value: u64, into: &mut BytesMut) {
-    if value != 0 {
-        encode_key(field, WireType::Varint, into);
-        encode_varint(value, into);
-    }
-}
-
-fn put_len(field: u32, len: usize, into: &mut BytesMut) {
-    encode_key(field, WireType::LengthDelimited, into);
-    encode_varint(len as u64, into);
+    put_number(ENTRY_TERM, position.term, into);
+    put_number(ENTRY_INDEX, position.index, into);
+    put_number(ENTRY_KIND, u64::from(sent.kind), into);
 }
 
 fn put_message(field: u32, message: &impl Message, into: &mut BytesMut) {
@@ -352,7 +352,7 @@ mod tests {
     }
 
     fn commands(bytes: Vec<u8>) -> Payload {
-        Payload::Commands(Proposal { entry: bytes.into(), ticket: None, room: None })
+        Payload::Commands(Proposal { entry: bytes.into(), ticket: None, reservation: None })
     }
 
     fn request() -> Request {

@@ -3,8 +3,6 @@
 //! Each piece is compressed independently and is sent with its original size.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -34,27 +32,6 @@ pub struct SnapshotTraffic {
     pub bytes: u64,
     /// Size as sent over the network.
     pub sent_bytes: u64,
-}
-
-/// Counts sent snapshot bytes.
-#[derive(Clone, Default)]
-pub(crate) struct Counter {
-    counts: Arc<[AtomicU64; 2]>,
-}
-
-impl Counter {
-    pub(crate) fn add(&self, bytes: usize, sent_bytes: usize) {
-        for (count, more) in self.counts.iter().zip([bytes, sent_bytes]) {
-            count.fetch_add(more as u64, Ordering::Relaxed);
-        }
-    }
-
-    pub(crate) fn read(&self) -> SnapshotTraffic {
-        let [bytes, sent_bytes] = [0, 1].map(|place: usize| {
-            self.counts.get(place).map_or(0, |count| count.load(Ordering::Relaxed))
-        });
-        SnapshotTraffic { bytes, sent_bytes }
-    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use kvorum_types::MemberId;
 use prost::Message;
 
 use super::types::{Membership, Node};
+use crate::environment::InitialMember;
 
 /// The reason why bytes are not a valid encoded membership.
 #[derive(Debug, thiserror::Error)]
@@ -41,17 +42,16 @@ pub(crate) fn decode(bytes: Bytes) -> Result<Membership, MembershipError> {
     if decoded.configs.is_empty() || decoded.configs.iter().any(|config| config.ids.is_empty()) {
         return Err(MembershipError::NoVoters);
     }
-    let configs = decoded
-        .configs
-        .into_iter()
-        .map(|voters| voters.ids.into_iter().collect::<BTreeSet<u64>>())
-        .collect();
-    let nodes = decoded
-        .nodes
-        .into_iter()
-        .map(|node| (node.id, Node { peer_urls: node.peer_urls, name: node.name }))
-        .collect::<BTreeMap<u64, Node>>();
+    let configs = decoded.configs.into_iter().map(|it| BTreeSet::from_iter(it.ids)).collect();
+    let node = |peer::Node { id, peer_urls, name }| (id, Node { peer_urls, name });
+    let nodes: BTreeMap<u64, Node> = decoded.nodes.into_iter().map(node).collect();
     Membership::new(configs, nodes).map_err(|_| MembershipError::UnknownVoter)
+}
+
+/// The nodes of a new cluster's first configuration.
+pub(crate) fn initial_nodes(members: &[InitialMember]) -> BTreeMap<u64, Node> {
+    let node = |it: &InitialMember| Node { peer_urls: it.peer_urls.clone(), name: it.name.clone() };
+    members.iter().map(|member| (member.id.0, node(member))).collect()
 }
 
 /// The members in the state machine's form: everyone who is not a voter is marked as a learner.

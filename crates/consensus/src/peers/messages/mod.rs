@@ -1,12 +1,12 @@
-//! The engine's types for entries, votes and members, and how they are written in the log and in messages.
+//! Raft's types for entries, votes and members, and how they are written in the log and in messages.
 
 pub(crate) mod codec;
 pub(crate) mod compression;
 pub(crate) mod membership;
+pub(crate) mod protobuf;
 mod types;
 
 pub(crate) use self::codec::CodecError;
-pub(crate) use self::compression::Counter;
 pub use self::compression::SnapshotTraffic;
 pub(crate) use self::types::{
     AppendListener, Completion, ENTRY_BLANK, ENTRY_COMMANDS, ENTRY_MEMBERSHIP, Entry, LogId,

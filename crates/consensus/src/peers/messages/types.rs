@@ -1,4 +1,4 @@
-//! The types of the engine for entries, votes and members, and their conversions.
+//! The types of Raft for entries, votes and members, and their conversions.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -22,20 +22,20 @@ pub(crate) const ENTRY_COMMANDS: u8 = 1;
 /// An encoded `kvorum.peer.v1.Membership`.
 pub(crate) const ENTRY_MEMBERSHIP: u8 = 2;
 
-/// The engine's log id. With one leader a term, it is a position.
+/// Raft's log id. With one leader a term, it is a position.
 pub(crate) type LogId = openraft::LogId<leader_id_std::CommittedLeaderId<u64>>;
-/// The engine's vote.
+/// Raft's vote.
 pub(crate) type Vote = openraft::Vote<leader_id_std::LeaderId<u64, u64>>;
-/// The engine's membership: the voters and the learners.
+/// Raft's membership: the voters and the learners.
 pub(crate) type Membership = openraft::Membership<u64, Node>;
 /// A membership and its position in the log.
 pub(crate) type StoredMembership =
     openraft::StoredMembership<leader_id_std::CommittedLeaderId<u64>, u64, Node>;
-/// The engine's description of a snapshot.
+/// Raft's description of a snapshot.
 pub(crate) type SnapshotMeta =
     openraft::SnapshotMeta<leader_id_std::CommittedLeaderId<u64>, u64, Node>;
 
-/// The engine's type configuration for a runtime.
+/// Raft's type configuration for a runtime.
 pub(crate) struct TypeConfig<R>(PhantomData<fn() -> R>);
 
 impl<R: Runtime> RaftTypeConfig for TypeConfig<R> {
@@ -101,7 +101,7 @@ impl<R> Ord for TypeConfig<R> {
     }
 }
 
-/// The engine's data about a member.
+/// Raft's data about a member.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Node {
     /// The URLs at which other members reach it.
@@ -124,7 +124,7 @@ pub(crate) struct Proposal {
     /// Reports the position of the entry in the log; none for an entry that was read or received.
     pub(crate) ticket: Option<Arc<dyn AppendListener>>,
     /// Space reserved in this member's log until the entry is appended; none for an entry that was read.
-    pub(crate) room: Option<Arc<Reservation>>,
+    pub(crate) reservation: Option<Arc<Reservation>>,
 }
 
 impl fmt::Debug for Proposal {
@@ -228,7 +228,7 @@ impl RaftEntry for Entry {
     }
 }
 
-/// A callback for the engine's answer to a write. If the engine drops a write, this is dropped without being called.
+/// A callback for Raft's answer to a write. If Raft drops a write, this is dropped without being called.
 pub(crate) struct Completion<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Completion<T> {

@@ -1,6 +1,6 @@
 //! Lets a new commit index travel with the next entries.
 //!
-//! The engine sends an append without entries whenever the commit index advances. While proposals wait at the leader,
+//! Raft sends an append without entries whenever the commit index advances. While proposals wait at the leader,
 //! the next entry follows as soon as the committed one is applied, and carries the same index. Then the append without
 //! entries is held back, which saves two of the four messages between the leader and a follower for each entry. A write
 //! that is alone is never delayed.
@@ -20,7 +20,7 @@ type Append<R> = AppendEntriesRequest<TypeConfig<R>>;
 
 /// Holds back at most one append of a stream to a follower.
 pub(super) struct CommitHold<R: Runtime> {
-    /// The commit index of the engine's last append. None before the first, which may be a probe.
+    /// The commit index of Raft's last append. None before the first, which may be a probe.
     last_commit: Option<LogId>,
     /// An append without entries, and the end of its wait.
     held: Option<(Append<R>, R::Instant)>,
@@ -31,7 +31,7 @@ impl<R: Runtime> CommitHold<R> {
         CommitHold { last_commit: None, held: None }
     }
 
-    /// Takes the engine's next append, and returns it unless it is held. It replaces one that was held, because its
+    /// Takes Raft's next append, and returns it unless it is held. It replaces one that was held, because its
     /// commit index is at least as new.
     pub(super) fn pass(
         &mut self,

@@ -7,24 +7,20 @@
 //! - Entries that are not applied are never purged. Of the others, only as many are purged as `retention` allows, even
 //!   if openraft asks for more.
 
-use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds, RangeInclusive};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt, stream};
 use kvorum_machine::Leadership;
 use kvorum_types::Position;
 use kvorum_wal::{Done, Log, LogEntry, Read};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::RecvError;
 
-use super::voters::Voters;
+use super::sole_member::SoleMember;
 use crate::environment::{FatalError, MESSAGE_BYTES_MAX, Runtime, Stop};
 use crate::peers::OwnHistory;
 use crate::peers::messages::{
@@ -50,7 +46,7 @@ pub(crate) type PurgeLimit = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: Log,
-    voters: Arc<Voters>,
+    voters: Arc<SoleMember>,
     applied: AppliedIndex,
     purge_limit: PurgeLimit,
     stop: Arc<Stop>,
@@ -62,7 +58,7 @@ pub(crate) struct LogStore {
 impl LogStore {
     pub(crate) fn new(
         log: Log,
-        voters: Arc<Voters>,
+        voters: Arc<SoleMember>,
         applied: AppliedIndex,
         purge_limit: PurgeLimit,
         stop: Arc<Stop>,
@@ -99,60 +95,47 @@ impl LogStore {
         start..end.min(after).max(start)
     }
 
-    fn read(&self, range: Range<u64>, bytes_max: usize) -> Reading {
-        match self.log.read(range.clone(), bytes_max) {
-            Read::Entries(entries) => Reading::Done(entries),
-            Read::OnDisk => {
-                let (tx, rx) = oneshot::channel();
-                // A dropped receiver means that the read is no longer needed.
-                let reply = Box::new(move |read| drop(tx.send(read)));
-                self.log.read_on_disk(range, bytes_max, reply);
-                Reading::Waiting(rx)
-            }
-        }
-    }
-
     /// Reads at least one entry of `range`, unless it is empty.
     async fn read_some(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        let entries = match self.read(range.clone(), bytes_max) {
-            Reading::Done(entries) => entries,
-            Reading::Waiting(read) => self.check_disk_read(read.await)?,
-        };
+        let read = read_entries(&self.log, range.clone(), bytes_max).await?;
+        note_failure(&self.stop, &read);
+        let entries = read?;
         check_start(&entries, range.start)?;
         let read = entries.into_iter().map(entry_from_log).collect();
         note_failure(&self.stop, &read);
         read
     }
 
-    /// Checks the result of a read from disk. A failed read stops the member. A reader that has stopped is not a
-    /// failure of the log.
-    fn check_disk_read(
-        &self,
-        read: Result<io::Result<Vec<LogEntry>>, RecvError>,
-    ) -> io::Result<Vec<LogEntry>> {
-        let read = read.map_err(|_| reader_gone())?;
-        note_failure(&self.stop, &read);
-        read
-    }
-
-    async fn read_all(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        let mut next = range.start;
-        while next < range.end {
-            let mut some = self.read_some(next..range.end, APPLY_READ_BYTES_MAX).await?;
-            next += some.len() as u64;
-            entries.append(&mut some);
-        }
-        Ok(entries)
+    /// Reads all entries of `range`, a limited batch at a time.
+    fn read_all(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Entry>> + Send {
+        let batches = stream::try_unfold(range, move |range| async move {
+            let entries = self.read_some(range.clone(), APPLY_READ_BYTES_MAX).await?;
+            let rest = range.start + entries.len() as u64..range.end;
+            debug_assert!(rest.start <= rest.end, "read too far: {rest:?}");
+            let batch = stream::iter(entries.into_iter().map(Ok));
+            io::Result::Ok((!range.is_empty()).then_some((batch, rest)))
+        });
+        batches.try_flatten()
     }
 }
 
-enum Reading {
-    Done(Vec<LogEntry>),
-    Waiting(oneshot::Receiver<io::Result<Vec<LogEntry>>>),
+/// Reads entries from memory, or else by the log's reader. The outer error says that the reader has stopped, which is no
+/// failure of the log.
+pub(crate) async fn read_entries(
+    log: &Log,
+    range: Range<u64>,
+    bytes_max: usize,
+) -> io::Result<io::Result<Vec<LogEntry>>> {
+    if let Read::Entries(entries) = log.read(range.clone(), bytes_max) {
+        return Ok(Ok(entries));
+    }
+    let (tx, rx) = oneshot::channel();
+    // A dropped receiver means that the read is no longer needed.
+    log.read_on_disk(range, bytes_max, Box::new(move |read| drop(tx.send(read))));
+    rx.await.map_err(|_| io::Error::other("the log's reader has stopped"))
 }
 
 /// Checks that the vote `new` may replace the saved one (Raft thesis 3.4).
@@ -166,30 +149,20 @@ fn check_vote(saved: Option<kvorum_wal::Vote>, new: kvorum_wal::Vote) {
     );
 }
 
-fn reader_gone() -> io::Error {
-    io::Error::other("the log's reader has stopped")
-}
-
 /// Checks that a read returned something and begins at `start`, so that a gap in the log is never skipped.
 fn check_start(entries: &[LogEntry], start: u64) -> io::Result<()> {
-    match entries.first() {
-        Some(entry) if entry.position.index == start => Ok(()),
-        Some(entry) => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("reading log entry {start} returned entry {}", entry.position),
-        )),
-        None => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("reading log entry {start} returned nothing"),
-        )),
-    }
+    let returned = match entries.first() {
+        Some(entry) if entry.position.index == start => return Ok(()),
+        Some(entry) => format!("entry {}", entry.position),
+        None => "nothing".to_owned(),
+    };
+    Err(invalid(format!("reading log entry {start} returned {returned}")))
 }
 
 pub(crate) fn entry_from_log(entry: LogEntry) -> io::Result<Entry> {
     let LogEntry { position, kind, payload } = entry;
-    codec::entry_from_parts(position, u32::from(kind), payload).map_err(|error| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("entry {position}: {error}"))
-    })
+    codec::entry_from_parts(position, u32::from(kind), payload)
+        .map_err(|error| invalid(format!("entry {position}: {error}")))
 }
 
 /// Stops the member if the log failed. Called before openraft sees the error, because openraft would stop without the
@@ -221,7 +194,7 @@ impl<R: Runtime> RaftLogReader<TypeConfig<R>> for LogStore {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
-        self.read_all(self.clamp_range(range)).await
+        self.read_all(self.clamp_range(range)).try_collect().await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -239,23 +212,15 @@ impl<R: Runtime> RaftLogReader<TypeConfig<R>> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        EntryStream {
-            range: self.clamp_range(range),
-            log: self.clone(),
-            ready: VecDeque::new(),
-            waiting: None,
-        }
+        self.read_all(self.clamp_range(range))
     }
 
     async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
         let (first, last) = (position(range.start()), position(range.end()));
         let term_at = |index| {
-            self.log.term_at(index).ok_or_else(|| {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("entry {index} is not in the log"),
-                )
-            })
+            self.log
+                .term_at(index)
+                .ok_or_else(|| invalid(format!("entry {index} is not in the log")))
         };
         let mut ends = Vec::new();
         let mut next = first.index;
@@ -319,11 +284,12 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let (mut tickets, mut rooms) = (Vec::new(), Vec::new());
+        let (mut tickets, mut reservations) = (Vec::new(), Vec::new());
         let mut log_entries = Vec::new();
         let mut leaderships = Vec::new();
         for mut entry in entries {
             let position = entry.position();
+            // A leader's first entry gets the id of its leadership, by which members tell their histories apart.
             if let (Payload::Blank, Some((id, _))) = (&entry.payload, &self.history)
                 && self.voters.is_own_term(position.term)
             {
@@ -333,7 +299,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             match entry.payload {
                 Payload::Commands(proposal) => {
                     tickets.extend(proposal.ticket.map(|ticket| (ticket, position)));
-                    rooms.extend(proposal.room);
+                    reservations.extend(proposal.reservation);
                 }
                 Payload::Membership(membership) => self.voters.appended(position, &membership),
                 Payload::Leadership(id) => leaderships.push(Leadership { first: position, id }),
@@ -351,7 +317,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
             leaderships.into_iter().for_each(|leadership| history.appended(leadership));
         }
         // The entries are in the log now, so the log space reserved for them can be released.
-        drop(rooms);
+        drop(reservations);
         for (ticket, position) in tickets {
             ticket.appended(position);
         }
@@ -392,62 +358,6 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
     }
 }
 
-/// Reads entries for the applier in batches: at once if they are in memory, otherwise when the disk has returned them.
-struct EntryStream {
-    /// The entries that are still to be read.
-    range: Range<u64>,
-    log: LogStore,
-    ready: VecDeque<LogEntry>,
-    waiting: Option<oneshot::Receiver<io::Result<Vec<LogEntry>>>>,
-}
-
-impl EntryStream {
-    fn take(&mut self, entries: Vec<LogEntry>) -> io::Result<()> {
-        check_start(&entries, self.range.start)?;
-        self.range.start += entries.len() as u64;
-        debug_assert!(self.range.start <= self.range.end, "read too far: {:?}", self.range);
-        self.ready.extend(entries);
-        Ok(())
-    }
-
-    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let reading = match self.waiting.take() {
-            Some(waiting) => Reading::Waiting(waiting),
-            None => self.log.read(self.range.clone(), APPLY_READ_BYTES_MAX),
-        };
-        let entries = match reading {
-            Reading::Done(entries) => entries,
-            Reading::Waiting(mut waiting) => match Pin::new(&mut waiting).poll(context) {
-                Poll::Ready(read) => self.log.check_disk_read(read)?,
-                Poll::Pending => {
-                    self.waiting = Some(waiting);
-                    return Poll::Pending;
-                }
-            },
-        };
-        Poll::Ready(self.take(entries))
-    }
-}
-
-impl Stream for EntryStream {
-    type Item = io::Result<Entry>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(entry) = self.ready.pop_front() {
-                return Poll::Ready(Some(entry_from_log(entry)));
-            }
-            if self.range.is_empty() {
-                return Poll::Ready(None);
-            }
-            match self.poll_read(context) {
-                Poll::Ready(Ok(())) => {}
-                Poll::Ready(Err(error)) => {
-                    self.range.start = self.range.end;
-                    return Poll::Ready(Some(Err(error)));
-                }
-                Poll::Pending => return Poll::Pending,
-            }
-        }
-    }
+fn invalid(what: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
 }

@@ -3,12 +3,12 @@
 mod commit_hold;
 mod log;
 mod network;
+mod sole_member;
 mod state_machine;
 #[cfg(test)]
 mod storage_suite;
-mod voters;
 
-pub(crate) use self::log::{AppliedIndex, LogStore, PurgeLimit, entry_from_log};
+pub(crate) use self::log::{AppliedIndex, LogStore, PurgeLimit, entry_from_log, read_entries};
 pub(crate) use self::network::{Network, NetworkFactory};
+pub(crate) use self::sole_member::{Report, SoleMember};
 pub(crate) use self::state_machine::{StateMachine, snapshot_meta};
-pub(crate) use self::voters::{Report, Voters};

@@ -1,7 +1,7 @@
-//! The engine's network layer: sends appends, votes, heartbeats, leadership transfers and snapshots to peers.
+//! Raft's network layer: sends appends, votes, heartbeats, leadership transfers and snapshots to peers.
 //!
-//! Log entries have a connection of their own with many appends in flight. Replies are matched by id and given to the
-//! engine in the order of the appends. Votes, heartbeats and transfers are calls on the peer's control connection.
+//! Log entries have a connection of their own with many appends in flight. Replies are matched by id and given to
+//! Raft in the order of the appends. Votes, heartbeats and transfers are calls on the peer's control connection.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -25,16 +25,17 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, VoteRequest, VoteResponse,
 };
-use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 
 use super::commit_hold::CommitHold;
+use super::state_machine::RaftSnapshot;
 use crate::environment::{
-    Direction, Heartbeat, Lane, PipeRx, PipeTx, RepeatLimit, Runtime, SnapshotTransfer, Transport,
+    Direction, Heartbeat, Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport,
 };
 use crate::peers::messages::{CodecError, LogId, Node, TypeConfig, Vote, codec};
 use crate::peers::{CallError, GreetingTx, Peer, Peers};
-use crate::storage::{ApplierHandle, SnapshotData, Transfers, snapshot_send};
+use crate::storage::snapshot_send::{self, Source};
+use crate::storage::{ApplierHandle, SnapshotData, Transfers};
 
 /// The most appends in flight to one follower.
 const APPENDS_MAX: usize = 64;
@@ -42,7 +43,7 @@ const APPENDS_MAX: usize = 64;
 /// Returns true while proposals wait to become this leader's next entry.
 pub(crate) type HasProposals = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Creates a [`Network`] for each peer and purpose that the engine asks for.
+/// Creates a [`Network`] for each peer and purpose that Raft asks for.
 pub(crate) struct NetworkFactory<T: Transport> {
     pub(crate) peers: Arc<Peers<T>>,
     pub(crate) transfers: Transfers,
@@ -54,17 +55,12 @@ pub(crate) struct NetworkFactory<T: Transport> {
     pub(crate) has_proposals: HasProposals,
 }
 
-/// The engine's connection to one peer, for either entries or heartbeats.
+/// Raft's connection to one peer, for either entries or heartbeats.
 pub(crate) struct Network<T: Transport> {
     to: MemberId,
-    peers: Arc<Peers<T>>,
+    factory: Arc<NetworkFactory<T>>,
     peer: Arc<Peer<T>>,
     purpose: Purpose,
-    transfers: Transfers,
-    applier: ApplierHandle,
-    silence_max: Duration,
-    compress_bytes_min: Option<usize>,
-    has_proposals: HasProposals,
     /// The connection for entries, kept between streams. The mutex is never locked: it only makes this type `Sync`,
     /// which half of a pipe need not be.
     appends: Mutex<Option<AppendPipe<GreetingTx<T::Tx>>>>,
@@ -80,7 +76,7 @@ enum Purpose {
     Heartbeats,
 }
 
-impl<R: Runtime, T: Transport> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<T> {
+impl<R: Runtime, T: Transport> RaftNetworkFactory<TypeConfig<R>> for Arc<NetworkFactory<T>> {
     type Network = Network<T>;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Network<T> {
@@ -93,22 +89,11 @@ impl<R: Runtime, T: Transport> RaftNetworkFactory<TypeConfig<R>> for NetworkFact
 }
 
 impl<T: Transport> NetworkFactory<T> {
-    fn make(&self, target: u64, node: &Node, purpose: Purpose) -> Network<T> {
+    fn make(self: &Arc<Self>, target: u64, node: &Node, purpose: Purpose) -> Network<T> {
         let to = MemberId(target);
         self.peers.addresses.set_fallback(to, &node.peer_urls);
-        Network {
-            to,
-            peers: self.peers.clone(),
-            peer: self.peers.get(to),
-            purpose,
-            transfers: self.transfers.clone(),
-            applier: self.applier.clone(),
-            silence_max: self.silence_max,
-            compress_bytes_min: self.compress_bytes_min,
-            has_proposals: self.has_proposals.clone(),
-            appends: Mutex::new(None),
-            next_id: 0,
-        }
+        let peer = self.peers.get(to);
+        Network { to, factory: self.clone(), peer, purpose, appends: Mutex::new(None), next_id: 0 }
     }
 }
 
@@ -139,14 +124,15 @@ fn codec_error<R: Runtime>(error: &CodecError) -> RPCError<TypeConfig<R>> {
 
 impl<T: Transport> Network<T> {
     async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
-        let (tx, rx) = self.peers.dialer.connect::<R>(self.to, Lane::Append).await?;
-        Ok(AppendPipe { tx, replies: append_replies(self.to, rx, self.transfers.warnings.clone()) })
+        let NetworkFactory { peers, .. } = &*self.factory;
+        let (tx, rx) = peers.dialer.connect::<R>(self.to, Lane::Append).await?;
+        Ok(AppendPipe { tx, replies: append_replies(self.to, rx, peers.warnings.clone()) })
     }
 
     async fn heartbeat<R: Runtime>(
         &self,
         request: AppendEntriesRequest<TypeConfig<R>>,
-    ) -> Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Appended<R> {
         let prev = request.prev_log_id;
         let body = Body::AppendRequest(peer::AppendRequest {
             vote: Some(codec::vote_to_wire(&request.vote)),
@@ -154,9 +140,9 @@ impl<T: Transport> Network<T> {
             leader_commit: request.leader_commit.as_ref().map(codec::log_id_to_wire),
             entries: Vec::new(),
         });
-        // The engine drops this future when there is no answer in time.
-        let (observers, peer) = (&self.applier.observers, self.to);
-        let mut heartbeat = Heartbeat { observers, peer, is_answered: false };
+        // Raft drops this future when there is no answer in time.
+        let observers = &self.factory.transfers.observers;
+        let mut heartbeat = Heartbeat { observers, peer: self.to, is_answered: false };
         let reply = self.peer.control.call::<R>(body).await.map_err(|error| call_error(&error))?;
         heartbeat.is_answered = true;
         match reply {
@@ -166,7 +152,7 @@ impl<T: Transport> Network<T> {
     }
 }
 
-/// Reads the replies to appends. Nothing is lost when the wait for the next one is given up.
+/// Reads the replies to appends. Nothing is lost when the wait for the next one is aborted.
 fn append_replies<Rx: PipeRx>(from: MemberId, rx: Rx, warnings: Arc<RepeatLimit>) -> Replies {
     let next = move |(mut rx, warnings): (Rx, Arc<RepeatLimit>)| async move {
         let message = rx.receive().await.ok()??;
@@ -189,7 +175,7 @@ fn append_result<R: Runtime>(
     reply: peer::AppendReply,
     prev: Option<LogId>,
     last: Option<LogId>,
-) -> Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+) -> Appended<R> {
     use peer::append_reply::Outcome;
     let response = match reply.outcome {
         Some(Outcome::Success(_)) => AppendEntriesResponse::Success,
@@ -223,12 +209,13 @@ struct Pending {
 /// - The entries of an append follow its previous entry without a gap.
 struct Session<'a, R: Runtime, T: Transport, S> {
     network: &'a mut Network<T>,
-    /// The engine's appends. None once the stream has ended.
+    /// Raft's appends. None once the stream has ended.
     input: Option<S>,
     pending: VecDeque<Pending>,
     commit_hold: CommitHold<R>,
 }
 
+type Voted<R> = Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
 type Appended<R> = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>;
 
 enum Event<R: Runtime> {
@@ -242,7 +229,7 @@ impl<R: Runtime, T: Transport, S> Session<'_, R, T, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + Unpin,
 {
-    /// Sends the engine's appends and receives the peer's replies, until there is one result for the engine.
+    /// Sends Raft's appends and receives the peer's replies, until there is one result for Raft.
     async fn next(&mut self) -> Option<Appended<R>> {
         loop {
             if self.input.is_none() && self.pending.is_empty() {
@@ -253,7 +240,7 @@ where
             }
             let request = match self.event().await {
                 Ok(Event::Append(Some(request))) => {
-                    self.commit_hold.pass(request, &*self.network.has_proposals)
+                    self.commit_hold.pass(request, &*self.network.factory.has_proposals)
                 }
                 Ok(Event::Append(None)) => {
                     self.input = None;
@@ -277,8 +264,8 @@ where
         }
     }
 
-    /// True if the log no longer keeps the next entry that the follower needs. The engine purges no entry that a stream
-    /// still needs, so the stream has to end first; then the engine sends a snapshot.
+    /// True if the log no longer keeps the next entry that the follower needs. Raft purges no entry that a stream
+    /// still needs, so the stream has to end first; then Raft sends a snapshot.
     fn is_left_behind(&self) -> bool {
         let next = self.pending.front().map(|pending| next_index(pending.prev.as_ref()));
         next.is_some_and(|next| self.network.peer.is_left_behind(next))
@@ -311,7 +298,7 @@ where
             if waiting == 0 {
                 return Ok(replies.next().await);
             }
-            R::timeout(self.network.silence_max, replies.next()).await
+            R::timeout(self.network.factory.silence_max, replies.next()).await
         };
         match R::select3(pin!(answer), pin!(next), pin!(self.commit_hold.due())).await {
             Select3::First(Ok(answer)) => Ok(Event::Answer(answer)),
@@ -327,7 +314,8 @@ where
         let mut pipe = self.network.appends.get_mut().take().ok_or_else(closed)?;
         self.network.next_id += 1;
         let id = self.network.next_id;
-        pipe.tx.send(&codec::encode_append(id, &request, self.network.compress_bytes_min)).await?;
+        let parts = codec::encode_append(id, &request, self.network.factory.compress_bytes_min);
+        pipe.tx.send(&parts).await?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         self.pending.push_back(Pending { id, prev, last });
@@ -355,7 +343,7 @@ where
         };
         let result = append_result(reply, pending.prev, pending.last);
         if !matches!(result, Ok(Ok(_))) {
-            // The engine begins a new stream, so the outstanding replies of this one are not needed.
+            // Raft begins a new stream, so the outstanding replies of this one are not needed.
             self.end();
         }
         Some(result)
@@ -411,7 +399,7 @@ impl<T: Transport> Network<T> {
         &self,
         request: VoteRequest<TypeConfig<R>>,
         pre_vote: bool,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Voted<R> {
         let body = Body::VoteRequest(codec::vote_request_to_wire(&request, pre_vote));
         match self.peer.control.call::<R>(body).await.map_err(|error| call_error(&error))? {
             Body::VoteReply(reply) => Ok(VoteResponse {
@@ -425,11 +413,7 @@ impl<T: Transport> Network<T> {
 }
 
 impl<R: Runtime, T: Transport> NetVote<TypeConfig<R>> for Network<T> {
-    async fn vote(
-        &mut self,
-        request: VoteRequest<TypeConfig<R>>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    async fn vote(&mut self, request: VoteRequest<TypeConfig<R>>, _option: RPCOption) -> Voted<R> {
         self.ask_vote(request, false).await
     }
 
@@ -437,7 +421,7 @@ impl<R: Runtime, T: Transport> NetVote<TypeConfig<R>> for Network<T> {
         &mut self,
         request: VoteRequest<TypeConfig<R>>,
         _option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Voted<R> {
         self.ask_vote(request, true).await
     }
 }
@@ -467,21 +451,20 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<
-            openraft::vote::leader_id_std::CommittedLeaderId<u64>,
-            u64,
-            Node,
-            SnapshotData,
-        >,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
+        let NetworkFactory { peers, transfers, applier, .. } = &*self.factory;
         let sending = async {
-            let (observers, clock) = (&self.applier.observers, &self.transfers.clock);
-            let transfer = SnapshotTransfer::begin(observers, clock, self.to, Direction::Sent);
-            let (tx, rx) = self.peers.dialer.connect::<R>(self.to, Lane::Snapshot).await?;
-            let source = snapshot_send::Source::new(&self.transfers, &self.applier, &snapshot)?;
-            let vote = snapshot_send::push::<(R, T)>(tx, rx, source, vote).await?;
+            let transfer = transfers.begin(self.to, Direction::Sent);
+            let (tx, rx) = peers.dialer.connect::<R>(self.to, Lane::Snapshot).await?;
+            let SnapshotData::Own(info) = snapshot.snapshot else {
+                return Err(io::Error::other("a received snapshot is not sent to others"));
+            };
+            let source = Source { transfers, applier, info };
+            let ack = snapshot_send::transfer::<R>(tx, rx, source, Some(&vote)).await?;
+            let vote = codec::vote_from_wire(ack.vote).map_err(io::Error::other)?;
             transfer.succeed();
             io::Result::Ok(vote)
         };
@@ -490,7 +473,7 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
             Select2::Second(Ok(vote)) => Ok(SnapshotResponse::new(vote)),
             Select2::Second(Err(error)) => {
                 let cause = format!("snapshot for {}: {error}", self.to);
-                if let Some(suppressed) = self.transfers.warnings.pass(&cause) {
+                if let Some(suppressed) = transfers.warnings.pass(&cause) {
                     tracing::warn!(
                         %error,
                         peer = %self.to,

@@ -1,17 +1,17 @@
-//! The state machine's interface to the engine. Everything that may block runs on a worker, and is awaited.
+//! The state machine's interface to Raft. Everything that may block runs on a worker, and is awaited.
 
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use kvorum_machine::{CheckpointInfo, Checkpoints};
+use kvorum_machine::{CheckpointInfo, Checkpoints, Machine};
 use kvorum_types::Position;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 
-use super::voters::Voters;
+use super::sole_member::SoleMember;
 use crate::environment::Runtime;
 use crate::peers::messages::{
     Entry, LogId, Node, Payload, SnapshotMeta, StoredMembership, TypeConfig, log_id, membership,
@@ -22,22 +22,22 @@ use crate::storage::{ApplierHandle, SnapshotData};
 const GROUP_ENTRIES_MAX: usize = 512;
 const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-type EngineSnapshot = Snapshot<CommittedLeaderId<u64>, u64, Node, SnapshotData>;
+pub(super) type RaftSnapshot = Snapshot<CommittedLeaderId<u64>, u64, Node, SnapshotData>;
 
-/// The engine's access to the applier and the checkpoints.
+/// Raft's access to the applier and the checkpoints.
 ///
 /// - A snapshot is always a durable checkpoint. The log may be purged up to its index, never up to the applied index.
 /// - `applied` only advances, by entries and by snapshots.
 pub(crate) struct StateMachine {
     applier: ApplierHandle,
     checkpoints: Checkpoints,
-    voters: Arc<Voters>,
-    /// The last applied entry, as reported to the engine.
+    voters: Arc<SoleMember>,
+    /// The last applied entry, as reported to Raft.
     applied: Option<LogId>,
     membership: StoredMembership,
 }
 
-/// Builds snapshots for the engine, each from a durable checkpoint.
+/// Builds snapshots for Raft, each from a durable checkpoint.
 pub(crate) struct SnapshotBuilder {
     newest: Option<CheckpointInfo>,
 }
@@ -46,12 +46,11 @@ impl StateMachine {
     pub(crate) fn new(
         applier: ApplierHandle,
         checkpoints: Checkpoints,
-        voters: Arc<Voters>,
-        applied: Option<Position>,
-        membership: Option<(Position, Bytes)>,
+        voters: Arc<SoleMember>,
+        machine: &Machine,
     ) -> io::Result<StateMachine> {
-        let applied = applied.map(log_id);
-        let membership = stored_membership(membership)?;
+        let applied = machine.applied().map(log_id);
+        let membership = stored_membership(machine.membership())?;
         Ok(StateMachine { applier, checkpoints, voters, applied, membership })
     }
 
@@ -97,7 +96,7 @@ fn stored_membership(membership: Option<(Position, Bytes)>) -> io::Result<Stored
     Ok(StoredMembership::new(Some(log_id(position)), membership))
 }
 
-/// The engine's description of a checkpoint.
+/// Raft's description of a checkpoint.
 pub(crate) fn snapshot_meta(
     position: Position,
     membership: Option<(Position, Bytes)>,
@@ -108,7 +107,7 @@ pub(crate) fn snapshot_meta(
     })
 }
 
-fn own_snapshot(info: CheckpointInfo) -> io::Result<EngineSnapshot> {
+fn own_snapshot(info: CheckpointInfo) -> io::Result<RaftSnapshot> {
     let meta = snapshot_meta(info.position, info.membership.clone())?;
     Ok(Snapshot { meta, snapshot: SnapshotData::Own(info) })
 }
@@ -187,7 +186,7 @@ impl<R: Runtime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<EngineSnapshot>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
         self.newest().map(own_snapshot).transpose()
     }
 }
@@ -195,7 +194,7 @@ impl<R: Runtime> RaftStateMachine<TypeConfig<R>> for StateMachine {
 impl<R: Runtime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(&mut self) -> io::Result<EngineSnapshot> {
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let none = || io::Error::other("there is no checkpoint");
         own_snapshot(self.newest.take().ok_or_else(none)?)
     }

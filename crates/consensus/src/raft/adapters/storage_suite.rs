@@ -1,4 +1,4 @@
-//! Runs the engine's own test suite for log and state machine storage over the implementations here.
+//! Runs Raft's own test suite for log and state machine storage over the implementations here.
 //!
 //! No case is left out. The suite was written for maps in memory, though, so some cases ask for what never happens to a
 //! member. Wrappers between the suite and the storage make up for that:
@@ -33,8 +33,8 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 
 use super::log::{AppliedIndex, LogStore};
+use super::sole_member::SoleMember;
 use super::state_machine::{SnapshotBuilder, StateMachine};
-use super::voters::Voters;
 use crate::environment::{Bell, Clock, Runtime, Settings, Step, Stop, TokioRuntime, Worker};
 use crate::member::background::store_step::StoreStep;
 use crate::member::background::worker_steps::WorkerSteps;
@@ -55,10 +55,10 @@ const DIR: &str = "/data/member";
 const WAL_DIR: &str = "/data/member/wal";
 
 /// The bytes of a checkpoint that are copied at a time.
-const PIECE_BYTES: usize = 4096;
+const CHUNK_BYTES: usize = 4096;
 
 #[test]
-fn log_and_state_machine_pass_the_engines_suite() {
+fn log_and_state_machine_pass_openrafts_suite() {
     Sleepless::new(2).block_on(Suite::test_all(Builder)).unwrap();
 }
 
@@ -106,7 +106,7 @@ impl StoreBuilder<Types, Gapless<LogStore>, Gapless<Doors>, Threads> for Builder
     }
 }
 
-/// The storage of a member below its engine, with its workers on threads.
+/// The storage of a member below Raft, with its workers on threads.
 struct Bench {
     log: LogStore,
     doors: Doors,
@@ -127,12 +127,8 @@ impl Bench {
         let options = kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() };
         let Wal { log, writer, reader, .. } =
             kvorum_wal::open(disk.clone(), Path::new(WAL_DIR), CLUSTER, ME, options).unwrap();
-        let opened = kvorum_machine::open(
-            disk,
-            Path::new(DIR),
-            kvorum_mvcc::Options::default(),
-            LogExtent::default(),
-        );
+        let options = kvorum_mvcc::Options::default();
+        let opened = kvorum_machine::open(disk, Path::new(DIR), options, LogExtent::default());
         let kvorum_machine::Opened { mut machine, maintainer, checkpoints, .. } = opened.unwrap();
 
         let stop = Arc::new(Stop::new(MemberId(1)));
@@ -153,11 +149,13 @@ impl Bench {
             stop.clone(),
         );
 
-        let voters = Arc::new(Voters::new(ME, None));
+        let voters = Arc::new(SoleMember::new(ME, None));
         let handle = ApplierHandle::new(for_applier.clone());
         let (store, incarnation) = (machine.reader().store().clone(), kvorum_types::Incarnation(1));
         let repairs =
             Repairs::new::<Sleepless>(store.clone(), Duration::ZERO, clock.clone(), stop.clone());
+        let state =
+            StateMachine::new(handle.clone(), checkpoints.clone(), voters.clone(), &machine);
         let applier = Applier {
             reader: machine.reader(),
             machine,
@@ -188,7 +186,6 @@ impl Bench {
         let limit = applied.clone();
         let limit = Arc::new(move || limit()?.checked_sub(keep));
         let store = LogStore::new(log, voters.clone(), applied, limit, stop.clone());
-        let state = StateMachine::new(handle.clone(), checkpoints.clone(), voters, None, None);
         let doors = Doors { state: state.unwrap(), applier: handle, checkpoints, schedule };
         Bench { log: store, doors, _threads: Threads { stop, bells, threads } }
     }
@@ -396,11 +393,11 @@ fn copy(
     let mut reader = from.read(info, None)?;
     let mut receiver = to.receive(None);
     loop {
-        let piece = reader.read_at(receiver.received_bytes(), PIECE_BYTES)?;
-        if piece.is_empty() {
+        let chunk = reader.read_at(receiver.received_bytes(), CHUNK_BYTES)?;
+        if chunk.is_empty() {
             return receiver.finish();
         }
-        receiver.write(&piece)?;
+        receiver.write(&chunk)?;
     }
 }
 

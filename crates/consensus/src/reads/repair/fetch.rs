@@ -13,59 +13,54 @@ use tokio::sync::mpsc;
 
 use super::RECORDS_MAX;
 use crate::environment::Environment;
-use crate::health::{HealthContext, peer_health};
+use crate::health::Health;
+use crate::raft::RaftMember;
 use crate::reads::Reads;
 use crate::storage::Repairs;
 
 /// The interval at which the task looks for missing records that nobody waits for.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a pass that has left a record undecided.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The interval at which lost records are asked for again. A peer may have been upgraded, or have mended its own copy.
 const LOST_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Runs until the member stops.
-pub(crate) async fn run<E: Environment>(
-    shared: Arc<HealthContext<E>>,
-    reads: Arc<Reads>,
-    repairs: Repairs,
-) {
-    let fetching = async {
-        let (fetcher, mut retried_at) =
-            (Fetcher { shared: &shared, reads: &reads, repairs: &repairs }, Duration::ZERO);
+/// The records that are asked for, each with the members that have no copy of it.
+type Pending = BTreeMap<Revision, (MissingRecord, BTreeSet<MemberId>)>;
+
+/// The task.
+pub(crate) struct Fetcher<E: Environment> {
+    pub(crate) raft: Arc<RaftMember<E>>,
+    pub(crate) health: Arc<Health<E>>,
+    pub(crate) reads: Arc<Reads>,
+    pub(crate) repairs: Repairs,
+}
+
+impl<E: Environment> Fetcher<E> {
+    /// Runs until the member stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut retried_at = Duration::ZERO;
         loop {
-            drop(E::timeout(look_delay(&shared), Box::pin(repairs.requested())).await);
-            let now = shared.leadership.now();
+            drop(E::timeout(self.scan_delay(), Box::pin(self.repairs.requested())).await);
+            let now = self.raft.now();
             let retries_lost = now >= retried_at + LOST_INTERVAL;
             if retries_lost {
                 retried_at = now;
             }
-            if !fetcher.pass(retries_lost).await {
+            if !self.pass(retries_lost).await {
                 E::sleep(RETRY_PAUSE).await;
             }
         }
-    };
-    E::select2(Box::pin(shared.stop.stopped()), Box::pin(fetching)).await;
-}
+    }
 
-/// The time to the next look. A member without others looks when its other tasks wake.
-fn look_delay<E: Environment>(shared: &HealthContext<E>) -> Duration {
-    if shared.is_alone() { shared.interval(LOOK_INTERVAL / 2) } else { LOOK_INTERVAL }
-}
+    /// The time to the next check. A member without others looks when its other tasks wake.
+    fn scan_delay(&self) -> Duration {
+        if self.raft.is_alone() { self.raft.interval(CHECK_INTERVAL / 2) } else { CHECK_INTERVAL }
+    }
 
-struct Fetcher<'a, E: Environment> {
-    shared: &'a Arc<HealthContext<E>>,
-    reads: &'a Reads,
-    repairs: &'a Repairs,
-}
-
-/// The records that are asked for, each with the members that have no copy of it.
-type Pending = BTreeMap<Revision, (MissingRecord, BTreeSet<MemberId>)>;
-
-impl<E: Environment> Fetcher<'_, E> {
     /// Asks for all missing records. False if one is left that is neither mended nor lost.
-    async fn pass(&self, retries_lost: bool) -> bool {
-        let (store, others) = (self.shared.reader.store(), peer_health::others(self.shared));
+    async fn pass(self: &Arc<Self>, retries_lost: bool) -> bool {
+        let (store, others) = (self.raft.reader.store(), self.health.others());
         self.repairs.set_alone(others.is_empty());
         self.repairs.forget_ended();
         let (mut from, mut is_decided) = (Revision::default(), true);
@@ -88,8 +83,8 @@ impl<E: Environment> Fetcher<'_, E> {
     }
 
     /// Asks each peer once, and removes the records that are mended or lost. False if that has removed none.
-    async fn round(&self, others: &[MemberId], pending: &mut Pending) -> bool {
-        let (count_before, store) = (pending.len(), self.shared.reader.store());
+    async fn round(self: &Arc<Self>, others: &[MemberId], pending: &mut Pending) -> bool {
+        let (count_before, store) = (pending.len(), self.raft.reader.store());
         let mut replies = self.ask(others, pending);
         while !pending.is_empty()
             && let Some((peer, reply)) = replies.recv().await
@@ -119,24 +114,25 @@ impl<E: Environment> Fetcher<'_, E> {
 
     /// Waits until this member has applied all that its peers had. False if that takes long.
     async fn catch_up(&self) -> bool {
-        let barrier = E::timeout(self.shared.peer_timeout(), Box::pin(self.reads.barrier()));
+        let barrier = E::timeout(self.raft.election_timeout(), Box::pin(self.reads.barrier()));
         matches!(barrier.await, Ok(Ok(())))
     }
 
     /// Sends a request to all peers that are in touch, so that a slow one delays nothing.
     fn ask(
-        &self,
+        self: &Arc<Self>,
         others: &[MemberId],
         pending: &Pending,
     ) -> mpsc::Receiver<(MemberId, RecordsReply)> {
         let (replies_tx, replies) = mpsc::channel(others.len().max(1));
         let revisions = pending.keys().map(|it| peer::Revision { main: it.main, sub: it.sub });
         let request = RecordsRequest { revisions: revisions.collect() };
-        for id in self.shared.peer_health.reachable().into_iter().filter(|id| others.contains(id)) {
-            let (shared, request, replies) =
-                (self.shared.clone(), request.clone(), replies_tx.clone());
+        for id in self.health.reachable().into_iter().filter(|id| others.contains(id)) {
+            let this = self.clone();
+            let request = request.clone();
+            let replies = replies_tx.clone();
             E::spawn(async move {
-                if let Some(reply) = call(&shared, id, request).await {
+                if let Some(reply) = this.call(id, request).await {
                     drop(replies.send((id, reply)).await);
                 }
             });
@@ -149,7 +145,7 @@ impl<E: Environment> Fetcher<'_, E> {
         let from_wire = |revision: peer::Revision| Revision::new(revision.main, revision.sub);
         for copy in reply.copies {
             let Some(revision) = copy.revision else { continue };
-            match self.shared.reader.store().mend(from_wire(revision), &copy.record) {
+            match self.raft.reader.store().mend(from_wire(revision), &copy.record) {
                 true => mended.extend(pending.remove(&from_wire(revision))),
                 false => absent.push(revision),
             }
@@ -158,7 +154,7 @@ impl<E: Environment> Fetcher<'_, E> {
             pending.entry(from_wire(revision)).and_modify(|(_, lacking)| _ = lacking.insert(peer));
         }
         if let Some((first, _)) = mended.first()
-            && let Some(suppressed) = self.shared.peers.warnings.pass("mended")
+            && let Some(suppressed) = self.raft.may_warn("mended")
         {
             tracing::warn!(
                 %peer,
@@ -171,9 +167,9 @@ impl<E: Environment> Fetcher<'_, E> {
     }
 
     fn log_lost(&self, record: &MissingRecord) {
-        if let Some(suppressed) = self.shared.peers.warnings.pass("lost") {
+        if let Some(suppressed) = self.raft.may_warn("lost") {
             tracing::error!(
-                member = %self.shared.settings.id,
+                member = %self.raft.id,
                 %record,
                 suppressed,
                 "a record is damaged and no other member has a copy: calls that need it fail; overwrite or delete the \
@@ -183,10 +179,10 @@ impl<E: Environment> Fetcher<'_, E> {
     }
 
     fn warn_undecided(&self, record: &MissingRecord) {
-        let reachable = self.shared.peer_health.reachable();
-        let mut others = peer_health::others(self.shared).into_iter();
+        let reachable = self.health.reachable();
+        let mut others = self.health.others().into_iter();
         if let Some(peer) = others.find(|id| !reachable.contains(id))
-            && let Some(suppressed) = self.shared.peers.warnings.pass("unmended")
+            && let Some(suppressed) = self.raft.may_warn("unmended")
         {
             tracing::warn!(
                 %peer,
@@ -195,6 +191,24 @@ impl<E: Environment> Fetcher<'_, E> {
                 "cannot mend a damaged record: a peer that may have a copy does not answer; start it, or remove it from \
                  the cluster"
             );
+        }
+    }
+
+    /// Asks one peer. One whose version has no such request has no copy to give.
+    async fn call(&self, id: MemberId, request: RecordsRequest) -> Option<RecordsReply> {
+        let (absent, request) = (request.revisions.clone(), Body::RecordsRequest(request));
+        if self.raft.peers.versions.is_below(id, level::of_message(&request)) {
+            return Some(RecordsReply { copies: Vec::new(), absent });
+        }
+        let calls = &self.raft.peers.get(id).repair;
+        let calling = Box::pin(calls.call::<E::Runtime>(request));
+        match E::timeout(self.raft.request_timeout(), calling).await {
+            Ok(Ok(Body::RecordsReply(reply))) => Some(reply),
+            Ok(_) => None,
+            Err(_) => {
+                calls.close().await;
+                None
+            }
         }
     }
 }
@@ -206,26 +220,4 @@ fn is_compacted(view: &View, record: &MissingRecord) -> bool {
     main < compacted
         && !record.key.is_empty()
         && live().is_none_or(|live| live.mod_revision != main)
-}
-
-/// Asks one peer. One whose version has no such request has no copy to give.
-async fn call<E: Environment>(
-    shared: &HealthContext<E>,
-    id: MemberId,
-    request: RecordsRequest,
-) -> Option<RecordsReply> {
-    let (absent, request) = (request.revisions.clone(), Body::RecordsRequest(request));
-    if shared.peers.levels.is_below(id, level::of_message(&request)) {
-        return Some(RecordsReply { copies: Vec::new(), absent });
-    }
-    let calls = &shared.peers.get(id).repair;
-    let calling = Box::pin(calls.call::<E::Runtime>(request));
-    match E::timeout(shared.settings.request_timeout(), calling).await {
-        Ok(Ok(Body::RecordsReply(reply))) => Some(reply),
-        Ok(_) => None,
-        Err(_) => {
-            calls.close().await;
-            None
-        }
-    }
 }

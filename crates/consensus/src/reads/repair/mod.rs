@@ -17,7 +17,7 @@ mod answer;
 mod fetch;
 
 pub(crate) use self::answer::answer;
-pub(crate) use self::fetch::run;
+pub(crate) use self::fetch::Fetcher;
 
 /// The most records in one request.
 const RECORDS_MAX: usize = 256;

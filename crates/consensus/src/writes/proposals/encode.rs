@@ -11,6 +11,7 @@ use kvorum_types::{Incarnation, MemberId};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use super::sender::Sender;
+use crate::peers::messages::protobuf::{framed_len, number_len, put_len, put_number};
 
 const ENTRY_BATCHES: u32 = 1;
 const ENTRY_SECOND: u32 = 2;
@@ -132,7 +133,8 @@ fn kind_number(kind: CommandKind) -> u64 {
     u64::from(i32::from(kind).unsigned_abs())
 }
 
-fn command_len((sender, kind, request): Sent<'_>) -> usize {
+fn command_len(command: Sent<'_>) -> usize {
+    let (sender, kind, request) = command;
     let bytes_len = |field, bytes: &[u8]| match bytes.len() {
         0 => 0,
         len => framed_len(field, len),
@@ -143,26 +145,6 @@ fn command_len((sender, kind, request): Sent<'_>) -> usize {
         + bytes_len(COMMAND_USER, user.as_bytes())
         + number_len(COMMAND_AUTH_REVISION, auth_revision)
         + bytes_len(COMMAND_REQUEST, request)
-}
-
-fn framed_len(field: u32, len: usize) -> usize {
-    key_len(field) + encoded_len_varint(len as u64) + len
-}
-
-fn number_len(field: u32, number: u64) -> usize {
-    if number == 0 { 0 } else { key_len(field) + encoded_len_varint(number) }
-}
-
-fn put_len(field: u32, len: usize, into: &mut Vec<u8>) {
-    encode_key(field, WireType::LengthDelimited, into);
-    encode_varint(len as u64, into);
-}
-
-fn put_number(field: u32, number: u64, into: &mut Vec<u8>) {
-    if number != 0 {
-        encode_key(field, WireType::Varint, into);
-        encode_varint(number, into);
-    }
 }
 
 #[cfg(test)]

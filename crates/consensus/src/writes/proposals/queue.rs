@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_machine::{CommandError, PartialReply};
-use kvorum_proto::entry::Entry;
-use prost::Message;
+use kvorum_proto::peer::not_appended::Reason;
 
 use super::encode::COMMAND_OVERHEAD_BYTES;
 use super::pending::{Answers, Batch, BatchState, FollowersEntry, LeadersRequest, Request};
 use super::sender::Sender;
 use super::{ENTRY_BYTES_MAX, ENTRY_REQUESTS_MAX, SLOTS};
 use crate::environment::{Limits, ProposeError};
-use crate::writes::senders::AppendRefusal;
+use crate::peers::messages::codec;
 
 /// The most waiting requests of this leader's own. Each of their sources waits for one to end before it makes the next.
 const LEADERS_REQUESTS_MAX: usize = 16;
@@ -26,6 +25,7 @@ const LEADERS_REQUESTS_MAX: usize = 16;
 /// - At most [`SLOTS`] of this member's entries are in flight at a time, not counting those whose outcome became
 ///   unknown.
 /// - `to_send` counts the batches to be sent again. None of them was appended.
+#[derive(Default)]
 pub(super) struct Queue {
     limits: Limits,
     requests: usize,
@@ -44,7 +44,7 @@ pub(super) struct Queue {
     /// True while there is no leader: nothing is sent.
     pub(super) leaderless: bool,
     /// True from waking the proposer until it finds nothing to do.
-    called: bool,
+    is_awake: bool,
     pub(super) stopped: bool,
 }
 
@@ -76,24 +76,8 @@ impl Queue {
     /// An outcome finds its clients by the sequence of their batch. A disk that is put back to an older copy repeats an
     /// incarnation, so the sequence alone must tell the batches of two runs apart.
     pub(super) fn new(limits: Limits, random: u64) -> Queue {
-        Queue {
-            limits,
-            requests: 0,
-            bytes: 0,
-            waiting: VecDeque::new(),
-            leaders: VecDeque::new(),
-            followers: VecDeque::new(),
-            followers_bytes: 0,
-            batches: BTreeMap::new(),
-            to_send: 0,
-            // The upper half of the numbers is left for counting.
-            sequence: random >> 1,
-            slots_taken: 0,
-            not_before: None,
-            leaderless: false,
-            called: false,
-            stopped: false,
-        }
+        // The upper half of the numbers is left for counting.
+        Queue { limits, sequence: random >> 1, ..Queue::default() }
     }
 
     /// True if no request of a client, of this leader or of a follower waits for anything.
@@ -142,15 +126,15 @@ impl Queue {
     pub(super) fn push_followers(
         &mut self,
         entry: FollowersEntry,
-    ) -> Result<(), (FollowersEntry, AppendRefusal)> {
+    ) -> Result<(), (FollowersEntry, Reason)> {
         if self.stopped || self.leaderless {
-            return Err((entry, AppendRefusal::NotLeader));
+            return Err((entry, Reason::NotLeader));
         }
         let bytes = self.followers_bytes + entry.entry.len();
         if self.followers.len() >= self.limits.entries
             || (bytes > self.limits.bytes && !self.followers.is_empty())
         {
-            return Err((entry, AppendRefusal::TooManyRequests));
+            return Err((entry, Reason::TooManyRequests));
         }
         self.followers_bytes = bytes;
         self.followers.push_back(entry);
@@ -158,9 +142,9 @@ impl Queue {
     }
 
     /// True if the proposer must be woken: it is not awake yet, and there is something that it can send.
-    pub(super) fn call(&mut self) -> bool {
-        let can = !self.called && !self.leaderless && self.slots_taken < SLOTS && self.has_work();
-        self.called |= can;
+    pub(super) fn claim_wake(&mut self) -> bool {
+        let can = !self.is_awake && !self.leaderless && self.slots_taken < SLOTS && self.has_work();
+        self.is_awake |= can;
         can
     }
 
@@ -177,21 +161,22 @@ impl Queue {
         self.not_before = self.not_before.filter(|time| now < *time);
         let too_early = self.not_before.is_some();
         if self.stopped || too_early || self.slots_taken >= SLOTS || !self.has_work() {
-            self.called = false;
+            self.is_awake = false;
             return None;
         }
         if cfg!(debug_assertions) {
             self.check_counts();
         }
-        let mut room = ENTRY_BYTES_MAX;
-        let again = self.take_again(&mut room, term, as_leader);
-        let fresh = if again.is_empty() { self.take_fresh(&mut room) } else { None };
+        let mut bytes_left = ENTRY_BYTES_MAX;
+        let again = self.take_again(&mut bytes_left, term, as_leader);
+        // New requests must not overtake a batch that is sent again.
+        let fresh = if again.is_empty() { self.take_fresh(&mut bytes_left) } else { None };
         let leaders = self.take_leaders();
-        let followers = if as_leader { self.take_followers(&mut room) } else { Vec::new() };
+        let followers = if as_leader { self.take_followers(&mut bytes_left) } else { Vec::new() };
         let taken = Taken { again, fresh, leaders, followers };
         if taken.is_empty() {
             // The clients of all waiting requests had gone away.
-            self.called = false;
+            self.is_awake = false;
             return None;
         }
         self.slots_taken += 1;
@@ -214,7 +199,12 @@ impl Queue {
         debug_assert!(held <= self.slots_taken, "{held} batches hold {} slots", self.slots_taken);
     }
 
-    fn take_again(&mut self, room: &mut usize, term: u64, as_leader: bool) -> Vec<(u64, Bytes)> {
+    fn take_again(
+        &mut self,
+        bytes_left: &mut usize,
+        term: u64,
+        as_leader: bool,
+    ) -> Vec<(u64, Bytes)> {
         let mut again = Vec::new();
         if self.to_send == 0 {
             return again;
@@ -223,10 +213,10 @@ impl Queue {
             if batch.state != BatchState::ToSend {
                 continue;
             }
-            if !again.is_empty() && (!as_leader || batch.entry.len() > *room) {
+            if !again.is_empty() && (!as_leader || batch.entry.len() > *bytes_left) {
                 break;
             }
-            *room = room.saturating_sub(batch.entry.len());
+            *bytes_left = bytes_left.saturating_sub(batch.entry.len());
             batch.state = BatchState::Sent { term };
             // A leader's entry takes one slot for all batches in it.
             batch.holds_slot = !as_leader;
@@ -236,12 +226,12 @@ impl Queue {
         again
     }
 
-    fn take_fresh(&mut self, room: &mut usize) -> Option<(u64, Vec<Request>)> {
+    fn take_fresh(&mut self, bytes_left: &mut usize) -> Option<(u64, Vec<Request>)> {
         let mut fresh = Vec::with_capacity(self.waiting.len().min(ENTRY_REQUESTS_MAX));
         while let Some(next) = self.waiting.front() {
             let (user, _) = next.sender.fields();
             let bytes = next.bytes.len() + user.len() + COMMAND_OVERHEAD_BYTES;
-            if fresh.len() >= ENTRY_REQUESTS_MAX || (bytes > *room && !fresh.is_empty()) {
+            if fresh.len() >= ENTRY_REQUESTS_MAX || (bytes > *bytes_left && !fresh.is_empty()) {
                 break;
             }
             let Some(request) = self.waiting.pop_front() else { break };
@@ -249,7 +239,7 @@ impl Queue {
                 self.forget(request.waiter.bytes);
                 continue;
             }
-            *room = room.saturating_sub(bytes);
+            *bytes_left = bytes_left.saturating_sub(bytes);
             fresh.push(request);
         }
         if fresh.is_empty() {
@@ -268,16 +258,16 @@ impl Queue {
         taken.collect()
     }
 
-    fn take_followers(&mut self, room: &mut usize) -> Vec<FollowersEntry> {
+    fn take_followers(&mut self, bytes_left: &mut usize) -> Vec<FollowersEntry> {
         let mut followers = Vec::new();
-        let mut empty = *room == ENTRY_BYTES_MAX;
+        let mut empty = *bytes_left == ENTRY_BYTES_MAX;
         while let Some(next) = self.followers.front() {
-            if next.entry.len() > *room && !empty {
+            if next.entry.len() > *bytes_left && !empty {
                 break;
             }
             let Some(entry) = self.followers.pop_front() else { break };
             empty = false;
-            *room = room.saturating_sub(entry.entry.len());
+            *bytes_left = bytes_left.saturating_sub(entry.entry.len());
             self.followers_bytes -= entry.entry.len();
             followers.push(entry);
         }
@@ -289,7 +279,7 @@ impl Queue {
         self.leaderless = true;
         // A time in the past would make the proposer check again and again, without a pause, until there is a leader.
         self.not_before = None;
-        self.called = false;
+        self.is_awake = false;
     }
 
     /// Takes all entries that followers have forwarded, because this member does not lead.
@@ -333,7 +323,12 @@ impl Queue {
         batch.state = BatchState::ToSend;
         batch.position = None;
         self.to_send += 1;
-        if mem::take(&mut batch.holds_slot) {
+        self.release(sequence);
+    }
+
+    /// Frees the slot of a batch that is not in flight any more, so that other batches can be sent.
+    pub(super) fn release(&mut self, sequence: u64) {
+        if self.batches.get_mut(&sequence).is_some_and(|batch| mem::take(&mut batch.holds_slot)) {
             self.slots_taken -= 1;
         }
     }
@@ -341,15 +336,6 @@ impl Queue {
     /// Frees the slot of a leader's entry that was applied, refused or lost.
     pub(super) fn free_slot(&mut self) {
         self.slots_taken -= 1;
-    }
-
-    /// Frees the slot of a batch whose outcome became unknown, so that other batches can be sent.
-    pub(super) fn release(&mut self, sequence: u64) {
-        if let Some(batch) = self.batches.get_mut(&sequence)
-            && mem::take(&mut batch.holds_slot)
-        {
-            self.slots_taken -= 1;
-        }
     }
 
     fn remove(&mut self, sequence: u64) -> Option<Batch> {
@@ -374,7 +360,8 @@ impl Queue {
         &mut self,
         sequence: u64,
         outcomes: Vec<Result<PartialReply, CommandError>>,
-        (committed, applied): (Duration, Duration),
+        committed: Duration,
+        applied: Duration,
         answers: &mut Answers,
     ) {
         let Some(batch) = self.remove(sequence) else { return };
@@ -425,12 +412,12 @@ impl Queue {
         answers: &mut Answers,
     ) {
         let Some(batch) = self.batches.get(&sequence) else { return };
-        let is_refused = |place: usize| refused.iter().any(|refused| *refused as usize == place);
+        let is_refused = |index: usize| refused.iter().any(|refused| *refused as usize == index);
         if !(0..batch.waiters.len()).any(is_refused) {
             return self.fail(sequence, error, answers);
         }
-        for (place, request) in self.dissolve(sequence).into_iter().rev() {
-            if is_refused(place) {
+        for (index, request) in self.dissolve(sequence).into_iter().rev() {
+            if is_refused(index) {
                 self.forget(request.waiter.bytes);
                 answers.0.push((request.waiter.answer, Err(error.clone())));
             } else {
@@ -462,14 +449,13 @@ impl Queue {
     /// Removes a batch, and returns the requests whose clients still wait, each with its position.
     fn dissolve(&mut self, sequence: u64) -> Vec<(usize, Request)> {
         let Some(batch) = self.remove(sequence) else { return Vec::new() };
-        let entry = Entry::decode(batch.entry).expect("the batch was encoded here");
-        let commands: Vec<_> = entry.batches.into_iter().flat_map(|batch| batch.commands).collect();
+        let commands: Vec<_> = codec::commands(&batch.entry).collect();
         assert_eq!(commands.len(), batch.waiters.len(), "batch {sequence}: one command a request");
         let mut requests = Vec::with_capacity(commands.len());
-        for (place, (waiter, command)) in batch.waiters.into_iter().zip(commands).enumerate() {
+        for (index, (waiter, command)) in batch.waiters.into_iter().zip(commands).enumerate() {
             let Some(waiter) = waiter else { continue };
             let (sender, kind) = (Sender::of(&command), command.kind());
-            requests.push((place, Request { sender, kind, bytes: command.request, waiter }));
+            requests.push((index, Request { sender, kind, bytes: command.request, waiter }));
         }
         requests
     }
@@ -492,23 +478,21 @@ impl Queue {
             // This error tells the caller that the request was never sent.
             answers.0.push((request.waiter.answer, Err(ProposeError::TooManyRequests)));
         }
-        let mut given_up = Vec::new();
+        // A batch that was sent keeps its gaps, so that outcomes still find their clients. It goes with its last one.
+        let mut abandoned = Vec::new();
         let mut expired = Vec::new();
         for (sequence, batch) in &mut self.batches {
-            for waiter in &mut batch.waiters {
-                if waiter.as_ref().is_some_and(|waiter| waiter.since <= before) {
-                    expired.extend(waiter.take());
-                }
-            }
+            let waiters = batch.waiters.iter_mut();
+            expired.extend(waiters.filter_map(|it| it.take_if(|waiter| waiter.since <= before)));
             if batch.waiters.iter().all(Option::is_none) {
-                given_up.push(*sequence);
+                abandoned.push(*sequence);
             }
         }
         for waiter in expired {
             self.forget(waiter.bytes);
             answers.0.push((waiter.answer, Err(error(waiter.since))));
         }
-        for sequence in given_up {
+        for sequence in abandoned {
             self.remove(sequence);
         }
     }
@@ -524,7 +508,9 @@ impl Queue {
             let waiters = batch.waiters.into_iter().flatten();
             answers.0.extend(waiters.map(|waiter| (waiter.answer, Err(ProposeError::Stopped))));
         }
-        (self.requests, self.bytes, self.to_send) = (0, 0, 0);
+        self.requests = 0;
+        self.bytes = 0;
+        self.to_send = 0;
         // The followers get no answer, so that they do not send again what may be in the log.
         self.take_all_followers();
     }

@@ -11,15 +11,16 @@ use kvorum_types::MemberId;
 /// The most holders that are remembered. Anybody can call a plain port.
 const HOLDERS_MAX: usize = 16;
 
-/// Each holder with its peer URL, which is empty if it has called without naming one.
+/// Each holder with its peer URL, unless it has called without naming one.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(super) struct Holders(BTreeMap<MemberId, String>);
+pub(super) struct Holders(BTreeMap<MemberId, Option<String>>);
 
 impl Holders {
     /// Reads the lines that [`fmt::Display`] writes.
     pub(super) fn parse(text: &str) -> Holders {
         let holder = |(id, url): (&str, &str)| {
-            Some((MemberId(u64::from_str_radix(id, 16).ok()?), url.to_owned()))
+            let id = MemberId(u64::from_str_radix(id, 16).ok()?);
+            Some((id, (!url.is_empty()).then(|| url.to_owned())))
         };
         Holders(text.lines().filter_map(|line| holder(line.split_once(' ')?)).collect())
     }
@@ -27,22 +28,22 @@ impl Holders {
     pub(super) fn note(&mut self, id: MemberId, url: Option<&str>) {
         if self.0.len() < HOLDERS_MAX || self.0.contains_key(&id) {
             let known = self.0.entry(id).or_default();
-            url.into_iter().for_each(|url| url.clone_into(known));
+            *known = url.map(str::to_owned).or(known.take());
         }
     }
 
     pub(super) fn note_empty(&mut self, url: &str) {
-        self.0.retain(|_, known| known != url);
+        self.0.retain(|_, known| known.as_deref() != Some(url));
     }
 
     /// Forgets a holder without a URL, if an empty newcomer has its id.
     pub(super) fn note_offer(&mut self, id: MemberId) {
-        self.0.retain(|holder, url| *holder != id || !url.is_empty());
+        self.0.retain(|holder, url| *holder != id || url.is_some());
     }
 
     /// The peer URLs that are known.
     pub(super) fn urls(&self) -> impl Iterator<Item = &String> {
-        self.0.values().filter(|url| !url.is_empty())
+        self.0.values().flatten()
     }
 
     pub(super) fn first(&self) -> Option<MemberId> {
@@ -52,7 +53,7 @@ impl Holders {
 
 impl fmt::Display for Holders {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(id, url)| writeln!(f, "{id} {url}"))
+        self.0.iter().try_for_each(|(id, url)| writeln!(f, "{id} {}", url.as_deref().unwrap_or("")))
     }
 }
 

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_policy::membership::joins::Deferral;
 use kvorum_proto::peer::join_reply::Outcome;
-use kvorum_proto::peer::{BootstrapOffer, JoinDeferral, JoinReply, Newcomer};
+use kvorum_proto::peer::{BootstrapOffer, JoinReply, Newcomer};
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
 
-use crate::membership::autopilot::deferral;
-
-/// The most callers that are kept between two looks.
+/// The most callers that are queued until the search takes them. Further ones are dropped, and call again.
 const CALLERS_MAX: usize = 16;
 
 /// Members with data that have called, each with its peer URL if it has named one.
@@ -29,7 +28,7 @@ struct State {
     offer: Option<BootstrapOffer>,
     /// The reason that other newcomers get if this one will never make an offer.
     refusal: Option<&'static str>,
-    /// The callers since the last look.
+    /// The callers that the search has not taken yet.
     callers: Callers,
 }
 
@@ -40,21 +39,20 @@ impl Lobby {
         if let Some(id) = former_id(newcomer) {
             state.note_caller(id, newcomer.peer_urls.first());
         }
-        let outcome = match (state.offer.clone(), state.former) {
-            (Some(offer), _) => Outcome::Offer(offer),
-            (None, Some(id)) => Outcome::Deferral(JoinDeferral {
-                holder_id: id.0,
-                is_unusable: true,
-                ..deferral("it has data that it cannot use")
-            }),
-            // It has not looked at its directory yet.
-            (None, None) if state.id == MemberId::default() => Outcome::Deferral(deferral("")),
-            (None, None) => Outcome::Deferral(JoinDeferral {
-                is_empty: true,
-                ..deferral(state.refusal.unwrap_or_default())
-            }),
-        };
-        JoinReply { outcome: Some(outcome) }
+        if let Some(offer) = state.offer.clone() {
+            return JoinReply { outcome: Some(Outcome::Offer(offer)) };
+        }
+        // Before this newcomer has examined its directory, it has no id and claims nothing.
+        let mut deferral = Deferral::RetrySoon.into_wire();
+        if let Some(id) = state.former {
+            deferral.holder_id = id.0;
+            deferral.is_unusable = true;
+            deferral.reason = "it has data that it cannot use".to_owned();
+        } else if state.id != MemberId::default() {
+            deferral.is_empty = true;
+            deferral.reason.extend(state.refusal);
+        }
+        JoinReply { outcome: Some(Outcome::Deferral(deferral)) }
     }
 
     /// Notes that a member has tried to connect to the member `to` here. Unless that is the newcomer's own id, a cluster
@@ -76,8 +74,9 @@ impl Lobby {
 
     pub(super) fn set(&self, own: &Newcomer, offer: Option<BootstrapOffer>) {
         let mut state = self.state.lock();
-        let offer = offer.filter(|_| state.callers.is_empty());
-        (state.id, state.former, state.offer) = (MemberId(own.member_id), former_id(own), offer);
+        state.offer = offer.filter(|_| state.callers.is_empty());
+        state.id = MemberId(own.member_id);
+        state.former = former_id(own);
     }
 }
 

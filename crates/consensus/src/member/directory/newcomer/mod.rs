@@ -21,6 +21,7 @@
 //! the next bootstrap at the same addresses has another one.
 
 mod holders;
+mod identify;
 mod lobby;
 mod search;
 mod small_files;
@@ -28,34 +29,18 @@ mod verdict;
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_disk::Disk;
-use kvorum_proto::peer::{self, JoinReply, Joined, Newcomer};
-use kvorum_types::{ClusterId, MemberId};
+use kvorum_proto::peer::{JoinReply, Newcomer};
 
-use self::holders::Holders;
-use self::search::{Conclusion, Search};
-use self::small_files::SmallFiles;
-use self::verdict::{Found, Unusable};
-use super::set_aside::OldData;
-use super::{Identity, wal_location};
-use crate::environment::{
-    Autopilot, Decision, FatalError, InitialMember, Runtime, StartError, random,
-};
-use crate::membership::autopilot::known_urls::KnownUrls;
+use super::Identity;
+use crate::environment::{Autopilot, Decision, StartError};
 
+pub use self::identify::identify_by_autopilot;
 pub use self::lobby::Lobby;
 pub(super) use self::verdict::clear_unusable;
 pub use self::verdict::{can_rejoin, is_cured_by_restart, prepare_rejoin};
-
-/// The number of election timeouts after which a failed restore is repeated.
-const RESTORE_RETRY_ELECTIONS: u32 = 10;
-
-/// The number of election timeouts for which an older copy looks for a leader. Then it is judged anew: the other disks may
-/// have been put back too.
-const OLDER_COPY_ELECTIONS: u32 = 20;
 
 /// A starting member with autopilot.
 pub struct Arrival<'a> {
@@ -99,180 +84,4 @@ pub trait JoinPeers: Sync {
 
     /// Shows what the newcomer waits for.
     fn show_wait(&self, reason: &str);
-}
-
-/// Decides the identity of a member with autopilot. For a newcomer that takes until its peers agree.
-pub async fn identify_by_autopilot<R: Runtime>(
-    arrival: &Arrival<'_>,
-    peers: &impl JoinPeers,
-) -> Result<Identity, StartError> {
-    let Arrival { disk, member_dir, wal_dir, .. } = *arrival;
-    let (own, old_data) = (SmallFiles::of(arrival), OldData { disk, member_dir, wal_dir });
-    wal_location::check(disk, member_dir, wal_dir)?;
-    old_data.finish_interrupted().map_err(disk_error)?;
-    own.discard_unfinished_restore().map_err(disk_error)?;
-    let (unusable, id) = match verdict::examine(arrival)? {
-        Found::Usable(cluster, member) => {
-            tracing::info!(%cluster, %member, "starting a member that has a log");
-            // The file is of no use now, and does no harm if it stays.
-            drop(own.save_holders(&Holders::default()));
-            return Ok(stored(cluster, member));
-        }
-        Found::Empty => (None, own.id(new_id::<R>()).map_err(disk_error)?),
-        Found::Unusable(unusable) => (Some(unusable), new_id::<R>()),
-    };
-    if let Some(unusable) = &unusable {
-        tracing::warn!(
-            reason = unusable.reason,
-            "autopilot: this member's data cannot be used: asking to join under a new id, no action needed"
-        );
-    }
-    let Autopilot { name, peer_urls, .. } = arrival.autopilot.clone();
-    let former = unusable.as_ref().map(|it| it.former);
-    let newcomer = Newcomer { member_id: id.0, name, peer_urls, former, ..Newcomer::default() };
-    let finding = Box::pin(find_cluster::<R>(arrival, peers, newcomer, unusable.as_ref()));
-    let found = match unusable.as_ref().filter(|it| it.is_older_copy) {
-        None => finding.await?,
-        Some(Unusable { former, .. }) => {
-            // The next start asks the peers again, whatever ends this one.
-            clear_unusable(disk, member_dir).map_err(disk_error)?;
-            match R::timeout(OLDER_COPY_ELECTIONS * arrival.election_timeout, finding).await {
-                Ok(found) => found?,
-                Err(_) => {
-                    tracing::info!(
-                        "autopilot: no leader has listed this member: asking the peers about its data again"
-                    );
-                    return Ok(stored(ClusterId(former.cluster_id), MemberId(former.member_id)));
-                }
-            }
-        }
-    };
-    let (joined, holders) = match found {
-        Cluster::Restored(identity) => return Ok(identity),
-        Cluster::Joined(joined, holders) => (joined, holders),
-    };
-    if let Some(unusable) = unusable {
-        set_aside(&old_data, &unusable, &joined).map_err(disk_error)?;
-        peers.count(Decision::SetAside);
-    }
-    own.save_id(MemberId(joined.member_id)).map_err(disk_error)?;
-    own.save_holders(&holders).map_err(disk_error)?;
-    KnownUrls::inherit(disk, member_dir, joined.known_urls.clone()).map_err(disk_error)?;
-    let identity = identity_of(joined);
-    let Identity { cluster, member, initialise: is_bootstrap, .. } = identity;
-    if is_bootstrap {
-        tracing::info!(%cluster, %member, "autopilot: bootstrapping a new cluster: all initial members are empty");
-    } else {
-        tracing::info!(%cluster, %member, "autopilot: joining the cluster: it has listed this member");
-    }
-    peers.count(if is_bootstrap { Decision::Bootstrap } else { Decision::Join });
-    Ok(identity)
-}
-
-fn set_aside(old_data: &OldData<'_>, unusable: &Unusable, joined: &Joined) -> io::Result<()> {
-    let kept = match joined.was_removed_by_force && unusable.has_data {
-        true => old_data.preserve(MemberId(joined.member_id))?,
-        false => old_data.give_up(unusable.has_data)?,
-    };
-    tracing::info!(?kept, "autopilot: set the old data aside: this member has a new id");
-    Ok(())
-}
-
-/// The identity of a member that starts on its log.
-fn stored(cluster: ClusterId, member: MemberId) -> Identity {
-    Identity { cluster, member, initial_members: Vec::new(), initialise: false }
-}
-
-/// The cluster of a newcomer.
-enum Cluster {
-    /// The newcomer has restored it from a backup.
-    Restored(Identity),
-    /// It lists the newcomer, or is bootstrapped with it.
-    Joined(Joined, Holders),
-}
-
-async fn find_cluster<R: Runtime>(
-    arrival: &Arrival<'_>,
-    peers: &impl JoinPeers,
-    newcomer: Newcomer,
-    unusable: Option<&Unusable>,
-) -> Result<Cluster, StartError> {
-    let reason = unusable.map(|it| &*it.reason);
-    loop {
-        let holders = SmallFiles::of(arrival).holders().map_err(disk_error)?;
-        let search = Search::new::<R>(arrival, newcomer.clone(), reason, holders);
-        match search.run::<R>(peers).await.map_err(disk_error)? {
-            Conclusion::AllEmpty { joined, needs_backup } if arrival.autopilot.restores => {
-                let identity = identity_of(joined);
-                if let Some(restored) = restore::<R>(arrival, peers, identity, needs_backup).await?
-                {
-                    return Ok(Cluster::Restored(restored));
-                }
-            }
-            Conclusion::AllEmpty { joined, .. } => {
-                return Ok(Cluster::Joined(joined, Holders::default()));
-            }
-            Conclusion::Listed { joined, url } => {
-                let holders = holders_after_join(&joined, &url);
-                return Ok(Cluster::Joined(joined, holders));
-            }
-        }
-    }
-}
-
-/// The member at `url`, which has listed the newcomer. If that is restarted before its first entry, it is empty again, and
-/// still must not bootstrap.
-fn holders_after_join(joined: &Joined, url: &str) -> Holders {
-    let mut holders = Holders::default();
-    let others = || joined.members.iter().filter(|node| node.id != joined.member_id);
-    let replier = others().find(|node| node.peer_urls.iter().any(|it| it == url));
-    if let Some(node) = replier.or(others().next()).filter(|_| !joined.is_bootstrap) {
-        holders.note(MemberId(node.id), Some(url));
-    }
-    holders
-}
-
-/// Restores a new cluster. None after a failure and a pause: the peers are asked again then.
-async fn restore<R: Runtime>(
-    arrival: &Arrival<'_>,
-    peers: &impl JoinPeers,
-    identity: Identity,
-    needs_backup: bool,
-) -> Result<Option<Identity>, StartError> {
-    let own = SmallFiles::of(arrival);
-    own.save_id(identity.member).and_then(|()| own.begin_restore()).map_err(disk_error)?;
-    // A start without autopilot may have left one, under other ids.
-    kvorum_wal::discard_unused(arrival.disk, arrival.wal_dir)?;
-    if let Err(error) = peers.restore(&identity, needs_backup).await {
-        own.discard_unfinished_restore().map_err(disk_error)?;
-        tracing::error!(
-            error,
-            "autopilot: all initial members are empty, and no backup can be restored: retrying; see the error"
-        );
-        peers.show_wait(&format!("no backup can be restored: {error}"));
-        R::sleep(RESTORE_RETRY_ELECTIONS * arrival.election_timeout).await;
-        return Ok(None);
-    }
-    own.end_restore().map_err(disk_error)?;
-    peers.count(Decision::Bootstrap);
-    Ok(Some(Identity { initial_members: Vec::new(), initialise: false, ..identity }))
-}
-
-fn identity_of(joined: Joined) -> Identity {
-    let (cluster, member) = (ClusterId(joined.cluster_id), MemberId(joined.member_id));
-    let initial = |it: peer::Node| InitialMember {
-        id: MemberId(it.id),
-        name: it.name,
-        peer_urls: it.peer_urls,
-    };
-    let initial_members = joined.members.into_iter().map(initial).collect();
-    Identity { cluster, member, initial_members, initialise: joined.is_bootstrap }
-}
-
-fn new_id<R: Runtime>() -> MemberId {
-    MemberId(random::<R>().max(1))
-}
-
-fn disk_error(error: io::Error) -> StartError {
-    StartError::Fatal(FatalError::Log(Arc::new(error)))
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use kvorum_policy::membership::newcomer::{self, Answer, NewCluster};
 use kvorum_proto::peer::join_reply::Outcome;
 use kvorum_proto::peer::{self, BootstrapOffer, JoinDeferral, Joined, Newcomer};
 use kvorum_types::MemberId;
@@ -12,8 +13,8 @@ use prost::Message;
 
 use super::holders::Holders;
 use super::small_files::SmallFiles;
-use super::{Arrival, JoinPeers, new_id};
-use crate::environment::{Clock, Runtime};
+use super::{Arrival, JoinPeers};
+use crate::environment::{Clock, Runtime, random};
 
 /// The number of requests to each peer in an election timeout.
 const REQUESTS_PER_ELECTION: u32 = 10;
@@ -31,18 +32,6 @@ pub(super) enum Conclusion {
     Listed { joined: Joined, url: String },
     /// `needs_backup` is true if an initial member must not start empty.
     AllEmpty { joined: Joined, needs_backup: bool },
-}
-
-/// The last answer of one URL.
-enum Answer {
-    Offer(BootstrapOffer),
-    /// Another newcomer without data makes no offer, for this reason or for a moment.
-    Empty(String),
-    /// Another newcomer has data that it cannot use.
-    Unusable(String),
-    /// A member with data has deferred the newcomer, for this reason or for a moment.
-    Deferred(String),
-    Failed(String),
 }
 
 /// A newcomer's requests, and their answers so far.
@@ -79,7 +68,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Asks each peer again and again, so that a silent one delays no other.
+    /// Asks each peer again and again, so that an unresponsive one delays no other.
     pub(super) async fn run<R: Runtime>(
         mut self,
         peers: &impl JoinPeers,
@@ -100,6 +89,7 @@ impl<'a> Search<'a> {
             if self.are_all_listed_newcomers() {
                 more_urls.extend(self.holders.urls().cloned());
             }
+            // Each URL has one request in flight, which is repeated after its answer.
             for url in more_urls.drain(..) {
                 if urls.len() < URLS_MAX && urls.insert(url.clone()) {
                     asking.push(ask(url, self.newcomer.clone(), Duration::ZERO));
@@ -119,7 +109,7 @@ impl<'a> Search<'a> {
                 Ok(Some(Outcome::Deferral(deferral))) => {
                     self.note(&url, &deferral);
                     more_urls.extend(deferral.peer_urls);
-                    match deferral.reason {
+                    match Some(deferral.reason).filter(|reason| !reason.is_empty()) {
                         reason if deferral.is_empty => Answer::Empty(reason),
                         reason if deferral.is_unusable => Answer::Unusable(reason),
                         reason => Answer::Deferred(reason),
@@ -127,9 +117,9 @@ impl<'a> Search<'a> {
                 }
                 Ok(Some(Outcome::IsRemoved(_))) => {
                     self.newcomer.member_id = new_id::<R>().0;
-                    Answer::Deferred(String::new())
+                    Answer::Deferred(None)
                 }
-                Ok(None) => Answer::Deferred(String::new()),
+                Ok(None) => Answer::Deferred(None),
                 Err(error) => Answer::Failed(error.to_string()),
             };
             asking.push(ask(url.clone(), self.newcomer.clone(), pause));
@@ -138,7 +128,7 @@ impl<'a> Search<'a> {
     }
 
     /// True if every other initial member has answered as a newcomer. Only then are members asked that have merely called:
-    /// the caller may be a copy of the cluster, and a silent initial member the original.
+    /// the caller may be a copy of the cluster, and an unresponsive initial member the original.
     fn are_all_listed_newcomers(&self) -> bool {
         let is_newcomer = |url: &String| {
             let answer = self.answers.get(url);
@@ -220,39 +210,17 @@ impl<'a> Search<'a> {
 
     /// The new cluster, if this member is an initial one, all of these are empty, and nobody has answered otherwise.
     fn bootstrap(&self, own: &BootstrapOffer) -> Option<Conclusion> {
-        if own.restores && own.initial_names.first() != Some(&self.newcomer.name) {
-            return None;
-        }
-        let mut offers = vec![own];
-        for (url, answer) in &self.answers {
-            match answer {
-                Answer::Offer(offer)
-                    if (&offer.initial_names, offer.restores)
-                        == (&own.initial_names, own.restores) =>
-                {
-                    offers.push(offer)
-                }
-                Answer::Offer(_) | Answer::Failed(_) => {}
-                Answer::Empty(_) if !self.is_listed(url) => {}
-                Answer::Empty(_) | Answer::Unusable(_) | Answer::Deferred(_) => return None,
-            }
-        }
-        let nodes = || offers.iter().filter_map(|offer| offer.member.as_ref());
-        let node = |name: &String| nodes().find(|node| node.name == *name).cloned();
-        let mut members: Vec<peer::Node> =
-            own.initial_names.iter().map(node).collect::<Option<_>>()?;
-        members.sort_by_key(|node| node.id);
-        if members.iter().zip(members.iter().skip(1)).any(|(one, next)| one.id == next.id) {
-            return None;
-        }
-        let member_id = members.iter().find(|node| node.id == self.newcomer.member_id)?.id;
+        let NewCluster { members, needs_backup } =
+            newcomer::bootstrap(own, &self.answers, |url| self.is_listed(url))?;
+        let member_id = self.newcomer.member_id;
+        // Every initial member computes the same cluster id from the same offers.
         let mix = |id: u64, node: &peer::Node| {
             id ^ node.id ^ u64::from(crc32c::crc32c(&node.encode_to_vec()))
         };
         let cluster_id = members.iter().fold(0, mix).max(1);
         let joined =
             Joined { cluster_id, member_id, members, is_bootstrap: true, ..Joined::default() };
-        Some(Conclusion::AllEmpty { joined, needs_backup: offers.iter().any(|it| it.needs_backup) })
+        Some(Conclusion::AllEmpty { joined, needs_backup })
     }
 
     /// The reason why this member offers no bootstrap.
@@ -300,16 +268,15 @@ impl<'a> Search<'a> {
             Answer::Offer(_) => {
                 Some(format!("{url}: it is empty, and has another --initial-cluster"))
             }
-            Answer::Empty(reason) | Answer::Deferred(reason) if reason.is_empty() => None,
-            Answer::Empty(reason)
-            | Answer::Unusable(reason)
-            | Answer::Deferred(reason)
-            | Answer::Failed(reason) => Some(format!("{url}: {reason}")),
+            Answer::Empty(reason) | Answer::Unusable(reason) | Answer::Deferred(reason) => {
+                reason.as_ref().map(|reason| format!("{url}: {reason}"))
+            }
+            Answer::Failed(reason) => Some(format!("{url}: {reason}")),
         };
         let mut reasons: Vec<String> = self.answers.iter().filter_map(describe).collect();
         let now = self.clock.now();
         let is_deferred = |(url, answer): (&String, &Answer)| {
-            self.is_listed(url) && matches!(answer, Answer::Deferred(reason) if !reason.is_empty())
+            self.is_listed(url) && matches!(answer, Answer::Deferred(Some(_)))
         };
         if !self.answers.iter().any(is_deferred) {
             reasons.extend(self.obstacle());
@@ -324,4 +291,8 @@ impl<'a> Search<'a> {
             );
         }
     }
+}
+
+pub(super) fn new_id<R: Runtime>() -> MemberId {
+    MemberId(random::<R>().max(1))
 }

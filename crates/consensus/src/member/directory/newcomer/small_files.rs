@@ -9,8 +9,9 @@ use kvorum_wal::{Identity, OpenError};
 
 use super::Arrival;
 use super::holders::Holders;
+use crate::environment::small_file::{self, remove};
 use crate::health::start_records;
-use crate::member::directory::member_files::{self, HOLDERS, ID, RESTORING, remove};
+use crate::member::directory::member_files::{self, HOLDERS, ID, RESTORING};
 
 /// The small files in the directory of a member with autopilot.
 pub(super) struct SmallFiles<'a> {
@@ -91,7 +92,7 @@ impl<'a> SmallFiles<'a> {
     }
 
     fn read(&self, name: &str) -> io::Result<Option<String>> {
-        member_files::read(self.disk, &self.member_dir.join(name))
+        small_file::read_text(self.disk, &self.member_dir.join(name))
     }
 }
 

@@ -1,23 +1,20 @@
-//! Decides whether a member with autopilot can use its data.
+//! Gathers the facts that decide whether a member with autopilot can use its data.
 
 use std::io;
 use std::path::Path;
 
 use kvorum_disk::{Disk, write_atomically};
 use kvorum_machine::{self as machine, LogEvidence};
+use kvorum_policy::membership::newcomer::{self, Facts, OLDER_COPY, Verdict};
 use kvorum_proto::peer::FormerIdentity;
-use kvorum_types::{ClusterId, MemberId};
 use kvorum_wal::OpenError;
 
+use super::Arrival;
 use super::small_files::readable_identity;
-use super::{Arrival, disk_error};
-use crate::environment::{Autopilot, FatalError, StartError};
-use crate::member::directory::member_files::{self, UNUSABLE};
+use crate::environment::{Autopilot, FatalError, StartError, disk_error, small_file};
+use crate::member::directory::member_files::UNUSABLE;
 use crate::member::directory::wal_location;
 use crate::membership::admission::old_copy;
-
-/// The beginning of the reason for an older copy.
-const OLDER_COPY: &str = "it is an older copy";
 
 /// True if a member cannot start on its data, but may under a new id.
 pub fn can_rejoin(autopilot: &Autopilot, error: &StartError) -> bool {
@@ -44,7 +41,7 @@ pub fn prepare_rejoin(
 
 /// Lets the next start judge the data anew.
 pub(in super::super) fn clear_unusable(disk: &dyn Disk, member_dir: &Path) -> io::Result<()> {
-    member_files::remove(disk, &member_dir.join(UNUSABLE))
+    small_file::remove(disk, &member_dir.join(UNUSABLE))
 }
 
 fn reason_of(error: &StartError) -> Option<String> {
@@ -77,25 +74,8 @@ fn reason_of_fatal(error: &FatalError) -> Option<String> {
     }
 }
 
-/// The content of a member's directories.
-pub(super) enum Found {
-    Usable(ClusterId, MemberId),
-    /// No vote, no entry and no state.
-    Empty,
-    Unusable(Unusable),
-}
-
-pub(super) struct Unusable {
-    pub(super) reason: String,
-    pub(super) former: FormerIdentity,
-    /// False if the directories hold nothing worth keeping.
-    pub(super) has_data: bool,
-    /// True if the data is intact, and only the peers have newer.
-    pub(super) is_older_copy: bool,
-}
-
 /// Changes no file.
-pub(super) fn examine(arrival: &Arrival<'_>) -> Result<Found, StartError> {
+pub(super) fn examine(arrival: &Arrival<'_>) -> Result<Verdict, StartError> {
     let Arrival { disk, member_dir, wal_dir, .. } = *arrival;
     let stored = readable_identity(disk, wal_dir).map_err(disk_error)?;
     let (has_data, damage) = match has_data(arrival) {
@@ -103,21 +83,15 @@ pub(super) fn examine(arrival: &Arrival<'_>) -> Result<Found, StartError> {
         Err(error) if can_rejoin(arrival.autopilot, &error) => (true, reason_of(&error)),
         Err(error) => return Err(error),
     };
-    let marked = member_files::read(disk, &member_dir.join(UNUSABLE)).map_err(disk_error)?;
-    // Version 0.3.0 took a lower run number for an older copy, and saved no evidence.
-    let has_evidence = disk.exists(&member_dir.join(old_copy::FILE)).map_err(disk_error)?;
-    let marked = marked.filter(|reason| has_evidence || !reason.starts_with(OLDER_COPY));
-    let reason = damage.or(marked).or(arrival.failure.and_then(reason_of));
-    let (cluster, member) = stored.map(|it| (it.cluster, it.member)).unwrap_or_default();
-    let former = FormerIdentity { cluster_id: cluster.0, member_id: member.0 };
-    Ok(match reason {
-        Some(reason) => {
-            let is_older_copy = reason.starts_with(OLDER_COPY) && stored.is_some();
-            Found::Unusable(Unusable { reason, former, has_data, is_older_copy })
-        }
-        None if has_data => Found::Usable(cluster, member),
-        None => Found::Empty,
-    })
+    Ok(newcomer::judge(Facts {
+        stored: stored
+            .map(|it| FormerIdentity { cluster_id: it.cluster.0, member_id: it.member.0 }),
+        has_data,
+        damage,
+        marked: small_file::read_text(disk, &member_dir.join(UNUSABLE)).map_err(disk_error)?,
+        has_evidence: disk.exists(&member_dir.join(old_copy::FILE)).map_err(disk_error)?,
+        failure: arrival.failure.and_then(reason_of),
+    }))
 }
 
 fn has_data(arrival: &Arrival<'_>) -> Result<bool, StartError> {
@@ -133,6 +107,8 @@ mod tests {
 
     use kvorum_disk::FaultyDisk;
     use kvorum_mvcc::MissingRecord;
+    use kvorum_policy::membership::newcomer::Unusable;
+    use kvorum_types::{ClusterId, MemberId};
     use kvorum_wal::{Options, Vote, Wal};
 
     use super::super::Lobby;
@@ -177,7 +153,7 @@ mod tests {
         disk
     }
 
-    fn found(disk: &FaultyDisk, names: &str) -> Result<Found, StartError> {
+    fn found(disk: &FaultyDisk, names: &str) -> Result<Verdict, StartError> {
         examine(&Arrival {
             disk,
             member_dir: Path::new(MEMBER_DIR),
@@ -191,12 +167,12 @@ mod tests {
 
     fn unusable(disk: &FaultyDisk) -> Option<Unusable> {
         match found(disk, "abc").unwrap() {
-            Found::Unusable(unusable) => Some(unusable),
-            Found::Usable(cluster, member) => {
+            Verdict::Unusable(unusable) => Some(unusable),
+            Verdict::Usable(cluster, member) => {
                 assert_eq!((cluster, member), (ClusterId(7), MemberId(1)));
                 None
             }
-            Found::Empty => panic!("the disk has data"),
+            Verdict::Empty => panic!("the disk has data"),
         }
     }
 
@@ -226,7 +202,7 @@ mod tests {
 
     #[test]
     fn the_reason_for_a_stop_holds_at_the_next_start_until_it_is_cleared() {
-        assert!(matches!(found(&FaultyDisk::new(), "abc"), Ok(Found::Empty)));
+        assert!(matches!(found(&FaultyDisk::new(), "abc"), Ok(Verdict::Empty)));
         let disk = disk_with_a_vote();
         let member_dir = Path::new(MEMBER_DIR);
         prepare_rejoin(&disk, member_dir, &autopilot("a"), &FatalError::Removed);

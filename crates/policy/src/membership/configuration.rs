@@ -47,22 +47,27 @@
 //!
 //! Its vote counts until it has been removed from openraft's configuration. In a cluster of two, a leader that has lost
 //! the other member could neither commit the new configuration nor be elected again. So a removed member runs on until
-//! that step is done (`removal`).
+//! that step is done.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use kvorum_machine as machine;
-
-use crate::peers::messages::{Membership, Node};
+use super::Member;
 
 /// One step that brings openraft's configuration closer to the members. Its text says what the leader is doing.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) enum Step {
+pub enum Step {
+    /// Leaves a joint configuration.
     Finish,
+    /// Removes a voter or a learner.
     Remove(u64),
-    Add(u64, Node),
-    UpdateUrls(u64, Node),
+    /// Adds a learner with these peer URLs.
+    Add(u64, Vec<String>),
+    /// Replaces the peer URLs of a node.
+    UpdateUrls(u64, Vec<String>),
+    /// Gives a learner its vote.
     Promote(u64),
+    /// Hands over, so that the next leader can remove this one.
     TransferLeadership,
 }
 
@@ -87,42 +92,52 @@ impl fmt::Display for Step {
     }
 }
 
-/// openraft's configuration (`membership`) and the members in the state machine, which it is to match.
-pub(super) struct ConfigDiff<'a> {
-    pub(super) me: u64,
-    pub(super) membership: &'a Membership,
-    pub(super) members: &'a [machine::Member],
+/// The Raft configuration, and the members in the state machine, which it is to match.
+#[derive(Clone)]
+pub struct ConfigDiff {
+    /// The id of the member that compares them.
+    pub me: u64,
+    /// The members.
+    pub members: Vec<Member>,
+    /// The peer URLs of the configuration's voters and learners.
+    pub nodes: BTreeMap<u64, Vec<String>>,
+    /// The configuration's voters.
+    pub voters: BTreeSet<u64>,
+    /// True for a joint configuration. Its `voters` are those of both halves.
+    pub is_joint: bool,
 }
 
-impl ConfigDiff<'_> {
-    pub(super) fn member(&self, id: u64) -> Option<&machine::Member> {
+impl ConfigDiff {
+    /// The listed member with this id.
+    pub fn member(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id.0 == id)
     }
 
-    pub(super) fn is_voter(&self, id: u64) -> bool {
-        self.membership.voter_ids().any(|voter| voter == id)
+    /// True if `id` has a vote in the configuration.
+    pub fn is_voter(&self, id: u64) -> bool {
+        self.voters.contains(&id)
     }
 
     /// True if the voters that respond are a majority without `id`, or if `id` has no vote.
-    pub(super) fn can_lose(&self, id: u64, is_heard: impl Fn(u64) -> bool) -> bool {
-        let left = || self.membership.voter_ids().filter(|voter| *voter != id);
+    pub fn can_lose(&self, id: u64, is_heard: impl Fn(u64) -> bool) -> bool {
+        let left = || self.voters.iter().copied().filter(|voter| *voter != id);
         !self.is_voter(id) || left().filter(|id| is_heard(*id)).count() > left().count() / 2
     }
 
     /// True if the voters that respond would be a majority with one more voter that does not.
-    pub(super) fn can_gain(&self, is_heard: impl Fn(u64) -> bool) -> bool {
-        let voters = || self.membership.voter_ids();
+    pub fn can_gain(&self, is_heard: impl Fn(u64) -> bool) -> bool {
+        let voters = || self.voters.iter().copied();
         voters().filter(|id| is_heard(*id)).count() > voters().count().div_ceil(2)
     }
 
     /// The listed voters that have no vote in openraft's configuration yet.
-    pub(super) fn waiting_voters(&self) -> impl Iterator<Item = &machine::Member> {
+    pub fn waiting_voters(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| !member.is_learner && !self.is_voter(member.id.0))
     }
 
     /// True if one of the waiting voters is to get its vote whether it keeps up or not.
-    pub(super) fn is_vote_due(&self) -> bool {
-        let staying = self.membership.voter_ids().filter(|id| self.member(*id).is_some()).count();
+    pub fn is_vote_due(&self) -> bool {
+        let staying = self.voters.iter().copied().filter(|id| self.member(*id).is_some()).count();
         match self.waiting_voters().count() {
             0 => false,
             1 => staying.is_multiple_of(2),
@@ -131,17 +146,17 @@ impl ConfigDiff<'_> {
     }
 
     /// True if a removed member still has a vote.
-    pub(super) fn has_removed_voter(&self) -> bool {
-        self.membership.voter_ids().any(|id| self.member(id).is_none())
+    pub fn has_removed_voter(&self) -> bool {
+        self.voters.iter().copied().any(|id| self.member(id).is_none())
     }
 
     /// The next step that can be taken now, if any.
-    pub(super) fn step(
+    pub fn step(
         &self,
         is_heard: impl Fn(u64) -> bool,
         keeps_up: impl Fn(u64) -> bool,
     ) -> Option<Step> {
-        if self.membership.get_joint_config().len() > 1 {
+        if self.is_joint {
             return Some(Step::Finish);
         }
         if self.members.is_empty() {
@@ -149,42 +164,37 @@ impl ConfigDiff<'_> {
             return None;
         }
         let removed = || self.removed().filter(|id| self.can_lose(*id, &is_heard));
-        let silent =
-            removed().find(|id| !is_heard(*id) || self.is_displaced(*id)).map(Step::Remove);
+        let gone = removed().find(|id| !is_heard(*id) || self.is_displaced(*id)).map(Step::Remove);
         let vote = || self.to_promote(&is_heard, &keeps_up).map(Step::Promote);
         let drop = || removed().next().map(Step::Remove);
-        let step = silent.or_else(|| self.to_add_or_update()).or_else(vote).or_else(drop);
+        let step = gone.or_else(|| self.to_add_or_update()).or_else(vote).or_else(drop);
         step.or_else(|| self.must_transfer().then_some(Step::TransferLeadership))
     }
 
     /// Other nodes in openraft's configuration that are no longer members. Never includes the last voter.
     fn removed(&self) -> impl Iterator<Item = u64> {
         let is_gone = |id: &u64| {
-            let leaves_none = self.membership.voter_ids().eq([*id]);
+            let leaves_none = self.voters.iter().copied().eq([*id]);
             *id != self.me && self.member(*id).is_none() && !leaves_none
         };
-        self.membership.nodes().map(|(id, _)| *id).filter(is_gone)
+        self.nodes.keys().copied().filter(is_gone)
     }
 
     /// True if a member has a peer URL of this removed node. The node is gone then, however lately it was heard, and must
     /// not count for the quorum beside its successor.
     fn is_displaced(&self, id: u64) -> bool {
         let mut taken = self.members.iter().flat_map(|member| &member.peer_urls);
-        self.membership
-            .get_node(&id)
-            .is_some_and(|node| taken.any(|url| node.peer_urls.contains(url)))
+        self.nodes.get(&id).is_some_and(|urls| taken.any(|url| urls.contains(url)))
     }
 
     /// The step for a member that openraft does not know, or knows with other peer URLs.
     fn to_add_or_update(&self) -> Option<Step> {
         self.members.iter().find_map(|member| {
-            let (id, peer_urls) = (member.id.0, member.peer_urls.clone());
-            match self.membership.get_node(&id) {
-                None => Some(Step::Add(id, Node { peer_urls, name: String::new() })),
-                Some(node) if node.peer_urls != peer_urls => {
-                    Some(Step::UpdateUrls(id, Node { peer_urls, name: node.name.clone() }))
-                }
-                Some(_) => None,
+            let id = member.id.0;
+            let urls = member.peer_urls.clone();
+            match self.nodes.get(&id) {
+                None => Some(Step::Add(id, urls)),
+                Some(known) => (*known != urls).then_some(Step::UpdateUrls(id, urls)),
             }
         })
     }
@@ -195,8 +205,7 @@ impl ConfigDiff<'_> {
         is_heard: impl Fn(u64) -> bool,
         keeps_up: impl Fn(u64) -> bool,
     ) -> Option<u64> {
-        let is_ready =
-            |member: &&machine::Member| !member.client_urls.is_empty() && keeps_up(member.id.0);
+        let is_ready = |member: &&Member| member.has_started && keeps_up(member.id.0);
         let due = || {
             let best = self.waiting_voters().max_by_key(|member| is_heard(member.id.0));
             best.filter(|_| self.is_vote_due() && self.can_gain(&is_heard))
@@ -205,14 +214,13 @@ impl ConfigDiff<'_> {
     }
 
     fn must_transfer(&self) -> bool {
-        let others = self.membership.voter_ids().any(|id| id != self.me);
+        let others = self.voters.iter().copied().any(|id| id != self.me);
         others && self.is_voter(self.me) && self.member(self.me).is_none()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
 
     use kvorum_types::MemberId;
 
@@ -222,32 +230,28 @@ mod tests {
         vec![format!("http://{id}")]
     }
 
-    fn node(id: u64) -> Node {
-        Node { peer_urls: url(id), name: String::new() }
+    fn membership(voters: &[u64], learners: &[u64]) -> ConfigDiff {
+        let nodes = voters.iter().chain(learners).map(|id| (*id, url(*id))).collect();
+        let voters = voters.iter().copied().collect();
+        ConfigDiff { me: 1, members: Vec::new(), nodes, voters, is_joint: false }
     }
 
-    fn membership(voters: &[u64], learners: &[u64]) -> Membership {
-        let nodes = voters.iter().chain(learners).map(|id| (*id, node(*id)));
-        let nodes = nodes.collect::<BTreeMap<_, _>>();
-        Membership::new(vec![voters.iter().copied().collect()], nodes).expect("voters are nodes")
-    }
-
-    fn members(voters: &[u64], learners: &[u64]) -> Vec<machine::Member> {
-        let member = |id: &u64, is_learner| machine::Member {
+    fn members(voters: &[u64], learners: &[u64]) -> Vec<Member> {
+        let member = |id: &u64, is_learner| Member {
             id: MemberId(*id),
             peer_urls: url(*id),
             is_learner,
-            client_urls: url(*id),
-            ..machine::Member::default()
+            has_started: true,
+            ..Member::default()
         };
         let voters = voters.iter().map(|id| member(id, false));
         voters.chain(learners.iter().map(|id| member(id, true))).collect()
     }
 
     /// The next step of leader 1, if all members but `silent` respond and keep up.
-    fn step(membership: &Membership, members: &[machine::Member], silent: &[u64]) -> Option<Step> {
+    fn step(membership: &ConfigDiff, members: &[Member], silent: &[u64]) -> Option<Step> {
         let heard = |id: u64| !silent.contains(&id);
-        ConfigDiff { me: 1, membership, members }.step(heard, heard)
+        ConfigDiff { members: members.to_vec(), ..membership.clone() }.step(heard, heard)
     }
 
     #[test]
@@ -259,7 +263,7 @@ mod tests {
     #[test]
     fn a_new_voter_is_a_learner_first() {
         let wanted = members(&[1, 2], &[]);
-        assert_eq!(step(&membership(&[1], &[]), &wanted, &[]), Some(Step::Add(2, node(2))));
+        assert_eq!(step(&membership(&[1], &[]), &wanted, &[]), Some(Step::Add(2, url(2))));
         assert_eq!(step(&membership(&[1], &[2]), &wanted, &[2]), None);
         assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
     }
@@ -298,9 +302,9 @@ mod tests {
     #[test]
     fn a_member_that_was_never_started_is_not_promoted() {
         let mut wanted = members(&[1, 2], &[]);
-        wanted[1].client_urls.clear();
+        wanted[1].has_started = false;
         assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), None);
-        wanted[1].client_urls = url(2);
+        wanted[1].has_started = true;
         assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
     }
 
@@ -337,7 +341,7 @@ mod tests {
         assert_eq!(step(&membership(&[1], &[2]), &wanted, &[2]), None);
         assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::Promote(2)));
         assert_eq!(step(&membership(&[1, 2], &[]), &wanted, &[]), Some(Step::TransferLeadership));
-        let dropped = ConfigDiff { me: 2, membership: &membership(&[1, 2], &[]), members: &wanted };
+        let dropped = ConfigDiff { me: 2, members: wanted, ..membership(&[1, 2], &[]) };
         assert_eq!(dropped.step(|_| true, |_| true), Some(Step::Remove(1)));
     }
 
@@ -345,15 +349,12 @@ mod tests {
     fn a_member_that_moved_keeps_its_role() {
         let mut wanted = members(&[1], &[2]);
         wanted[1].peer_urls = url(7);
-        let moved = Node { peer_urls: url(7), name: String::new() };
-        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::UpdateUrls(2, moved)));
+        assert_eq!(step(&membership(&[1], &[2]), &wanted, &[]), Some(Step::UpdateUrls(2, url(7))));
     }
 
     #[test]
     fn an_unfinished_change_is_finished_first() {
-        let configs = vec![BTreeSet::from([1, 2]), BTreeSet::from([1, 2, 3])];
-        let nodes = [1, 2, 3].map(|id| (id, node(id))).into_iter().collect::<BTreeMap<_, _>>();
-        let joint = Membership::new(configs, nodes).expect("voters are nodes");
+        let joint = ConfigDiff { is_joint: true, ..membership(&[1, 2, 3], &[]) };
         assert_eq!(step(&joint, &members(&[1, 2], &[]), &[]), Some(Step::Finish));
     }
 }

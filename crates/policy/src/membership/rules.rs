@@ -1,36 +1,48 @@
 //! etcd's rules for changing the members: a change must not leave the cluster without a quorum.
 
-use kvorum_machine as machine;
 use kvorum_types::MemberId;
 
-use super::change::MemberChangeError;
-use crate::environment::ProposeError;
+use super::Member;
+
+/// The reason why a change is refused.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Violation {
+    /// After the change, too few voters would ever have been started.
+    NotEnoughStarted,
+    /// Too few voters have been connected for long enough.
+    Unhealthy,
+    /// The learner has not caught up with the leader.
+    LearnerNotReady,
+    /// An observer never gets a vote.
+    Observer,
+}
 
 /// etcd's rules for changing the members.
-pub(super) struct ChangeRules<'a> {
-    pub(super) members: &'a [machine::Member],
+pub struct ChangeRules<'a> {
+    /// The members before the change.
+    pub members: &'a [Member],
     /// True to refuse changes that could leave the cluster without a quorum.
-    pub(super) is_strict: bool,
+    pub is_strict: bool,
 }
 
 impl ChangeRules<'_> {
-    fn voters(&self) -> impl Iterator<Item = &machine::Member> {
+    fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| !member.is_learner)
     }
 
     /// The number of voters without `without`, and the number of them that have ever started.
     fn counted(&self, without: Option<MemberId>) -> (usize, usize) {
         let counted = || self.voters().filter(|member| Some(member.id) != without);
-        let started = counted().filter(|member| !member.client_urls.is_empty()).count();
+        let started = counted().filter(|member| member.has_started).count();
         (counted().count(), started)
     }
 
     /// Checks the addition of a member.
-    pub(super) fn add(
+    pub fn add(
         &self,
         is_learner: bool,
         is_healthy: impl Fn(MemberId) -> bool,
-    ) -> Result<(), MemberChangeError> {
+    ) -> Result<(), Violation> {
         if !self.is_strict {
             return Ok(());
         }
@@ -38,30 +50,30 @@ impl ChangeRules<'_> {
         // A single member can only grow.
         let is_alone = voters == 1 && started == 1;
         if !is_learner && !is_alone && started < quorum(voters + 1) {
-            return Err(MemberChangeError::NotEnoughStarted);
+            return Err(Violation::NotEnoughStarted);
         }
         // The new member counts as unavailable.
         let healthy = self.voters().filter(|member| is_healthy(member.id)).count();
         match voters == 1 || healthy >= quorum(voters + 1) {
             true => Ok(()),
-            false => Err(MemberChangeError::Unhealthy),
+            false => Err(Violation::Unhealthy),
         }
     }
 
     /// Checks a removal. `is_up` is true if the member answers now.
-    pub(super) fn remove(
+    pub fn remove(
         &self,
         id: MemberId,
         is_up: bool,
         is_healthy: impl Fn(MemberId) -> bool,
-    ) -> Result<(), MemberChangeError> {
+    ) -> Result<(), Violation> {
         let is_learner = self.members.iter().any(|member| member.id == id && member.is_learner);
         if !self.is_strict || is_learner {
             return Ok(());
         }
         let (voters, started) = self.counted(Some(id));
         if started < quorum(voters) {
-            return Err(MemberChangeError::NotEnoughStarted);
+            return Err(Violation::NotEnoughStarted);
         }
         if !is_up {
             // A voter that is down is not missed by any quorum.
@@ -70,26 +82,26 @@ impl ChangeRules<'_> {
         let voters = self.voters().count();
         let healthy = self.voters().filter(|member| is_healthy(member.id)).count();
         match healthy.saturating_sub(1) < quorum(voters.saturating_sub(1)) {
-            true => Err(MemberChangeError::Unhealthy),
+            true => Err(Violation::Unhealthy),
             false => Ok(()),
         }
     }
 
     /// Checks the promotion of a learner.
-    pub(super) fn promote(&self, id: MemberId, is_in_sync: bool) -> Result<(), MemberChangeError> {
+    pub fn promote(&self, id: MemberId, is_in_sync: bool) -> Result<(), Violation> {
         let Some(learner) = self.members.iter().find(|it| it.id == id && it.is_learner) else {
             // The error for this is found when the change is applied.
             return Ok(());
         };
         if learner.is_observer {
-            return Err(ProposeError::Command(machine::CommandError::MemberNotLearner).into());
+            return Err(Violation::Observer);
         }
         if !is_in_sync {
-            return Err(MemberChangeError::LearnerNotReady);
+            return Err(Violation::LearnerNotReady);
         }
         let (voters, started) = self.counted(None);
         if self.is_strict && started + 1 < quorum(voters + 1) {
-            return Err(MemberChangeError::NotEnoughStarted);
+            return Err(Violation::NotEnoughStarted);
         }
         Ok(())
     }
@@ -101,10 +113,10 @@ fn quorum(voters: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::MemberChangeError::{LearnerNotReady, NotEnoughStarted, Unhealthy};
+    use super::Violation::{LearnerNotReady, NotEnoughStarted, Unhealthy};
     use super::*;
 
-    type Checked = Result<(), MemberChangeError>;
+    type Checked = Result<(), Violation>;
 
     #[derive(Clone, Copy)]
     enum Change {
@@ -117,11 +129,11 @@ mod tests {
     /// One letter for each member, whose id is its position. `V` is a healthy voter, `d` one that is down, and `n` one that
     /// has never started. `L` is a learner that is in sync, and `l` one that lags.
     fn check(letters: &str, change: Change, is_strict: bool) -> Checked {
-        let member = |(id, letter)| machine::Member {
+        let member = |(id, letter)| Member {
             id: MemberId(id),
-            client_urls: if letter == 'n' { Vec::new() } else { vec!["http://m:2379".to_owned()] },
+            has_started: letter != 'n',
             is_learner: "Ll".contains(letter),
-            ..machine::Member::default()
+            ..Member::default()
         };
         let members: Vec<_> = (0..).zip(letters.chars()).map(member).collect();
         let is_well = |id: MemberId| letters.as_bytes()[id.0 as usize].is_ascii_uppercase();
@@ -154,10 +166,9 @@ mod tests {
             ("VVnL", Promote(3), Ok(())),
             ("VnnL", Promote(3), Err(NotEnoughStarted)),
         ];
-        let text = |checked: Checked| checked.map_err(|error| error.to_string());
         for (letters, change, expected) in cases {
-            assert_eq!(text(check(letters, change, true)), text(expected), "{letters}");
-            assert_eq!(text(check(letters, change, false)), Ok(()), "{letters}");
+            assert_eq!(check(letters, change, true), expected, "{letters}");
+            assert_eq!(check(letters, change, false), Ok(()), "{letters}");
         }
     }
 

@@ -8,29 +8,37 @@ use std::time::Duration;
 
 use kvorum_types::MemberId;
 
+use super::is_quorum;
+
 /// The number of election timeouts for which a member looks for its own quorum before it yields to a forced one.
 const SEARCH_ELECTIONS: u32 = 5;
 
 /// This member's knowledge of its peers.
-pub(super) struct Facts {
-    pub(super) voters: Vec<MemberId>,
+pub struct Facts {
+    /// The voters of its newest configuration.
+    pub voters: Vec<MemberId>,
     /// The peers whose history has split from this member's.
-    pub(super) split: BTreeSet<MemberId>,
-    pub(super) force: Option<Force>,
-    pub(super) election_timeout: Duration,
+    pub split: BTreeSet<MemberId>,
+    /// Set while a forced peer refuses it.
+    pub force: Option<Force>,
+    /// Its election timeout.
+    pub election_timeout: Duration,
 }
 
 /// A force that has removed this member, and has kept all entries that are applied here.
-pub(super) struct Force {
-    pub(super) by: MemberId,
+pub struct Force {
+    /// The forced peer.
+    pub by: MemberId,
     /// The time since this member learned of it.
-    pub(super) age: Duration,
+    pub age: Duration,
     /// This member, and those that have answered it in that time.
-    pub(super) answered: BTreeSet<MemberId>,
+    pub answered: BTreeSet<MemberId>,
 }
 
+/// The decision to stay or to stop, with the peer that is the reason.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Verdict {
+pub enum Verdict {
+    /// No peer gives a reason to stop yet.
     Stay,
     /// A peer has another history, and the other voters may be a quorum.
     StayApartFrom(MemberId),
@@ -42,19 +50,19 @@ pub(super) enum Verdict {
     YieldToForce(MemberId),
 }
 
-pub(super) fn decide(facts: &Facts) -> Verdict {
+/// Judges the refusals. A split counts before a force.
+pub fn decide(facts: &Facts) -> Verdict {
     let Facts { voters, split, force, election_timeout } = facts;
-    let is_quorum = |counts: &dyn Fn(&MemberId) -> bool| {
-        voters.iter().filter(|id| counts(id)).count() > voters.len() / 2
-    };
     if let Some(peer) = split.first().copied() {
-        return match voters.is_empty() || is_quorum(&|id| !split.contains(id)) {
+        return match voters.is_empty() || is_quorum(voters, |id| !split.contains(&id)) {
             true => Verdict::StayApartFrom(peer),
             false => Verdict::StopAsSplit(peer),
         };
     }
     match force {
-        Some(Force { by, answered, .. }) if is_quorum(&|id| id != by && answered.contains(id)) => {
+        Some(Force { by, answered, .. })
+            if is_quorum(voters, |id| id != *by && answered.contains(&id)) =>
+        {
             Verdict::StayDespiteForce(*by)
         }
         Some(Force { by, age, .. }) if *age >= SEARCH_ELECTIONS * *election_timeout => {

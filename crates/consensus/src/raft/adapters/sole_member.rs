@@ -2,8 +2,8 @@
 //!
 //! A leader that is alone need not ask any other member before it answers such a read: no other member can have
 //! committed anything, and none answers clients. This must end before another vote can count or another member can
-//! answer. So it is revoked here, on the engine's own path into the log, before the entry that adds a member can be
-//! acknowledged, and before a vote for another member is stored. It is granted again only when everything the engine
+//! answer. So it is revoked here, on Raft's own path into the log, before the entry that adds a member can be
+//! acknowledged, and before a vote for another member is stored. It is granted again only when everything Raft
 //! reports agrees with the newest changes in the log.
 //!
 //! Being the only *voter* is not enough. A learner cannot take over without an entry that makes it a voter, but it
@@ -25,7 +25,7 @@ use crate::peers::messages::{Membership, Vote};
 ///
 /// - While `decides_alone()` is true, the newest membership in the log is applied and has this member as its only one,
 ///   and the newest vote is for this member, which leads in its term and has applied an entry of it.
-pub(crate) struct Voters {
+pub(crate) struct SoleMember {
     me: MemberId,
     newest: Mutex<Newest>,
     is_alone: AtomicBool,
@@ -43,12 +43,13 @@ struct Newest {
     saved: Option<Vote>,
 }
 
+#[derive(Default)]
 struct LoggedMembership {
     position: Position,
     only_me: bool,
 }
 
-/// The engine's report while this member leads.
+/// Raft's report while this member leads.
 pub(crate) struct Report<'a> {
     /// The term in which this member leads.
     pub(crate) term: u64,
@@ -60,11 +61,11 @@ pub(crate) struct Report<'a> {
     pub(crate) position: Position,
 }
 
-impl Voters {
+impl SoleMember {
     /// Creates the state; `saved` is the vote that this member has found in its log.
-    pub(crate) fn new(me: MemberId, saved: Option<Vote>) -> Voters {
+    pub(crate) fn new(me: MemberId, saved: Option<Vote>) -> SoleMember {
         let newest = Mutex::new(Newest { saved, ..Newest::default() });
-        Voters { me, newest, is_alone: AtomicBool::new(false), revoked: Notify::new() }
+        SoleMember { me, newest, is_alone: AtomicBool::new(false), revoked: Notify::new() }
     }
 
     pub(crate) fn decides_alone(&self) -> bool {
@@ -93,8 +94,7 @@ impl Voters {
     /// decide alone again before an entry allows it.
     pub(crate) fn log_replaced(&self) {
         let mut newest = self.newest.lock();
-        newest.membership =
-            Some(LoggedMembership { position: Position::default(), only_me: false });
+        newest.membership = Some(LoggedMembership::default());
         self.set_alone(false);
     }
 
@@ -120,15 +120,15 @@ impl Voters {
         self.newest.lock().saved
     }
 
-    /// Handles a report from the engine, which may be older than the newest changes in the log.
+    /// Handles a report from Raft, which may be older than the newest changes in the log.
     pub(crate) fn leads(&self, report: &Report<'_>) {
         let Report { term, applied, membership, position } = *report;
         let mut newest = self.newest.lock();
-        let stands = newest.membership.get_or_insert_with(|| LoggedMembership {
+        let logged = newest.membership.get_or_insert_with(|| LoggedMembership {
             position,
             only_me: self.is_only(membership),
         });
-        let is_member_alone = stands.only_me && stands.position == position;
+        let is_member_alone = logged.only_me && logged.position == position;
         debug_assert!(
             !is_member_alone || self.is_only(membership),
             "the log and the engine disagree on the membership at {position}: {membership}"
@@ -164,14 +164,14 @@ mod tests {
     }
 
     /// Member 1, elected in term 1.
-    fn elected() -> Voters {
-        let watch = Voters::new(MemberId(1), None);
+    fn elected() -> SoleMember {
+        let watch = SoleMember::new(MemberId(1), None);
         watch.voted(&Vote::new(1, 1));
         watch
     }
 
     /// Reports this membership with everything applied. True if the member decides alone after that.
-    fn report(watch: &Voters, position: Position, membership: &Membership) -> bool {
+    fn report(watch: &SoleMember, position: Position, membership: &Membership) -> bool {
         let applied = Position::new(1, 9);
         watch.leads(&Report { term: 1, applied, membership, position });
         watch.decides_alone()
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn nobody_decides_alone_before_an_entry_of_the_own_term_is_applied() {
-        let watch = Voters::new(MemberId(1), None);
+        let watch = SoleMember::new(MemberId(1), None);
         let (membership, position) = (membership(&[1], &[]), Position::new(1, 0));
         let report = |applied| {
             watch.leads(&Report { term: 2, applied, membership: &membership, position });

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kvorum_types::MemberId;
 
-use crate::health::candidacies::{Candidacy, SYNC_SAMPLES};
+use super::{Candidacy, SYNC_SAMPLES};
 
 /// The number of checks in a row that must find the log late. When a paused process resumes, all steps look late at once.
 const STALLED_CHECKS: u32 = 3;
@@ -31,62 +31,76 @@ const DOUBLINGS_MAX: u32 = 5;
 
 /// The reason for a transfer, the most urgent first.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Reason {
+pub enum Reason {
     /// The log has been at one write or sync for an election timeout. The followers' disks could commit, but waiting entries
     /// would fill the memory. The leader cannot vote meanwhile, so its followers must be a quorum without it.
     StalledDisk,
+    /// A disk of the leader is full.
     FullDisk,
     /// The voters that can connect to the leader are no quorum with it. The others can neither forward a write nor confirm a
-    /// read, and the leader's offers of connections (`crate::member::offers`) have failed too.
+    /// read, and the leader's offers of connections have failed too.
     Unreachable,
     /// The leader's syncs take several times as long as those of followers that are a quorum without it.
     SlowDisk,
+    /// A follower has a higher priority.
     Priority,
 }
 
 impl Reason {
     /// True if the leader cannot serve as it is.
-    pub(super) fn is_urgent(self) -> bool {
+    pub fn is_urgent(self) -> bool {
         matches!(self, Reason::StalledDisk | Reason::FullDisk | Reason::Unreachable)
     }
 }
 
+/// A transfer of the leadership.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Transfer {
-    pub(super) to: MemberId,
-    pub(super) reason: Reason,
+pub struct Transfer {
+    /// The voter that is to lead.
+    pub to: MemberId,
+    /// The reason, for the log.
+    pub reason: Reason,
 }
 
 /// A leader's view of itself and its followers at one check.
-pub(super) struct Facts {
-    pub(super) election_timeout: Duration,
-    pub(super) heartbeat_interval: Duration,
-    pub(super) own: Candidacy,
-    pub(super) is_disk_full: bool,
+pub struct Facts {
+    /// The leader's election timeout.
+    pub election_timeout: Duration,
+    /// The leader's heartbeat interval.
+    pub heartbeat_interval: Duration,
+    /// The leader's own candidacy.
+    pub own: Candidacy,
+    /// True if a disk of the leader is full.
+    pub is_disk_full: bool,
     /// The time for which the log has been at its current write or sync.
-    pub(super) log_step_time: Duration,
-    pub(super) sync_count: u64,
-    pub(super) voter_count: usize,
+    pub log_step_time: Duration,
+    /// The number of syncs of its log since its start.
+    pub sync_count: u64,
+    /// The number of voters, with the leader.
+    pub voter_count: usize,
     /// The other voters that keep up, the preferred one first.
-    pub(super) followers: Vec<Follower>,
+    pub followers: Vec<Follower>,
 }
 
-pub(super) struct Follower {
-    pub(super) id: MemberId,
-    pub(super) candidacy: Candidacy,
+/// A voter that could take over.
+pub struct Follower {
+    /// Its id.
+    pub id: MemberId,
+    /// Its last report.
+    pub candidacy: Candidacy,
     /// True if it lags very little. Writes stall until a new leader has caught up.
-    pub(super) is_close: bool,
+    pub is_close: bool,
     /// True if it has lately reported free disk space.
-    pub(super) has_space: bool,
+    pub has_space: bool,
     /// True if it has long been unable to connect to the leader.
-    pub(super) is_blocked: bool,
+    pub is_blocked: bool,
     /// True if it has been in touch for a while. One that keeps crashing must not take the leadership with it each time.
-    pub(super) is_steady: bool,
+    pub is_steady: bool,
 }
 
 /// The results of earlier checks.
 #[derive(Default)]
-pub(super) struct History {
+pub struct History {
     leads_since: Option<Duration>,
     stalled_checks: u32,
     /// The time and the count of syncs at which the leader became slow.
@@ -98,7 +112,7 @@ pub(super) struct History {
 
 impl History {
     /// Records a check. There are no facts unless this member leads.
-    pub(super) fn record_check(&mut self, facts: Option<&Facts>, now: Duration) {
+    pub fn record_check(&mut self, facts: Option<&Facts>, now: Duration) {
         self.leads_since = facts.map(|_| self.leads_since.unwrap_or(now));
         let is_stalled = facts.is_some_and(|it| it.log_step_time >= it.election_timeout);
         self.stalled_checks = if is_stalled { self.stalled_checks.saturating_add(1) } else { 0 };
@@ -107,12 +121,12 @@ impl History {
     }
 
     /// Records a transfer. It counts as failed until its target is seen to lead.
-    pub(super) fn record_attempt(&mut self, to: MemberId, now: Duration) {
+    pub fn record_attempt(&mut self, to: MemberId, now: Duration) {
         self.attempts.insert(to, (self.attempt_count(to).saturating_add(1), now));
     }
 
     /// Ends the back-off for the current leader, and for members that no longer vote.
-    pub(super) fn record_leader(&mut self, leader: Option<MemberId>, voters: &[MemberId]) {
+    pub fn record_leader(&mut self, leader: Option<MemberId>, voters: &[MemberId]) {
         self.attempts.retain(|id, _| Some(*id) != leader && voters.contains(id));
     }
 
@@ -187,7 +201,7 @@ impl Facts {
 }
 
 /// The transfer that a leader is to start now, if any.
-pub(super) fn decide(facts: &Facts, history: &History, now: Duration) -> Option<Transfer> {
+pub fn decide(facts: &Facts, history: &History, now: Duration) -> Option<Transfer> {
     use Reason::{FullDisk, Priority, SlowDisk, StalledDisk, Unreachable};
     let reasons = [StalledDisk, FullDisk, Unreachable, SlowDisk, Priority].into_iter();
     reasons.filter(|reason| facts.holds(*reason, history, now)).find_map(|reason| {

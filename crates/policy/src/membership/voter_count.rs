@@ -4,40 +4,9 @@
 //! oldest members have the shortest lists. So the members report their numbers in probes, and the highest counts, whoever
 //! leads.
 
-use kvorum_machine::Member;
-
-use crate::environment::{Autopilot, Environment};
-use crate::health::HealthContext;
-
-/// The number of voters that the cluster is to have.
-pub(super) fn wanted<E: Environment>(
-    shared: &HealthContext<E>,
-    autopilot: &Autopilot,
-    members: &[Member],
-) -> usize {
-    let numbers = |of_learners: bool| {
-        let group = members.iter().filter(|it| it.is_learner == of_learners && !it.is_observer);
-        let number = |it: &Member| match shared.is_me(it.id) {
-            true => Some(autopilot.voters),
-            false => shared.peer_health.voters_wanted_by(it.id),
-        };
-        group.filter_map(number).collect::<Vec<_>>()
-    };
-    combine(&numbers(false), &numbers(true))
-}
-
-/// True if this member has autopilot, and is a listed learner for which no vote is free.
-pub(crate) fn is_spare<E: Environment>(shared: &HealthContext<E>) -> bool {
-    let Some(autopilot) = &shared.settings.autopilot else { return false };
-    let members = shared.reader.members();
-    let voter_count = members.iter().filter(|member| !member.is_learner).count();
-    members.iter().any(|member| shared.is_me(member.id) && member.is_learner)
-        && voter_count >= wanted(shared, autopilot, &members)
-}
-
 /// The highest of the numbers of the voters and the learners. An even one counts only if all voters want as many: the last
 /// vote tolerates no further fault, and a spare often lists itself beside the voters.
-fn combine(of_voters: &[usize], of_learners: &[usize]) -> usize {
+pub fn combine(of_voters: &[usize], of_learners: &[usize]) -> usize {
     let highest = of_voters.iter().chain(of_learners).copied().max().unwrap_or(0);
     let odd = highest.saturating_sub(usize::from(highest.is_multiple_of(2)));
     odd.max(of_voters.iter().copied().min().unwrap_or(0))

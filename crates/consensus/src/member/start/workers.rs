@@ -1,0 +1,92 @@
+//! Builds the workers that the embedding program runs, from those that the start has stepped by hand.
+
+use std::sync::Arc;
+
+use kvorum_machine::Machine;
+use kvorum_mvcc::Maintainer;
+
+use super::startup_workers::StartupWorkers;
+use crate::environment::{
+    Bell, CommandTimer, Environment, FatalError, LOG_WRITER, OnHang, Step, Worker, Workers,
+};
+use crate::member::background::clients::Clients;
+use crate::member::background::store_step::StoreStep;
+use crate::member::background::worker_steps::WorkerSteps;
+use crate::member::components::Components;
+use crate::snapshots::{Snapshots, retention};
+use crate::storage::reclaim::Reclaimer;
+use crate::storage::{Applier, CheckpointPolicy};
+
+pub(super) fn build_workers<E: Environment>(
+    components: &Components<E>,
+    startup: StartupWorkers,
+    machine: Machine,
+    maintainer: Maintainer,
+) -> Workers {
+    let Components { raft, health, leases, elections, bells, .. } = components;
+    let Snapshots { applier, schedule, transfers, budget, .. } = &*components.snapshots;
+    raft.log.set_wakes(ring(&bells.writer), ring(&bells.reader));
+    let steps = WorkerSteps {
+        clock: transfers.clock.clone(),
+        stop: raft.stop.clone(),
+        log: raft.log.clone(),
+        observers: transfers.observers.clone(),
+    };
+    let worker = |name, bell: &Bell, on_hang, step: Box<dyn FnMut() -> Step + Send>| {
+        let stop = raft.stop.clone();
+        let panicked = move |worker| stop.fail(FatalError::Panicked { worker });
+        let timer = elections.watchdog.watch(name, on_hang);
+        Worker::new(name, bell.clone(), step, panicked).timed(timer)
+    };
+    let write = steps.writer(startup.writer, health.candidacies.clone());
+    let apply = steps.applier(build_applier(components, machine));
+    let mut store = StoreStep::new(maintainer, budget.clone(), schedule, &steps);
+    let expire = steps.lease_deadlines(leases.deadlines.clone());
+    let mut all = vec![
+        worker(LOG_WRITER, &bells.writer, OnHang::Report, write),
+        worker("kv-wal-read", &bells.reader, OnHang::Report, steps.reader(startup.reader)),
+        worker("kv-apply", &bells.applier, OnHang::Report, apply),
+        worker("kv-store", &bells.maintainer, OnHang::Stop, Box::new(move || store.step())),
+        worker("kv-lease", &bells.lease_deadlines, OnHang::Report, expire),
+    ];
+    let reclaimer = Reclaimer::new(schedule.clone(), applier.clone(), raft.reader.store().clone());
+    let step = startup.checkpointer.map(|it| steps.checkpointer(it, reclaimer));
+    all.extend(step.map(|it| worker("kv-checkpoint", &bells.checkpointer, OnHang::Report, it)));
+    bells.ring_all();
+    Workers { all }
+}
+
+fn build_applier<E: Environment>(components: &Components<E>, mut machine: Machine) -> Applier {
+    let Components { raft, proposals, reads, leases, repairs, bells, .. } = components;
+    let Snapshots { applier, schedule, transfers, .. } = &*components.snapshots;
+    machine.set_wake(ring(&bells.maintainer));
+    let deadlines = leases.deadlines.clone();
+    machine.set_lease_listener(Arc::new(move |events| deadlines.on_events(events)));
+    let timer = CommandTimer::new(&transfers.observers, &transfers.clock);
+    machine.set_command_observer(Box::new(timer));
+    let log = raft.log.clone();
+    // The log that earlier runs have left counts towards the next checkpoint.
+    let latest = schedule.latest();
+    Applier {
+        machine,
+        reader: raft.reader.clone(),
+        handle: applier.clone(),
+        own_run: (raft.id, raft.incarnation),
+        policy: CheckpointPolicy {
+            bytes_min: raft.settings.checkpoint_bytes,
+            bytes: retention::bytes_behind(&log, latest.as_ref().map(|it| it.position.index)),
+            last_bytes: latest.map_or(0, |info| info.bytes),
+        },
+        listener: Box::new(Clients { proposals: proposals.clone(), reads: reads.clone(), log }),
+        schedule: schedule.clone(),
+        clock: transfers.clock.clone(),
+        stop: raft.stop.clone(),
+        repairs: repairs.clone(),
+        suspended: None,
+    }
+}
+
+fn ring(bell: &Bell) -> Arc<dyn Fn() + Send + Sync> {
+    let bell = bell.clone();
+    Arc::new(move || bell.ring())
+}

@@ -1,0 +1,208 @@
+//! Decides whether the leader lists a newcomer: a member with autopilot that has no usable log.
+//!
+//! The newcomer replaces its **predecessors**: the members with its name, or with one of its peer URLs. They must be
+//! unresponsive.
+//!
+//! # Two processes with one name
+//!
+//! The second one is refused while the first answers. The first must then stay unresponsive for as long as the second has been
+//! refused, up to the time after which any member is dead. So a restart or a short outage costs it nothing, and the two
+//! never take turns.
+
+use std::time::Duration;
+
+use kvorum_proto::peer::{JoinDeferral, Newcomer};
+use kvorum_types::ClusterId;
+
+use super::{Downtime, Member, are_same_urls};
+
+/// The most members that newcomers can make a cluster have.
+const MEMBERS_MAX: usize = 32;
+
+/// The number of election timeouts for which a predecessor must be unresponsive, unless the newcomer has taken its address.
+const UNRESPONSIVE_ELECTIONS: u32 = 3;
+
+const NO_LEADER: &str = "it has data, but no leader: start the other members. If a majority has lost its data, \
+                         see Disaster recovery in docs/operate/backups.md";
+
+/// The reason why a newcomer is not listed now. It asks again.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum Deferral {
+    /// It is only a matter of moments.
+    RetrySoon,
+    /// Another member leads, at these peer URLs.
+    AskLeader(Vec<String>),
+    /// The member that was asked runs without autopilot.
+    NoAutopilot,
+    /// No leader with a quorum is known.
+    NoLeader,
+    /// The request lacks an id, a name or a URL.
+    Incomplete,
+    /// The newcomer's data is of another cluster.
+    OtherCluster {
+        /// The cluster that was asked.
+        own: ClusterId,
+        /// The cluster of the data.
+        former: ClusterId,
+    },
+    /// The cluster has as many members as newcomers can add.
+    TooManyMembers,
+    /// This predecessor still answers.
+    Duplicate(Member),
+    /// This predecessor has not yet been unresponsive for this time.
+    AwaitDowntime(Member, Duration),
+    /// The change of the members has failed with this error.
+    ChangeFailed(String),
+}
+
+impl Deferral {
+    /// The reply to the newcomer, with the reason that its operator sees.
+    pub fn into_wire(self) -> JoinDeferral {
+        let is_duplicate = matches!(self, Deferral::Duplicate(_));
+        let reply = JoinDeferral { is_duplicate, ..JoinDeferral::default() };
+        let conflict = |Member { id, name, peer_urls, .. }| {
+            format!("member {id} ({name}) at {} has this name or address", peer_urls.join(","))
+        };
+        let reason = match self {
+            Deferral::RetrySoon => return reply,
+            Deferral::AskLeader(peer_urls) => return JoinDeferral { peer_urls, ..reply },
+            Deferral::NoAutopilot => "it runs without --autopilot".to_owned(),
+            Deferral::NoLeader => NO_LEADER.to_owned(),
+            Deferral::Incomplete => "a member needs a name and a peer URL".to_owned(),
+            Deferral::OtherCluster { own, former } => format!(
+                "it is in cluster {own}, and this member's data is of cluster {former}: move the data directory away to join"
+            ),
+            Deferral::TooManyMembers => format!("the cluster has {MEMBERS_MAX} members already"),
+            Deferral::Duplicate(member) => {
+                format!("{}, and runs: stop one of the two, or rename it", conflict(member))
+            }
+            Deferral::AwaitDowntime(member, needed) => {
+                let seconds = needed.as_secs().max(1);
+                format!(
+                    "{}: it is replaced once it has been silent for {seconds} s",
+                    conflict(member)
+                )
+            }
+            Deferral::ChangeFailed(error) => format!("it cannot change the members: {error}"),
+        };
+        JoinDeferral { reason, ..reply }
+    }
+}
+
+/// Refuses a request that can never succeed in the cluster `own`.
+pub fn check_request(newcomer: &Newcomer, own: ClusterId) -> Result<(), Deferral> {
+    if newcomer.member_id == 0 || newcomer.name.is_empty() || newcomer.peer_urls.is_empty() {
+        return Err(Deferral::Incomplete);
+    }
+    // Damaged data may have no readable id.
+    match newcomer.former.map(|it| ClusterId(it.cluster_id)).filter(|id| id.0 != 0) {
+        Some(former) if former != own => Err(Deferral::OtherCluster { own, former }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The change that lists a newcomer, in one entry.
+pub struct Admission {
+    /// The members to remove. Each must pass [`Predecessor::check`] first.
+    pub predecessors: Vec<Member>,
+    /// False if the newcomer inherits a predecessor's vote.
+    pub is_learner: bool,
+}
+
+/// Finds the members that a newcomer replaces, and its role.
+pub fn plan(members: Vec<Member>, newcomer: &Newcomer) -> Result<Admission, Deferral> {
+    let (predecessors, others): (Vec<_>, Vec<_>) = members.into_iter().partition(|it| {
+        it.name == newcomer.name || it.peer_urls.iter().any(|url| newcomer.peer_urls.contains(url))
+    });
+    if others.len() >= MEMBERS_MAX {
+        return Err(Deferral::TooManyMembers);
+    }
+    let is_learner = newcomer.is_observer || predecessors.iter().all(|it| it.is_learner);
+    Ok(Admission { predecessors, is_learner })
+}
+
+/// A member that a newcomer would replace.
+pub struct Predecessor<'a> {
+    /// Its row in the member list.
+    pub member: &'a Member,
+    /// None if it answers now.
+    pub downtime: Option<Downtime>,
+}
+
+impl Predecessor<'_> {
+    /// Succeeds if it has been unresponsive for long enough. After `remove_after` any member is dead.
+    pub fn check(
+        self,
+        newcomer: &Newcomer,
+        election_timeout: Duration,
+        remove_after: Duration,
+    ) -> Result<(), Deferral> {
+        let Predecessor { member, downtime } = self;
+        let downtime = downtime.ok_or_else(|| Deferral::Duplicate(member.clone()))?;
+        // A member that has never answered may still be starting.
+        let is_displaced = downtime.has_answered
+            && member.name == newcomer.name
+            && are_same_urls(&member.peer_urls, &newcomer.peer_urls);
+        let least =
+            if is_displaced { Duration::ZERO } else { UNRESPONSIVE_ELECTIONS * election_timeout };
+        let needed = Duration::from_millis(newcomer.duplicate_millis).min(remove_after).max(least);
+        if downtime.time < needed {
+            return Err(Deferral::AwaitDowntime(member.clone(), needed));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn member(name: &str, url: &str) -> Member {
+        Member { name: name.into(), peer_urls: vec![url.into()], ..Member::default() }
+    }
+
+    fn newcomer(name: &str, url: &str) -> Newcomer {
+        Newcomer { name: name.into(), peer_urls: vec![url.into()], ..Newcomer::default() }
+    }
+
+    #[test]
+    fn a_newcomer_replaces_the_members_with_its_name_or_url_and_inherits_their_vote() {
+        let members = vec![member("a", "1"), Member { is_learner: true, ..member("b", "2") }];
+        let cases = [
+            (newcomer("c", "3"), 0, true),
+            (newcomer("a", "3"), 1, false),
+            (newcomer("c", "2"), 1, true),
+            (newcomer("b", "1"), 2, false),
+            (Newcomer { is_observer: true, ..newcomer("a", "1") }, 1, true),
+        ];
+        for (newcomer, replaced_count, is_learner) in cases {
+            let admission = plan(members.clone(), &newcomer).unwrap();
+            assert_eq!(admission.predecessors.len(), replaced_count, "{newcomer:?}");
+            assert_eq!(admission.is_learner, is_learner, "{newcomer:?}");
+        }
+        let full = vec![member("a", "1"); MEMBERS_MAX];
+        assert_eq!(plan(full, &newcomer("c", "3")).err(), Some(Deferral::TooManyMembers));
+    }
+
+    #[test]
+    fn a_predecessor_must_be_unresponsive_for_long_enough() {
+        let member = &member("a", "1");
+        let down = |seconds, has_answered| Some(Downtime { time: seconds * SECOND, has_answered });
+        let wait = |seconds| Err(Deferral::AwaitDowntime(member.clone(), seconds * SECOND));
+        let cases = [
+            ("it runs", None, "1", 0, Err(Deferral::Duplicate(member.clone()))),
+            ("its address is taken", down(0, true), "1", 0, Ok(())),
+            ("it may be starting", down(2, false), "1", 0, wait(3)),
+            ("it may be restarting elsewhere", down(2, true), "2", 0, wait(3)),
+            ("it ran beside the newcomer", down(8, true), "2", 9_000, wait(9)),
+            ("it is dead", down(60, true), "2", 90_000, Ok(())),
+        ];
+        for (name, downtime, url, duplicate_millis, expected) in cases {
+            let newcomer = Newcomer { duplicate_millis, ..newcomer("a", url) };
+            let checked = Predecessor { member, downtime }.check(&newcomer, SECOND, 60 * SECOND);
+            assert_eq!(checked, expected, "{name}");
+        }
+    }
+}
