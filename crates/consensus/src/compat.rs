@@ -1,13 +1,13 @@
-//! Names that programs written for versions 0.1.0 and 0.2.0 use.
+//! Names that programs written for versions 0.1.0 to 0.4.0 use.
 
 #![allow(deprecated, reason = "these items refer to each other")]
 
 use kvorum_machine::Defragmenter;
 use kvorum_types::MemberId;
 
-use crate::environment::Environment;
+use crate::environment::{Channel, Environment};
 use crate::member::Member;
-use crate::storage::MinRate;
+use crate::storage::{ApplyStats, BackupOptions, MinRate};
 use crate::writes::{ForwardCheck, RefusedCommands};
 
 /// The former name of [`ForwardCheck`].
@@ -22,7 +22,43 @@ pub type Judging = RefusedCommands;
 #[deprecated(note = "use `MinRate`")]
 pub type LeastRate = MinRate;
 
+/// The former name of [`Channel`].
+#[deprecated(note = "use `Channel`")]
+pub type Lane = Channel;
+
+/// The former name of [`ApplyStats`].
+#[deprecated(note = "use `ApplyStats`")]
+pub type ApplyFigures = ApplyStats;
+
+/// The former name of [`BackupOptions`].
+#[deprecated(note = "use `BackupOptions`")]
+pub type BackupRules = BackupOptions;
+
 impl<E: Environment> Member<E> {
+    /// The former name of [`Member::abort_backups`].
+    #[deprecated(note = "use `abort_backups`")]
+    pub fn give_up_backups(&self) -> bool {
+        self.abort_backups()
+    }
+
+    /// The former name of [`Member::apply_stats`].
+    #[deprecated(note = "use `apply_stats`")]
+    pub fn apply_figures(&self) -> ApplyStats {
+        self.apply_stats()
+    }
+
+    /// The former name of [`Member::free_space`].
+    #[deprecated(note = "use `free_space`")]
+    pub async fn make_room(&self, available_bytes: Option<u64>) {
+        self.free_space(available_bytes).await;
+    }
+
+    /// The former name of [`Member::is_refusing_for_space`].
+    #[deprecated(note = "use `is_refusing_for_space`")]
+    pub fn is_refusing_for_room(&self) -> bool {
+        self.is_refusing_for_space()
+    }
+
     /// The defragmenter, which frees unused disk space while the member serves.
     #[deprecated(note = "use `reader().store().defragment()`")]
     pub fn defragmenter(&self) -> &Defragmenter {

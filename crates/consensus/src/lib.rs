@@ -166,21 +166,21 @@ mod raft;
 mod storage;
 
 #[doc(hidden)]
-pub use self::member::fuzz as hostile;
+pub use self::member::fuzz;
 
-#[allow(deprecated, reason = "programs written for 0.1.0 use them")]
-pub use self::compat::{Admission, Judging, LeastRate};
+#[allow(deprecated, reason = "programs written for earlier versions use them")]
+pub use self::compat::{Admission, ApplyFigures, BackupRules, Judging, Lane, LeastRate};
 pub use self::environment::{
-    Autopilot, Bell, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment, EraseError,
-    FatalError, InitialMember, Lane, LeaseError, Limits, MESSAGE_BYTES_MAX, Observation, OtherRun,
-    PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed, RepeatLimit, Runtime, Settings,
-    SnapshotSaved, Start, StartError, Step, TokioRuntime, TransferError, Transport, WallClock,
-    Worker, Workers,
+    Autopilot, Channel, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment,
+    EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, Notifier,
+    Observation, OtherRun, PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed, RepeatLimit,
+    Runtime, Settings, SnapshotSaved, Start, StartError, Step, TokioRuntime, TransferError,
+    Transport, WallClock, Worker, Workers,
 };
 pub use self::leases::TimeToLive;
 pub use self::member::directory::{
-    Arrival, Discovery, FoundError, Founding, Identity, IdentityError, JoinPeers, Lobby,
-    MisplacedLog, OldLayoutError, can_rejoin, clear_member_dir, found, identify,
+    Arrival, Bootstrap, BootstrapError, Discovery, Identity, IdentityError, JoinPeers, Lobby,
+    MisplacedLog, OldLayoutError, bootstrap_member, can_rejoin, clear_member_dir, identify,
     identify_by_autopilot, is_cured_by_restart, last_wal_dir, prepare_rejoin, remove_log_files,
     remove_member_files, salvage, write_old_layout,
 };
@@ -191,7 +191,7 @@ pub use self::membership::{MemberChange, MemberChangeError, Reconfiguration};
 pub use self::peers::messages::SnapshotTraffic;
 pub use self::raft::{Leadership, Status};
 pub use self::storage::{
-    ApplyFigures, Backup, BackupError, BackupFormat, BackupRules, MinRate, RepairError,
+    ApplyStats, Backup, BackupError, BackupFormat, BackupOptions, MinRate, RepairError,
     RepairWaiter, Repairs,
 };
 pub use self::writes::{

@@ -122,7 +122,7 @@ async fn handle_connection<H: Host>(
             }
         };
     match caller {
-        Caller::Member { member, lane } => shared.host.serve(lane, member, tx, rx).await,
+        Caller::Member { member, channel } => shared.host.serve(channel, member, tx, rx).await,
         Caller::Joining => discovery::answer(&shared.host, has_certificate, tx, rx).await,
     }
 }

@@ -1,12 +1,12 @@
-//! The handshake: the first frames of a connection, with the identity of both members and the lane.
+//! The handshake: the first frames of a connection, with the identity of both members and the channel.
 //!
 //! ```text
 //! caller                                   callee
 //!   |-- magic (8 bytes) ------------------->|
-//!   |-- frame: Handshake ------------------>|  checks protocol, cluster, ids and lane
+//!   |-- frame: Handshake ------------------>|  checks protocol, cluster, ids and channel
 //!   |<------------------ frame: HandshakeReply|
 //!   |  checks the reply                      |
-//!   |== frames of the lane, both ways =======|
+//!   |== frames of the channel, both ways =======|
 //! ```
 //!
 //! A joining member has no id and does not know the cluster id. It may only open a discovery connection
@@ -22,7 +22,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, OtherRun, Removed};
+use kvorum_consensus::{Channel, OtherRun, Removed};
 use kvorum_proto::peer;
 use kvorum_types::{ClusterId, Incarnation, MemberId};
 use prost::Message;
@@ -34,7 +34,7 @@ use super::frame::{FrameError, FrameReader, FrameWriter};
 /// for more.
 const MAGIC: [u8; 8] = *b"kvorum\r\n";
 
-/// Version of the peer protocol, which covers handshake, lanes and messages.
+/// Version of the peer protocol, which covers handshake, channels and messages.
 const PROTOCOL_VERSION: u32 = 1;
 
 /// Maximum size of a handshake or its reply. Both hold a handful of numbers.
@@ -54,8 +54,8 @@ pub(crate) struct Local {
 /// The identity of an accepted caller.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Caller {
-    /// A member of the cluster, and the lane of the connection.
-    Member { member: MemberId, lane: Lane },
+    /// A member of the cluster, and the channel of the connection.
+    Member { member: MemberId, channel: Channel },
     /// A joining member that asks for the member list.
     Joining,
 }
@@ -141,7 +141,7 @@ pub(crate) fn reason(refusal: peer::Refusal) -> &'static str {
 pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     local: Local,
     to: MemberId,
-    lane: Lane,
+    channel: Channel,
     reader: &mut FrameReader<R>,
     writer: &mut FrameWriter<W>,
 ) -> Result<(), HandshakeError> {
@@ -151,8 +151,8 @@ pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         from: local.member.0,
         to: to.0,
         incarnation: local.incarnation.0,
-        lane: lane.to_wire().into(),
-        greets: lane != Lane::Hash,
+        lane: channel.to_wire().into(),
+        greets: channel != Channel::Hash,
     };
     let reply = match exchange(handshake, reader, writer).await {
         // A version before 0.4.0 answers so when a copy of its disk calls it.
@@ -279,8 +279,8 @@ fn check(
     if !handshake.greets && is_removed(member) {
         return Err(peer::Refusal::Removed);
     }
-    let lane = Lane::from_wire(handshake.lane()).ok_or(peer::Refusal::UnknownLane)?;
-    Ok(Caller::Member { member, lane })
+    let channel = Channel::from_wire(handshake.lane()).ok_or(peer::Refusal::UnknownLane)?;
+    Ok(Caller::Member { member, channel })
 }
 
 #[cfg(test)]
@@ -302,7 +302,7 @@ mod tests {
         member == MemberId(7)
     }
 
-    async fn meet(caller: Local, to: MemberId, lane: Lane, has_slot: bool) -> Ends {
+    async fn meet(caller: Local, to: MemberId, channel: Channel, has_slot: bool) -> Ends {
         let (near, far) = tokio::io::duplex(512);
         let pool = BufferPool::new(1 << 20);
         let (near_rx, near_tx) = tokio::io::split(near);
@@ -312,7 +312,7 @@ mod tests {
         let mut near_tx = FrameWriter::new(near_tx, HANDSHAKE_BYTES_MAX);
         let mut far_tx = FrameWriter::new(far_tx, HANDSHAKE_BYTES_MAX);
         tokio::join!(
-            call(caller, to, lane, &mut near_rx, &mut near_tx),
+            call(caller, to, channel, &mut near_rx, &mut near_tx),
             answer(CALLEE, is_removed, |_| ready(has_slot.then_some(())), &mut far_rx, &mut far_tx),
         )
     }
@@ -329,32 +329,35 @@ mod tests {
 
     #[tokio::test]
     async fn two_members_of_one_cluster_connect() {
-        let ends = meet(CALLER, MemberId(2), Lane::Forward, true).await;
+        let ends = meet(CALLER, MemberId(2), Channel::Forward, true).await;
         assert!(ends.0.is_ok(), "{ends:?}");
-        assert_eq!(ends.1.unwrap().0, Caller::Member { member: MemberId(1), lane: Lane::Forward });
+        assert_eq!(
+            ends.1.unwrap().0,
+            Caller::Member { member: MemberId(1), channel: Channel::Forward }
+        );
     }
 
     #[tokio::test]
     async fn every_refusal_names_its_reason_to_both_sides() {
         let stranger = Local { cluster: ClusterId(8), ..CALLER };
-        let ends = meet(stranger, MemberId(2), Lane::Forward, true).await;
+        let ends = meet(stranger, MemberId(2), Channel::Forward, true).await;
         assert_eq!(refusal(ends), peer::Refusal::WrongCluster);
 
-        let ends = meet(CALLER, MemberId(3), Lane::Forward, true).await;
+        let ends = meet(CALLER, MemberId(3), Channel::Forward, true).await;
         assert_eq!(refusal(ends), peer::Refusal::WrongMember);
 
-        let ends = meet(CALLER, MemberId(2), Lane::Forward, false).await;
+        let ends = meet(CALLER, MemberId(2), Channel::Forward, false).await;
         assert_eq!(refusal(ends), peer::Refusal::TooManyConnections);
 
         let removed = Local { member: MemberId(7), ..CALLER };
-        let ends = meet(removed, MemberId(2), Lane::Hash, true).await;
+        let ends = meet(removed, MemberId(2), Channel::Hash, true).await;
         assert_eq!(refusal(ends), peer::Refusal::Removed);
     }
 
     #[tokio::test]
     async fn a_caller_that_greets_is_judged_by_the_member() {
         for member in [MemberId(7), MemberId(2)] {
-            let ends = meet(Local { member, ..CALLER }, MemberId(2), Lane::Control, true).await;
+            let ends = meet(Local { member, ..CALLER }, MemberId(2), Channel::Control, true).await;
             assert!(ends.0.is_ok() && ends.1.is_ok(), "{ends:?}");
         }
     }
@@ -362,7 +365,7 @@ mod tests {
     /// Without a greeting, the callee answers as a version before 0.4.0 does.
     #[tokio::test]
     async fn a_member_that_calls_an_older_run_of_itself_gets_a_typed_error() {
-        let (called, _) = meet(CALLEE, CALLEE.member, Lane::Hash, true).await;
+        let (called, _) = meet(CALLEE, CALLEE.member, Channel::Hash, true).await;
         assert!(OtherRun::is_in(&called.unwrap_err().into()));
     }
 

@@ -1,8 +1,8 @@
-//! Requests on the hash lane: a member asks another for the hash of its history, or for a report on its state.
+//! Requests on the hash channel: a member asks another for the hash of its history, or for a report on its state.
 //!
 //! ```text
 //! member                                   member
-//!   |== handshake for the hash lane =======|
+//!   |== handshake for the hash channel =======|
 //!   |-- Message: HashRequest -------------->|  waits briefly to reach the revision
 //!   |<---------------- Message: HashReply --|
 //! ```
@@ -10,7 +10,7 @@
 use std::io;
 use std::time::Duration;
 
-use kvorum_consensus::{Lane, PROGRESS_CHECK_TIME_MAX, PipeRx, PipeTx, Transport};
+use kvorum_consensus::{Channel, PROGRESS_CHECK_TIME_MAX, PipeRx, PipeTx, Transport};
 use kvorum_machine::Member;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{HashReply, HashRequest, Message, Report, ReportRequest};
@@ -37,7 +37,8 @@ pub async fn ask_report(
     request: ReportRequest,
 ) -> io::Result<Report> {
     let asking = async {
-        let (mut tx, mut rx) = transport.connect(member.id, &member.peer_urls, Lane::Hash).await?;
+        let (mut tx, mut rx) =
+            transport.connect(member.id, &member.peer_urls, Channel::Hash).await?;
         match exchange(&mut tx, &mut rx, Body::ReportRequest(request)).await? {
             Some(Body::Report(report)) => Ok(*report),
             _ => Err(invalid("expected a report")),
@@ -53,7 +54,7 @@ pub async fn ask_hash(
     member: &Member,
     revision: i64,
 ) -> io::Result<HashReply> {
-    let (mut tx, mut rx) = transport.connect(member.id, &member.peer_urls, Lane::Hash).await?;
+    let (mut tx, mut rx) = transport.connect(member.id, &member.peer_urls, Channel::Hash).await?;
     timeout(ANSWER_TIME_MAX, ask(&mut tx, &mut rx, revision)).await?
 }
 

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer};
 use kvorum_types::MemberId;
 
@@ -14,7 +14,7 @@ pub trait Host: Send + Sync + 'static {
     /// Serves one connection until it closes.
     fn serve(
         &self,
-        lane: Lane,
+        channel: Channel,
         from: MemberId,
         tx: PeerTx,
         rx: PeerRx,

@@ -2,7 +2,7 @@
 //!
 //! This crate must never know clients, or interpret the messages that it carries.
 //!
-//! A connection belongs to one lane and carries frames in both directions (`frame`). Before the first message both
+//! A connection belongs to one channel and carries frames in both directions (`frame`). Before the first message both
 //! sides identify themselves (`handshake`). A joining member may only ask for the member list (`discovery`), or for
 //! an id (`join`); meanwhile its own port is a `lobby`. `https`
 //! URLs put TLS below all of that (`tls`). [`PeerTransport`] opens connections, trying several addresses in parallel
@@ -28,6 +28,7 @@ mod member;
 mod accept;
 mod address;
 mod attempts;
+mod compat;
 mod dial;
 mod discovery;
 mod exchange;
@@ -48,9 +49,12 @@ mod traffic;
 pub mod url;
 
 #[doc(hidden)]
-pub mod hostile;
+pub mod fuzz;
 
 pub use accept::Acceptor;
+#[doc(hidden)]
+#[allow(deprecated, reason = "programs written for earlier versions use it")]
+pub use compat::hostile;
 pub use cuts::PeerCuts;
 pub use discovery::{ask_to_join, discover, discover_from};
 pub use hash::{answer_hash, ask_hash, ask_report};
@@ -73,7 +77,7 @@ const DEAD_TIME_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of accepted connections, over all members.
 const CONNECTIONS_MAX: usize = 512;
 
-/// Maximum number of accepted connections from one member: its lanes, and remains of connections that it has given up.
+/// Maximum number of accepted connections from one member: its channels, and remains of connections that it has given up.
 const CONNECTIONS_PER_MEMBER_MAX: usize = 32;
 
 /// Maximum number of accepted connections whose handshake is not finished.

@@ -5,7 +5,7 @@
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kvorum_consensus::{Lane, Member, Start, StartError, TokioRuntime, Workers};
+use kvorum_consensus::{Channel, Member, Start, StartError, TokioRuntime, Workers};
 use kvorum_types::MemberId;
 
 use crate::pipe::{PeerRx, PeerTx};
@@ -26,10 +26,10 @@ pub fn start(
 #[inline(never)]
 pub fn serve(
     member: &CoreMember,
-    lane: Lane,
+    channel: Channel,
     from: MemberId,
     tx: PeerTx,
     rx: PeerRx,
 ) -> BoxFuture<'_, ()> {
-    member.serve(lane, from, tx, rx).boxed()
+    member.serve(channel, from, tx, rx).boxed()
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kvorum_consensus::{Lane, PipeRx, PipeTx, Removed, Transport};
+use kvorum_consensus::{Channel, PipeRx, PipeTx, Removed, Transport};
 use kvorum_metrics::Registry;
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
@@ -38,16 +38,16 @@ fn transport(cluster: u64, member: MemberId) -> Arc<PeerTransport> {
     Arc::new(transport)
 }
 
-type Accepted = (Lane, MemberId, PeerTx, PeerRx);
+type Accepted = (Channel, MemberId, PeerTx, PeerRx);
 
 /// A member that accepts connections, and a channel of those accepted. A connection lasts as long as the receiver keeps
 /// it.
 fn callee(address: &Address) -> (String, mpsc::Receiver<Accepted>, JoinHandle<()>) {
     let (accepted, receiver) = mpsc::channel(CONNECTIONS_PER_MEMBER_MAX + 1);
-    let (url, task) = host(address, move |lane, from, tx, rx| {
+    let (url, task) = host(address, move |channel, from, tx, rx| {
         let accepted = accepted.clone();
         async move {
-            let _ = accepted.send((lane, from, tx, rx)).await;
+            let _ = accepted.send((channel, from, tx, rx)).await;
             // The acceptor counts the connection until this future ends.
             std::future::pending().await
         }
@@ -58,7 +58,7 @@ fn callee(address: &Address) -> (String, mpsc::Receiver<Accepted>, JoinHandle<()
 /// A member that runs `serve` for every connection.
 fn host<S, F>(address: &Address, serve: S) -> (String, JoinHandle<()>)
 where
-    S: Fn(Lane, MemberId, PeerTx, PeerRx) -> F + Send + Sync + 'static,
+    S: Fn(Channel, MemberId, PeerTx, PeerRx) -> F + Send + Sync + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
     let bound = BoundListener::bind(address, false).unwrap();
@@ -76,11 +76,11 @@ const REMOVED: MemberId = MemberId(7);
 
 impl<S, F> Host for Serving<S>
 where
-    S: Fn(Lane, MemberId, PeerTx, PeerRx) -> F + Send + Sync + 'static,
+    S: Fn(Channel, MemberId, PeerTx, PeerRx) -> F + Send + Sync + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
-    async fn serve(&self, lane: Lane, from: MemberId, tx: PeerTx, rx: PeerRx) {
-        (self.0)(lane, from, tx, rx).await;
+    async fn serve(&self, channel: Channel, from: MemberId, tx: PeerTx, rx: PeerRx) {
+        (self.0)(channel, from, tx, rx).await;
     }
 
     async fn members(&self) -> DiscoverReply {
@@ -110,8 +110,8 @@ fn loopback() -> Address {
     Address::Tcp { host: "127.0.0.1".to_owned(), port: 0 }
 }
 
-async fn call(from: &PeerTransport, url: &str, lane: Lane) -> io::Result<(PeerTx, PeerRx)> {
-    from.connect(CALLEE, &[url.to_owned()], lane).await
+async fn call(from: &PeerTransport, url: &str, channel: Channel) -> io::Result<(PeerTx, PeerRx)> {
+    from.connect(CALLEE, &[url.to_owned()], channel).await
 }
 
 #[tokio::test]
@@ -119,9 +119,9 @@ async fn messages_pass_both_ways_over_tcp_and_unix_sockets() {
     let dir = tempfile::tempdir().unwrap();
     for address in [loopback(), Address::Unix(dir.path().join("peer"))] {
         let (url, mut accepted, _task) = callee(&address);
-        let (mut tx, mut rx) = call(&transport(9, CALLER), &url, Lane::Snapshot).await.unwrap();
-        let (lane, from, mut far_tx, mut far_rx) = accepted.recv().await.unwrap();
-        assert_eq!((lane, from), (Lane::Snapshot, CALLER));
+        let (mut tx, mut rx) = call(&transport(9, CALLER), &url, Channel::Snapshot).await.unwrap();
+        let (channel, from, mut far_tx, mut far_rx) = accepted.recv().await.unwrap();
+        assert_eq!((channel, from), (Channel::Snapshot, CALLER));
         let large = Bytes::from(vec![7; 5 << 20]);
         let parts = [Bytes::from_static(b"head"), large.clone()];
         let (sent, received) = tokio::join!(tx.send(&parts), far_rx.receive());
@@ -147,7 +147,7 @@ async fn connections_come_from_the_local_address() {
         transport.opened(Incarnation(1));
         // The connection is closed at once, which ends the call.
         let source = async || listener.accept().await.unwrap().1.ip().to_string();
-        let (_, member) = tokio::join!(transport.connect(CALLEE, &urls, Lane::Hash), source());
+        let (_, member) = tokio::join!(transport.connect(CALLEE, &urls, Channel::Hash), source());
         let (_, joining) = tokio::join!(super::discover_from(local, &url, &pool, &tls), source());
         assert_eq!([member, joining], [wanted; 2]);
     }
@@ -168,14 +168,14 @@ async fn a_joining_member_gets_only_the_member_list() {
 #[tokio::test]
 async fn a_removed_member_gets_a_typed_error() {
     let (url, _accepted, _task) = callee(&loopback());
-    let refused = call(&transport(9, REMOVED), &url, Lane::Hash).await.err().unwrap();
+    let refused = call(&transport(9, REMOVED), &url, Channel::Hash).await.err().unwrap();
     assert!(Removed::is_in(&refused), "{refused:?}");
 }
 
 #[tokio::test]
 async fn a_refused_caller_learns_why() {
     let (url, _accepted, _task) = callee(&loopback());
-    let refused = call(&transport(8, CALLER), &url, Lane::Append).await.err().unwrap();
+    let refused = call(&transport(8, CALLER), &url, Channel::Append).await.err().unwrap();
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
     assert_eq!(refused.to_string(), "refused by member 2: it belongs to another cluster");
 }
@@ -185,7 +185,7 @@ async fn the_next_address_is_tried_when_one_does_not_answer() {
     let (url, mut accepted, _task) = callee(&loopback());
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let urls = [format!("http://{closed}"), url];
-    transport(9, CALLER).connect(CALLEE, &urls, Lane::Control).await.unwrap();
+    transport(9, CALLER).connect(CALLEE, &urls, Channel::Control).await.unwrap();
     assert!(accepted.recv().await.is_some());
 }
 
@@ -216,7 +216,7 @@ async fn an_address_that_drops_packets_does_not_hold_up_the_next() {
     let (url, mut accepted, _task) = callee(&loopback());
     let caller = transport(9, CALLER);
     let urls = [silent.clone(), silent, url];
-    let connecting = caller.connect(CALLEE, &urls, Lane::Control);
+    let connecting = caller.connect(CALLEE, &urls, Channel::Control);
     let connected = tokio::time::timeout(Duration::from_millis(500), connecting).await;
     connected.expect("the last address answers in time").unwrap();
     assert_eq!(accepted.recv().await.unwrap().1, CALLER);
@@ -228,13 +228,13 @@ async fn the_number_of_connections_of_one_member_is_limited() {
     let caller = transport(9, CALLER);
     let mut held = Vec::new();
     for _ in 0..CONNECTIONS_PER_MEMBER_MAX {
-        held.push(call(&caller, &url, Lane::Append).await.unwrap());
+        held.push(call(&caller, &url, Channel::Append).await.unwrap());
         held.extend(accepted.recv().await.map(|(_, _, tx, rx)| (tx, rx)));
     }
-    let refused = call(&caller, &url, Lane::Append).await.err().unwrap();
+    let refused = call(&caller, &url, Channel::Append).await.err().unwrap();
     assert_eq!(refused.to_string(), "refused by member 2: too many connections");
     // Other members are not affected.
-    call(&transport(9, MemberId(3)), &url, Lane::Append).await.unwrap();
+    call(&transport(9, MemberId(3)), &url, Channel::Append).await.unwrap();
     task.abort();
 }
 
@@ -252,7 +252,7 @@ async fn closed_connections_release_their_slots() {
             std::net::TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
         caller.write_all(&hello).unwrap();
     }
-    call(&transport(9, CALLER), &url, Lane::Append).await.unwrap();
+    call(&transport(9, CALLER), &url, Channel::Append).await.unwrap();
 }
 
 /// The first bytes that a caller sends.
@@ -262,7 +262,7 @@ async fn hello_of(caller: &PeerTransport) -> Vec<u8> {
     let mut reader = FrameReader::new(read, BufferPool::new(1 << 20), u32::MAX);
     let mut writer = FrameWriter::new(write, u32::MAX);
     let local = caller.local().unwrap();
-    let calling = handshake::call(local, CALLEE, Lane::Append, &mut reader, &mut writer);
+    let calling = handshake::call(local, CALLEE, Channel::Append, &mut reader, &mut writer);
     assert!(calling.now_or_never().is_none(), "it waits for the answer");
     drop((reader, writer));
     let mut hello = Vec::new();
@@ -274,7 +274,7 @@ async fn hello_of(caller: &PeerTransport) -> Vec<u8> {
 async fn a_transport_connects_only_after_the_log_is_open() {
     let (url, _accepted, _task) = callee(&loopback());
     let mute = transport_of(ClusterId(9), CALLER);
-    let refused = call(&mute, &url, Lane::Append).await.err().unwrap();
+    let refused = call(&mute, &url, Channel::Append).await.err().unwrap();
     assert_eq!(refused.kind(), ErrorKind::NotConnected);
 }
 
@@ -290,6 +290,6 @@ async fn silent_connections_are_closed_and_release_their_slots() {
         let end = tokio::time::timeout(Duration::from_secs(30), stream.read_u8()).await;
         assert!(end.unwrap().is_err());
     }
-    call(&transport(9, CALLER), &url, Lane::Append).await.unwrap();
+    call(&transport(9, CALLER), &url, Channel::Append).await.unwrap();
     assert!(accepted.recv().await.is_some());
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use kvorum_consensus::{Lane, OtherRun, Removed, Transport};
+use kvorum_consensus::{Channel, OtherRun, Removed, Transport};
 use kvorum_metrics::Counter;
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::join_reply::Outcome;
@@ -129,13 +129,13 @@ impl PeerTransport {
         local: Local,
         to: MemberId,
         url: &str,
-        lane: Lane,
+        channel: Channel,
     ) -> io::Result<(PeerTx, PeerRx)> {
         let url: ServerUrl =
             url.parse().map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let socket = dial(self.local_address, &url, &self.tls).await?;
         let (mut tx, mut rx) = pipe::pipe(socket, self.pool.clone());
-        let call = handshake::call(local, to, lane, &mut rx.frames, &mut tx.frames);
+        let call = handshake::call(local, to, channel, &mut rx.frames, &mut tx.frames);
         let called =
             timeout(HANDSHAKE_TIME_MAX, call).await.map_err(|_| HandshakeError::TimedOut)?;
         if let Err(HandshakeError::RefusedBy { refusal: Refusal::WrongCluster, .. }) = called {
@@ -160,14 +160,14 @@ impl Transport for PeerTransport {
         &self,
         to: MemberId,
         peer_urls: &[String],
-        lane: Lane,
+        channel: Channel,
     ) -> io::Result<(PeerTx, PeerRx)> {
         let local = self.local().ok_or(io::ErrorKind::NotConnected)?;
         if self.cuts.as_ref().is_some_and(|cuts| cuts.contains(to)) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let mut attempt = Attempt { failures: self.traffic.of(to).sends_failed, is_open: false };
-        let attempts = peer_urls.iter().map(|url| self.connect_at(local, to, url, lane));
+        let attempts = peer_urls.iter().map(|url| self.connect_at(local, to, url, channel));
         let attempts: Vec<_> = attempts.collect();
         // A peer that reports this member as removed or replaced ends all attempts: other addresses would say the same.
         let is_over = |error: &io::Error| Removed::is_in(error) || OtherRun::is_in(error);

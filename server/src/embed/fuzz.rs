@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Uri};
 use http_body::{Body, Frame};
-pub use kvorum_peer::hostile::{CALLED, PeerStream, peer_stream};
-use kvorum_peer::hostile::{discover_reply, hash_reply};
+pub use kvorum_peer::fuzz::{CALLED, PeerStream, peer_stream};
+use kvorum_peer::fuzz::{discover_reply, hash_reply};
 use kvorum_proto::peer::HashReply;
 use kvorum_types::{ClusterId, MemberId};
 

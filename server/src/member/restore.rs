@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_consensus::{FoundError, Founding, found};
+use kvorum_consensus::{Bootstrap, BootstrapError, bootstrap_member};
 use kvorum_disk::Disk;
 use kvorum_machine::InitialState;
 
@@ -15,13 +15,13 @@ pub(crate) struct NewMember<'a> {
     pub(crate) member_dir: &'a Path,
     pub(crate) wal_dir: &'a Path,
     pub(crate) wal: kvorum_wal::Options,
-    pub(crate) bootstrap: Founding,
+    pub(crate) bootstrap: Bootstrap,
 }
 
 impl NewMember<'_> {
     /// Writes its files. They are durable on return. The caller keeps a member from starting on incomplete ones.
-    pub(crate) fn create(self, state: &dyn InitialState) -> Result<(), FoundError> {
-        found(self.disk, self.member_dir, self.wal_dir, self.wal, state, self.bootstrap)
+    pub(crate) fn create(self, state: &dyn InitialState) -> Result<(), BootstrapError> {
+        bootstrap_member(self.disk, self.member_dir, self.wal_dir, self.wal, state, self.bootstrap)
     }
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn last_change_seconds(state: &dyn InitialState) -> Option<u64> {
 }
 
 /// The members of a new cluster, for people.
-pub(crate) fn names(bootstrap: &Founding) -> String {
+pub(crate) fn names(bootstrap: &Bootstrap) -> String {
     let members = bootstrap.members.iter();
     let names: Vec<String> = members
         .map(|member| format!("{}={} ({})", member.name, member.peer_urls.join(","), member.id))
@@ -41,9 +41,9 @@ pub(crate) fn names(bootstrap: &Founding) -> String {
 
 /// Ids and members of the new cluster. `marks` identify the restored state, so that members restored from different
 /// backups, or with different settings, get different cluster ids.
-pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Founding {
+pub(crate) fn bootstrap(config: &MemberConfig, marks: &[u64]) -> Bootstrap {
     let configured = config.bootstrap.identity(&config.name);
-    Founding {
+    Bootstrap {
         cluster: identity::restored_cluster_id(configured.cluster, marks),
         member: configured.member,
         members: configured.initial_members,

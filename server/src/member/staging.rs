@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{Founding, clear_member_dir};
+use kvorum_consensus::{Bootstrap, clear_member_dir};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_machine::InitialState;
 
@@ -48,7 +48,7 @@ impl Staging {
     pub(crate) fn finish(
         self,
         state: &dyn InitialState,
-        bootstrap: Founding,
+        bootstrap: Bootstrap,
     ) -> Result<(), String> {
         let Staging { data_dir, member_dir, wal_dir, .. } = &self;
         let disk = Arc::new(RealDisk::new());

@@ -32,9 +32,11 @@ pub use self::settings::{
 };
 pub(crate) use self::small_file::SmallFile;
 pub(crate) use self::stop::Stop;
-pub use self::transport::{Lane, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed, Transport};
+pub use self::transport::{
+    Channel, MESSAGE_BYTES_MAX, OtherRun, PipeRx, PipeTx, Removed, Transport,
+};
 pub(crate) use self::watchdog::{LOG_WRITER, OnHang, Watchdog};
-pub use self::worker::{Bell, Step, Worker, Workers};
+pub use self::worker::{Notifier, Step, Worker, Workers};
 
 /// The surroundings of a member: the runtime of its tasks, and the connections to other members. A pair of the two is an
 /// environment.

@@ -1,7 +1,7 @@
 //! The network interface of a member: pipes to its peers, and messages on them.
 //!
 //! A transport knows addresses, connections and handshakes; it does not know what a message means. A pipe exists only
-//! after a handshake in both directions: each end then knows the cluster, member, incarnation and lane of the other.
+//! after a handshake in both directions: each end then knows the cluster, member, incarnation and channel of the other.
 
 use std::future::Future;
 use std::io;
@@ -15,10 +15,10 @@ use kvorum_types::{Incarnation, MemberId};
 /// An entry that holds one request as large as a client may send must fit, with space for its framing.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The purpose of a connection. Each lane has a connection of its own, so that a snapshot never delays a heartbeat, nor
+/// The purpose of a connection. Each channel has a connection of its own, so that a snapshot never delays a heartbeat, nor
 /// a client's write a vote.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub enum Lane {
+pub enum Channel {
     /// Log entries from the leader, and their acknowledgements.
     Append,
     /// Votes, heartbeats, leadership transfers and probes: small and urgent.
@@ -31,27 +31,27 @@ pub enum Lane {
     Hash,
 }
 
-impl Lane {
-    /// The lane as handshakes and messages name it.
+impl Channel {
+    /// The channel as handshakes and messages name it.
     pub fn to_wire(self) -> peer::Lane {
         match self {
-            Lane::Append => peer::Lane::Append,
-            Lane::Control => peer::Lane::Control,
-            Lane::Forward => peer::Lane::Forward,
-            Lane::Snapshot => peer::Lane::Snapshot,
-            Lane::Hash => peer::Lane::Hash,
+            Channel::Append => peer::Lane::Append,
+            Channel::Control => peer::Lane::Control,
+            Channel::Forward => peer::Lane::Forward,
+            Channel::Snapshot => peer::Lane::Snapshot,
+            Channel::Hash => peer::Lane::Hash,
         }
     }
 
-    /// The lane that a peer has named; none if it is not one between members.
-    pub fn from_wire(lane: peer::Lane) -> Option<Lane> {
-        match lane {
+    /// The channel that a peer has named; none if it is not one between members.
+    pub fn from_wire(channel: peer::Lane) -> Option<Channel> {
+        match channel {
             peer::Lane::Unspecified | peer::Lane::Discovery => None,
-            peer::Lane::Append => Some(Lane::Append),
-            peer::Lane::Control => Some(Lane::Control),
-            peer::Lane::Forward => Some(Lane::Forward),
-            peer::Lane::Snapshot => Some(Lane::Snapshot),
-            peer::Lane::Hash => Some(Lane::Hash),
+            peer::Lane::Append => Some(Channel::Append),
+            peer::Lane::Control => Some(Channel::Control),
+            peer::Lane::Forward => Some(Channel::Forward),
+            peer::Lane::Snapshot => Some(Channel::Snapshot),
+            peer::Lane::Hash => Some(Channel::Hash),
         }
     }
 }
@@ -101,7 +101,7 @@ pub trait Transport: Send + Sync + 'static {
         &self,
         to: MemberId,
         peer_urls: &[String],
-        lane: Lane,
+        channel: Channel,
     ) -> impl Future<Output = io::Result<(Self::Tx, Self::Rx)>> + Send;
 
     /// Sends the announcement of a member with autopilot to whoever is at `url`, as a request to join. The caller bounds

@@ -1,13 +1,13 @@
 //! The workers of a member: the parts that may block, each a step function that runs on a thread of its own.
 //!
 //! ```text
-//! loop { match worker.step() { Again => continue, Wait(time) => bell.wait(time), Stopped => break } }
+//! loop { match worker.step() { Again => continue, Wait(time) => notifier.wait(time), Stopped => break } }
 //! ```
 //!
 //! The program that embeds a member may add workers of its own, which end with the member.
 //!
 //! This module starts no threads. The server runs each worker on one; a test or a simulation may step them all from a
-//! single thread, and learns from [`Bell::on_ring`] which of them has something to do.
+//! single thread, and learns from [`Notifier::on_notify`] which of them has something to do.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,11 +23,11 @@ pub struct Workers {
     pub all: Vec<Worker>,
 }
 
-/// A worker: a step function with the bell that wakes it.
+/// A worker: a step function with the notifier that wakes it.
 pub struct Worker {
     /// The name of the worker and its thread, at most 15 bytes.
     pub name: &'static str,
-    bell: Bell,
+    notifier: Notifier,
     timer: Option<Arc<StepTimer>>,
     step: Box<dyn FnMut() -> Step + Send>,
     panicked: Box<dyn FnMut(&'static str) + Send>,
@@ -38,7 +38,7 @@ pub struct Worker {
 pub enum Step {
     /// Step again at once.
     Again,
-    /// Step when the worker's bell rings, or after this time if one is given.
+    /// Step when the worker is notified, or after this time if one is given.
     Wait(Option<Duration>),
     /// Do not step again: the member has stopped.
     Stopped,
@@ -49,11 +49,11 @@ impl Worker {
     /// member.
     pub fn new(
         name: &'static str,
-        bell: Bell,
+        notifier: Notifier,
         step: impl FnMut() -> Step + Send + 'static,
         panicked: impl FnMut(&'static str) + Send + 'static,
     ) -> Worker {
-        Worker { name, bell, timer: None, step: Box::new(step), panicked: Box::new(panicked) }
+        Worker { name, notifier, timer: None, step: Box::new(step), panicked: Box::new(panicked) }
     }
 
     /// Records on `timer` when each step begins and ends.
@@ -76,9 +76,9 @@ impl Worker {
         }
     }
 
-    /// The bell that rings when there is something to do.
-    pub fn bell(&self) -> Bell {
-        self.bell.clone()
+    /// The notifier that wakes the worker when there is something to do.
+    pub fn notifier(&self) -> Notifier {
+        self.notifier.clone()
     }
 
     /// Steps the worker and waits in between, until the member stops. For a thread of its own.
@@ -86,83 +86,83 @@ impl Worker {
         loop {
             match self.step() {
                 Step::Again => {}
-                Step::Wait(time) => self.bell.wait(time),
+                Step::Wait(time) => self.notifier.wait(time),
                 Step::Stopped => break,
             }
         }
     }
 }
 
-/// Wakes one worker. Several rings before the worker takes notice count as one.
+/// Wakes one worker. Several notifications before the worker takes notice count as one.
 #[derive(Clone, Default)]
-pub struct Bell {
+pub struct Notifier {
     shared: Arc<Shared>,
 }
 
-type OnRing = Arc<dyn Fn() + Send + Sync>;
+type OnNotify = Arc<dyn Fn() + Send + Sync>;
 
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    rung: Condvar,
+    notified: Condvar,
 }
 
 #[derive(Default)]
 struct State {
-    rung: bool,
+    notified: bool,
     waiting: bool,
-    on_ring: Option<OnRing>,
+    on_notify: Option<OnNotify>,
 }
 
-impl Bell {
+impl Notifier {
     /// Requests a step.
-    pub fn ring(&self) {
+    pub fn notify(&self) {
         let mut state = self.shared.state.lock();
-        if state.rung {
+        if state.notified {
             return;
         }
-        state.rung = true;
-        let on_ring = state.on_ring.clone();
+        state.notified = true;
+        let on_notify = state.on_notify.clone();
         let waiting = state.waiting;
         drop(state);
         if waiting {
-            self.shared.rung.notify_one();
+            self.shared.notified.notify_one();
         }
-        if let Some(on_ring) = on_ring {
-            on_ring();
+        if let Some(on_notify) = on_notify {
+            on_notify();
         }
     }
 
-    /// Waits until the bell has rung since the last wait, or until `time` has passed.
+    /// Waits until there has been a notification since the last wait, or until `time` has passed.
     pub fn wait(&self, time: Option<Duration>) {
         let mut state = self.shared.state.lock();
         state.waiting = true;
-        while !state.rung {
+        while !state.notified {
             match time {
-                None => self.shared.rung.wait(&mut state),
+                None => self.shared.notified.wait(&mut state),
                 Some(time) => {
-                    self.shared.rung.wait_for(&mut state, time);
+                    self.shared.notified.wait_for(&mut state, time);
                     break;
                 }
             }
         }
         state.waiting = false;
-        state.rung = false;
+        state.notified = false;
     }
 
-    /// Clears a ring without waiting; true if there was one. For a thread that steps several workers.
+    /// Clears a notification without waiting; true if there was one. For a thread that steps several workers.
     pub fn take(&self) -> bool {
-        std::mem::take(&mut self.shared.state.lock().rung)
+        std::mem::take(&mut self.shared.state.lock().notified)
     }
 
-    /// Calls `callback` at every ring that requests a new step, on the thread that rings.
-    pub fn on_ring(&self, callback: impl Fn() + Send + Sync + 'static) {
-        let callback: OnRing = Arc::new(callback);
+    /// Calls `callback` at every notification that requests a new step, on the thread that notifies.
+    pub fn on_notify(&self, callback: impl Fn() + Send + Sync + 'static) {
+        let callback: OnNotify = Arc::new(callback);
         let mut state = self.shared.state.lock();
-        state.on_ring = Some(callback.clone());
-        let rung = state.rung;
+        state.on_notify = Some(callback.clone());
+        let notified = state.notified;
         drop(state);
-        if rung {
+        if notified {
             callback();
         }
     }
@@ -175,36 +175,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ring_before_the_wait_is_not_lost() {
-        let bell = Bell::default();
-        bell.ring();
-        bell.ring();
-        bell.wait(None);
-        assert!(!bell.take());
+    fn a_notification_before_the_wait_is_not_lost() {
+        let notifier = Notifier::default();
+        notifier.notify();
+        notifier.notify();
+        notifier.wait(None);
+        assert!(!notifier.take());
     }
 
     #[test]
-    fn a_ring_wakes_the_waiting_thread() {
-        let bell = Bell::default();
-        let waiting = bell.clone();
+    fn a_notification_wakes_the_waiting_thread() {
+        let notifier = Notifier::default();
+        let waiting = notifier.clone();
         let thread = std::thread::spawn(move || waiting.wait(None));
-        bell.ring();
+        notifier.notify();
         assert!(thread.join().is_ok());
     }
 
     #[test]
-    fn callbacks_count_rings_not_yet_taken() {
-        let bell = Bell::default();
+    fn callbacks_count_notifications_not_yet_taken() {
+        let notifier = Notifier::default();
         let count = Arc::new(AtomicUsize::new(0));
-        bell.ring();
+        notifier.notify();
         let counter = count.clone();
-        bell.on_ring(move || {
+        notifier.on_notify(move || {
             counter.fetch_add(1, Ordering::Relaxed);
         });
-        bell.ring();
+        notifier.notify();
         assert_eq!(count.load(Ordering::Relaxed), 1);
-        assert!(bell.take());
-        bell.ring();
+        assert!(notifier.take());
+        notifier.notify();
         assert_eq!(count.load(Ordering::Relaxed), 2);
     }
 
@@ -214,7 +214,7 @@ mod tests {
         let tell = reported.clone();
         let mut worker = Worker::new(
             "test",
-            Bell::default(),
+            Notifier::default(),
             || panic!("on purpose"),
             move |name| *tell.lock() = Some(name),
         );

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Health;
-use crate::environment::{Environment, Lane};
+use crate::environment::{Channel, Environment};
 use crate::peers::messages::{TypeConfig, Vote, codec};
 
 /// The connections on which a leader could send to this member.
@@ -36,9 +36,9 @@ pub(crate) struct Inbound {
 pub(crate) struct OpenConnection<'a>(&'a Inbound, MemberId);
 
 impl Inbound {
-    /// Registers a connection of a peer, if a leader sends heartbeats or entries on its lane.
-    pub(crate) fn open(&self, from: MemberId, lane: Lane) -> Option<OpenConnection<'_>> {
-        matches!(lane, Lane::Append | Lane::Control).then(|| {
+    /// Registers a connection of a peer, if a leader sends heartbeats or entries on its channel.
+    pub(crate) fn open(&self, from: MemberId, channel: Channel) -> Option<OpenConnection<'_>> {
+        matches!(channel, Channel::Append | Channel::Control).then(|| {
             *self.open_counts.lock().entry(from).or_default() += 1;
             OpenConnection(self, from)
         })
@@ -114,7 +114,7 @@ impl<E: Environment> Health<E> {
 
     /// True if nothing listens at a member's address. A member that refuses a handshake gives a reason.
     async fn is_port_closed(&self, id: MemberId) -> bool {
-        let dialing = Box::pin(self.peers.dialer.dial::<E::Runtime>(id, Lane::Control));
+        let dialing = Box::pin(self.peers.dialer.dial::<E::Runtime>(id, Channel::Control));
         match E::timeout(2 * self.raft.heartbeat_interval(), dialing).await {
             Ok(Err(error)) => {
                 error.kind() == io::ErrorKind::ConnectionRefused && error.get_ref().is_none()

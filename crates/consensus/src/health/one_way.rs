@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Health;
-use crate::environment::{Environment, Lane};
+use crate::environment::{Channel, Environment};
 
 /// The probes that peers have sent, and the peers that cannot connect to this member.
 #[derive(Default)]
@@ -60,7 +60,7 @@ impl<E: Environment> Health<E> {
         let dialer = &self.peers.dialer;
         if dialer.cannot_connect(id, Duration::ZERO) {
             // The dialer records the result.
-            drop(dialer.connect::<E::Runtime>(id, Lane::Control).await);
+            drop(dialer.connect::<E::Runtime>(id, Channel::Control).await);
         }
     }
 
@@ -68,7 +68,7 @@ impl<E: Environment> Health<E> {
     /// takes no new connection either. A firewall that drops packets leaves the old ones open for many seconds.
     pub(super) async fn close_if_blocked(&self, id: MemberId, asked_at: Duration) {
         let has_probed = self.one_way.probed_at.lock().get(&id).is_some_and(|at| *at > asked_at);
-        if has_probed && self.peers.dialer.dial::<E::Runtime>(id, Lane::Control).await.is_err() {
+        if has_probed && self.peers.dialer.dial::<E::Runtime>(id, Channel::Control).await.is_err() {
             self.peers.get(id).close().await;
         }
     }

@@ -134,7 +134,7 @@ impl LeaseDeadlines {
         let is_busy = !matches!(state.slot, Slot::Free);
         let is_unconfirmed = state.leads.is_none_or(|leads| !leads.is_confirmed);
         let left = next.saturating_sub(self.clock.now());
-        // The bell wakes the worker earlier if a job ends or the leadership changes.
+        // The notifier wakes the worker earlier if a job ends or the leadership changes.
         let time = if is_busy || is_unconfirmed || state.is_held {
             CHECK_INTERVAL
         } else {

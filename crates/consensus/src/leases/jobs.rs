@@ -38,7 +38,7 @@ impl LeaseDeadlines {
             job.decision.reschedule(&mut state.deadlines);
         }
         drop(state);
-        self.bell.ring();
+        self.notifier.notify();
     }
 
     /// Returns leases that were not proposed to the worker.
@@ -48,7 +48,7 @@ impl LeaseDeadlines {
             decision.reschedule(&mut state.deadlines);
         }
         drop(state);
-        self.bell.ring();
+        self.notifier.notify();
     }
 }
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::decisions::Job;
-use crate::environment::{Bell, Clock, Settings};
+use crate::environment::{Clock, Notifier, Settings};
 
 /// Number of leases handled before the lock is released for others.
 const LEASES_PER_TURN: usize = 256;
@@ -42,7 +42,7 @@ pub(crate) struct LeaseDeadlines {
     pub(super) reader: MachineReader,
     /// Extra time that every lease gets when the leader changes.
     pub(super) extend: Duration,
-    pub(super) bell: Bell,
+    pub(super) notifier: Notifier,
     pub(super) state: Mutex<State>,
     /// Notified when a job is ready to be proposed.
     pub(super) job_ready: Notify,
@@ -80,7 +80,7 @@ impl LeaseDeadlines {
         clock: Arc<Clock>,
         reader: MachineReader,
         settings: &Settings,
-        bell: Bell,
+        notifier: Notifier,
     ) -> LeaseDeadlines {
         let state = Mutex::new(State {
             deadlines: Deadlines::new(settings.lease_checkpoint_interval),
@@ -94,7 +94,7 @@ impl LeaseDeadlines {
             sleeps: false,
         });
         let extend = settings.election_timeout;
-        LeaseDeadlines { clock, reader, extend, bell, state, job_ready: Notify::new() }
+        LeaseDeadlines { clock, reader, extend, notifier, state, job_ready: Notify::new() }
     }
 
     /// Sets whether this member leads.
@@ -106,7 +106,7 @@ impl LeaseDeadlines {
             }
             state.leads = leads;
             drop(state);
-            self.bell.ring();
+            self.notifier.notify();
         }
     }
 
@@ -128,7 +128,7 @@ impl LeaseDeadlines {
             wakes |= std::mem::take(&mut state.sleeps);
         }
         if wakes {
-            self.bell.ring();
+            self.notifier.notify();
         }
     }
 
@@ -160,7 +160,7 @@ impl LeaseDeadlines {
             }
         }
         if to_clear {
-            self.bell.ring();
+            self.notifier.notify();
         }
         Some(renewed)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::peer_service::PeerService;
 use crate::elections::Elections;
-use crate::environment::{Bell, Environment, FatalError};
+use crate::environment::{Environment, FatalError, Notifier};
 use crate::health::Health;
 use crate::leases::Leases;
 use crate::membership::Changes;
@@ -36,7 +36,7 @@ pub(crate) struct Components<E: Environment> {
     pub(crate) pilot: Arc<Pilot<E>>,
     pub(crate) backups: Backups,
     pub(crate) repairs: Repairs,
-    pub(crate) bells: Bells,
+    pub(crate) notifiers: Notifiers,
 }
 
 impl<E: Environment> Components<E> {
@@ -72,26 +72,26 @@ impl<E: Environment> Components<E> {
         }
         self.raft.peers.close().await;
         self.raft.stop.stop_workers();
-        self.bells.ring_all();
+        self.notifiers.notify_all();
     }
 }
 
-/// The bells that wake the workers.
+/// The notifiers that wake the workers.
 #[derive(Clone, Default)]
-pub(crate) struct Bells {
-    pub(super) writer: Bell,
-    pub(super) reader: Bell,
-    pub(super) applier: Bell,
-    pub(super) maintainer: Bell,
-    pub(super) checkpointer: Bell,
-    pub(super) lease_deadlines: Bell,
+pub(crate) struct Notifiers {
+    pub(super) writer: Notifier,
+    pub(super) reader: Notifier,
+    pub(super) applier: Notifier,
+    pub(super) maintainer: Notifier,
+    pub(super) checkpointer: Notifier,
+    pub(super) lease_deadlines: Notifier,
 }
 
-impl Bells {
-    pub(super) fn ring_all(&self) {
-        let Bells { writer, reader, applier, maintainer, checkpointer, lease_deadlines } = self;
-        for bell in [writer, reader, applier, maintainer, checkpointer, lease_deadlines] {
-            bell.ring();
+impl Notifiers {
+    pub(super) fn notify_all(&self) {
+        let Notifiers { writer, reader, applier, maintainer, checkpointer, lease_deadlines } = self;
+        for notifier in [writer, reader, applier, maintainer, checkpointer, lease_deadlines] {
+            notifier.notify();
         }
     }
 }

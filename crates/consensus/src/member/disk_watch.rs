@@ -164,7 +164,7 @@ impl DiskWatch {
         member.set_disk_full(is_full);
         let Some(near) = check.filter(|check| lacks_room || check.is_near()) else {
             self.freed_at = None;
-            member.make_room(None).await;
+            member.free_space(None).await;
             return INTERVAL;
         };
         self.free_space(member, near.available_bytes).await;
@@ -175,11 +175,11 @@ impl DiskWatch {
     async fn free_space<E: Environment>(&mut self, member: &Member<E>, available_bytes: u64) {
         let log = member.log_stats();
         let is_waiting =
-            log.is_full || member.is_refusing_for_room() || member.is_stuck_for_space();
+            log.is_full || member.is_refusing_for_space() || member.is_stuck_for_space();
         if is_waiting || self.freed_at != Some(log.segments_made) {
             self.freed_at = Some(log.segments_made);
             let is_urgent = self.is_full || is_waiting;
-            member.make_room(is_urgent.then_some(available_bytes)).await;
+            member.free_space(is_urgent.then_some(available_bytes)).await;
             if !is_urgent {
                 member.shorten_log(available_bytes);
             }

@@ -5,7 +5,7 @@
 //!
 //! | function | input |
 //! |---|---|
-//! | [`message`] | one message of any lane |
+//! | [`message`] | one message of any channel |
 //! | [`answers`] | replies to a member's requests |
 //! | [`membership()`] | an encoded membership |
 
@@ -31,7 +31,7 @@ use openraft::raft::{
 };
 use tokio::sync::Semaphore;
 
-use crate::environment::{Bell, Clock, Lane, PipeRx, PipeTx, Stop, TokioRuntime, Transport};
+use crate::environment::{Channel, Clock, Notifier, PipeRx, PipeTx, Stop, TokioRuntime, Transport};
 use crate::peers::messages::{
     Entry, Node, Payload, TypeConfig, Vote, codec, compression, log_id, membership,
 };
@@ -53,7 +53,7 @@ static NODE: Node = Node { peer_urls: Vec::new(), name: String::new() };
 
 type Config = TypeConfig<TokioRuntime>;
 
-/// Decodes a message of any lane, and encodes the result again.
+/// Decodes a message of any channel, and encodes the result again.
 pub fn message(bytes: Bytes) -> Result<Bytes, Box<dyn Error>> {
     let (id, body) = codec::decode(bytes)?;
     match body {
@@ -160,7 +160,7 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
     let found = found.expect("an empty disk works");
     let (clock, stop) = (Arc::new(Clock::new(|| Duration::ZERO)), Arc::new(Stop::new(MemberId(1))));
     // No snapshot is sent, so the checkpoint worker is not needed.
-    let (_, _, transfers) = checkpoints::new(found, None, clock, Bell::default(), stop);
+    let (_, _, transfers) = checkpoints::new(found, None, clock, Notifier::default(), stop);
     let (transport, addresses) =
         (Arc::new(Script(answers)), Arc::new(Addresses::new(None, BTreeMap::new())));
     let greeter =
@@ -169,7 +169,7 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
         has_proposals: Arc::new(|| false),
         peers: Arc::new(Peers::new(transport, addresses, greeter, PATIENCE)),
         transfers,
-        applier: ApplierHandle::new(Bell::default()),
+        applier: ApplierHandle::new(Notifier::default()),
         silence_max: PATIENCE,
         compress_bytes_min: None,
     }
@@ -238,10 +238,10 @@ impl Transport for Script {
         &self,
         _: MemberId,
         _: &[String],
-        lane: Lane,
+        channel: Channel,
     ) -> io::Result<(Asking, Answering)> {
         let asked = Arc::new(Semaphore::new(0));
-        let question_count = if lane == Lane::Append { APPENDS as u32 } else { 1 };
+        let question_count = if channel == Channel::Append { APPENDS as u32 } else { 1 };
         let answers = self.0.clone().into_iter();
         Ok((Asking(asked.clone()), Answering { asked, question_count, answers }))
     }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::components::Components;
 use super::start::start;
 use crate::environment::{
-    Environment, EraseError, FatalError, Lane, LeaseError, Observation, ProposeError,
+    Channel, Environment, EraseError, FatalError, LeaseError, Observation, ProposeError,
     ReadBarrierError, SnapshotSaved, Start, StartError, TransferError, Transport, WallClock,
     Workers,
 };
@@ -23,7 +23,7 @@ use crate::leases::TimeToLive;
 use crate::membership::{MemberChange, MemberChangeError, Reconfiguration};
 use crate::peers::messages::SnapshotTraffic;
 use crate::raft::{Leadership, Status};
-use crate::storage::{ApplyFigures, Backup, BackupError, BackupRules, Repairs, backup};
+use crate::storage::{ApplyStats, Backup, BackupError, BackupOptions, Repairs, backup};
 use crate::writes::{ForwardCheck, MilestoneRecorder, Sender};
 
 /// A member of the Raft group. Clones are handles to the same member.
@@ -179,8 +179,8 @@ impl<E: Environment> Member<E> {
     }
 
     /// Makes a backup of the state as it is currently published. May be called on any runtime.
-    pub async fn backup(&self, rules: BackupRules) -> Result<Backup, BackupError> {
-        self.backup_of(None, rules).await
+    pub async fn backup(&self, options: BackupOptions) -> Result<Backup, BackupError> {
+        self.backup_of(None, options).await
     }
 
     /// Pins the state as it is currently published.
@@ -192,22 +192,17 @@ impl<E: Environment> Member<E> {
     pub async fn backup_of(
         &self,
         pin: Option<machine::Pin>,
-        rules: BackupRules,
+        options: BackupOptions,
     ) -> Result<Backup, BackupError> {
         let Components { raft, backups, .. } = &*self.inner;
         let cluster = raft.settings.cluster;
-        backup::back_up::<E::Runtime>(backups, &raft.reader, &raft.stop, cluster, pin, rules).await
+        backup::back_up::<E::Runtime>(backups, &raft.reader, &raft.stop, cluster, pin, options)
+            .await
     }
 
     /// Ends backups that take up disk space; their readers get an error. True if there were any.
     pub fn abort_backups(&self) -> bool {
         self.inner.backups.abort_all()
-    }
-
-    /// The former name of [`Member::abort_backups`].
-    #[deprecated(note = "use `abort_backups`")]
-    pub fn give_up_backups(&self) -> bool {
-        self.abort_backups()
     }
 
     /// True if the member is stopping or has stopped. Long operations should end then.
@@ -217,11 +212,11 @@ impl<E: Environment> Member<E> {
 
     /// Frees disk space that this member can spare while one of its disks has only `available_bytes` left; None: there
     /// is enough.
-    pub async fn make_room(&self, available_bytes: Option<u64>) {
-        self.inner.snapshots.make_room(available_bytes).await;
+    pub async fn free_space(&self, available_bytes: Option<u64>) {
+        self.inner.snapshots.free_space(available_bytes).await;
     }
 
-    /// Shortens the log while a disk of this member nears its limit. Unlike [`Member::make_room`], this keeps the
+    /// Shortens the log while a disk of this member nears its limit. Unlike [`Member::free_space`], this keeps the
     /// entries that followers still need.
     pub fn shorten_log(&self, available_bytes: u64) {
         self.inner.snapshots.shorten_log(available_bytes);
@@ -250,7 +245,7 @@ impl<E: Environment> Member<E> {
     }
 
     /// True while writes that add data are refused because no majority of the voters has free disk space.
-    pub fn is_refusing_for_room(&self) -> bool {
+    pub fn is_refusing_for_space(&self) -> bool {
         self.inner.health.full_disks.is_refusing()
     }
 
@@ -292,8 +287,8 @@ impl<E: Environment> Member<E> {
     }
 
     /// The counters of applied entries.
-    pub fn apply_figures(&self) -> ApplyFigures {
-        self.inner.snapshots.applier.figures()
+    pub fn apply_stats(&self) -> ApplyStats {
+        self.inner.snapshots.applier.stats()
     }
 
     /// The number of this run of the member.
@@ -370,12 +365,12 @@ impl<E: Environment> Member<E> {
     /// on.
     pub async fn serve(
         &self,
-        lane: Lane,
+        channel: Channel,
         from: MemberId,
         tx: <E::Transport as Transport>::Tx,
         rx: <E::Transport as Transport>::Rx,
     ) {
-        self.inner.peer_service().accept(lane, from, tx, rx).await;
+        self.inner.peer_service().accept(channel, from, tx, rx).await;
     }
 
     /// The reason why this member waits instead of taking part in its cluster, with the next step: it may be a copy, or

@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::peer_service::PeerService;
-use crate::environment::{Environment, Lane, PipeRx};
+use crate::environment::{Channel, Environment, PipeRx};
 use crate::peers::messages::codec;
 use crate::peers::{Rx, Tx};
 
-/// The most reversed connections that one series of offers has in use. A peer needs one for each lane.
+/// The most reversed connections that one series of offers has in use. A peer needs one for each channel.
 const CONNECTIONS_MAX: usize = 32;
 
 impl<E: Environment> PeerService<E> {
@@ -48,7 +48,7 @@ impl<E: Environment> PeerService<E> {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         while let Ok(slot) = slots.clone().acquire_owned().await {
             let offering = Box::pin(self.offer(peer));
-            let Select2::First(Some((lane, tx, rx))) =
+            let Select2::First(Some((channel, tx, rx))) =
                 E::select2(offering, Box::pin(self.offer_is_lost(peer))).await
             else {
                 return;
@@ -62,7 +62,7 @@ impl<E: Environment> PeerService<E> {
                      peer port, or run `kvorumctl member update` if this member has moved"
                 );
             }
-            let serving = self.clone().serve(lane, peer, tx, rx);
+            let serving = self.clone().serve(channel, peer, tx, rx);
             E::spawn(async move {
                 serving.await;
                 drop(slot);
@@ -70,17 +70,17 @@ impl<E: Environment> PeerService<E> {
         }
     }
 
-    /// Opens a connection, and waits until the peer takes it for a lane. None if it does not.
-    async fn offer(&self, peer: MemberId) -> Option<(Lane, Tx<E>, Rx<E>)> {
+    /// Opens a connection, and waits until the peer takes it for a channel. None if it does not.
+    async fn offer(&self, peer: MemberId) -> Option<(Channel, Tx<E>, Rx<E>)> {
         let (mut tx, mut rx) =
-            self.peers.dialer.dial::<E::Runtime>(peer, Lane::Control).await.ok()?;
+            self.peers.dialer.dial::<E::Runtime>(peer, Channel::Control).await.ok()?;
         codec::send(&mut tx, Body::ReverseOffer(peer::ReverseOffer {})).await.ok()?;
         let (_, Body::ReverseOpen(open)) = codec::decode(rx.receive().await.ok()??).ok()? else {
             return None;
         };
-        let lane = Lane::from_wire(open.lane())?;
+        let channel = Channel::from_wire(open.lane())?;
         codec::send(&mut tx, Body::ReverseOpen(open)).await.ok()?;
-        Some((lane, tx, rx))
+        Some((channel, tx, rx))
     }
 
     /// Returns when the peer still cannot connect although it has had an offer for a while. That connection is broken then.

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::coop::unconstrained;
 
 use crate::elections::Elections;
-use crate::environment::{Environment, FatalError, Lane, PipeRx, PipeTx, Transport};
+use crate::environment::{Channel, Environment, FatalError, PipeRx, PipeTx, Transport};
 use crate::health::Health;
 use crate::leases::Leases;
 use crate::membership::Changes;
@@ -54,19 +54,19 @@ impl<E: Environment> PeerService<E> {
     /// Judges the greeting of a connection that a peer has opened, and serves or refuses it.
     pub(crate) async fn accept(
         self: Arc<Self>,
-        lane: Lane,
+        channel: Channel,
         from: MemberId,
         tx: <E::Transport as Transport>::Tx,
         rx: <E::Transport as Transport>::Rx,
     ) {
-        let (tx, mut rx) = self.peers.dialer.accepted(from, lane, (tx, rx));
+        let (tx, mut rx) = self.peers.dialer.accepted(from, channel, (tx, rx));
         match self.raft.or_stopped(self.judge_caller(from, &mut rx)).await {
             None | Some(Accepted::Closed) => {}
             Some(Accepted::Refused(refusal)) => {
                 let refusing = Box::pin(tx.refuse(refusal, rx));
                 drop(E::timeout(self.raft.election_timeout(), refusing).await);
             }
-            Some(Accepted::Yes { .. }) => self.serve(lane, from, tx, rx).await,
+            Some(Accepted::Yes { .. }) => self.serve(channel, from, tx, rx).await,
         }
     }
 
@@ -85,19 +85,25 @@ impl<E: Environment> PeerService<E> {
     }
 
     /// Serves one connection until it closes, or until the member stops.
-    pub(crate) async fn serve(self: Arc<Self>, lane: Lane, from: MemberId, tx: Tx<E>, rx: Rx<E>) {
-        let _open = self.health.inbound.open(from, lane);
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        channel: Channel,
+        from: MemberId,
+        tx: Tx<E>,
+        rx: Rx<E>,
+    ) {
+        let _open = self.health.inbound.open(from, channel);
         let serving = async {
-            match lane {
+            match channel {
                 // Closed without an answer: the peer tries again.
-                Lane::Append | Lane::Snapshot
+                Channel::Append | Channel::Snapshot
                     if !self.raft.wait_until_admitted().await
                         || self.raft.has_removed(from)
                         || self.stops_as_wiped(from) => {}
-                Lane::Append => self.serve_appends(from, tx, rx).await,
-                Lane::Control | Lane::Forward => self.serve_or_keep(from, tx, rx).await,
-                Lane::Snapshot => self.snapshots.serve(from, tx, rx).await,
-                Lane::Hash => {}
+                Channel::Append => self.serve_appends(from, tx, rx).await,
+                Channel::Control | Channel::Forward => self.serve_or_keep(from, tx, rx).await,
+                Channel::Snapshot => self.snapshots.serve(from, tx, rx).await,
+                Channel::Hash => {}
             }
         };
         self.raft.or_stopped(serving).await;

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::dialer::Dialer;
 use super::messages::codec;
-use crate::environment::{Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport, spawn};
+use crate::environment::{Channel, PipeRx, PipeTx, RepeatLimit, Runtime, Transport, spawn};
 
 /// Size of a connection's send queue. Callers wait while it is full.
 const REQUESTS_MAX: usize = 64;
@@ -32,11 +32,11 @@ pub(crate) enum CallError {
     Lost,
 }
 
-/// A client for one lane of one peer.
+/// A client for one channel of one peer.
 pub(crate) struct Calls<T: Transport> {
     dialer: Arc<Dialer<T>>,
     to: MemberId,
-    lane: Lane,
+    channel: Channel,
     connection: tokio::sync::Mutex<Option<Connection>>,
     /// Number of connections opened so far.
     connection_count: AtomicU64,
@@ -61,9 +61,9 @@ struct PendingReplies {
 type SharedReplies = Arc<Mutex<PendingReplies>>;
 
 impl<T: Transport> Calls<T> {
-    pub(crate) fn new(dialer: Arc<Dialer<T>>, to: MemberId, lane: Lane) -> Calls<T> {
+    pub(crate) fn new(dialer: Arc<Dialer<T>>, to: MemberId, channel: Channel) -> Calls<T> {
         let connection = tokio::sync::Mutex::new(None);
-        Calls { dialer, to, lane, connection, connection_count: AtomicU64::new(0) }
+        Calls { dialer, to, channel, connection, connection_count: AtomicU64::new(0) }
     }
 
     /// Number of connections opened so far, including the current one.
@@ -106,7 +106,7 @@ impl<T: Transport> Calls<T> {
     }
 
     async fn connect<R: Runtime>(&self) -> Result<Connection, CallError> {
-        let connected = self.dialer.connect::<R>(self.to, self.lane).await;
+        let connected = self.dialer.connect::<R>(self.to, self.channel).await;
         let (tx, rx) = connected.map_err(|error| CallError::NotSent(Arc::new(error)))?;
         self.connection_count.fetch_add(1, Ordering::AcqRel);
         let (requests, queue) = mpsc::channel(REQUESTS_MAX);

@@ -14,7 +14,7 @@ use super::dialer::Dialer;
 use super::greeting::Greeter;
 use super::refusals::Refusals;
 use super::versions::Versions;
-use crate::environment::{Lane, RepeatLimit, Transport};
+use crate::environment::{Channel, RepeatLimit, Transport};
 
 /// The connections to one peer.
 pub(crate) struct Peer<T: Transport> {
@@ -22,7 +22,7 @@ pub(crate) struct Peer<T: Transport> {
     pub(crate) control: Calls<T>,
     /// For forwarded writes, read barriers and lease requests.
     pub(crate) forward: Calls<T>,
-    /// For copies of damaged records. They may be large, so they have a connection of their own on the forward lane.
+    /// For copies of damaged records. They may be large, so they have a connection of their own on the forward channel.
     pub(crate) repair: Calls<T>,
     /// The first index whose entry the log still keeps for this peer.
     kept_from: AtomicU64,
@@ -86,9 +86,9 @@ impl<T: Transport> Peers<T> {
     }
 
     fn new_peer(&self, id: MemberId) -> Peer<T> {
-        let calls = |lane| Calls::new(self.dialer.clone(), id, lane);
-        let (control, forward) = (calls(Lane::Control), calls(Lane::Forward));
-        Peer { control, forward, repair: calls(Lane::Forward), kept_from: AtomicU64::new(0) }
+        let calls = |channel| Calls::new(self.dialer.clone(), id, channel);
+        let (control, forward) = (calls(Channel::Control), calls(Channel::Forward));
+        Peer { control, forward, repair: calls(Channel::Forward), kept_from: AtomicU64::new(0) }
     }
 
     /// Closes all connections.

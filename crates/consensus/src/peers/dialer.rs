@@ -10,9 +10,9 @@
 //!   |<------------------------- ProbeRequest ---|  on the peer's own connection
 //!   |-- ProbeReply: cannot_connect ------------>|
 //!   |<========== new connection: ReverseOffer ==|
-//!   |== ReverseOpen: lane =====================>|  when a connection is needed; the peer offers the next one
+//!   |== ReverseOpen: channel =====================>|  when a connection is needed; the peer offers the next one
 //!   |<============================ ReverseOpen =|
-//!   |== requests of the lane ==================>|
+//!   |== requests of the channel ==================>|
 //! ```
 //!
 //! A direct connection is always tried first, and ends the offers when it succeeds. A reversed connection that works
@@ -39,7 +39,7 @@ use super::messages::codec;
 use super::pipe::{self, Pipe};
 use super::runs::OpenedBy;
 use super::versions::Versions;
-use crate::environment::{Lane, OtherRun, PipeRx, PipeTx, Runtime, Transport};
+use crate::environment::{Channel, OtherRun, PipeRx, PipeTx, Runtime, Transport};
 
 /// A direct connection is tried alone for the time limit divided by this.
 const HEAD_START_PART: u32 = 4;
@@ -115,14 +115,19 @@ impl<T: Transport> Dialer<T> {
     }
 
     /// Adds greetings to a connection that a peer has opened.
-    pub(crate) fn accepted(&self, from: MemberId, lane: Lane, pipe: (T::Tx, T::Rx)) -> Pipe<T> {
-        pipe::wrap(&self.greeter, pipe, from, lane, OpenedBy::Peer)
+    pub(crate) fn accepted(
+        &self,
+        from: MemberId,
+        channel: Channel,
+        pipe: (T::Tx, T::Rx),
+    ) -> Pipe<T> {
+        pipe::wrap(&self.greeter, pipe, from, channel, OpenedBy::Peer)
     }
 
     /// True if another process with this member's id, `me`, answers at one of `urls`.
     pub(crate) async fn finds_other_run<R: Runtime>(&self, me: MemberId, urls: &[String]) -> bool {
         let asking = async {
-            let (mut tx, mut rx) = self.transport.connect(me, urls, Lane::Control).await?;
+            let (mut tx, mut rx) = self.transport.connect(me, urls, Channel::Control).await?;
             tx.send(&[self.greeter.encode(None)]).await?;
             greeting::of(&rx.receive().await?.unwrap_or_default())
         };
@@ -163,14 +168,18 @@ impl<T: Transport> Dialer<T> {
     pub(crate) async fn connect<R: Runtime>(
         &self,
         to: MemberId,
-        lane: Lane,
+        channel: Channel,
     ) -> io::Result<Pipe<T>> {
-        self.attempt::<R>(to, self.connect_either_way::<R>(to, lane)).await
+        self.attempt::<R>(to, self.connect_either_way::<R>(to, channel)).await
     }
 
     /// Opens a connection to a peer at its URLs.
-    pub(crate) async fn dial<R: Runtime>(&self, to: MemberId, lane: Lane) -> io::Result<Pipe<T>> {
-        self.attempt::<R>(to, self.connect_directly(to, lane)).await
+    pub(crate) async fn dial<R: Runtime>(
+        &self,
+        to: MemberId,
+        channel: Channel,
+    ) -> io::Result<Pipe<T>> {
+        self.attempt::<R>(to, self.connect_directly(to, channel)).await
     }
 
     /// True if the last attempt to get a connection to a peer has failed, and began lately and not before `since`.
@@ -210,29 +219,29 @@ impl<T: Transport> Dialer<T> {
         Ok(pipe)
     }
 
-    async fn connect_directly(&self, to: MemberId, lane: Lane) -> io::Result<Pipe<T>> {
+    async fn connect_directly(&self, to: MemberId, channel: Channel) -> io::Result<Pipe<T>> {
         let urls = self.addresses.with_listed_of(to);
-        let connected = self.transport.connect(to, &urls, lane).await;
+        let connected = self.transport.connect(to, &urls, channel).await;
         let pipe = connected.inspect_err(|error| self.greeter.note_handshake_error(to, error))?;
         self.offers.lock().remove(&to);
-        Ok(pipe::wrap(&self.greeter, pipe, to, lane, OpenedBy::ThisMember))
+        Ok(pipe::wrap(&self.greeter, pipe, to, channel, OpenedBy::ThisMember))
     }
 
     async fn connect_either_way<R: Runtime>(
         &self,
         to: MemberId,
-        lane: Lane,
+        channel: Channel,
     ) -> io::Result<Pipe<T>> {
         // The direct attempt gets a head start. An offered connection is used if that fails or hangs.
-        let mut direct = Box::pin(self.connect_directly(to, lane));
+        let mut direct = Box::pin(self.connect_directly(to, channel));
         let reversed = async {
             R::sleep(self.timeout / HEAD_START_PART).await;
-            self.take_offer(to, lane).await
+            self.take_offer(to, channel).await
         };
         let first = R::select2(&mut direct, Box::pin(reversed)).await;
         match first {
             Select2::First(Err(error)) if self.is_offering(to) => {
-                self.take_offer(to, lane).await.ok_or(error)
+                self.take_offer(to, channel).await.ok_or(error)
             }
             Select2::First(connected) => connected,
             Select2::Second(Some(pipe)) => Ok(pipe),
@@ -248,8 +257,8 @@ impl<T: Transport> Dialer<T> {
         }
     }
 
-    /// Waits for an offer of a peer, and opens it for a lane. None if the offered connection is broken.
-    async fn take_offer(&self, peer: MemberId, lane: Lane) -> Option<Pipe<T>> {
+    /// Waits for an offer of a peer, and opens it for a channel. None if the offered connection is broken.
+    async fn take_offer(&self, peer: MemberId, channel: Channel) -> Option<Pipe<T>> {
         let (mut tx, mut rx) = loop {
             let offered = self.offered.notified();
             match self.open_offer(peer) {
@@ -257,7 +266,7 @@ impl<T: Transport> Dialer<T> {
                 None => offered.await,
             }
         };
-        let open = Body::ReverseOpen(peer::ReverseOpen { lane: lane.to_wire().into() });
+        let open = Body::ReverseOpen(peer::ReverseOpen { lane: channel.to_wire().into() });
         codec::send(&mut tx, open.clone()).await.ok()?;
         let (_, reply) = codec::decode(rx.receive().await.ok()??).ok()?;
         if reply != open {

@@ -9,7 +9,7 @@ use kvorum_types::MemberId;
 
 use super::greeting::{self, Greeter};
 use super::runs::{ControlConnection, OpenedBy, Run};
-use crate::environment::{Environment, Lane, PipeRx, PipeTx, Transport};
+use crate::environment::{Channel, Environment, PipeRx, PipeTx, Transport};
 
 /// The sending half of a connection in an environment.
 pub(crate) type Tx<E> = GreetingTx<<<E as Environment>::Transport as Transport>::Tx>;
@@ -23,7 +23,7 @@ pub(super) fn wrap<Tx, Rx>(
     greeter: &Arc<Greeter>,
     pipe: (Tx, Rx),
     peer: MemberId,
-    lane: Lane,
+    channel: Channel,
     opened_by: OpenedBy,
 ) -> (GreetingTx<Tx>, GreetingRx<Rx>) {
     let (tx, rx) = pipe;
@@ -32,7 +32,7 @@ pub(super) fn wrap<Tx, Rx>(
         inner: rx,
         greeter: greeter.clone(),
         peer,
-        lane,
+        channel,
         opened_by,
         run: None,
         control: None,
@@ -77,7 +77,7 @@ pub(crate) struct GreetingRx<Rx> {
     inner: Rx,
     greeter: Arc<Greeter>,
     peer: MemberId,
-    lane: Lane,
+    channel: Channel,
     opened_by: OpenedBy,
     /// None until the first greeting, and for ever if the peer runs an older version.
     run: Option<Arc<Run>>,
@@ -120,7 +120,7 @@ impl<Rx: PipeRx> GreetingRx<Rx> {
                 Err(refusal) => return Ok(Err(refusal)),
             };
             self.control =
-                (self.lane == Lane::Control).then(|| ControlConnection::open(run.clone()));
+                (self.channel == Channel::Control).then(|| ControlConnection::open(run.clone()));
             self.run = Some(run);
         }
         if let Some(control) = &self.control {

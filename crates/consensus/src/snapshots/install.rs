@@ -34,7 +34,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(2);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<E: Environment> Snapshots<E> {
-    /// Serves a connection on the snapshot lane. It carries one transfer, to this member or from it.
+    /// Serves a connection on the snapshot channel. It carries one transfer, to this member or from it.
     pub(crate) async fn serve(&self, from: MemberId, mut tx: Tx<E>, mut rx: Rx<E>) {
         let served = match snapshot_send::receive::<E::Runtime>(&mut rx).await {
             Ok(Body::SnapshotHeader(header)) => {

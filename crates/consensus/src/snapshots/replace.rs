@@ -16,7 +16,7 @@ use kvorum_proto::peer;
 use kvorum_types::MemberId;
 
 use super::Snapshots;
-use crate::environment::{Direction, Environment, Lane, SmallFile};
+use crate::environment::{Channel, Direction, Environment, SmallFile};
 use crate::peers::{Rx, Tx, list_file};
 use crate::storage::snapshot_receive::{self, whole_bytes};
 use crate::storage::{Incoming, refuse, with_acks};
@@ -103,7 +103,7 @@ impl<E: Environment> Snapshots<E> {
     async fn fetch(&self, leader: MemberId) -> io::Result<()> {
         let mut incoming = self.incoming.lock().await;
         let (mut tx, mut rx) =
-            self.raft.peers.dialer.connect::<E::Runtime>(leader, Lane::Snapshot).await?;
+            self.raft.peers.dialer.connect::<E::Runtime>(leader, Channel::Snapshot).await?;
         let index_min = self.last_index() + 1;
         let mut header =
             snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, index_min).await?;

@@ -234,7 +234,7 @@ impl<E: Environment> Snapshots<E> {
     /// Entries kept for followers are purged at once, and so is the received part of a snapshot whose transfer broke. A
     /// follower that is still being sent an older checkpoint is sent the newest instead. The rest of the log, and older
     /// checkpoints, can only go when there are newer checkpoints: so one is written whenever there is something new.
-    pub(crate) async fn make_room(&self, available_bytes: Option<u64>) {
+    pub(crate) async fn free_space(&self, available_bytes: Option<u64>) {
         self.retention.set_disk_nearly_full(available_bytes.is_some());
         self.raft.reader.store().hurry_maintenance(available_bytes.is_some());
         let Some(available_bytes) = available_bytes else { return };

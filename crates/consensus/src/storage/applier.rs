@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::checkpoints::Schedule;
-use super::counters::{ApplyCounters, ApplyFigures};
+use super::counters::{ApplyCounters, ApplyStats};
 use super::repairs::Repairs;
-use crate::environment::{Bell, Clock, FatalError, Step, Stop};
+use crate::environment::{Clock, FatalError, Notifier, Step, Stop};
 use crate::peers::messages::{Entry, Payload, membership};
 
 /// Limit of the job queue. openraft submits one job at a time and waits for it.
@@ -48,17 +48,17 @@ pub(crate) struct ApplierHandle {
     /// Set to request a checkpoint before one is due.
     checkpoint_wanted: Arc<AtomicBool>,
     counters: Arc<ApplyCounters>,
-    bell: Bell,
+    notifier: Notifier,
 }
 
 impl ApplierHandle {
-    pub(crate) fn new(bell: Bell) -> ApplierHandle {
+    pub(crate) fn new(notifier: Notifier) -> ApplierHandle {
         let pins = Arc::new(Mutex::new(Some(Vec::new())));
-        ApplierHandle { pins, bell, ..ApplierHandle::default() }
+        ApplierHandle { pins, notifier, ..ApplierHandle::default() }
     }
 
     /// Statistics about applying.
-    pub(crate) fn figures(&self) -> ApplyFigures {
+    pub(crate) fn stats(&self) -> ApplyStats {
         self.counters.read()
     }
 
@@ -80,14 +80,14 @@ impl ApplierHandle {
             Some(pins) => pins.push(pinned_tx),
             None => return Err(gone()),
         }
-        self.bell.ring();
+        self.notifier.notify();
         pinned.await.map_err(|_| gone())
     }
 
     /// Requests a checkpoint. The request is dropped while another one is being written, so repeat it if that matters.
     pub(crate) fn want_checkpoint(&self) {
         self.checkpoint_wanted.store(true, Ordering::Relaxed);
-        self.bell.ring();
+        self.notifier.notify();
     }
 
     async fn run(&self, job: impl FnOnce(Done) -> Job) -> io::Result<()> {
@@ -101,7 +101,7 @@ impl ApplierHandle {
             );
             jobs.push_back(job(done));
         }
-        self.bell.ring();
+        self.notifier.notify();
         finished.await.map_err(|_| io::Error::other("the state machine has stopped"))?
     }
 }

@@ -43,7 +43,7 @@ pub enum BackupFormat {
 
 /// Limits for a backup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct BackupRules {
+pub struct BackupOptions {
     /// The format of the backup.
     pub format: BackupFormat,
     /// Only what has changed since this backup. Needs kvorum's format.
@@ -342,7 +342,7 @@ pub(crate) async fn back_up<R: Runtime>(
     stop: &Stop,
     cluster: ClusterId,
     pin: Option<Pin>,
-    rules: BackupRules,
+    options: BackupOptions,
 ) -> Result<Backup, BackupError> {
     let permit = backups.slots.clone().try_acquire_owned();
     let permit = permit.map_err(|_| BackupError::TooManyRequests)?;
@@ -352,13 +352,13 @@ pub(crate) async fn back_up<R: Runtime>(
             Some(pin) => pin,
             None => backups.pin().await?,
         };
-        match rules.format {
-            BackupFormat::Kvorum => begin(backups, pin, cluster, rules.since.as_ref()).await,
+        match options.format {
+            BackupFormat::Kvorum => begin(backups, pin, cluster, options.since.as_ref()).await,
             BackupFormat::Etcd => {
                 // Each record takes more than in the store, and large ones take whole pages.
                 let bytes = reader.store().sizes().in_use_bytes.saturating_mul(2);
                 let reserved = backups.reserved.clone();
-                let reservation = SpaceReservation::new(bytes, rules.left_bytes, reserved);
+                let reservation = SpaceReservation::new(bytes, options.left_bytes, reserved);
                 write_for_etcd(backups, pin, reservation, &throttle).await
             }
         }
@@ -366,9 +366,9 @@ pub(crate) async fn back_up<R: Runtime>(
     let backup = stop.or_stopped::<R, _>(beginning).await.ok_or(BackupError::Stopped)??;
     let (revision, bytes) = (backup.revision(), backup.bytes());
     let clock = backups.transfers.clock.clone();
-    let meter = Meter::new(bytes, RateMeter::new(rules.rate, clock.now()));
+    let meter = Meter::new(bytes, RateMeter::new(options.rate, clock.now()));
     let reading = Reading::Open { backup: Arc::new(Mutex::new(backup)), meter, _permit: permit };
-    let open = Arc::new(OpenBackup { reading: Mutex::new(reading), rate: rules.rate });
+    let open = Arc::new(OpenBackup { reading: Mutex::new(reading), rate: options.rate });
     {
         let mut all = backups.open.lock();
         all.retain(|other| other.strong_count() > 0);

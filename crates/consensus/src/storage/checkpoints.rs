@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::environment::{
-    Bell, Clock, Direction, FatalError, Observers, RepeatLimit, SnapshotTransfer, Step, Stop,
+    Clock, Direction, FatalError, Notifier, Observers, RepeatLimit, SnapshotTransfer, Step, Stop,
 };
 use crate::peers::messages::SnapshotTraffic;
 
@@ -52,7 +52,7 @@ type Job = Box<dyn FnOnce() + Send>;
 pub(crate) struct Transfers {
     pub(crate) checkpoints: Checkpoints,
     jobs: mpsc::Sender<Job>,
-    bell: Bell,
+    notifier: Notifier,
     /// Clock for detecting peers that receive a snapshot too slowly.
     pub(crate) clock: Arc<Clock>,
     /// Limits the member's repeated warnings.
@@ -79,7 +79,7 @@ impl Transfers {
         let gone = || io::Error::other("the checkpoint worker has stopped");
         let job: Job = Box::new(move || drop(answer.send(job())));
         self.jobs.send(job).await.map_err(|_| gone())?;
-        self.bell.ring();
+        self.notifier.notify();
         answered.await.map_err(|_| gone())
     }
 
@@ -97,7 +97,7 @@ impl Transfers {
 pub(crate) struct Schedule {
     checkpoints: Checkpoints,
     state: Mutex<State>,
-    bell: Bell,
+    notifier: Notifier,
     /// Notified when a checkpoint is durable.
     written: Notify,
     /// True while a rewrite waits for replaced segments to be deleted.
@@ -136,11 +136,11 @@ impl Schedule {
             self.skip_pauses();
             return false;
         }
-        let bell = self.bell.clone();
-        let Some(pending) = begin(Arc::new(move || bell.ring())) else { return false };
+        let notifier = self.notifier.clone();
+        let Some(pending) = begin(Arc::new(move || notifier.notify())) else { return false };
         state.next = Next::Wanted(Box::new(pending));
         drop(state);
-        self.ring();
+        self.notify();
         true
     }
 
@@ -152,7 +152,7 @@ impl Schedule {
     /// Removes the checkpoints that are obsolete after a snapshot was installed.
     pub(crate) fn installed(&self) {
         self.checkpoints.remove_unneeded();
-        self.ring();
+        self.notify();
     }
 
     /// Makes the running checkpoint continue without pauses. False if there is none.
@@ -161,7 +161,7 @@ impl Schedule {
         let is_busy = !matches!(state.next, Next::Idle);
         if is_busy && !std::mem::replace(&mut state.is_hurried, true) {
             drop(state);
-            self.ring();
+            self.notify();
         }
         is_busy
     }
@@ -169,7 +169,7 @@ impl Schedule {
     /// Notes whether a rewrite waits for replaced segments to be deleted.
     pub(crate) fn set_store_held_back(&self, is_held_back: bool) {
         if !self.is_store_held_back.swap(is_held_back, Ordering::Relaxed) && is_held_back {
-            self.ring();
+            self.notify();
         }
     }
 
@@ -184,7 +184,7 @@ impl Schedule {
     /// Notes that no further checkpoint is requested, because the member stops.
     pub(crate) fn close(&self) {
         self.state.lock().is_closed = true;
-        self.ring();
+        self.notify();
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -194,7 +194,7 @@ impl Schedule {
     /// Notes that no checkpoint can be completed any more, because the store's worker or this one has ended early.
     pub(crate) fn abort(&self) {
         self.state.lock().is_aborted = true;
-        self.ring();
+        self.notify();
     }
 
     pub(crate) fn is_aborted(&self) -> bool {
@@ -211,8 +211,8 @@ impl Schedule {
     }
 
     /// Wakes the worker to check for work.
-    pub(crate) fn ring(&self) {
-        self.bell.ring();
+    pub(crate) fn notify(&self) {
+        self.notifier.notify();
     }
 
     fn is_hurried(&self) -> bool {
@@ -248,7 +248,7 @@ pub(crate) fn new(
     checkpoints: Checkpoints,
     log: Option<Log>,
     clock: Arc<Clock>,
-    bell: Bell,
+    notifier: Notifier,
     stop: Arc<Stop>,
 ) -> (Checkpointer, Arc<Schedule>, Transfers) {
     let (jobs_tx, jobs) = mpsc::channel(JOBS_MAX);
@@ -256,7 +256,7 @@ pub(crate) fn new(
     let schedule = Arc::new(Schedule {
         checkpoints: checkpoints.clone(),
         state: Mutex::default(),
-        bell: bell.clone(),
+        notifier: notifier.clone(),
         written: Notify::new(),
         is_store_held_back: AtomicBool::new(false),
         lacks_space: AtomicBool::new(false),
@@ -265,7 +265,7 @@ pub(crate) fn new(
     let transfers = Transfers {
         checkpoints,
         jobs: jobs_tx,
-        bell,
+        notifier,
         clock,
         warnings,
         is_disk_nearly_full: Arc::default(),
@@ -452,7 +452,7 @@ mod tests {
             Checkpoints::find(Arc::new(FaultyDisk::new()), Path::new("/data"), Default::default());
         let found = found.expect("no checkpoints");
         let (_checkpointer, schedule, _transfers) =
-            new(found, None, clock().1, Bell::default(), Arc::new(Stop::new(MemberId(1))));
+            new(found, None, clock().1, Notifier::default(), Arc::new(Stop::new(MemberId(1))));
         assert!(!schedule.is_hurried());
         assert!(!schedule.skip_pauses(), "there is none, and the next is not hurried for it");
         assert!(!schedule.is_hurried());

@@ -8,14 +8,14 @@ const SLOW_TIME: Duration = Duration::from_millis(100);
 
 /// Statistics about applying entries.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct ApplyFigures {
+pub struct ApplyStats {
     /// The number of entries that took longer than 100 ms to apply, since the member was started.
     pub slow_entries: u64,
     /// True while a snapshot is replacing the state.
     pub is_installing: bool,
 }
 
-/// The counters behind [`ApplyFigures`].
+/// The counters behind [`ApplyStats`].
 #[derive(Default)]
 pub(crate) struct ApplyCounters {
     slow_entries: AtomicU64,
@@ -35,8 +35,8 @@ impl ApplyCounters {
         self.is_installing.store(is_installing, Ordering::Relaxed);
     }
 
-    pub(crate) fn read(&self) -> ApplyFigures {
-        ApplyFigures {
+    pub(crate) fn read(&self) -> ApplyStats {
+        ApplyStats {
             slow_entries: self.slow_entries.load(Ordering::Relaxed),
             is_installing: self.is_installing.load(Ordering::Relaxed),
         }
@@ -53,6 +53,6 @@ mod tests {
         for millis in [0, 99, 100, 101, 5_000] {
             counters.applied(Duration::from_millis(millis));
         }
-        assert_eq!(counters.read(), ApplyFigures { slow_entries: 2, is_installing: false });
+        assert_eq!(counters.read(), ApplyStats { slow_entries: 2, is_installing: false });
     }
 }

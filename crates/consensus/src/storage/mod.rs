@@ -17,10 +17,10 @@ pub(crate) use self::applier::{
     Applied, Applier, ApplierHandle, ApplyListener, CheckpointPolicy, to_machine,
 };
 pub(crate) use self::backup::Backups;
-pub use self::backup::{Backup, BackupError, BackupFormat, BackupRules};
+pub use self::backup::{Backup, BackupError, BackupFormat, BackupOptions};
 pub(crate) use self::budget::Budget;
 pub(crate) use self::checkpoints::{Checkpointer, Schedule, SnapshotData, Transfers};
-pub use self::counters::ApplyFigures;
+pub use self::counters::ApplyStats;
 pub use self::min_rate::MinRate;
 pub use self::repairs::{RepairError, RepairWaiter, Repairs};
 pub(crate) use self::snapshot_receive::{Incoming, IncomingSlot, refuse, with_acks};

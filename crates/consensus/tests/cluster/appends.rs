@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_proto::peer;
 use kvorum_proto::peer::append_reply::Outcome;
 use kvorum_proto::peer::message::Body;
@@ -71,7 +71,7 @@ fn appends_of_one_connection_never_overtake_each_other() {
         }
         let mut leader = Leader::of(&node, from);
         for burst in 0..BURSTS {
-            let mut pipe = node.connect(from, Lane::Append);
+            let mut pipe = node.connect(from, Channel::Append);
             for _ in 0..BURST {
                 pipe.send(leader.append()).await;
             }
@@ -100,8 +100,8 @@ fn a_commit_index_is_sent_although_the_next_entry_is_late() {
         let first = last_index();
         let sent_commit = Arc::new(AtomicU64::new(0));
         let noted = sent_commit.clone();
-        cluster.network.observe(move |_, _, lane, message| {
-            if let (Lane::Append, Body::AppendRequest(append)) = (lane, body_of(message)) {
+        cluster.network.observe(move |_, _, channel, message| {
+            if let (Channel::Append, Body::AppendRequest(append)) = (channel, body_of(message)) {
                 noted.fetch_max(append.leader_commit.map_or(0, |at| at.index), Ordering::SeqCst);
             }
         });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_types::MemberId;
 
@@ -55,7 +55,9 @@ fn a_leadership_transfer_waits_until_the_target_has_caught_up() {
         let cluster = Cluster::start(Plan::members(3)).await;
         let leader = cluster.leader().await;
         let behind = cluster.other_than(leader).id;
-        cluster.network.set_filter(move |_, to, lane, _| to != behind || lane != Lane::Append);
+        cluster
+            .network
+            .set_filter(move |_, to, channel, _| to != behind || channel != Channel::Append);
         let node = cluster.node(leader);
         for number in 0..300 {
             node.put(&format!("key{number}"), "value").await.expect("two of three");

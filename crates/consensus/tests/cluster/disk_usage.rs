@@ -90,7 +90,7 @@ async fn wait_for_space(node: &Node, bytes: u64) {
     let available = || node.disk.available_bytes("/data".as_ref()).expect("it works");
     let freeing = async {
         while available() < bytes {
-            node.member.make_room(Some(available())).await;
+            node.member.free_space(Some(available())).await;
             // The log is purged up to the last checkpoint but one, and each checkpoint needs a new entry.
             node.delete("absent").await;
             sleep(Duration::from_millis(20)).await;
@@ -122,14 +122,14 @@ fn a_disk_full_of_segments_recovers_after_a_deletion_and_a_compaction() {
             count += 1;
         }
         node.member.set_disk_full(true);
-        eventually("writes to stop", || node.member.is_refusing_for_room()).await;
+        eventually("writes to stop", || node.member.is_refusing_for_space()).await;
         assert!(matches!(node.put("key", "value").await, Err(ProposeError::NoSpace)));
 
         node.delete("deleted").await;
         node.compact().await;
         wait_for_space(node, CAPACITY_BYTES * 2 / 5).await;
         node.member.set_disk_full(false);
-        eventually("writes to resume", || !node.member.is_refusing_for_room()).await;
+        eventually("writes to resume", || !node.member.is_refusing_for_space()).await;
         node.put("key", "value").await.expect("there is space again");
         for number in 0..count {
             let expected = (number % 2 == 1).then(|| noise(number, VALUE_BYTES));

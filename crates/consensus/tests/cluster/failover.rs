@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_consensus::{Lane, Settings};
+use kvorum_consensus::{Channel, Settings};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use tokio::sync::mpsc;
@@ -77,8 +77,8 @@ fn the_voter_with_the_best_log_stands() {
             let one = cluster.other_than(old).id;
             let other = cluster.third(old, one);
             let (behind, ahead) = if is_lowest_behind { (one, other) } else { (other, one) };
-            cluster.network.set_filter(move |from, to, lane, _| {
-                (from, to, lane) != (old, behind, Lane::Append)
+            cluster.network.set_filter(move |from, to, channel, _| {
+                (from, to, channel) != (old, behind, Channel::Append)
             });
             cluster.node(old).put("key", "value").await.expect("two are a quorum");
             let term = cluster.node(old).member.status().term;

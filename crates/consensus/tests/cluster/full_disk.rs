@@ -125,7 +125,7 @@ async fn know(cluster: &Cluster, full: &[MemberId], is_refusing: bool) {
     eventually("the members' reports", || {
         cluster.nodes.iter().all(|node| {
             node.member.full_disks().into_iter().eq(full.iter().copied())
-                && node.member.is_refusing_for_room() == is_refusing
+                && node.member.is_refusing_for_space() == is_refusing
         })
     })
     .await;
@@ -235,7 +235,7 @@ fn a_voter_that_stays_away_does_not_count_as_having_space() {
         know(&cluster, &[full], false).await;
         let disk = cluster.take(away).stop().await;
         cluster.node(leader).put("key", "value").await.expect("it may be back soon");
-        eventually("writes to stop", || cluster.node(leader).member.is_refusing_for_room()).await;
+        eventually("writes to stop", || cluster.node(leader).member.is_refusing_for_space()).await;
         for node in &cluster.nodes {
             let refused = node.put("key", "other").await;
             assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
@@ -313,7 +313,7 @@ fn on_a_full_disk_deleting_goes_on_and_makes_room() {
         forgotten.await.expect("what makes room has some left");
         let (mut rounds, full) = (0, available());
         while node.put("key", &"x".repeat(10_000)).await.is_err() {
-            node.member.make_room(Some(available())).await;
+            node.member.free_space(Some(available())).await;
             sleep(Duration::from_millis(50)).await;
             // The log is purged up to the last checkpoint but one, and a checkpoint is written only when there is something
             // new.
@@ -334,12 +334,12 @@ fn a_checkpoint_that_was_wanted_while_another_found_no_room_is_written() {
         let node = cluster.node(cluster.leader().await);
         node.put("key", "value").await.expect("a put");
         let gate = Gate::before(&node.disk, |op| is_write_to(op, NEW_MANIFEST));
-        let make_room = || node.member.make_room(Some(1 << 30));
+        let free_space = || node.member.free_space(Some(1 << 30));
         let files = || all_manifests(&node.disk);
-        make_room().await;
+        free_space().await;
         eventually("a checkpoint under way", || !files().is_empty()).await;
         node.put("key", "other").await.expect("a put");
-        make_room().await;
+        free_space().await;
         fill(&node.disk);
         gate.open();
         eventually("no checkpoint", || files().is_empty()).await;
@@ -348,7 +348,7 @@ fn a_checkpoint_that_was_wanted_while_another_found_no_room_is_written() {
         let begun = now();
         while files().is_empty() {
             assert!(now() - begun < PATIENCE, "none is written, whatever room there is");
-            make_room().await;
+            free_space().await;
             sleep(Duration::from_millis(20)).await;
         }
         cluster.stop().await;
@@ -371,13 +371,13 @@ fn a_checkpoint_that_meets_a_quota_is_written_later() {
             }
         });
         let files = || all_manifests(&node.disk);
-        node.member.make_room(Some(1 << 30)).await;
+        node.member.free_space(Some(1 << 30)).await;
         eventually("a refusal", || is_refused.load(Ordering::SeqCst) && files().is_empty()).await;
         node.disk.clear_hook();
         node.put("key", "other").await.expect("the member goes on");
         let written = async {
             while files().is_empty() {
-                node.member.make_room(Some(1 << 30)).await;
+                node.member.free_space(Some(1 << 30)).await;
                 sleep(Duration::from_millis(20)).await;
             }
         };

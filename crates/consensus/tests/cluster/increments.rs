@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_mvcc::Options;
 use kvorum_proto::peer::SnapshotHeader;
@@ -36,8 +36,8 @@ async fn stop_follower(cluster: &mut Cluster, count: usize, value_bytes: usize) 
 async fn catch_up(cluster: &mut Cluster, away: &Away) -> Vec<SnapshotHeader> {
     let begun = Arc::new(Mutex::new(Vec::new()));
     let (seen, mut last) = (begun.clone(), None);
-    cluster.network.observe(move |_, _, lane, message| {
-        match (lane == Lane::Snapshot).then(|| body_of(message)) {
+    cluster.network.observe(move |_, _, channel, message| {
+        match (channel == Channel::Snapshot).then(|| body_of(message)) {
             Some(Body::SnapshotHeader(header)) => last = Some(header),
             Some(Body::SnapshotChunk(_)) => seen.lock().extend(last.take()),
             _ => {}

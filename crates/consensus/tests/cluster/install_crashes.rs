@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_disk::{FaultyDisk, Op, OpKind};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -99,8 +99,8 @@ impl Installing {
     fn watch(network: &Network, member: MemberId) -> Installing {
         let installing = Installing::default();
         let seen = installing.clone();
-        network.observe(move |from, to, lane, message| {
-            if lane == Lane::Snapshot {
+        network.observe(move |from, to, channel, message| {
+            if channel == Channel::Snapshot {
                 match body_of(message) {
                     Body::SnapshotHeader(_) if to == member => {
                         seen.is_under_way.store(true, Ordering::SeqCst);
@@ -218,9 +218,9 @@ fn an_installed_snapshot_survives_a_power_loss() {
         leave_behind(&cluster, leader, last, "key").await;
         let left = Arc::new(Mutex::new(None));
         let (keep, network, dying) = (left.clone(), cluster.network.clone(), disk.clone());
-        cluster.network.set_filter(move |from, _, lane, message| {
+        cluster.network.set_filter(move |from, _, channel, message| {
             let mut left = keep.lock();
-            if from != id || lane != Lane::Snapshot || left.is_some() {
+            if from != id || channel != Channel::Snapshot || left.is_some() {
                 return left.is_none() || from != id;
             }
             let is_installed = matches!(body_of(message), Body::SnapshotAck(ack) if ack.installed);
@@ -271,12 +271,12 @@ fn a_leader_that_dies_while_it_sends_a_snapshot_is_replaced_as_its_sender() {
             println!("round {round}: dies at chunk {nth}");
             let sent = Arc::new(AtomicUsize::new(0));
             let count = sent.clone();
-            cluster.network.set_filter(move |from, _, lane, message| {
+            cluster.network.set_filter(move |from, _, channel, message| {
                 if from != leader {
                     return true;
                 }
                 let is_chunk = || matches!(body_of(message), Body::SnapshotChunk(_));
-                if lane == Lane::Snapshot && is_chunk() {
+                if channel == Channel::Snapshot && is_chunk() {
                     count.fetch_add(1, Ordering::SeqCst);
                 }
                 count.load(Ordering::SeqCst) <= nth

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_disk::OpKind;
 use kvorum_proto::peer;
 use kvorum_proto::peer::append_reply::Outcome;
@@ -23,11 +23,11 @@ type Captured = Arc<Mutex<Vec<Bytes>>>;
 fn capture(cluster: &Cluster, to: MemberId) -> Captured {
     let captured = Captured::default();
     let keep = captured.clone();
-    cluster.network.set_filter(move |_, receiver, lane, message| {
+    cluster.network.set_filter(move |_, receiver, channel, message| {
         if receiver != to {
             return true;
         }
-        if lane != Lane::Snapshot {
+        if channel != Channel::Snapshot {
             return !matches!(body_of(message), Body::AppendRequest(_));
         }
         let mut kept = keep.lock();
@@ -111,12 +111,12 @@ fn a_snapshot_that_ends_within_the_log_takes_nothing_back() {
         assert!(before.index < header.index);
         assert_eq!((status.term, header.term), (vote.term, vote.term));
         let end = header.index + 5;
-        let mut appends = node.connect(leader, Lane::Append);
+        let mut appends = node.connect(leader, Channel::Append);
         let message = append(vote, before, before.index + 1..end + 1, None);
         appends.send(message).await;
         expect_success(&mut appends).await;
 
-        let mut transfer = node.connect(leader, Lane::Snapshot);
+        let mut transfer = node.connect(leader, Channel::Snapshot);
         for message in captured {
             transfer.send(message).await;
         }
@@ -160,8 +160,8 @@ fn a_write_that_is_forwarded_during_an_install_succeeds() {
         let old = manifests(&disk).pop().expect("a clean stop writes a manifest");
         let gate = Gate::before(&disk, move |op| op.kind == OpKind::Remove && op.path == old);
         // The follower does not learn at which index the leader appends the write.
-        cluster.network.set_filter(|_, _, lane, message| {
-            lane != Lane::Forward || !matches!(body_of(message), Body::ForwardReply(_))
+        cluster.network.set_filter(|_, _, channel, message| {
+            channel != Channel::Forward || !matches!(body_of(message), Body::ForwardReply(_))
         });
         cluster.restart(id, disk).await;
         gate.reached().await;

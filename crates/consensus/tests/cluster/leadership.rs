@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{FatalError, Lane, ProposeError, Settings, TransferError};
+use kvorum_consensus::{Channel, FatalError, ProposeError, Settings, TransferError};
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
 use kvorum_proto::peer::message::Body;
@@ -169,10 +169,12 @@ fn a_restarted_member_takes_over_before_a_heartbeat_has_matched_its_log() {
             // The request is sent once, so the leader must have replaced its connection to the last run.
             let has_answered = Arc::new(AtomicBool::new(false));
             let answered = has_answered.clone();
-            cluster.network.observe(move |from, _, lane, message| {
+            cluster.network.observe(move |from, _, channel, message| {
                 let is_reply = matches!(body_of(message), Body::AppendReply(_));
-                answered
-                    .fetch_or(from == to && lane == Lane::Control && is_reply, Ordering::SeqCst);
+                answered.fetch_or(
+                    from == to && channel == Channel::Control && is_reply,
+                    Ordering::SeqCst,
+                );
             });
             cluster.restart(to, disk).await;
             eventually("it answers a heartbeat", || has_answered.load(Ordering::SeqCst)).await;

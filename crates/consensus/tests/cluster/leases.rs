@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_consensus::{Lane, LeaseError};
+use kvorum_consensus::{Channel, LeaseError};
 use kvorum_lease::Lease;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::LeaseId;
@@ -160,9 +160,9 @@ fn etcd_15247_a_leader_that_was_replaced_ends_no_lease() {
         }
         // The old leader's heartbeats are answered, so it decides that leases are due, but its proposals reach no other
         // member.
-        cluster.network.set_filter(move |from, _, lane, message| {
+        cluster.network.set_filter(move |from, _, channel, message| {
             let is_append =
-                lane == Lane::Append && matches!(body_of(message), Body::AppendRequest(_));
+                channel == Channel::Append && matches!(body_of(message), Body::AppendRequest(_));
             from != old || !is_append
         });
         let last_index = old_member.status().last_index;
@@ -268,7 +268,7 @@ fn etcd_20615_a_revoke_that_overtakes_a_keep_alive_is_seen_by_it() {
             // The read barrier gets no answers, while the log goes on.
             let loss = cluster
                 .network
-                .set_filter(move |_, to, lane, _| lane != Lane::Control || to != leader);
+                .set_filter(move |_, to, channel, _| channel != Channel::Control || to != leader);
             let member = node.member.clone();
             let kept = spawn(async move { member.keep_alive(LeaseId(id)).await });
             loss.happened().await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_consensus::{Lane, MemberChange, MemberChangeError, ProposeError, Reconfiguration};
+use kvorum_consensus::{Channel, MemberChange, MemberChangeError, ProposeError, Reconfiguration};
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::CommandError;
 use kvorum_proto::peer::message::Body;
@@ -321,7 +321,9 @@ fn the_next_leader_completes_a_change_of_members() {
     simulate(|| async {
         let mut cluster = Cluster::announced(Plan::members(3)).await;
         let new = MemberId(4);
-        cluster.network.set_filter(move |_, to, lane, _| to != new || lane != Lane::Append);
+        cluster
+            .network
+            .set_filter(move |_, to, channel, _| to != new || channel != Channel::Append);
         let leader = cluster.leader().await;
         cluster.change(leader, add(4, false), STRICT).await.expect("it is added");
         cluster.restart(new, FaultyDisk::new()).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvorum_consensus::{FatalError, Lane};
+use kvorum_consensus::{Channel, FatalError};
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -203,9 +203,9 @@ fn a_request_is_not_answered_with_the_outcome_of_a_forgotten_run() {
 
         // The member gets the entries of its forgotten run only after it has forwarded a new batch.
         let mut has_forwarded = false;
-        let loss = cluster.network.set_filter(move |from, to, lane, message| {
+        let loss = cluster.network.set_filter(move |from, to, channel, message| {
             has_forwarded |= from == id && matches!(body_of(message), Body::ForwardRequest(_));
-            has_forwarded || to != id || lane != Lane::Append
+            has_forwarded || to != id || channel != Channel::Append
         });
         cluster.restart(id, copy).await;
         cluster.leader().await;

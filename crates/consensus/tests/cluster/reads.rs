@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use kvorum_consensus::{Lane, ProposeError, ReadBarrierError};
+use kvorum_consensus::{Channel, ProposeError, ReadBarrierError};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 
@@ -240,7 +240,7 @@ fn a_late_answer_confirms_no_later_read() {
         let read = |member: SimMember| spawn(async move { member.read_barrier().await });
         let first = read(follower.member.clone());
         pause().await;
-        cluster.network.set_filter(move |_, to, lane, _| (to, lane) != (id, Lane::Append));
+        cluster.network.set_filter(move |_, to, channel, _| (to, channel) != (id, Channel::Append));
         cluster.node(leader).put("key", "new").await.expect("a put");
         let second = read(follower.member.clone());
         pause().await;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_types::MemberId;
 
@@ -41,7 +41,9 @@ fn a_member_that_asks_for_its_own_removal_is_answered() {
         let mut cluster = Cluster::announced(Plan::members(3)).await;
         let leader = cluster.leader().await;
         let gone = cluster.other_than(leader).id;
-        cluster.network.set_filter(move |_, to, lane, _| to != gone || lane != Lane::Append);
+        cluster
+            .network
+            .set_filter(move |_, to, channel, _| to != gone || channel != Channel::Append);
         let left = cluster.change(gone, remove(gone), STRICT).await.expect("it is removed");
         assert!(left.len() == 2 && left.iter().all(|member| member.id != gone), "{left:?}");
         cluster.wait_for_end(gone).await;
@@ -171,8 +173,9 @@ fn a_member_that_is_removed_between_its_admission_and_its_first_entry_stops() {
     simulate(|| async {
         let mut cluster = Cluster::announced(Plan::members(1)).await;
         let (leader, gone) = (MemberId(1), MemberId(2));
-        let loss =
-            cluster.network.set_filter(move |_, to, lane, _| to != gone || lane != Lane::Append);
+        let loss = cluster
+            .network
+            .set_filter(move |_, to, channel, _| to != gone || channel != Channel::Append);
         cluster.change(leader, add(gone.0, true), NOT_STRICT).await.expect("it is added");
         cluster.restart(gone, FaultyDisk::new()).await;
         eventually("its admission", || cluster.node(leader).member.has_recorded_start(gone)).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_mvcc::ReadError;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::Revision;
@@ -36,11 +36,11 @@ fn a_record_that_the_peers_have_compacted_is_not_lost_on_a_lagging_member() {
 
         let request_count = Arc::new(AtomicUsize::new(0));
         let counted = request_count.clone();
-        cluster.network.set_filter(move |_, to, lane, message| {
+        cluster.network.set_filter(move |_, to, channel, message| {
             let is_request =
-                lane == Lane::Forward && matches!(body_of(message), Body::RecordsRequest(_));
+                channel == Channel::Forward && matches!(body_of(message), Body::RecordsRequest(_));
             counted.fetch_add(usize::from(is_request && to == leader), Ordering::Relaxed);
-            !(to == id && lane == Lane::Append)
+            !(to == id && channel == Channel::Append)
         });
         cluster.restart(id, disk).await;
         let member = &cluster.node(id).member;

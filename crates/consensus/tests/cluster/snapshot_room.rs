@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_disk::FaultyDisk;
 use kvorum_proto::peer::message::Body;
 use parking_lot::Mutex;
@@ -104,7 +104,7 @@ fn the_rest_of_a_broken_transfer_is_deleted_when_the_disk_is_full() {
         assert!(is_begun(), "it would go on from there");
         let gone = async {
             while is_begun() {
-                node.member.make_room(Some(1 << 30)).await;
+                node.member.free_space(Some(1 << 30)).await;
                 sleep(Duration::from_millis(5)).await;
             }
         };
@@ -144,8 +144,8 @@ fn a_follower_that_takes_a_snapshot_too_slowly_is_offered_it_anew() {
         let progress = Arc::new(Mutex::new(Progress::default()));
         let seen = progress.clone();
         let network = cluster.network.clone();
-        cluster.network.observe(move |from, _, lane, message| {
-            if lane == Lane::Snapshot {
+        cluster.network.observe(move |from, _, channel, message| {
+            if channel == Channel::Snapshot {
                 let mut seen = seen.lock();
                 match body_of(message) {
                     body if is_offer(&body) => seen.offers += 1,
@@ -193,7 +193,7 @@ fn a_replaced_snapshot_is_sent_no_longer_when_the_disk_gets_full() {
         while manifests(&node.disk).iter().any(|path| first.contains(path)) {
             write_past_a_checkpoint(&cluster, "later").await;
         }
-        node.member.make_room(Some(1 << 40)).await;
+        node.member.free_space(Some(1 << 40)).await;
         gate.open();
         let follower = cluster.node(behind);
         eventually("another snapshot", || count_offers(&sent.lock()) >= 2).await;

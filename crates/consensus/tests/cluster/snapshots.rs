@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_proto::peer::message::Body;
 use parking_lot::Mutex;
@@ -19,9 +19,9 @@ use crate::harness::{
 pub fn count_snapshots(network: &Network) -> Arc<AtomicUsize> {
     let counted = Arc::new(AtomicUsize::new(0));
     let count = counted.clone();
-    network.observe(move |_, _, lane, message| {
+    network.observe(move |_, _, channel, message| {
         let is_transfer = |body| is_offer(&body) || matches!(body, Body::SnapshotRequest(_));
-        if lane == Lane::Snapshot && is_transfer(body_of(message)) {
+        if channel == Channel::Snapshot && is_transfer(body_of(message)) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     });
@@ -113,9 +113,9 @@ fn a_broken_transfer_resumes_where_it_stopped() {
         // The index of the newest snapshot, and the chunks sent of it. A checkpoint may still replace it.
         let sent = Arc::new(Mutex::new((0, Vec::new())));
         let seen = sent.clone();
-        cluster.network.set_filter(move |_, _, lane, message| {
+        cluster.network.set_filter(move |_, _, channel, message| {
             let (index, chunks) = &mut *seen.lock();
-            match (lane == Lane::Snapshot).then(|| body_of(message)) {
+            match (channel == Channel::Snapshot).then(|| body_of(message)) {
                 Some(Body::SnapshotHeader(header)) if header.index != *index => {
                     (*index, *chunks) = (header.index, Vec::new());
                     true
@@ -176,8 +176,9 @@ fn a_member_that_lost_its_state_fetches_it_before_it_takes_part() {
         }
         let requests = Arc::new(AtomicUsize::new(0));
         let counted = requests.clone();
-        cluster.network.observe(move |_, _, lane, message| {
-            if lane == Lane::Snapshot && matches!(body_of(message), Body::SnapshotRequest(_)) {
+        cluster.network.observe(move |_, _, channel, message| {
+            if channel == Channel::Snapshot && matches!(body_of(message), Body::SnapshotRequest(_))
+            {
                 counted.fetch_add(1, Ordering::Relaxed);
             }
         });

@@ -51,7 +51,7 @@ fn a_stop_on_a_full_disk_is_no_fatal_error() {
             let key = format!("key{number}");
             puts.push(spawn(async move { put(&member, &key, &"x".repeat(10_000)).await }));
         }
-        eventually("a full log", || node.member.is_refusing_for_room()).await;
+        eventually("a full log", || node.member.is_refusing_for_space()).await;
         let (member, fatal) = (node.member.clone(), node.member.fatal());
         node.stop().await;
         let mut ended = join_all(puts).await.into_iter().map(|put| put.expect("no panic"));

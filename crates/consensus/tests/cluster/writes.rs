@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kvorum_consensus::{Lane, Limits, ProposeError, RefusedCommands};
+use kvorum_consensus::{Channel, Limits, ProposeError, RefusedCommands};
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_proto::entry::{CommandKind, Entry};
 use kvorum_proto::peer;
@@ -193,8 +193,8 @@ fn a_forward_whose_answer_is_lost_is_not_sent_again() {
         let follower = cluster.other_than(leader);
         let forwards = Arc::new(AtomicUsize::new(0));
         let count = forwards.clone();
-        cluster.network.set_filter(move |_, _, lane, message| {
-            if lane != Lane::Forward {
+        cluster.network.set_filter(move |_, _, channel, message| {
+            if channel != Channel::Forward {
                 return true;
             }
             match body_of(message) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{Local, TimeZone};
 use indicatif::HumanDuration;
 use kvorum_client::times;
-use kvorum_consensus::Founding;
+use kvorum_consensus::Bootstrap;
 use kvorum_machine::InitialState;
 
 use super::prefixes::PrefixState;
@@ -18,7 +18,7 @@ const REVISION_MAX: i64 = i64::MAX / 2;
 
 /// A member that a restore has created.
 pub(crate) struct Restored {
-    pub(crate) bootstrap: Founding,
+    pub(crate) bootstrap: Bootstrap,
     /// The revision with which it starts.
     pub(crate) revision: i64,
     /// Lines for people: the state that was restored, its age, and its prefixes.
@@ -72,10 +72,10 @@ fn bumped_revision(revision: i64, bump: u64) -> Result<i64, String> {
 }
 
 /// Like [`bootstrap`], with the settings of a restore.
-pub(crate) fn restored(settings: &RestoreArguments, marks: &[u64]) -> Founding {
+pub(crate) fn restored(settings: &RestoreArguments, marks: &[u64]) -> Bootstrap {
     let prefixes = settings.prefixes.iter().flat_map(|it| it.bytes().map(u64::from).chain([256]));
     let marks: Vec<u64> = marks.iter().copied().chain(prefixes).collect();
-    Founding {
+    Bootstrap {
         bump_revision: settings.bump_revision,
         mark_compacted: settings.mark_compacted,
         ..bootstrap(&settings.member, &marks)

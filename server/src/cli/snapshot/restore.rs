@@ -1,6 +1,6 @@
 //! `kvorum snapshot restore`: creates the data directory of one member of a new cluster from a backup.
 
-use kvorum_consensus::Founding;
+use kvorum_consensus::Bootstrap;
 use kvorum_disk::RealDisk;
 use kvorum_machine::{BackupChain, BackupCheck, BackupSummary, InitialState};
 
@@ -56,7 +56,7 @@ pub(crate) fn install(
     progress.say(&format!("restoring into {}", settings.member.storage.data_dir.display()));
     let Restored { bootstrap, revision, state } =
         new_cluster::restore(settings, staging, state, marks, seconds)?;
-    let Founding { cluster, member, .. } = bootstrap;
+    let Bootstrap { cluster, member, .. } = bootstrap;
     Ok(format!(
         "  member     {} {member}\n  cluster    {cluster} of {}\n  revision   {revision}\n{state}",
         settings.member.name,

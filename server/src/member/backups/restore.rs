@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_backup::{AutomaticRestore, BUMP_REVISION, Error, Executor, Fetched, Location, utc};
-use kvorum_consensus::{Founding, Identity, WallClock};
+use kvorum_consensus::{Bootstrap, Identity, WallClock};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::EtcdData;
 use kvorum_machine::{
@@ -142,7 +142,7 @@ impl Restore {
             member_dir: &self.member_dir,
             wal_dir: &self.wal_dir,
             wal: self.wal.clone(),
-            bootstrap: Founding { cluster, member, members, bump_revision, mark_compacted },
+            bootstrap: Bootstrap { cluster, member, members, bump_revision, mark_compacted },
         };
         member.create(state).map_err(|error| error.to_string())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_backup::{Event, Executor, Source};
-use kvorum_consensus::{Backup, BackupRules, MinRate, WallClock};
+use kvorum_consensus::{Backup, BackupOptions, MinRate, WallClock};
 use kvorum_machine::Pin;
 use kvorum_types::ClusterId;
 use tokio::time::timeout;
@@ -55,7 +55,7 @@ impl Source for MemberSource {
     }
 
     fn backup(&self, pin: Pin) -> io::Result<Box<dyn Read + '_>> {
-        let rules = BackupRules { rate: RATE, ..BackupRules::default() };
+        let rules = BackupOptions { rate: RATE, ..BackupOptions::default() };
         let backup = self.executor.block_on(self.components.member.backup_of(Some(pin), rules))?;
         let reader = BackupReader {
             executor: &self.executor,

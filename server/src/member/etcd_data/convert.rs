@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{FoundError, Founding, clear_member_dir, remove_log_files};
+use kvorum_consensus::{Bootstrap, BootstrapError, clear_member_dir, remove_log_files};
 use kvorum_disk::{Disk, is_out_of_space};
 use kvorum_etcd_data::{DataError, EtcdData, ReadOptions, database_in};
 use kvorum_machine::InitialState;
@@ -41,8 +41,8 @@ pub(crate) fn convert(
     disk: &Arc<dyn Disk>,
     source: &dyn InitialState,
     data_dir: &Path,
-    bootstrap: Founding,
-) -> Result<(), FoundError> {
+    bootstrap: Bootstrap,
+) -> Result<(), BootstrapError> {
     convert_with_log(disk, source, data_dir, None, bootstrap)
 }
 
@@ -52,8 +52,8 @@ pub(crate) fn convert_with_log(
     source: &dyn InitialState,
     data_dir: &Path,
     new_log: Option<&Path>,
-    bootstrap: Founding,
-) -> Result<(), FoundError> {
+    bootstrap: Bootstrap,
+) -> Result<(), BootstrapError> {
     let new = data_dir.join(NEW);
     let new_log = new_log.map_or_else(|| new.join("wal"), Path::to_owned);
     remove_log_files(&**disk, &new_log)?;
@@ -65,12 +65,14 @@ pub(crate) fn convert_with_log(
 }
 
 /// The text of a failed conversion. A full disk is named as such.
-pub(crate) fn describe(error: &FoundError, data_dir: &Path) -> String {
+pub(crate) fn describe(error: &BootstrapError, data_dir: &Path) -> String {
     let is_full = match error {
-        FoundError::Write(error) => is_out_of_space(error.kind()),
-        FoundError::Checkpoint(error) => error.is_out_of_space(),
-        FoundError::Log(kvorum_wal::OpenError::Io { source, .. }) => is_out_of_space(source.kind()),
-        FoundError::Log(_) | FoundError::NotAMember => false,
+        BootstrapError::Write(error) => is_out_of_space(error.kind()),
+        BootstrapError::Checkpoint(error) => error.is_out_of_space(),
+        BootstrapError::Log(kvorum_wal::OpenError::Io { source, .. }) => {
+            is_out_of_space(source.kind())
+        }
+        BootstrapError::Log(_) | BootstrapError::NotAMember => false,
     };
     match is_full {
         true => format!(

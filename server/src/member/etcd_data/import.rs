@@ -19,7 +19,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{Founding, InitialMember};
+use kvorum_consensus::{Bootstrap, InitialMember};
 use kvorum_disk::Disk;
 use kvorum_etcd_data::{EtcdData, ReadOptions, database_in, is_just_restored};
 use kvorum_types::MemberId;
@@ -369,7 +369,7 @@ fn check_members(config: &MemberConfig, data: &EtcdData) -> Result<(), ImportErr
 }
 
 /// The members of the new cluster: those of the etcd's, or this one alone if the operator says so.
-fn bootstrap(config: &MemberConfig, data: &EtcdData) -> Result<Founding, ImportError> {
+fn bootstrap(config: &MemberConfig, data: &EtcdData) -> Result<Bootstrap, ImportError> {
     let dir = || config.storage.data_dir.clone();
     let own = data.member().unwrap_or_default();
     if !config.bootstrap.force_new_cluster {
@@ -404,7 +404,7 @@ fn bootstrap(config: &MemberConfig, data: &EtcdData) -> Result<Founding, ImportE
     if !config.bootstrap.force_new_cluster {
         marks.push(data.members_fingerprint());
     }
-    Ok(Founding {
+    Ok(Bootstrap {
         cluster: identity::restored_cluster_id(identity::cluster_id(&ids), &marks),
         member: own,
         members,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_peer::{self as peer, CoreMember, Host, JoinCredentials, PeerRx, PeerTx};
 use kvorum_proto::peer::{DiscoverReply, JoinReply, Newcomer};
 use kvorum_types::MemberId;
@@ -18,13 +18,13 @@ pub(super) struct PeerService {
 }
 
 impl Host for PeerService {
-    async fn serve(&self, lane: Lane, from: MemberId, tx: PeerTx, rx: PeerRx) {
-        match lane {
-            Lane::Hash => {
+    async fn serve(&self, channel: Channel, from: MemberId, tx: PeerTx, rx: PeerRx) {
+        match channel {
+            Channel::Hash => {
                 let report = |request| self.doctor.answer(request);
                 corruption::answer(&self.member, from, (tx, rx), report).await
             }
-            _ => peer::serve(&self.member, lane, from, tx, rx).await,
+            _ => peer::serve(&self.member, channel, from, tx, rx).await,
         }
     }
 

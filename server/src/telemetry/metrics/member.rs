@@ -1,6 +1,6 @@
 //! Gauges and counters for the parts of the member: Raft, state machine, store, watchers and log.
 
-use kvorum_consensus::{ApplyFigures, Status};
+use kvorum_consensus::{ApplyStats, Status};
 use kvorum_machine::Counts;
 use kvorum_metrics::{Counter, Family, Gauge, Registry};
 use kvorum_peer::CoreMember;
@@ -131,7 +131,7 @@ impl Applied {
         }
     }
 
-    pub(super) fn update(&self, counts: Counts, stats: ApplyFigures) {
+    pub(super) fn update(&self, counts: Counts, stats: ApplyStats) {
         self.puts.raise_to(counts.puts);
         self.deletes.raise_to(counts.deletes);
         self.txns.raise_to(counts.txns);

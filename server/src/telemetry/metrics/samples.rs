@@ -90,7 +90,7 @@ impl Samples {
         self.raft.is_clock_skewed.set(sources.member.is_clock_skewed());
         self.raft.update_version(sources.member.reader().downgrade().is_some());
         self.peers.update(&sources.member);
-        self.applied.update(sources.member.reader().counts(), sources.member.apply_figures());
+        self.applied.update(sources.member.reader().counts(), sources.member.apply_stats());
         self.store.update(&sources.member);
         self.alarms.update(&sources.member);
         self.damage.update(&sources.member, sources.scrubber.stats());

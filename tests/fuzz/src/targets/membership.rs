@@ -5,14 +5,14 @@
 //! - A decoded membership has members, and encodes to bytes that decode to the same.
 
 use bytes::Bytes;
-use kvorum_consensus::hostile;
+use kvorum_consensus::fuzz;
 
 use crate::samples;
 
 /// Runs the target.
 pub fn membership(bytes: &[u8]) {
-    if let Ok(once) = hostile::membership(Bytes::copy_from_slice(bytes)) {
-        assert_eq!(hostile::membership(once.clone()).ok(), Some(once));
+    if let Ok(once) = fuzz::membership(Bytes::copy_from_slice(bytes)) {
+        assert_eq!(fuzz::membership(once.clone()).ok(), Some(once));
     }
 }
 

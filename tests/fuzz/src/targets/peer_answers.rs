@@ -6,7 +6,7 @@
 //! - An answer to no request, or to another one, is ignored.
 
 use bytes::Bytes;
-use kvorum_consensus::hostile::{self, APPENDS, Taken};
+use kvorum_consensus::fuzz::{self, APPENDS, Taken};
 use kvorum_proto::peer::append_reply::Outcome;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{AppendReply, LogId, Message, TransferReply, Vote, VoteReply};
@@ -21,7 +21,7 @@ const ANSWERS_MAX: usize = 8;
 pub fn peer_answers(bytes: &[u8]) {
     let answers = Input::new(bytes).sections(ANSWERS_MAX);
     let answers: Vec<Bytes> = answers.into_iter().map(Bytes::copy_from_slice).collect();
-    let taken = block_on(hostile::answers(answers.clone()));
+    let taken = block_on(fuzz::answers(answers.clone()));
     // An unreadable answer ends its connection.
     let read = answers.into_iter().map_while(|answer| {
         let message = Message::decode(answer).ok()?;

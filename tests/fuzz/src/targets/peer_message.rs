@@ -6,7 +6,7 @@
 //! - Decompressed data is no larger than a message may be.
 
 use bytes::Bytes;
-use kvorum_consensus::hostile;
+use kvorum_consensus::fuzz;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{
     AppendReply, AppendRequest, ForwardRequest, LogEntry, LogId, Message, ProbeRequest,
@@ -19,8 +19,8 @@ use crate::samples;
 
 /// Runs the target.
 pub fn peer_message(bytes: &[u8]) {
-    if let Ok(once) = hostile::message(Bytes::copy_from_slice(bytes)) {
-        assert_eq!(hostile::message(once.clone()).ok(), Some(once));
+    if let Ok(once) = fuzz::message(Bytes::copy_from_slice(bytes)) {
+        assert_eq!(fuzz::message(once.clone()).ok(), Some(once));
     }
 }
 

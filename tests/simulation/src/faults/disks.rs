@@ -66,10 +66,10 @@ pub(super) fn tighten(world: &World, id: MachineId, draws: &mut Draws) {
     let then = world.clone();
     let looking = async move {
         for pause in pauses {
-            member.make_room(Some(LITTLE_ROOM)).await;
+            member.free_space(Some(LITTLE_ROOM)).await;
             then.sleep(pause).await;
         }
-        member.make_room(None).await;
+        member.free_space(None).await;
     };
     world.spawn_on(id, looking.boxed());
 }
@@ -103,8 +103,8 @@ pub(super) fn lag(world: &World, id: MachineId, draws: &mut Draws) {
             then.break_between(id, leader);
             let Some(member) = then.member(leader) else { continue };
             let purging = async move {
-                member.make_room(Some(LITTLE_ROOM)).await;
-                member.make_room(None).await;
+                member.free_space(Some(LITTLE_ROOM)).await;
+                member.free_space(None).await;
             };
             then.spawn_on(leader, purging.boxed());
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kvorum_consensus::{Lane, Transport};
+use kvorum_consensus::{Channel, Transport};
 use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_types::{ClusterId, MemberId};
 use openraft_rt::AsyncRuntime;
@@ -72,12 +72,12 @@ impl Endpoint {
         SimRuntime::timeout(ANSWER_TIME_MAX, asking.boxed()).await.ok()?
     }
 
-    async fn connect_at(&self, to: MemberId, url: &str, lane: Lane) -> io::Result<(Tx, Rx)> {
+    async fn connect_at(&self, to: MemberId, url: &str, channel: Channel) -> io::Result<(Tx, Rx)> {
         let at = self.world.reach(self.machine, url).await?;
         let member = self.shake_hands(at, to)?;
         let me = self.me;
-        let [here, (tx, rx)] = self.world.pipe((self.machine, at), Route { from: me, to, lane });
-        self.world.spawn_on(at, async move { member.serve(lane, me, tx, rx).await }.boxed());
+        let [here, (tx, rx)] = self.world.pipe((self.machine, at), Route { from: me, to, channel });
+        self.world.spawn_on(at, async move { member.serve(channel, me, tx, rx).await }.boxed());
         Ok(here)
     }
 }
@@ -120,7 +120,12 @@ impl Transport for Endpoint {
     type Rx = Rx;
 
     /// Tries all addresses at once, as the real transport does.
-    async fn connect(&self, to: MemberId, urls: &[String], lane: Lane) -> io::Result<(Tx, Rx)> {
+    async fn connect(
+        &self,
+        to: MemberId,
+        urls: &[String],
+        channel: Channel,
+    ) -> io::Result<(Tx, Rx)> {
         // A member at a new address looks for another run of itself at the old one.
         let is_own = |url: &String| self.world.node_is(self.machine, |node| node.url == *url);
         if to == self.me && urls.iter().any(is_own) {
@@ -128,7 +133,7 @@ impl Transport for Endpoint {
         }
         let mut attempts = FuturesUnordered::new();
         for url in urls {
-            attempts.push(self.connect_at(to, url, lane));
+            attempts.push(self.connect_at(to, url, channel));
         }
         let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
         while let Some(attempt) = attempts.next().await {

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, PipeRx, PipeTx};
+use kvorum_consensus::{Channel, PipeRx, PipeTx};
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -46,7 +46,7 @@ pub struct Route {
     /// The receiver.
     pub to: MemberId,
     /// The channel.
-    pub lane: Lane,
+    pub channel: Channel,
 }
 
 /// The way in which the connections that one member opens to another fail.
@@ -393,7 +393,7 @@ impl PipeTx for Tx {
             }
             // A reversed connection begins on the control channel. Each side then names the channel that it carries.
             Some(Body::ReverseOpen(open)) => {
-                self.route.lane = Lane::from_wire(open.lane()).unwrap_or(self.route.lane);
+                self.route.channel = Channel::from_wire(open.lane()).unwrap_or(self.route.channel);
             }
             Some(Body::SnapshotHeader(header)) if header.since_revision != 0 => {
                 self.world.count_fault("seen: increments");

@@ -9,7 +9,9 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_consensus::{BackupError, BackupRules, Founding, Identity, InitialMember, found};
+use kvorum_consensus::{
+    BackupError, BackupOptions, Bootstrap, Identity, InitialMember, bootstrap_member,
+};
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::{BackupCheck, BackupFile};
 use kvorum_mvcc::Read;
@@ -42,7 +44,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const BACKUP: &str = "/backup";
 
 async fn read(member: &SimMember) -> Result<Vec<u8>, BackupError> {
-    let backup = member.backup(BackupRules::default()).await?;
+    let backup = member.backup(BackupOptions::default()).await?;
     let mut bytes = Vec::new();
     loop {
         let piece = backup.read_at(bytes.len() as u64, PIECE_BYTES).await?;
@@ -86,7 +88,7 @@ impl World {
         let revision = backup.summary().revision;
         let (name, peer_urls) = ("restored".to_owned(), vec!["http://restored:2380".to_owned()]);
         let alone = InitialMember { id: ALONE, name, peer_urls };
-        let founding = Founding {
+        let bootstrap = Bootstrap {
             cluster: RESTORED,
             member: ALONE,
             members: vec![alone],
@@ -95,7 +97,7 @@ impl World {
         };
         let (data_dir, wal_dir) = (Path::new(DATA_DIR), Path::new(WAL_DIR));
         let wal = self.profile().wal.clone();
-        found(Arc::new(disk.clone()), data_dir, wal_dir, wal, &backup, founding)
+        bootstrap_member(Arc::new(disk.clone()), data_dir, wal_dir, wal, &backup, bootstrap)
             .map_err(|error| error.to_string())?;
         let group = scheduler::new_group();
         let (answer, answered) = oneshot::channel();

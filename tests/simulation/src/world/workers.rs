@@ -26,14 +26,14 @@ pub(super) async fn run_worker(
 ) {
     let rung = Arc::new(Notify::new());
     let ring = rung.clone();
-    worker.bell().on_ring(move || ring.notify_one());
+    worker.notifier().on_notify(move || ring.notify_one());
     let (least, most) = world.profile().step_nanos;
     loop {
         let wait = slow.load(Ordering::Relaxed);
         if wait > 0 {
             SimRuntime::sleep(Duration::from_nanos(world.random(wait))).await;
         }
-        worker.bell().take();
+        worker.notifier().take();
         let step = worker.step();
         world.after_step(id);
         if worker.name == CHECKPOINT_WORKER {

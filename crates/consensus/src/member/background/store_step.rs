@@ -102,7 +102,7 @@ impl StoreStep {
         }
         if lacks_space {
             self.schedule.checkpoints().drop_fallback();
-            self.schedule.ring();
+            self.schedule.notify();
         }
     }
 

@@ -18,7 +18,7 @@ use crate::peers::messages::{Membership, membership};
 
 /// Settings for a cluster that is restored from a backup.
 #[derive(Clone, Debug)]
-pub struct Founding {
+pub struct Bootstrap {
     /// The id of the new cluster.
     pub cluster: ClusterId,
     /// The member whose files are created.
@@ -33,7 +33,7 @@ pub struct Founding {
 
 /// Reasons why a member's files could not be created.
 #[derive(Debug, thiserror::Error)]
-pub enum FoundError {
+pub enum BootstrapError {
     /// The member is missing from the member list.
     #[error("the member is missing from the member list of its cluster")]
     NotAMember,
@@ -51,32 +51,33 @@ pub enum FoundError {
 /// Creates the files of one member in empty directories. They are durable on return.
 ///
 /// - The state is written last, so a member whose creation was interrupted does not start.
-pub fn found(
+pub fn bootstrap_member(
     disk: Arc<dyn Disk>,
     data_dir: &Path,
     wal_dir: &Path,
     wal: kvorum_wal::Options,
     initial: &dyn InitialState,
-    founding: Founding,
-) -> Result<(), FoundError> {
-    let Founding { cluster, member, members, bump_revision, mark_compacted } = founding;
+    bootstrap: Bootstrap,
+) -> Result<(), BootstrapError> {
+    let Bootstrap { cluster, member, members, bump_revision, mark_compacted } = bootstrap;
     let voters = members.iter().map(|member| member.id.0).collect();
     if !members.iter().any(|other| other.id == member) {
-        return Err(FoundError::NotAMember);
+        return Err(BootstrapError::NotAMember);
     }
     let nodes = membership::initial_nodes(&members);
-    let membership = Membership::new(vec![voters], nodes).map_err(|_| FoundError::NotAMember)?;
+    let membership =
+        Membership::new(vec![voters], nodes).map_err(|_| BootstrapError::NotAMember)?;
 
     let Wal { log, mut writer, .. } =
         kvorum_wal::open(disk.clone(), wal_dir, cluster, member, wal)?;
     log.purge(RESTORED_AT);
     while !writer.step()?.idle {}
-    let founding = kvorum_machine::Founding {
+    let bootstrap = kvorum_machine::Founding {
         membership: membership::encode(&membership),
         members: membership::seeds(&membership),
         bump_revision,
         mark_compacted,
     };
-    kvorum_machine::found(initial, disk, data_dir, founding)?;
+    kvorum_machine::found(initial, disk, data_dir, bootstrap)?;
     Ok(())
 }

@@ -11,7 +11,7 @@ mod salvage;
 mod set_aside;
 mod wal_location;
 
-pub use self::bootstrap::{FoundError, Founding, found};
+pub use self::bootstrap::{Bootstrap, BootstrapError, bootstrap_member};
 pub use self::conversion::{OldLayoutError, write_old_layout};
 pub use self::identity::{Discovery, Identity, IdentityError, identify};
 pub use self::member_files::{clear_member_dir, remove_log_files, remove_member_files};

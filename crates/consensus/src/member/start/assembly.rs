@@ -10,7 +10,7 @@ use crate::elections::Elections;
 use crate::environment::{Environment, SmallFile, Start, Stop, Watchdog};
 use crate::health::{Health, StartRecords};
 use crate::leases::{LeaseDeadlines, LeaseRequests, Leases};
-use crate::member::components::{Bells, Components};
+use crate::member::components::{Components, Notifiers};
 use crate::membership::Changes;
 use crate::membership::autopilot::Pilot;
 use crate::membership::autopilot::known_urls::KnownUrls;
@@ -23,7 +23,7 @@ use crate::writes::{Proposals, Writer};
 /// The parts of a member that exist before Raft does.
 pub(super) struct Parts {
     pub(super) stop: Arc<Stop>,
-    pub(super) bells: Bells,
+    pub(super) notifiers: Notifiers,
     pub(super) log: Log,
     pub(super) incarnation: Incarnation,
     /// A random number for this run, never 0.
@@ -91,7 +91,7 @@ pub(super) fn assemble<E: Environment>(
         backups: Backups::new(parts.applier, parts.transfers, repairs.clone()),
         budget: budget.clone(),
         proposals: parts.proposals,
-        bells: parts.bells,
+        notifiers: parts.notifiers,
         raft,
         health,
         reads,
@@ -132,8 +132,9 @@ fn leases<E: Environment>(
     parts: &Parts,
 ) -> Arc<Leases<E>> {
     let clock = &parts.transfers.clock;
-    let bell = parts.bells.lease_deadlines.clone();
-    let deadlines = LeaseDeadlines::new(clock.clone(), raft.reader.clone(), &raft.settings, bell);
+    let notifier = parts.notifiers.lease_deadlines.clone();
+    let deadlines =
+        LeaseDeadlines::new(clock.clone(), raft.reader.clone(), &raft.settings, notifier);
     Arc::new(Leases {
         raft: raft.clone(),
         budget: budget.clone(),

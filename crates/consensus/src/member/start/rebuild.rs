@@ -16,7 +16,7 @@ use kvorum_wal::Log;
 use super::replay;
 use super::startup_workers::StartupWorkers;
 use crate::environment::{
-    Bell, Clock, Environment, FatalError, Lane, Start, StartError, Stop, Transport,
+    Channel, Clock, Environment, FatalError, Notifier, Start, StartError, Stop, Transport,
 };
 use crate::member::directory::peer_list;
 use crate::peers::messages::{Entry, Membership, Payload, membership};
@@ -39,7 +39,7 @@ pub(crate) async fn fetch<E: Environment>(
     let found = found.map_err(kvorum_machine::OpenError::from)?;
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let (checkpointer, _, transfers) =
-        checkpoints::new(found, None, clock, Bell::default(), stop.clone());
+        checkpoints::new(found, None, clock, Notifier::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
     let addresses = Addresses::new(None, peer_list::load(start));
     let last_members = list_file::read(&*start.disk, &start.data_dir.join(replace::LAST_MEMBERS));
@@ -159,7 +159,7 @@ async fn fetch_from<E: Environment>(
     transfers: &Transfers,
 ) -> io::Result<Position> {
     let urls = addresses.of(from);
-    let connecting = start.transport.connect(from, &urls, Lane::Snapshot);
+    let connecting = start.transport.connect(from, &urls, Channel::Snapshot);
     let connected = E::timeout(start.settings.election_timeout, connecting).await;
     let (mut tx, mut rx) = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     let header = snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, purged).await?;

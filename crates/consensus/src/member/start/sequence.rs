@@ -28,7 +28,7 @@ use crate::environment::{
     Workers, disk_error, random,
 };
 use crate::member::background::{store_step, tasks};
-use crate::member::components::{Bells, Components};
+use crate::member::components::{Components, Notifiers};
 use crate::member::directory::conversion;
 use crate::member::directory::open::{self, Directory};
 use crate::membership::admission::StartCheck;
@@ -46,7 +46,7 @@ pub(crate) async fn start<E: Environment>(
     check(&start.settings)?;
     let Directory { wal: opened, starts, peer_list, is_unused } = open::open::<E>(&start)?;
     let stop = Arc::new(stop_of(&start.settings));
-    let bells = Bells::default();
+    let notifiers = Notifiers::default();
     let Start { settings, transport, .. } = &start;
     let Wal { log, writer, reader, recovered } = opened;
     let incarnation = recovered.identity.incarnation;
@@ -68,19 +68,19 @@ pub(crate) async fn start<E: Environment>(
     let known_urls = KnownUrls::load(start.disk.clone(), &start.data_dir, is_forced);
 
     let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
-    let bell = bells.checkpointer.clone();
+    let notifier = notifiers.checkpointer.clone();
     let (checkpointer, schedule, transfers) =
-        checkpoints::new(checkpoints, Some(log.clone()), clock.clone(), bell, stop.clone());
+        checkpoints::new(checkpoints, Some(log.clone()), clock.clone(), notifier, stop.clone());
     startup.checkpointer = Some(checkpointer);
 
     let proposals = Proposals::new::<E>(&start, incarnation, log.clone(), clock);
     let parts = Parts {
         known_urls: Arc::new(known_urls.map_err(disk_error)?),
         proposals: Arc::new(proposals),
-        applier: ApplierHandle::new(bells.applier.clone()),
+        applier: ApplierHandle::new(notifiers.applier.clone()),
         retention: Retention::new(log.clone(), &transfers, settings),
         stop,
-        bells,
+        notifiers,
         log,
         incarnation,
         run_id,

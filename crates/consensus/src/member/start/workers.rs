@@ -7,7 +7,7 @@ use kvorum_mvcc::Maintainer;
 
 use super::startup_workers::StartupWorkers;
 use crate::environment::{
-    Bell, CommandTimer, Environment, FatalError, LOG_WRITER, OnHang, Step, Worker, Workers,
+    CommandTimer, Environment, FatalError, LOG_WRITER, Notifier, OnHang, Step, Worker, Workers,
 };
 use crate::member::background::clients::Clients;
 use crate::member::background::store_step::StoreStep;
@@ -23,43 +23,43 @@ pub(super) fn build_workers<E: Environment>(
     machine: Machine,
     maintainer: Maintainer,
 ) -> Workers {
-    let Components { raft, health, leases, elections, bells, .. } = components;
+    let Components { raft, health, leases, elections, notifiers, .. } = components;
     let Snapshots { applier, schedule, transfers, budget, .. } = &*components.snapshots;
-    raft.log.set_wakes(ring(&bells.writer), ring(&bells.reader));
+    raft.log.set_wakes(waker(&notifiers.writer), waker(&notifiers.reader));
     let steps = WorkerSteps {
         clock: transfers.clock.clone(),
         stop: raft.stop.clone(),
         log: raft.log.clone(),
         observers: transfers.observers.clone(),
     };
-    let worker = |name, bell: &Bell, on_hang, step: Box<dyn FnMut() -> Step + Send>| {
+    let worker = |name, notifier: &Notifier, on_hang, step: Box<dyn FnMut() -> Step + Send>| {
         let stop = raft.stop.clone();
         let panicked = move |worker| stop.fail(FatalError::Panicked { worker });
         let timer = elections.watchdog.watch(name, on_hang);
-        Worker::new(name, bell.clone(), step, panicked).timed(timer)
+        Worker::new(name, notifier.clone(), step, panicked).timed(timer)
     };
     let write = steps.writer(startup.writer, health.candidacies.clone());
     let apply = steps.applier(build_applier(components, machine));
     let mut store = StoreStep::new(maintainer, budget.clone(), schedule, &steps);
     let expire = steps.lease_deadlines(leases.deadlines.clone());
     let mut all = vec![
-        worker(LOG_WRITER, &bells.writer, OnHang::Report, write),
-        worker("kv-wal-read", &bells.reader, OnHang::Report, steps.reader(startup.reader)),
-        worker("kv-apply", &bells.applier, OnHang::Report, apply),
-        worker("kv-store", &bells.maintainer, OnHang::Stop, Box::new(move || store.step())),
-        worker("kv-lease", &bells.lease_deadlines, OnHang::Report, expire),
+        worker(LOG_WRITER, &notifiers.writer, OnHang::Report, write),
+        worker("kv-wal-read", &notifiers.reader, OnHang::Report, steps.reader(startup.reader)),
+        worker("kv-apply", &notifiers.applier, OnHang::Report, apply),
+        worker("kv-store", &notifiers.maintainer, OnHang::Stop, Box::new(move || store.step())),
+        worker("kv-lease", &notifiers.lease_deadlines, OnHang::Report, expire),
     ];
     let reclaimer = Reclaimer::new(schedule.clone(), applier.clone(), raft.reader.store().clone());
     let step = startup.checkpointer.map(|it| steps.checkpointer(it, reclaimer));
-    all.extend(step.map(|it| worker("kv-checkpoint", &bells.checkpointer, OnHang::Report, it)));
-    bells.ring_all();
+    all.extend(step.map(|it| worker("kv-checkpoint", &notifiers.checkpointer, OnHang::Report, it)));
+    notifiers.notify_all();
     Workers { all }
 }
 
 fn build_applier<E: Environment>(components: &Components<E>, mut machine: Machine) -> Applier {
-    let Components { raft, proposals, reads, leases, repairs, bells, .. } = components;
+    let Components { raft, proposals, reads, leases, repairs, notifiers, .. } = components;
     let Snapshots { applier, schedule, transfers, .. } = &*components.snapshots;
-    machine.set_wake(ring(&bells.maintainer));
+    machine.set_wake(waker(&notifiers.maintainer));
     let deadlines = leases.deadlines.clone();
     machine.set_lease_listener(Arc::new(move |events| deadlines.on_events(events)));
     let timer = CommandTimer::new(&transfers.observers, &transfers.clock);
@@ -86,7 +86,7 @@ fn build_applier<E: Environment>(components: &Components<E>, mut machine: Machin
     }
 }
 
-fn ring(bell: &Bell) -> Arc<dyn Fn() + Send + Sync> {
-    let bell = bell.clone();
-    Arc::new(move || bell.ring())
+fn waker(notifier: &Notifier) -> Arc<dyn Fn() + Send + Sync> {
+    let notifier = notifier.clone();
+    Arc::new(move || notifier.notify())
 }

@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 use super::commit_hold::CommitHold;
 use super::state_machine::RaftSnapshot;
 use crate::environment::{
-    Direction, Heartbeat, Lane, PipeRx, PipeTx, RepeatLimit, Runtime, Transport,
+    Channel, Direction, Heartbeat, PipeRx, PipeTx, RepeatLimit, Runtime, Transport,
 };
 use crate::peers::messages::{CodecError, LogId, Node, TypeConfig, Vote, codec};
 use crate::peers::{CallError, GreetingTx, Peer, Peers};
@@ -125,7 +125,7 @@ fn codec_error<R: Runtime>(error: &CodecError) -> RPCError<TypeConfig<R>> {
 impl<T: Transport> Network<T> {
     async fn connect<R: Runtime>(&self) -> io::Result<AppendPipe<GreetingTx<T::Tx>>> {
         let NetworkFactory { peers, .. } = &*self.factory;
-        let (tx, rx) = peers.dialer.connect::<R>(self.to, Lane::Append).await?;
+        let (tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Append).await?;
         Ok(AppendPipe { tx, replies: append_replies(self.to, rx, peers.warnings.clone()) })
     }
 
@@ -458,7 +458,7 @@ impl<R: Runtime, T: Transport> NetSnapshot<TypeConfig<R>> for Network<T> {
         let NetworkFactory { peers, transfers, applier, .. } = &*self.factory;
         let sending = async {
             let transfer = transfers.begin(self.to, Direction::Sent);
-            let (tx, rx) = peers.dialer.connect::<R>(self.to, Lane::Snapshot).await?;
+            let (tx, rx) = peers.dialer.connect::<R>(self.to, Channel::Snapshot).await?;
             let SnapshotData::Own(info) = snapshot.snapshot else {
                 return Err(io::Error::other("a received snapshot is not sent to others"));
             };

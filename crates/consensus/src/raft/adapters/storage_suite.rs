@@ -35,7 +35,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 use super::log::{AppliedIndex, LogStore};
 use super::sole_member::SoleMember;
 use super::state_machine::{SnapshotBuilder, StateMachine};
-use crate::environment::{Bell, Clock, Runtime, Settings, Step, Stop, TokioRuntime, Worker};
+use crate::environment::{Clock, Notifier, Runtime, Settings, Step, Stop, TokioRuntime, Worker};
 use crate::member::background::store_step::StoreStep;
 use crate::member::background::worker_steps::WorkerSteps;
 use crate::peers::messages::{
@@ -132,14 +132,14 @@ impl Bench {
         let kvorum_machine::Opened { mut machine, maintainer, checkpoints, .. } = opened.unwrap();
 
         let stop = Arc::new(Stop::new(MemberId(1)));
-        let bells = [(); 5].map(|()| Bell::default());
-        let [for_writer, for_reader, for_applier, for_store, for_checkpoints] = bells.clone();
-        let ring = |bell: &Bell| {
-            let bell = bell.clone();
-            Arc::new(move || bell.ring()) as Arc<dyn Fn() + Send + Sync>
+        let notifiers = [(); 5].map(|()| Notifier::default());
+        let [for_writer, for_reader, for_applier, for_store, for_checkpoints] = notifiers.clone();
+        let notify = |notifier: &Notifier| {
+            let notifier = notifier.clone();
+            Arc::new(move || notifier.notify()) as Arc<dyn Fn() + Send + Sync>
         };
-        log.set_wakes(ring(&for_writer), ring(&for_reader));
-        machine.set_wake(ring(&for_store));
+        log.set_wakes(notify(&for_writer), notify(&for_reader));
+        machine.set_wake(notify(&for_store));
         let clock = Arc::new(Clock::start::<Sleepless>());
         let (checkpointer, schedule, _) = checkpoints::new(
             checkpoints.clone(),
@@ -187,12 +187,16 @@ impl Bench {
         let limit = Arc::new(move || limit()?.checked_sub(keep));
         let store = LogStore::new(log, voters.clone(), applied, limit, stop.clone());
         let doors = Doors { state: state.unwrap(), applier: handle, checkpoints, schedule };
-        Bench { log: store, doors, _threads: Threads { stop, bells, threads } }
+        Bench { log: store, doors, _threads: Threads { stop, notifiers, threads } }
     }
 }
 
-fn spawn(name: &'static str, bell: &Bell, step: Box<dyn FnMut() -> Step + Send>) -> JoinHandle<()> {
-    let worker = Worker::new(name, bell.clone(), step, |name| panic!("{name} panicked"));
+fn spawn(
+    name: &'static str,
+    notifier: &Notifier,
+    step: Box<dyn FnMut() -> Step + Send>,
+) -> JoinHandle<()> {
+    let worker = Worker::new(name, notifier.clone(), step, |name| panic!("{name} panicked"));
     thread::spawn(move || worker.run())
 }
 
@@ -210,7 +214,7 @@ impl ApplyListener for Nobody {
 /// The threads of the workers, which end when this is dropped.
 struct Threads {
     stop: Arc<Stop>,
-    bells: [Bell; 5],
+    notifiers: [Notifier; 5],
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -218,7 +222,7 @@ impl Drop for Threads {
     fn drop(&mut self) {
         self.stop.stop();
         self.stop.stop_workers();
-        self.bells.iter().for_each(Bell::ring);
+        self.notifiers.iter().for_each(Notifier::notify);
         for thread in self.threads.drain(..) {
             // A worker that panicked has printed its message already.
             let _ = thread.join();

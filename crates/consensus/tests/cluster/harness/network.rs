@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_consensus::Lane;
+use kvorum_consensus::Channel;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_simulation::machine_id::MachineId;
@@ -22,7 +22,7 @@ use super::script::{PATIENCE, PlannedFault, timeout};
 const COPIES: u64 = 100;
 
 /// Takes the sender, the receiver, the channel and a message.
-type OnMessage<T> = Box<dyn FnMut(MemberId, MemberId, Lane, &Bytes) -> T + Send>;
+type OnMessage<T> = Box<dyn FnMut(MemberId, MemberId, Channel, &Bytes) -> T + Send>;
 
 /// Changes a message on its way.
 type Rewrite = Box<dyn FnMut(&mut Body) + Send>;
@@ -66,9 +66,9 @@ impl Rules {
             rewrite(body);
             message = decoded.encode_to_vec().into();
         }
-        let Route { from, to, lane } = route;
-        self.observer.iter_mut().for_each(|it| it(from, to, lane, &message));
-        self.filter.as_mut().is_none_or(|it| it(from, to, lane, &message)).then_some(message)
+        let Route { from, to, channel } = route;
+        self.observer.iter_mut().for_each(|it| it(from, to, channel, &message));
+        self.filter.as_mut().is_none_or(|it| it(from, to, channel, &message)).then_some(message)
     }
 }
 
@@ -158,12 +158,12 @@ impl Network {
     #[track_caller]
     pub fn set_filter(
         &self,
-        mut filter: impl FnMut(MemberId, MemberId, Lane, &Bytes) -> bool + Send + 'static,
+        mut filter: impl FnMut(MemberId, MemberId, Channel, &Bytes) -> bool + Send + 'static,
     ) -> PlannedFault {
         let loss = PlannedFault::here();
         let planned = loss.clone();
-        self.rules.lock().filter = Some(Box::new(move |from, to, lane, message| {
-            let arrives = filter(from, to, lane, message);
+        self.rules.lock().filter = Some(Box::new(move |from, to, channel, message| {
+            let arrives = filter(from, to, channel, message);
             if !arrives {
                 planned.record();
             }
@@ -173,7 +173,10 @@ impl Network {
     }
 
     /// Shows every message to `observer` from now on, before the filter sees it.
-    pub fn observe(&self, observer: impl FnMut(MemberId, MemberId, Lane, &Bytes) + Send + 'static) {
+    pub fn observe(
+        &self,
+        observer: impl FnMut(MemberId, MemberId, Channel, &Bytes) + Send + 'static,
+    ) {
         self.rules.lock().observer = Some(Box::new(observer));
     }
 

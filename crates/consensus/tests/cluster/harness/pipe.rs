@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kvorum_consensus::{Lane, PipeRx, PipeTx};
+use kvorum_consensus::{Channel, PipeRx, PipeTx};
 use kvorum_simulation::runtime::scheduler;
 use kvorum_simulation::world::{Route, Rx, Tx};
 use kvorum_types::MemberId;
@@ -31,12 +31,12 @@ impl Pipe {
 
 impl Node {
     /// Connects to the member as the member `from`.
-    pub fn connect(&self, from: MemberId, lane: Lane) -> Pipe {
+    pub fn connect(&self, from: MemberId, channel: Channel) -> Pipe {
         let world = &self.network.world;
         let [caller, callee] = [from, self.id].map(|id| self.network.machine_of(id));
-        let [here, (tx, rx)] = world.pipe((caller, callee), Route { from, to: self.id, lane });
+        let [here, (tx, rx)] = world.pipe((caller, callee), Route { from, to: self.id, channel });
         let member = self.member.clone();
-        let serving = async move { member.serve(lane, from, tx, rx).await };
+        let serving = async move { member.serve(channel, from, tx, rx).await };
         world.spawn_on(callee, with_budget(serving).boxed());
         Pipe(here.0, here.1)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvorum_consensus::{
-    Backup, BackupError, BackupRules, FatalError, Leadership, LeaseError, MemberChange,
+    Backup, BackupError, BackupOptions, FatalError, Leadership, LeaseError, MemberChange,
     MemberChangeError, ReadBarrierError, Reconfiguration, Status, TimeToLive, TransferError,
 };
 use kvorum_machine::Member;
@@ -137,7 +137,7 @@ impl GuardedMember {
     pub(crate) async fn backup(
         &self,
         _: &Permit,
-        rules: BackupRules,
+        rules: BackupOptions,
     ) -> Result<Backup, BackupError> {
         self.0.backup(rules).await
     }

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, stream};
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use kvorum_consensus::{Backup, BackupFormat, BackupRules};
+use kvorum_consensus::{Backup, BackupFormat, BackupOptions};
 use kvorum_machine::BackupBase;
 use kvorum_proto::admin::IncrementRequest;
 use kvorum_proto::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -65,7 +65,7 @@ pub(crate) async fn snapshot(call: Call<'_>) -> Result<Messages, CallError> {
     if format == BackupFormat::Etcd {
         log_omissions(&call);
     }
-    send(call, BackupRules { format, ..BackupRules::default() }).await
+    send(call, BackupOptions { format, ..BackupOptions::default() }).await
 }
 
 /// Logs what etcd's format cannot hold. The protocol has no way to tell the client.
@@ -91,10 +91,10 @@ pub(crate) async fn increment(call: Call<'_>) -> Result<Messages, CallError> {
     let IncrementRequest { header, digest } = call.accept()?;
     let base =
         BackupBase::parse(&header, &digest).map_err(|error| CallError::bad_setting(&error))?;
-    send(call, BackupRules { since: Some(base), ..BackupRules::default() }).await
+    send(call, BackupOptions { since: Some(base), ..BackupOptions::default() }).await
 }
 
-async fn send(call: Call<'_>, rules: BackupRules) -> Result<Messages, CallError> {
+async fn send(call: Call<'_>, rules: BackupOptions) -> Result<Messages, CallError> {
     let context = call.context.clone();
     let (charge, since) = (call.account().reserve(READ_BYTES).await?, Instant::now());
     let backup = back_up(&context, &call.permit, rules).await?;
@@ -116,7 +116,7 @@ async fn send(call: Call<'_>, rules: BackupRules) -> Result<Messages, CallError>
 async fn back_up(
     context: &Context,
     permit: &Permit,
-    rules: BackupRules,
+    rules: BackupOptions,
 ) -> Result<Backup, CallError> {
     while let Err(error) = context.admit_read(true).await {
         if error == EtcdError::Stopped.into() {
@@ -136,7 +136,7 @@ async fn back_up(
         }
     }
     let (left_bytes, rate) = (context.left_bytes().await?, context.components.backup_rate);
-    let rules = BackupRules { left_bytes, rate, ..rules };
+    let rules = BackupOptions { left_bytes, rate, ..rules };
     Ok(context.components.member.backup(permit, rules).await?)
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use kvorum_consensus::{Bell, FatalError, Step, Worker};
+use kvorum_consensus::{FatalError, Notifier, Step, Worker};
 use kvorum_mvcc::StoreError;
 use kvorum_peer::CoreMember;
 use kvorum_watch::{Hub, Options, Step as HubStep};
@@ -19,7 +19,7 @@ const NAME: &str = "kv-watch";
 /// - Dropping this ends all watch streams and the worker.
 pub(crate) struct Watches {
     hub: Hub,
-    notifier: Bell,
+    notifier: Notifier,
     is_stopped: Arc<AtomicBool>,
 }
 
@@ -41,9 +41,9 @@ impl Watches {
         let hub = Hub::new(member.reader().store().clone(), options);
         let repairs = member.repairs().clone();
         hub.set_repair_check(Box::new(move |revision| repairs.outcome(revision)));
-        let (notifier, is_stopped) = (Bell::default(), Arc::new(AtomicBool::new(false)));
+        let (notifier, is_stopped) = (Notifier::default(), Arc::new(AtomicBool::new(false)));
         let waker = notifier.clone();
-        hub.set_wake(Arc::new(move || waker.ring()));
+        hub.set_wake(Arc::new(move || waker.notify()));
         let watches = Watches {
             hub: hub.clone(),
             notifier: notifier.clone(),
@@ -69,7 +69,7 @@ impl Watches {
     pub(crate) fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
         self.hub.stop();
-        self.notifier.ring();
+        self.notifier.notify();
     }
 }
 

@@ -5,7 +5,7 @@ use std::future::ready;
 use std::io::{self, Cursor};
 
 use bytes::Bytes;
-use kvorum_consensus::{Lane, PipeRx, PipeTx};
+use kvorum_consensus::{Channel, PipeRx, PipeTx};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::{DiscoverReply, HashReply};
 use kvorum_types::{ClusterId, Incarnation, MemberId};
@@ -57,7 +57,7 @@ pub async fn hash_reply(bytes: &[u8], bytes_max: u32) -> io::Result<HashReply> {
     let (cluster, called, incarnation) = CALLED;
     let local = Local { cluster, member: MemberId(1), incarnation };
     let (mut tx, mut rx) = called_with(bytes);
-    handshake::call(local, called, Lane::Hash, &mut rx.0, &mut tx.0).await?;
+    handshake::call(local, called, Channel::Hash, &mut rx.0, &mut tx.0).await?;
     rx.0.set_bytes_max(bytes_max);
     hash::ask(&mut tx, &mut rx, 7).await
 }
