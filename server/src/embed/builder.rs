@@ -66,7 +66,7 @@ impl Builder {
     /// This clock measures how long requests have waited, lease deadlines, the age of the last quorum contact and the
     /// age of views; elections and heartbeats follow the machine's timers.
     pub fn clock(mut self, elapsed: impl Fn() -> Duration + Send + Sync + 'static) -> Builder {
-        self.spec.clock = Some(Clock::new(elapsed));
+        self.spec.clock = Clock::new(elapsed);
         self
     }
 
@@ -113,12 +113,14 @@ impl Builder {
     /// before; later calls for single sizes win.
     pub fn profile(mut self, profile: Profile) -> Builder {
         let sizes = profile.sizes(self.spec.config.clients.limits.max_request_bytes);
-        (self.spec.wal, self.spec.mvcc) = (sizes.wal(), sizes.store(&self.spec.config.maintenance));
+        self.spec.wal = sizes.wal();
+        self.spec.mvcc = sizes.store(&self.spec.config.maintenance);
         self.spec.checkpoint_bytes = sizes.checkpoint_bytes;
         self.spec.client_thread_count = sizes.client_thread_count;
         self.spec.config.resources.memory =
             profile.memory().overlaid(&self.spec.config.resources.memory);
-        (self.spec.config.resources.profile, self.spec.sizes) = (profile, sizes);
+        self.spec.config.resources.profile = profile;
+        self.spec.sizes = sizes;
         self
     }
 
@@ -401,12 +403,10 @@ impl Builder {
 
     /// Number of changes that one step of a compaction processes, above 0, and the pause between two steps.
     pub fn compaction_steps(mut self, changes: usize, pause: Duration) -> Builder {
-        (
-            self.spec.config.maintenance.compaction_batch_limit,
-            self.spec.config.maintenance.compaction_sleep_interval,
-        ) = (changes, pause);
-        (self.spec.mvcc.compaction_step_changes, self.spec.mvcc.compaction_pause) =
-            (changes, pause);
+        self.spec.config.maintenance.compaction_batch_limit = changes;
+        self.spec.config.maintenance.compaction_sleep_interval = pause;
+        self.spec.mvcc.compaction_step_changes = changes;
+        self.spec.mvcc.compaction_pause = pause;
         self
     }
 

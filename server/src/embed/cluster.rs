@@ -21,7 +21,7 @@ use futures_util::future::{select_all, try_join_all};
 use super::builder::Builder;
 use super::server::Server;
 use crate::config::{InitialCluster, ServerUrl};
-use crate::member::error::{FatalError, StartError};
+use crate::member::error::{FatalError, StartError, unusable};
 
 /// The socket at which a member is reached by the others, in its data directory.
 const PEER_SOCKET: &str = "peers";
@@ -176,8 +176,7 @@ fn member(name: &str, dir: Option<&Path>) -> Result<Builder, StartError> {
         let listener = bound.map_err(|source| cannot_listen("http://127.0.0.1:0", source))?;
         return Ok(builder.in_memory().peer_listeners(vec![listener]));
     };
-    let dir = std::path::absolute(dir.join(name))
-        .map_err(|source| StartError::DataDir { path: dir.to_owned(), source })?;
+    let dir = std::path::absolute(dir.join(name)).map_err(unusable(dir))?;
     // The port of a TCP socket might be taken at the next start.
     let url = format!("unix://{}", dir.join(PEER_SOCKET).display());
     let parsed =

@@ -17,8 +17,9 @@ use kvorum_proto::peer::HashReply;
 use kvorum_types::{ClusterId, MemberId};
 
 use super::server::Server;
-use crate::api::grpc::fuzz as grpc;
+use crate::api::grpc::{deadline, receive};
 use crate::config::{InitialCluster, ServerUrl};
+use crate::limits::memory::Account;
 use crate::member::join;
 
 /// Results of two requests to a peer that answers every request with the same bytes.
@@ -70,14 +71,16 @@ pub fn transaction(json: &[u8]) -> Option<(Bytes, Bytes)> {
 
 /// The request message in a body that arrives in these chunks.
 pub async fn request(chunks: Vec<Bytes>, bytes_max: usize) -> Result<Bytes, String> {
-    grpc::message(Chunks(chunks.into()), bytes_max).await
+    let body = Chunks(chunks.into());
+    let message = receive::message(body, &HeaderMap::new(), bytes_max, &Account::default()).await;
+    message.map_err(|error| error.to_string())
 }
 
 /// The client's timeout, parsed from this `grpc-timeout` header.
 pub fn timeout(grpc_timeout: &[u8]) -> Option<Duration> {
     let mut headers = HeaderMap::new();
     headers.insert("grpc-timeout", HeaderValue::from_bytes(grpc_timeout).ok()?);
-    grpc::timeout(&headers)
+    deadline::timeout(&headers).ok().flatten()
 }
 
 /// A request body that arrives in these chunks.

@@ -107,22 +107,22 @@ impl Server {
 
     /// The URLs that clients are served on.
     pub fn endpoints(&self) -> &[String] {
-        &self.started.endpoints
+        &self.started.urls.clients
     }
 
     /// The URLs that serve HTTP without gRPC.
     pub fn http_urls(&self) -> &[String] {
-        &self.started.http_urls
+        &self.started.urls.http
     }
 
     /// The extra URLs that serve only metrics and health.
     pub fn metrics_urls(&self) -> &[String] {
-        &self.started.metrics_urls
+        &self.started.urls.metrics
     }
 
     /// The URLs that peers are accepted on.
     pub fn peer_urls(&self) -> &[String] {
-        &self.started.peer_urls
+        &self.started.urls.peers
     }
 
     /// The member's current Raft status.

@@ -9,18 +9,15 @@ use kvorum_consensus::{
     Arrival, Autopilot, Decision, Identity, JoinPeers, Lobby, Observation, TokioRuntime,
     identify_by_autopilot,
 };
-use kvorum_disk::Disk;
 use kvorum_peer::socket::{BoundListener, Listener};
 use kvorum_peer::{JoinCredentials, LobbyPort, PeerTls, ask_to_join};
-use kvorum_pool::BufferPool;
 use kvorum_proto::peer::{JoinReply, Newcomer};
 use kvorum_types::MemberId;
 
 use super::dirs::Dirs;
-use super::error::StartError;
-use super::spec::MemberSpec;
+use super::error::{StartError, unusable};
+use super::opening::Opening;
 use crate::config::MemberConfig;
-use crate::telemetry::metrics::Metrics;
 
 /// The shortest secret, in bytes.
 const SECRET_BYTES_MIN: usize = 16;
@@ -32,7 +29,7 @@ pub(crate) fn credentials(
     let Some(autopilot) = &config.role.autopilot else { return Ok(None) };
     let read = |path: &Path| {
         let secret = std::fs::read(path).and_then(|bytes| secret_in(&bytes));
-        secret.map_err(|source| StartError::DataDir { path: path.to_owned(), source })
+        secret.map_err(unusable(path))
     };
     let secret = autopilot.secret_file.as_deref().map(read).transpose()?;
     let token = config.bootstrap.initial_cluster_token.clone();
@@ -51,15 +48,10 @@ fn secret_in(bytes: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// A starting member with autopilot, and its way to its peers.
-pub(crate) struct Pilot<'a> {
-    pub(crate) spec: &'a MemberSpec,
-    pub(crate) disk: &'a Arc<dyn Disk>,
-    pub(crate) dirs: &'a Dirs,
-    pub(crate) autopilot: &'a Autopilot,
-    pub(crate) credentials: &'a JoinCredentials,
-    pub(crate) tls: &'a PeerTls,
-    pub(crate) pool: &'a BufferPool,
-    pub(crate) metrics: &'a Metrics,
+pub(super) struct Pilot<'a> {
+    pub(super) opening: &'a Opening<'a>,
+    pub(super) credentials: &'a JoinCredentials,
+    pub(super) tls: &'a PeerTls,
 }
 
 impl Pilot<'_> {
@@ -67,23 +59,22 @@ impl Pilot<'_> {
     /// under the stored one.
     pub(crate) async fn identify(
         &self,
-        peer_ports: &[BoundListener],
+        autopilot: &Autopilot,
         failure: Option<&kvorum_consensus::StartError>,
     ) -> Result<Identity, StartError> {
+        let Opening { spec, disk, dirs, sockets, pool, .. } = self.opening;
+        // The lobby accepts on copies of the sockets, which the member takes over afterwards.
         let listen = |bound: &BoundListener| {
+            let url = bound.url().unwrap_or_default();
             let listener = bound.try_clone().and_then(Listener::new);
-            listener.map_err(|source| StartError::Listen {
-                url: bound.url().unwrap_or_default(),
-                source,
-            })
+            listener.map_err(|source| StartError::Listen { url, source })
         };
-        let listeners = peer_ports.iter().map(listen).collect::<Result<Vec<_>, _>>()?;
-        let Pilot { dirs, autopilot, credentials, tls, pool, .. } = *self;
-        let disk = &**self.disk;
+        let listeners = sockets.peers.iter().map(listen).collect::<Result<Vec<_>, _>>()?;
         let lobby = &Lobby::default();
-        let port = LobbyPort { lobby, credentials, tls, pool };
-        let (member_dir, wal_dir, election_timeout) =
-            (&dirs.member, &dirs.wal, self.spec.config.raft.election_timeout);
+        let port = LobbyPort { lobby, credentials: self.credentials, tls: self.tls, pool };
+        let disk = &**disk;
+        let Dirs { member: member_dir, wal: wal_dir, .. } = dirs;
+        let election_timeout = spec.config.raft.election_timeout;
         let arrival =
             Arrival { disk, member_dir, wal_dir, autopilot, election_timeout, failure, lobby };
         let identity = tokio::select! {
@@ -94,31 +85,31 @@ impl Pilot<'_> {
                 unreachable!("the lobby runs until it is dropped")
             }
         };
-        self.spec.progress.set_wait(None);
+        self.opening.spec.progress.set_wait(None);
         Ok(identity?)
     }
 }
 
 impl JoinPeers for Pilot<'_> {
     async fn ask(&self, url: &str, newcomer: Newcomer) -> io::Result<JoinReply> {
+        let Opening { spec, pool, .. } = self.opening;
         let url = url.parse().map_err(io::Error::other)?;
-        let from = self.spec.config.network.peer_local_address;
-        let newcomer = Newcomer { is_observer: self.spec.config.role.is_observer, ..newcomer };
-        ask_to_join(from, &url, self.pool, self.tls, self.credentials, &newcomer).await
+        let from = spec.config.network.peer_local_address;
+        let newcomer = Newcomer { is_observer: spec.config.role.is_observer, ..newcomer };
+        ask_to_join(from, &url, pool, self.tls, self.credentials, &newcomer).await
     }
 
     #[cfg(feature = "backup")]
     async fn restore(&self, identity: &Identity, needs_backup: bool) -> Result<(), String> {
-        super::backups::restore::run(self.spec, (self.disk, self.dirs), identity, needs_backup)
-            .await
+        super::backups::restore::run(self.opening, identity, needs_backup).await
     }
 
     fn count(&self, decision: Decision) {
-        self.metrics.observed.record(MemberId::default(), Observation::Decided(decision));
+        self.opening.metrics.observed.record(MemberId::default(), Observation::Decided(decision));
     }
 
     fn show_wait(&self, reason: &str) {
-        self.spec.progress.set_wait(Some(reason));
+        self.opening.spec.progress.set_wait(Some(reason));
     }
 }
 

@@ -4,23 +4,23 @@ use std::io;
 use std::sync::Arc;
 
 use kvorum_catalog::Catalog;
-use kvorum_consensus::{Clock, Disks, RepeatLimit, Workers};
+use kvorum_consensus::{Disks, RepeatLimit, Workers};
 use kvorum_disk::Disk;
-use kvorum_peer::{CoreMember, PeerTransport, clock};
+use kvorum_peer::{CoreMember, JoinCredentials, PeerTransport, clock};
 use kvorum_pool::BufferPool;
 use tracing::warn;
 
 use super::autopilot;
 use super::dirs::Dirs;
-use super::error::StartError;
+use super::error::{StartError, unusable};
 use super::force;
-use super::open_member::{Opened, Opening};
+use super::open_member::Opened;
+use super::opening::Opening;
 use super::spec::MemberSpec;
-use crate::api::audit::{AuditFile, AuditFileError, AuditLog};
+use crate::api::audit::{AuditFile, AuditLog};
 use crate::api::auth::{Authenticator, KeyError};
-use crate::api::components::Components;
+use crate::api::components::{Components, Maintenance, Resources, Telemetry};
 use crate::api::grpc::Watches;
-use crate::config::MemberConfig;
 use crate::doctor::{Doctor, Sources};
 use crate::limits::memory::{Memory, MemoryError, MemoryLimit, MemoryMonitor};
 use crate::limits::space::Space;
@@ -41,179 +41,158 @@ pub(crate) struct Built {
     pub(crate) components: Components,
     pub(crate) watches: Watches,
     pub(crate) workers: Workers,
+    /// None without autopilot.
+    pub(crate) credentials: Option<Arc<JoinCredentials>>,
     pub(crate) memory_monitor: Option<MemoryMonitor>,
 }
 
 /// Builds all components of a member.
 pub(crate) async fn build(
-    mut spec: MemberSpec,
+    spec: &mut MemberSpec,
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
-    (sockets, tls): (&Sockets, &MemberTls),
-    (metrics, memory_limit): (Arc<Metrics>, MemoryLimit),
+    sockets: &Sockets,
+    tls: &MemberTls,
+    metrics: Arc<Metrics>,
+    memory_limit: MemoryLimit,
 ) -> Result<Built, StartError> {
-    let force = force::check(&mut spec.config, &*disk, dirs).map_err(|it| dirs.unusable(it))?;
-    let (config, pool) = (Arc::new(spec.config.clone()), BufferPool::new(spec.sizes.pool_bytes));
-    let join_credentials = autopilot::credentials(&config)?;
-    let (memory, memory_monitor) = start_memory(&spec, &disk, (&pool, &memory_limit))?.unzip();
-    let clock = spec.clock.clone().unwrap_or_else(clock::machine);
-    let authenticator = Arc::new(load_authenticator(&spec, &clock)?);
-    let audit_file = open_audit_file(&spec, &metrics)?;
-    let (disk, space) = space_of(&spec, disk, dirs);
-    let catalog = catalog_of(&spec, dirs, &metrics);
+    // Whatever can fail because of a setting comes before the data is opened.
+    let force = force::check(&mut spec.config, &*disk, dirs).map_err(unusable(&dirs.data))?;
+    let credentials = autopilot::credentials(&spec.config)?;
+    let pool = BufferPool::new(spec.sizes.pool_bytes);
+    let (memory, memory_monitor) = start_memory(spec, &disk, &pool, &memory_limit)?.unzip();
+    let authenticator = Arc::new(load_authenticator(spec)?);
+    let audit_file = open_audit_file(spec, &metrics)?;
+
+    let disks = Disks::new(disk, &dirs.member, &dirs.wal, &spec.wal);
+    let disk = disks.disk();
+    let space = Arc::new(Space::new(spec.config.storage.quota_backend_bytes, disks));
     let opening = Opening {
-        spec: &spec,
+        spec,
         disk,
         dirs,
         sockets,
         tls,
-        credentials: join_credentials.as_ref(),
+        credentials,
         metrics: &metrics,
         pool: &pool,
-        clock: &clock,
         left_bytes: space.left_bytes(),
     };
-    let Opened { member, mut workers, transport, is_joining } = opening.open(force).await?;
-    let users = catalog_users(&spec, &member, catalog, &clock);
-    let slow_requests = observe(&spec, &member, metrics.clone());
-    let (watches, watching) = Watches::new(&member, &config);
+    let Opened { member, mut workers, transport, is_joining } = opening.open().await?;
+    // Only a start that gets this far uses `--force-new-cluster` up.
+    if let Some(first_use) = force {
+        first_use.record(&*opening.disk).map_err(unusable(&dirs.data))?;
+    }
+    let credentials = opening.credentials;
+
+    let (watches, watching) = Watches::new(&member, &spec.config);
     workers.all.push(watching);
-    let warnings = Arc::new(RepeatLimit::new(clock.clone()));
-    let (served, peers) = ((&member, &watches), (&transport, tls));
-    let sources = doctor_sources(&spec, served, peers, (&space, &metrics), &clock);
+    let maintenance = maintenance(spec, &member, transport, catalog_of(spec, dirs, &metrics));
+    let traffic = memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default();
+    let clients = Arc::default();
+    let busy_poll = BusyPoll::of(&spec.config);
+    let resources = Resources { space, pool, memory, memory_limit, traffic, clients, busy_poll };
+    let audit = audit_file.map(|file| AuditLog::new(file, &member, authenticator.clone()));
+    let sources = doctor_sources(spec, &member, &watches, &resources, &maintenance, tls, metrics);
     let components = Components {
-        tracer: tracer_of(&config, &metrics, &warnings),
-        audit: audit_file.map(|file| audit_log(file, &member, &authenticator)),
-        scrubber: users.scrubber,
-        eraser: users.eraser,
-        compaction_hashes: sources.hashes.clone(),
-        config,
+        config: sources.config.clone(),
         is_joining,
-        join_credentials,
-        backup_rate: spec.backup_rate,
-        warnings,
-        clock,
+        clock: spec.clock.clone(),
         member,
         hub: watches.hub(),
-        transport,
-        space,
-        pool,
-        traffic: memory.as_ref().map(Memory::traffic).cloned().unwrap_or_default(),
-        memory,
-        memory_limit,
         authenticator,
-        metrics,
-        checks_done: Arc::default(),
-        clients: sources.clients.clone(),
-        backups: sources.backups.clone(),
-        doctor: Doctor::new(sources),
-        usage_log: users.usage_log,
-        slow_requests,
-        timeline: users.timeline,
-        busy_poll: BusyPoll::of(&spec.config),
-        relay: spec.relay,
+        relay: spec.relay.clone(),
+        resources,
+        telemetry: telemetry(sources, audit),
+        maintenance,
     };
-    Ok(Built { components, watches, workers, memory_monitor })
+    Ok(Built { components, watches, workers, credentials, memory_monitor })
 }
 
-/// The disk with its ballast, and the limits on space.
-fn space_of(spec: &MemberSpec, disk: Arc<dyn Disk>, dirs: &Dirs) -> (Arc<dyn Disk>, Arc<Space>) {
-    let disks = Disks::new(disk, &dirs.member, &dirs.wal, &spec.wal);
-    (disks.disk(), Arc::new(Space::new(spec.config.storage.quota_backend_bytes, disks)))
-}
-
-/// The components that keep rows in the catalog.
-struct CatalogUsers {
-    scrubber: Arc<Scrubber>,
-    eraser: Arc<Eraser>,
-    usage_log: Arc<UsageLog>,
-    timeline: Arc<Timeline>,
-}
-
-fn catalog_users(
+fn maintenance(
     spec: &MemberSpec,
     member: &CoreMember,
+    transport: Arc<PeerTransport>,
     catalog: Option<Catalog>,
-    clock: &Clock,
-) -> CatalogUsers {
-    let clocks = || (clock.clone(), spec.wall_clock.clone());
+) -> Maintenance {
+    let clocks = || (spec.clock.clone(), spec.wall_clock.clone());
     let usage_log = UsageLog::new(member, catalog.clone(), clocks());
-    CatalogUsers {
+    Maintenance {
         scrubber: Scrubber::new(member, catalog.clone(), clocks()),
         eraser: Eraser::new(member, catalog.clone(), usage_log.clone(), clocks()),
         usage_log,
         timeline: Timeline::of(member, catalog, clocks(), &spec.config),
+        compaction_hashes: CompactionHashes::of(member),
+        transport,
+        backups: Arc::default(),
+        backup_rate: spec.backup_rate,
     }
-}
-
-fn audit_log(
-    file: AuditFile,
-    member: &CoreMember,
-    authenticator: &Arc<Authenticator>,
-) -> Arc<AuditLog> {
-    Arc::new(AuditLog::new(
-        file,
-        member.status().id,
-        member.reader().clone(),
-        authenticator.clone(),
-    ))
 }
 
 fn doctor_sources(
     spec: &MemberSpec,
-    (member, watches): (&CoreMember, &Watches),
-    (transport, tls): (&Arc<PeerTransport>, &MemberTls),
-    (space, metrics): (&Arc<Space>, &Arc<Metrics>),
-    clock: &Clock,
+    member: &CoreMember,
+    watches: &Watches,
+    resources: &Resources,
+    maintenance: &Maintenance,
+    tls: &MemberTls,
+    metrics: Arc<Metrics>,
 ) -> Sources {
     Sources {
         config: Arc::new(spec.config.clone()),
         member: member.clone(),
-        transport: transport.clone(),
+        transport: maintenance.transport.clone(),
         hub: watches.hub(),
-        space: space.clone(),
-        clients: Arc::default(),
-        backups: Arc::default(),
-        hashes: CompactionHashes::of(member),
-        metrics: metrics.clone(),
+        space: resources.space.clone(),
+        clients: resources.clients.clone(),
+        backups: maintenance.backups.clone(),
+        hashes: maintenance.compaction_hashes.clone(),
+        metrics,
         tls: tls.clone(),
-        clock: clock.clone(),
+        clock: spec.clock.clone(),
         wall_clock: spec.wall_clock.clone(),
     }
 }
 
-/// Passes what the member measures on to its metrics, and to the warnings about slow requests.
-fn observe(spec: &MemberSpec, member: &CoreMember, metrics: Arc<Metrics>) -> Arc<SlowRequests> {
-    let slow_requests = Arc::new(SlowRequests::new(spec.config.telemetry.slow_requests));
-    let observer = slow_requests.clone();
-    let own = member.status().id;
-    member.observe(move |observation| {
-        observer.observe(&observation);
-        metrics.observed.record(own, observation);
+fn telemetry(sources: Sources, audit: Option<AuditLog>) -> Telemetry {
+    let Sources { config, member, clock, .. } = &sources;
+    let metrics = sources.metrics.clone();
+    let warnings = Arc::new(RepeatLimit::new(clock.clone()));
+    let slow_requests = Arc::new(SlowRequests::new(config.telemetry.slow_requests));
+    let tracer = config.telemetry.traces.clone().map(|options| {
+        Arc::new(Tracer::new(options, metrics.events.trace_spans_dropped.clone(), warnings.clone()))
     });
-    slow_requests
+    observe(member, metrics.clone(), slow_requests.clone());
+    let doctor = Doctor::new(sources);
+    Telemetry { metrics, warnings, slow_requests, tracer, audit: audit.map(Arc::new), doctor }
 }
 
-fn tracer_of(
-    config: &MemberConfig,
-    metrics: &Metrics,
-    warnings: &Arc<RepeatLimit>,
-) -> Option<Arc<Tracer>> {
-    let (options, dropped) =
-        (config.telemetry.traces.clone()?, metrics.events.trace_spans_dropped.clone());
-    Some(Arc::new(Tracer::new(options, dropped, warnings.clone())))
+/// Passes what the member measures on to its metrics, and to the warnings about slow requests.
+fn observe(member: &CoreMember, metrics: Arc<Metrics>, slow_requests: Arc<SlowRequests>) {
+    let own = member.status().id;
+    member.observe(move |observation| {
+        slow_requests.observe(&observation);
+        metrics.observed.record(own, observation);
+    });
 }
 
 /// Starts the memory management, if the member was given the process's allocator.
 fn start_memory(
     spec: &MemberSpec,
     disk: &Arc<dyn Disk>,
-    managed: (&BufferPool, &MemoryLimit),
+    pool: &BufferPool,
+    limit: &MemoryLimit,
 ) -> Result<Option<(Memory, MemoryMonitor)>, MemoryError> {
     let Some(heap) = spec.heap.clone() else { return Ok(None) };
     let (config, name) = (&spec.config, format!("{}heap", spec.thread_name_prefix));
-    Memory::start(heap, &config.resources.memory, (disk, &config.storage.data_dir), managed, name)
-        .map(Some)
+    Memory::start(
+        heap,
+        &config.resources.memory,
+        (disk, &config.storage.data_dir),
+        (pool, limit),
+        name,
+    )
+    .map(Some)
 }
 
 /// The member's catalog, if its data directory is real. Nothing is opened yet.
@@ -236,20 +215,15 @@ fn catalog_of(spec: &MemberSpec, dirs: &Dirs, metrics: &Metrics) -> Option<Catal
     spec.has_real_files.then_some(catalog)
 }
 
-fn load_authenticator(spec: &MemberSpec, clock: &Clock) -> Result<Authenticator, StartError> {
-    let uses_certificates =
-        spec.config.security.clients.tls.as_ref().is_some_and(|tls| tls.client_auth);
-    let authenticator = Authenticator::load(&spec.config.auth, uses_certificates, clock.clone());
-    authenticator.map_err(|KeyError { path, reason }| StartError::DataDir {
-        path,
-        source: io::Error::other(reason),
-    })
+fn load_authenticator(spec: &MemberSpec) -> Result<Authenticator, StartError> {
+    let MemberSpec { config, clock, .. } = spec;
+    let uses_certificates = config.security.clients.tls.as_ref().is_some_and(|tls| tls.client_auth);
+    Authenticator::load(&config.auth, uses_certificates, clock.clone())
+        .map_err(|KeyError { path, reason }| unusable(&path)(io::Error::other(reason)))
 }
 
 fn open_audit_file(spec: &MemberSpec, metrics: &Metrics) -> Result<Option<AuditFile>, StartError> {
     let dropped = metrics.events.audit_lines_dropped.clone();
-    let opened = spec.config.audit.clone().map(|options| AuditFile::open(options, dropped));
-    opened
-        .transpose()
-        .map_err(|AuditFileError { path, source }| StartError::DataDir { path, source })
+    let Some(options) = &spec.config.audit else { return Ok(None) };
+    AuditFile::open(options.clone(), dropped).map(Some).map_err(unusable(&options.file))
 }

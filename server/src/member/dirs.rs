@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvorum_disk::{Disk, DiskLock, LockError};
 use tokio::time::{Instant, sleep};
 
-use super::error::StartError;
+use super::error::{StartError, unusable};
 use crate::config::MemberConfig;
 
 /// Time to wait for a lock that another process holds, and the interval between attempts.
@@ -21,10 +21,6 @@ pub(crate) struct Dirs {
 }
 
 impl Dirs {
-    pub(crate) fn unusable(&self, source: std::io::Error) -> StartError {
-        StartError::DataDir { path: self.data.clone(), source }
-    }
-
     pub(crate) fn of(config: &MemberConfig) -> Dirs {
         Dirs::at(&config.storage.data_dir, config.storage.wal_dir.as_deref())
     }
@@ -51,8 +47,7 @@ impl Dirs {
 /// a child that this process has just forked and that has not started its own program yet.
 async fn lock(disk: &dyn Disk, file: &Path) -> Result<Box<dyn DiskLock>, StartError> {
     let dir = file.parent().unwrap_or(file);
-    disk.create_dir_all(dir)
-        .map_err(|source| StartError::DataDir { path: dir.to_owned(), source })?;
+    disk.create_dir_all(dir).map_err(unusable(dir))?;
     let deadline = Instant::now() + LOCK_TIME_MAX;
     loop {
         match disk.lock(file) {

@@ -1,7 +1,7 @@
 //! Errors of a member's start, and errors that stop a running member.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::join::JoinError;
 use crate::config::ConfigError;
@@ -93,4 +93,9 @@ impl StartError {
     pub fn is_removed(&self) -> bool {
         matches!(self, StartError::Member(kvorum_consensus::StartError::Removed))
     }
+}
+
+/// The error for a file or a directory that the member cannot use.
+pub(crate) fn unusable(path: &Path) -> impl Fn(io::Error) -> StartError {
+    |source| StartError::DataDir { path: path.to_owned(), source }
 }

@@ -1,34 +1,25 @@
 //! The identity of a member when it starts: its flags and sockets, given to [`kvorum_consensus::identify`].
 
 use std::io;
-use std::net::IpAddr;
 
 use kvorum_consensus::{Discovery, Identity, IdentityError, identify};
-use kvorum_disk::Disk;
 use kvorum_peer::{PeerTls, discover_from};
 use kvorum_pool::BufferPool;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember};
 
-use super::dirs::Dirs;
 use super::error::StartError;
 use super::join::{self, JoinError};
+use super::opening::Opening;
 use crate::config::{InitialCluster, MemberConfig};
-use crate::net::sockets::Sockets;
 
 /// Determines the identity: from the log if it is in use, from the configuration if the member creates a cluster, and from
 /// the other members if it joins one.
-pub(crate) async fn find(
-    config: &MemberConfig,
-    disk: &dyn Disk,
-    dirs: &Dirs,
-    (sockets, tls, local_address): (&Sockets, &PeerTls, Option<IpAddr>),
-    pool: &BufferPool,
-) -> Result<Identity, StartError> {
-    let config = &with_bound_peers(config, &sockets.peer_urls);
-    let listed = ListedMembers { config, pool, tls, local_address };
-    let found =
-        identify(disk, &dirs.member, &dirs.wal, config.bootstrap.identity(&config.name), &listed)
-            .await;
+pub(super) async fn find(opening: &Opening<'_>, tls: &PeerTls) -> Result<Identity, StartError> {
+    let Opening { spec, disk, dirs, sockets, pool, .. } = opening;
+    let config = &with_bound_peers(&spec.config, &sockets.urls.peers);
+    let configured = config.bootstrap.identity(&config.name);
+    let listed = ListedMembers { config, pool, tls };
+    let found = identify(&**disk, &dirs.member, &dirs.wal, configured, &listed).await;
     found.map_err(|error| match error {
         IdentityError::Log(error) => kvorum_consensus::StartError::Log(error).into(),
         IdentityError::List(error) => error,
@@ -44,7 +35,6 @@ struct ListedMembers<'a> {
     config: &'a MemberConfig,
     pool: &'a BufferPool,
     tls: &'a PeerTls,
-    local_address: Option<IpAddr>,
 }
 
 impl Discovery for ListedMembers<'_> {
@@ -62,7 +52,7 @@ impl Discovery for ListedMembers<'_> {
 
     async fn ask(&self, url: &str) -> io::Result<DiscoverReply> {
         let url = url.parse().map_err(io::Error::other)?;
-        discover_from(self.local_address, &url, self.pool, self.tls).await
+        discover_from(self.config.network.peer_local_address, &url, self.pool, self.tls).await
     }
 
     fn find_self<'a>(

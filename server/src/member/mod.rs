@@ -25,6 +25,7 @@ pub(crate) mod join;
 pub(crate) mod lifecycle;
 mod open_member;
 mod open_ports;
+mod opening;
 pub(crate) mod pause;
 pub(crate) mod restore;
 mod root_user;

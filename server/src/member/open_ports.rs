@@ -14,7 +14,6 @@ use crate::api::host_services::HostServices;
 use crate::api::ports::gate::StartGate;
 use crate::api::ports::scrapes::Scrapes;
 use crate::api::ports::service::{PortProtocols, PortService};
-use crate::config::GatewayOptions;
 use crate::limits::descriptors::{Descriptors, PortKind};
 use crate::limits::memory::MemoryLimit;
 use crate::net::listen::{ClientPort, ClientPortLimits};
@@ -28,9 +27,7 @@ pub(crate) struct OpenPorts {
     /// The client ports. There are two if HTTP has URLs of its own.
     clients: Vec<(StartGate<PortService>, PortProtocols)>,
     scrapes: StartGate<Scrapes>,
-    gateway: Arc<GatewayOptions>,
-    /// Services of the embedding program.
-    host: HostServices,
+
     client_port: JoinSet<()>,
     metrics_port: JoinSet<()>,
     /// Threads that serve clients, and their number.
@@ -70,38 +67,35 @@ impl OpenPorts {
             true => vec![(PortProtocols::Both, clients)],
             false => vec![(PortProtocols::Grpc, clients), (PortProtocols::Http, http)],
         };
-        let mut ports_opened = OpenPorts {
+        let mut opened = OpenPorts {
             clients: Vec::new(),
             scrapes: StartGate::new(spec.config.name.clone(), progress.clone()),
             client_port: JoinSet::new(),
             metrics_port: JoinSet::new(),
-            gateway: Arc::new(config.gateway.clone()),
-            host: spec.services.clone(),
+
             threads: None,
             thread_count: spec.client_thread_count,
             closing,
         };
-        let runtime = ports_opened.threads.insert(runtime);
+        // From here on an error drops `opened`, which ends the runtime without blocking.
+        let runtime = opened.threads.insert(runtime);
         for (protocols, listeners) in ports {
             let gate = StartGate::new(spec.config.name.clone(), progress.clone());
             let port =
-                ClientPort::new(gate.clone(), (limits.clone(), memory_limit), is_closing.clone());
-            ports_opened.clients.push((gate, protocols));
+                ClientPort::new(gate.clone(), limits.clone(), memory_limit, is_closing.clone());
+            opened.clients.push((gate, protocols));
             for bound in listeners {
                 let _in_clients = runtime.enter();
-                ports_opened
-                    .client_port
-                    .spawn_on(port.clone().run(listen(bound)?), runtime.handle());
+                opened.client_port.spawn_on(port.clone().run(listen(bound)?), runtime.handle());
             }
         }
         let limits = ClientPortLimits { kind: PortKind::Metrics, ..limits };
-        let port =
-            ClientPort::new(ports_opened.scrapes.clone(), (limits, memory_limit), is_closing);
+        let port = ClientPort::new(opened.scrapes.clone(), limits, memory_limit, is_closing);
         for bound in take(&mut sockets.metrics) {
             let _in_metrics = metrics.enter();
-            ports_opened.metrics_port.spawn(port.clone().run(listen(bound)?));
+            opened.metrics_port.spawn(port.clone().run(listen(bound)?));
         }
-        Ok(ports_opened)
+        Ok(opened)
     }
 
     /// Becomes true when the member stops to accept requests.
@@ -110,11 +104,12 @@ impl OpenPorts {
     }
 
     /// Lets the requests in: the member is open.
-    pub(crate) fn open_gates(&self, context: &Arc<Context>) {
+    pub(crate) fn open_gates(&self, context: &Arc<Context>, host: HostServices) {
+        let gateway = Arc::new(context.config.gateway.clone());
         self.scrapes.open(Scrapes::new(context.clone()));
-        let grpc = GrpcService::new(context.clone(), self.host.clone());
+        let grpc = GrpcService::new(context.clone(), host);
         for (gate, protocols) in &self.clients {
-            gate.open(PortService::new(*protocols, self.gateway.clone(), grpc.clone()));
+            gate.open(PortService::new(*protocols, gateway.clone(), grpc.clone()));
         }
     }
 

@@ -15,12 +15,12 @@ use prost::Message;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::error::StartError;
+use super::error::{StartError, unusable};
 use crate::api::auth::{Authenticator, PASSWORD_BYTES_MAX};
 use crate::config::AuthOptions;
 
-/// The interval between two looks at the rules. A member without the flag can switch authentication off at any time.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval at which the auth state is polled. A member without the flag can switch authentication off at any time.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The password with which `root` is added.
 pub(super) struct RootPassword(String);
@@ -30,8 +30,7 @@ impl RootPassword {
     pub(super) fn read(options: &AuthOptions) -> Result<Option<RootPassword>, StartError> {
         let Some(path) = &options.root_password_file else { return Ok(None) };
         let password = std::fs::read_to_string(path).and_then(|text| password_in(&text));
-        let password =
-            password.map_err(|source| StartError::DataDir { path: path.clone(), source })?;
+        let password = password.map_err(unusable(path))?;
         Ok(Some(RootPassword(password)))
     }
 
@@ -50,7 +49,7 @@ impl RootPassword {
                     warn!(%error, suppressed, "cannot enable authentication yet, so clients are refused; see the error");
                 }
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

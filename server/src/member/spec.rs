@@ -1,7 +1,9 @@
 //! All that a member starts from.
 
+use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::SystemTime;
 
 use kvorum_consensus::{Clock, MinRate, WallClock};
@@ -34,8 +36,7 @@ pub(crate) struct MemberSpec {
     pub(crate) client_thread_count: usize,
     pub(crate) thread_name_prefix: String,
     pub(crate) connections_max: usize,
-    /// `None`: the machine's clock.
-    pub(crate) clock: Option<Clock>,
+    pub(crate) clock: Clock,
     pub(crate) wall_clock: WallClock,
     pub(crate) backup_rate: MinRate,
     /// `None`: the member leaves the allocator alone.
@@ -63,7 +64,7 @@ impl MemberSpec {
             sizes,
             thread_name_prefix: "kvorum-".to_owned(),
             connections_max: usize::MAX,
-            clock: None,
+            clock: clock::machine(),
             wall_clock: clock::wall(SystemTime::now),
             backup_rate: MinRate::default(),
             heap: None,
@@ -86,6 +87,19 @@ impl MemberSpec {
         let descriptors = AssertUnwindSafe(descriptors.clone());
         let counted = self.real_disk().with_permits(move || descriptors.for_file());
         self.disk.clone().unwrap_or_else(|| Arc::new(counted))
+    }
+
+    /// Starts a thread with the member's prefix in its name, and the member's subscriber for its logs.
+    pub(crate) fn spawn_thread(
+        &self,
+        name: &str,
+        run: impl FnOnce() + Send + 'static,
+    ) -> io::Result<JoinHandle<()>> {
+        let logs = self.logs.clone();
+        thread::Builder::new().name(format!("{}{name}", self.thread_name_prefix)).spawn(move || {
+            let _logs = logs.on_thread();
+            run();
+        })
     }
 
     fn real_disk(&self) -> RealDisk {

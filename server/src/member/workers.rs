@@ -4,13 +4,13 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use kvorum_consensus::Workers;
 use kvorum_disk::DiskLock;
 
-use crate::telemetry::dispatch::Logs;
+use super::spec::MemberSpec;
 
 /// Time limit for threads to end or to complete a write after the member's shutdown. Otherwise they hang in a disk call.
 pub(crate) const END_TIME_MAX: Duration = Duration::from_secs(5);
@@ -36,26 +36,25 @@ impl WorkerThreads {
     /// Starts a thread for each worker. After an error, the threads already started keep running.
     pub(crate) fn start(
         workers: Workers,
-        prefix: &str,
-        logs: &Logs,
+        spec: &MemberSpec,
         locks: Vec<Box<dyn DiskLock>>,
     ) -> (WorkerThreads, io::Result<()>) {
-        let (locks, (runs, running)) = (Locks::new(locks), mpsc::sync_channel(0));
+        let locks = Locks::new(locks);
+        let (runs, running) = mpsc::sync_channel(0);
         let threads = Vec::with_capacity(workers.all.len());
         let mut started = WorkerThreads { threads, running, _locks: locks.clone() };
         for worker in workers.all {
-            let builder = thread::Builder::new().name(format!("{prefix}{}", worker.name));
-            let (name, held) = (worker.name, (locks.clone(), runs.clone()));
-            let logs = logs.clone();
+            let name = worker.name;
+            let locks = locks.clone();
+            let runs = runs.clone();
             let run = move || {
-                let _logs = logs.on_thread();
                 worker.run();
                 // Drop in this order: once `running` is closed, the locks must be free.
-                let (locks, runs) = held;
+
                 drop(locks);
                 drop(runs);
             };
-            match builder.spawn(run) {
+            match spec.spawn_thread(name, run) {
                 Ok(thread) => started.threads.push((name, thread)),
                 Err(error) => return (started, Err(error)),
             }

@@ -21,14 +21,19 @@ pub(crate) struct GivenSockets {
 /// Bound sockets that do not accept connections yet.
 pub(crate) struct Sockets {
     pub(crate) clients: Vec<BoundListener>,
-    pub(crate) client_urls: Vec<String>,
     /// Those for HTTP alone.
     pub(crate) http: Vec<BoundListener>,
-    pub(crate) http_urls: Vec<String>,
     pub(crate) peers: Vec<BoundListener>,
-    pub(crate) peer_urls: Vec<String>,
     pub(crate) metrics: Vec<BoundListener>,
-    pub(crate) metrics_urls: Vec<String>,
+    pub(crate) urls: BoundUrls,
+}
+
+/// The URLs of [`Sockets`], with the ports that the system has chosen.
+pub(crate) struct BoundUrls {
+    pub(crate) clients: Vec<String>,
+    pub(crate) http: Vec<String>,
+    pub(crate) peers: Vec<String>,
+    pub(crate) metrics: Vec<String>,
 }
 
 /// Settings of the sockets of one port.
@@ -50,22 +55,17 @@ impl Sockets {
         let reuse_port = config.network.reuse_port;
         let for_clients = Binding { tls: &tls.clients, reuse_port, may_serve_both: true };
         let for_peers = Binding { tls: &tls.peers, reuse_port, may_serve_both: false };
-        let (clients, client_urls) =
-            bind(&config.network.listen_client_urls, &given.clients, for_clients)?;
-        let (peers, peer_urls) = bind(&config.network.listen_peer_urls, &given.peers, for_peers)?;
-        let (metrics, metrics_urls) = bind(&config.network.listen_metrics_urls, &[], for_clients)?;
-        let http_urls = &config.gateway.listen_http_urls;
-        let (http, http_urls) = bind(http_urls, &[], for_clients)?;
-        Ok(Sockets {
-            clients,
-            client_urls,
-            http,
-            http_urls,
-            peers,
-            peer_urls,
-            metrics,
-            metrics_urls,
-        })
+        let clients = bind(&config.network.listen_client_urls, &given.clients, for_clients)?;
+        let peers = bind(&config.network.listen_peer_urls, &given.peers, for_peers)?;
+        let metrics = bind(&config.network.listen_metrics_urls, &[], for_clients)?;
+        let http = bind(&config.gateway.listen_http_urls, &[], for_clients)?;
+        let urls = BoundUrls {
+            clients: urls_of(&clients)?,
+            http: urls_of(&http)?,
+            peers: urls_of(&peers)?,
+            metrics: urls_of(&metrics)?,
+        };
+        Ok(Sockets { clients, http, peers, metrics, urls })
     }
 }
 
@@ -77,8 +77,7 @@ pub(crate) fn check_free(config: &MemberConfig) -> Result<(), ListenError> {
         // The file of a Unix socket would be replaced.
         if matches!(url.address(), Address::Tcp { .. }) {
             let bound = BoundListener::bind(url.address(), config.network.reuse_port);
-            let failed = |source| ListenError { url: url.as_str().to_owned(), source };
-            bound.map(drop).map_err(failed)?;
+            bound.map_err(failed(url.as_str()))?;
         }
     }
     Ok(())
@@ -96,11 +95,7 @@ fn bind(
     urls: &[ServerUrl],
     given: &[TcpListener],
     Binding { tls, reuse_port, may_serve_both }: Binding<'_>,
-) -> Result<(Vec<BoundListener>, Vec<String>), ListenError> {
-    let failed = |url: &str| {
-        let url = url.to_owned();
-        move |source: io::Error| ListenError { url, source }
-    };
+) -> Result<Vec<BoundListener>, ListenError> {
     let has_certificate = |tls: &Arc<Tls>| tls.settings().certificate.is_some();
     let mut bound = Vec::new();
     let serves_both = |url: &ServerUrl| may_serve_both && is_shared(url, urls);
@@ -115,8 +110,16 @@ fn bind(
         let taken = taken.map(|taken| taken.with_tls(tls.clone().filter(has_certificate)));
         bound.push(taken.map_err(failed("the given socket"))?);
     }
+    Ok(bound)
+}
+
+fn urls_of(bound: &[BoundListener]) -> Result<Vec<String>, ListenError> {
     let urls = bound.iter().map(BoundListener::urls).collect::<io::Result<Vec<_>>>();
-    Ok((bound, urls.map_err(failed("the bound socket"))?.concat()))
+    Ok(urls.map_err(failed("the bound socket"))?.concat())
+}
+
+fn failed(url: &str) -> impl Fn(io::Error) -> ListenError {
+    |source| ListenError { url: url.to_owned(), source }
 }
 
 /// Starts to accept connections, on the current tokio runtime.

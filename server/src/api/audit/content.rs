@@ -76,7 +76,9 @@ impl Content {
             method.trim_start_matches('/').split_once('/').unwrap_or((method, ""));
         let read = match service {
             "etcdserverpb.KV" | "kvorum.admin.v1.History" => of_keys(name, request),
-            "etcdserverpb.Watch" => of_watch(request),
+            // A new watcher is checked and logged as a request to read its range.
+            "etcdserverpb.Watch" => decode(request)
+                .map(|range: RangeRequest| Content::of_key("watch", range.key, range.range_end)),
             "etcdserverpb.Lease" => of_lease(name, request, leases),
             "v3lockpb.Lock" | "v3electionpb.Election" => of_lock(name, request),
             "etcdserverpb.Auth" if name.starts_with("Role") => of_role(name, request),
@@ -192,12 +194,6 @@ fn of_keys(method: &str, request: &Bytes) -> Result<Content, DecodeError> {
     })
 }
 
-/// Reads the range of a new watcher, which is checked and logged as a request to read it.
-fn of_watch(request: &Bytes) -> Result<Content, DecodeError> {
-    let RangeRequest { key, range_end, .. } = decode(request)?;
-    Ok(Content::of_key("watch", key, range_end))
-}
-
 fn of_lease(
     method: &str,
     request: &Bytes,
@@ -287,15 +283,11 @@ fn of_role(method: &str, request: &Bytes) -> Result<Content, DecodeError> {
                 Some(Access::ReadWrite) => "allow reading and writing",
                 None => "allow",
             };
-            let mut content = Content::of_role(name);
-            content.add_key(action, key, range_end);
-            content
+            Content { role: Some(name), ..Content::of_key(action, key, range_end) }
         }
         "RoleRevokePermission" => {
             let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = decode(request)?;
-            let mut content = Content::of_role(role);
-            content.add_key("forbid", key, range_end);
-            content
+            Content { role: Some(role), ..Content::of_key("forbid", key, range_end) }
         }
         _ => Content::default(),
     })

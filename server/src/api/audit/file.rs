@@ -1,7 +1,6 @@
 //! The file of the audit log, and the thread that writes it.
 
 use std::io;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use kvorum_metrics::Counter;
@@ -19,25 +18,12 @@ pub(crate) struct AuditFile {
     pub(super) options: AuditOptions,
 }
 
-/// The file cannot be opened.
-pub(crate) struct AuditFileError {
-    pub(crate) path: PathBuf,
-    pub(crate) source: io::Error,
-}
-
 impl AuditFile {
     /// Opens the file. `dropped` counts the lines that it misses.
-    pub(crate) fn open(
-        options: AuditOptions,
-        dropped: Counter,
-    ) -> Result<AuditFile, AuditFileError> {
+    pub(crate) fn open(options: AuditOptions, dropped: Counter) -> io::Result<AuditFile> {
         let name = options.file.display().to_string();
-        let file = LineFile::open_private(&options.file, options.rotation.clone());
-        let writer = file.and_then(|file| LineWriter::counting(&name, Sink(file), dropped));
-        match writer {
-            Ok(writer) => Ok(AuditFile { writer, options }),
-            Err(source) => Err(AuditFileError { path: options.file, source }),
-        }
+        let file = LineFile::open_private(&options.file, options.rotation.clone())?;
+        Ok(AuditFile { writer: LineWriter::counting(&name, Sink(file), dropped)?, options })
     }
 
     /// Queues a line, or drops it if the queue is full.

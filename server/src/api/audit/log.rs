@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kvorum_auth::Rules;
 use kvorum_machine::MachineReader;
+use kvorum_peer::CoreMember;
 use kvorum_types::MemberId;
 
 use super::content::{Content, kind};
@@ -41,11 +42,11 @@ pub(super) struct EndedRequest<'a> {
 impl AuditLog {
     pub(crate) fn new(
         file: AuditFile,
-        member: MemberId,
-        reader: MachineReader,
+        member: &CoreMember,
         authenticator: Arc<Authenticator>,
     ) -> AuditLog {
-        AuditLog { file, member, reader, authenticator }
+        let reader = member.reader().clone();
+        AuditLog { file, member: member.status().id, reader, authenticator }
     }
 
     /// True if requests of this method may get a line.
@@ -82,12 +83,12 @@ impl AuditLog {
         let roles = user.and_then(|user| rules.user(user)).map(|user| user.roles());
         let roles = roles.unwrap_or_default();
         let options = &self.file.options;
-        let is_wanted = self.takes_kind(kind)
+        let is_selected = self.takes_kind(kind)
             && (options.users.is_empty()
-                || user.is_some_and(|user| options.users.iter().any(|wanted| wanted == user)))
+                || user.is_some_and(|user| options.users.iter().any(|listed| listed == user)))
             && (options.roles.is_empty()
-                || roles.iter().any(|role| options.roles.iter().any(|wanted| **wanted == **role)));
-        if !is_wanted {
+                || roles.iter().any(|role| options.roles.iter().any(|listed| **listed == **role)));
+        if !is_selected {
             return;
         }
         let mut line = Line::new();

@@ -20,6 +20,6 @@ mod line;
 mod log;
 mod request;
 
-pub(crate) use file::{AuditFile, AuditFileError};
+pub(crate) use file::AuditFile;
 pub(crate) use log::AuditLog;
 pub(crate) use request::Audited;

@@ -126,7 +126,7 @@ impl Authenticator {
         let name = password.user.as_str();
         let user = rules.user(name);
         let hash = user.and_then(|user| user.password()).map(|hash| hash.reveal().as_ref());
-        if !self.passwords.verify((from, name), &password.secret, hash).await {
+        if !self.passwords.verify(from, name, &password.secret, hash).await {
             let from = from.map_or("unix".to_owned(), |from| from.to_string());
             info!(user = printable::name(name), from, "wrong user name or password");
             return None;

@@ -85,7 +85,8 @@ impl Passwords {
     /// True if `password` is the one that was hashed. Without a `hash` it takes as long, and is false.
     pub(crate) async fn verify(
         &self,
-        (from, user): (Option<IpAddr>, &str),
+        from: Option<IpAddr>,
+        user: &str,
         password: &str,
         hash: Option<&[u8]>,
     ) -> bool {
@@ -185,10 +186,10 @@ mod tests {
         let hash = passwords.hash(None, "secret".to_owned()).await.unwrap();
         assert!(hash.starts_with(b"$2a$04$"));
         for (password, is_right) in [("secret", true), ("Secret", false), ("", false)] {
-            let checked = passwords.verify((None, "ada"), password, Some(&hash)).await;
+            let checked = passwords.verify(None, "ada", password, Some(&hash)).await;
             assert_eq!(checked, is_right, "{password}");
         }
-        assert!(!passwords.verify((None, "bob"), "secret", None).await);
+        assert!(!passwords.verify(None, "bob", "secret", None).await);
         assert!(passwords.hash(None, "a".repeat(72)).await.is_ok());
         assert_eq!(passwords.hash(None, "a".repeat(73)).await, Err(PasswordTooLong));
     }
@@ -200,12 +201,12 @@ mod tests {
         let hash = passwords.hash(None, "new".to_owned()).await.unwrap();
         let attempts = async {
             for number in 0..20 {
-                assert!(!passwords.verify((None, "ada"), "old", Some(&hash)).await);
-                assert!(!passwords.verify((None, &number.to_string()), "old", None).await);
+                assert!(!passwords.verify(None, "ada", "old", Some(&hash)).await);
+                assert!(!passwords.verify(None, &number.to_string(), "old", None).await);
             }
-            assert!(passwords.verify((None, "ada"), "new", Some(&hash)).await);
+            assert!(passwords.verify(None, "ada", "new", Some(&hash)).await);
             let changed_back = passwords.hash(None, "old".to_owned()).await.unwrap();
-            assert!(passwords.verify((None, "ada"), "old", Some(&changed_back)).await);
+            assert!(passwords.verify(None, "ada", "old", Some(&changed_back)).await);
         };
         tokio::time::timeout(Duration::from_secs(60), attempts).await.expect("nothing waits");
     }
@@ -215,13 +216,13 @@ mod tests {
         let passwords = passwords();
         let hash = passwords.hash(None, "right".to_owned()).await.unwrap();
         for guess in ["a", "b", "c"] {
-            assert!(!passwords.verify((None, "ada"), guess, Some(&hash)).await);
+            assert!(!passwords.verify(None, "ada", guess, Some(&hash)).await);
         }
         let guesser = (None, passwords.digest(&[b"ada"]));
         assert!(!passwords.guesses[0].lock().delay(&guesser, passwords.clock.now()).is_zero());
         passwords.hash_time().await;
         let _all_busy = passwords.hashing.acquire_many(HASHES_MAX as u32).await.unwrap();
-        let unknown = passwords.verify((None, "bob"), "a", None);
+        let unknown = passwords.verify(None, "bob", "a", None);
         assert_eq!(tokio::time::timeout(Duration::from_secs(60), unknown).await, Ok(false));
     }
 }

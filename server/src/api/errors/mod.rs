@@ -261,6 +261,14 @@ impl CallError {
         }
     }
 
+    /// Wraps the error of a service behind a lock or an election, which etcd's servers send as `Unknown`.
+    pub(crate) fn relayed(self) -> CallError {
+        match self {
+            CallError::Relayed(_) | CallError::DataLoss(_) => self,
+            error => CallError::Relayed(Box::new(error)),
+        }
+    }
+
     /// The gRPC code sent to the client.
     pub(crate) fn code(&self) -> Code {
         match self {

@@ -31,6 +31,6 @@ pub(crate) use dispatch::starting::{JOIN_WAIT, still_joining};
 pub(crate) use dispatch::table::VIEW;
 pub(crate) use services::admin::doctor::early_view;
 pub(crate) use services::watch::Watches;
-pub(crate) use wire::framing::broken_off;
-pub(crate) use wire::fuzz;
+pub(crate) use wire::framing::{CallBody, broken_off};
 pub(crate) use wire::reply::ReplyBody;
+pub(crate) use wire::{deadline, receive};

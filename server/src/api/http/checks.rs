@@ -40,34 +40,32 @@ impl Check {
     }
 
     async fn run(self, context: &Context) -> Result<(), String> {
-        let shown = |error: CallError| error.to_string();
+        let text = |error: CallError| error.to_string();
         match self {
             Check::DataCorruption => {
                 let corrupt = AlarmKind::Corrupt;
                 let stands = faults(context).iter().any(|alarm| alarm.kind == corrupt);
                 if stands { Err(format!("alarm activated: {}", corrupt.name())) } else { Ok(()) }
             }
-            Check::SerializableRead => read_check(context, true).await.map_err(shown),
+            Check::SerializableRead => read_check(context, true).await.map_err(text),
             Check::LinearizableRead if let Some(doubt) = doubt(context) => {
-                Err(format!("{}; {doubt}", shown(EtcdError::NoLeader.into())))
+                Err(format!("{}; {doubt}", text(EtcdError::NoLeader.into())))
             }
             // A probe gives up long before the read does.
             Check::LinearizableRead if is_cut_off(context) => {
-                Err(shown(EtcdError::NoLeader.into()) + quorum_advice(context))
+                Err(text(EtcdError::NoLeader.into()) + quorum_advice(context))
             }
             Check::LinearizableRead if context.awaits_auth() => {
                 Err("authentication is not enabled yet".to_owned())
             }
             Check::LinearizableRead => read_check(context, false)
                 .await
-                .map_err(|error| shown(error) + quorum_advice(context)),
-            Check::NonLearner if context.is_observer() || context.components.member.is_spare() => {
-                Ok(())
-            }
+                .map_err(|error| text(error) + quorum_advice(context)),
+            Check::NonLearner if context.is_observer() || context.member.is_spare() => Ok(()),
             Check::NonLearner if context.is_learner() => {
                 Err("not supported for learner".to_owned())
             }
-            Check::NonLearner if !context.components.member.has_vote() => {
+            Check::NonLearner if !context.member.has_vote() => {
                 Err("this member has no vote yet".to_owned())
             }
             Check::NonLearner => Ok(()),
@@ -77,25 +75,25 @@ impl Check {
 
 /// The reason why a member without a leader waits.
 fn doubt(context: &Context) -> Option<String> {
-    context.components.member.doubt().filter(|_| context.leader().is_none())
+    context.member.doubt().filter(|_| context.leader().is_none())
 }
 
 /// True if a member with autopilot, or an observer, has had no leader for an election timeout.
 fn is_cut_off(context: &Context) -> bool {
-    let config = &context.components.config;
+    let config = &context.config;
     (config.role.autopilot.is_some() || context.is_observer())
-        && context.components.member.leaderless_time() >= Some(config.raft.election_timeout)
+        && context.member.leaderless_time() >= Some(config.raft.election_timeout)
 }
 
 /// The next step if the autopilot cannot help, as a continuation of an error's text.
 fn quorum_advice(context: &Context) -> &'static str {
-    let member = &context.components.member;
+    let member = &context.member;
     let mut answering = member.reachable();
     answering.push(member.status().id);
     let lacks_quorum = member.voters().iter().any(|voters| {
         answering.iter().filter(|id| voters.contains(id)).count() <= voters.len() / 2
     });
-    match lacks_quorum && member.has_vote() && context.components.config.role.autopilot.is_some() {
+    match lacks_quorum && member.has_vote() && context.config.role.autopilot.is_some() {
         true => {
             "; no quorum answers, so the autopilot does nothing: start the other members or repair the network. If a \
              majority has lost its data, start the member with the newest data once with --force-new-cluster"
@@ -147,7 +145,7 @@ pub(super) async fn answer(
             continue;
         }
         let outcome = check.run(context).await;
-        context.components.metrics.events.count_check(kind, name, outcome.is_ok());
+        context.telemetry.metrics.events.count_check(kind, name, outcome.is_ok());
         // Writing to a string cannot fail.
         let _ = match outcome {
             Ok(()) => writeln!(report, "[+]{name} ok"),
@@ -158,7 +156,7 @@ pub(super) async fn answer(
         };
     }
     if has_failed {
-        if let Some(suppressed) = context.components.warnings.pass(&format!("{path}: {report}")) {
+        if let Some(suppressed) = context.telemetry.warnings.pass(&format!("{path}: {report}")) {
             warn!(
                 path,
                 report,
@@ -184,7 +182,7 @@ pub(super) async fn read_check(context: &Context, is_serializable: bool) -> Resu
     if !is_serializable {
         context.admit_read(false).await?;
     }
-    context.components.member.check_read().map_err(|error| context.read_error(error))
+    context.member.check_read().map_err(|error| context.read_error(error))
 }
 
 #[cfg(test)]

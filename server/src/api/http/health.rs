@@ -23,7 +23,7 @@ pub(super) async fn answer(context: &Context, query: &Query<'_>) -> Response<Rep
         let read = read_check(context, is_serializable).await;
         read.err().map(|error| format!("RANGE ERROR:{error}"))
     };
-    let events = &context.components.metrics.events;
+    let events = &context.telemetry.metrics.events;
     match reason {
         None => {
             events.health_successes.increment();
@@ -31,8 +31,7 @@ pub(super) async fn answer(context: &Context, query: &Query<'_>) -> Response<Rep
         }
         Some(reason) => {
             events.health_failures.increment();
-            if let Some(suppressed) =
-                context.components.warnings.pass(&format!("/health: {reason}"))
+            if let Some(suppressed) = context.telemetry.warnings.pass(&format!("/health: {reason}"))
             {
                 warn!(
                     reason,

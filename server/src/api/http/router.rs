@@ -4,13 +4,12 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use http_body::Body;
 use kvorum_metrics::Registry;
 use serde_json::json;
 
 use super::query::Query;
 use super::{accept, access, checks, command_line, health, paths, respond};
-use crate::api::grpc::{Context, GrpcService, ReplyBody};
+use crate::api::grpc::{CallBody, Context, GrpcService, ReplyBody};
 use crate::config::version::{Versions, reported};
 use crate::config::{ConsoleAccess, GatewayOptions};
 use crate::limits::memory::Account;
@@ -25,14 +24,11 @@ pub(crate) fn only_grpc() -> Response<ReplyBody> {
 }
 
 /// Answers one request that is not gRPC. The JSON gateway makes calls of `service`.
-pub(crate) async fn answer<B>(
+pub(crate) async fn answer(
     service: &GrpcService,
     options: &GatewayOptions,
-    request: Request<B>,
-) -> Response<ReplyBody>
-where
-    B: Body<Data = Bytes> + Send + Unpin + 'static,
-{
+    request: Request<impl CallBody>,
+) -> Response<ReplyBody> {
     if !service.caller().is_tls
         && let Err(refusal) = access::check_host(options, &request)
     {
@@ -58,15 +54,12 @@ where
 }
 
 #[cfg_attr(not(any(feature = "gateway", feature = "pprof")), expect(unused_variables))]
-async fn route<B>(
+async fn route(
     service: &GrpcService,
     options: &GatewayOptions,
     path: &str,
-    request: Request<B>,
-) -> Response<ReplyBody>
-where
-    B: Body<Data = Bytes> + Send + Unpin + 'static,
-{
+    request: Request<impl CallBody>,
+) -> Response<ReplyBody> {
     let (context, account) = (service.context(), &service.caller().account);
     let is_preflight = request.method() == Method::OPTIONS;
     #[cfg(feature = "gateway")]
@@ -82,20 +75,16 @@ where
     let request = request.map(drop);
     #[cfg(feature = "console")]
     if let Some(name) = console_page(options, path).filter(|_| !is_preflight) {
-        return charged(
-            super::console::answer(context, options.console, request.method(), name),
-            account,
-        );
+        let page = super::console::answer(context, options.console, request.method(), name);
+        return charged(page, account);
     }
     #[cfg(feature = "pprof")]
     if let Some(name) =
         name_below(paths::PROFILES, path).filter(|_| options.has_profiles && !is_preflight)
     {
         let query = Query::of(request.uri());
-        return charged(
-            super::profiles::answer(context, request.method(), name, &query).await,
-            account,
-        );
+        let page = super::profiles::answer(context, request.method(), name, &query).await;
+        return charged(page, account);
     }
     charged(answer_path(context, &request, path).await, account)
 }

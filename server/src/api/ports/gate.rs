@@ -16,6 +16,7 @@ use crate::telemetry::start_progress::StartProgress;
 const WAITING_REQUESTS_MAX: usize = 16_384;
 
 /// A service that is there once the member is open. Clones share everything.
+#[derive(Clone)]
 pub(crate) struct StartGate<S> {
     shared: Arc<Shared<S>>,
     caller: Caller,
@@ -28,16 +29,6 @@ struct Shared<S> {
     member_name: String,
     progress: Arc<StartProgress>,
     permits: Semaphore,
-}
-
-impl<S: Clone> Clone for StartGate<S> {
-    fn clone(&self) -> StartGate<S> {
-        StartGate {
-            shared: self.shared.clone(),
-            caller: self.caller.clone(),
-            service: self.service.clone(),
-        }
-    }
 }
 
 impl<S> StartGate<S> {
@@ -67,6 +58,7 @@ impl<S: Answer<Body = ReplyBody>> StartGate<S> {
             return early_view(member_name, progress.describe());
         }
         let Ok(_permit) = permits.try_acquire() else { return plain::too_early() };
+        // A member may wait for its peers for ever, so its clients are sent on to another.
         if progress.is_waiting() && is_grpc(&request) {
             drop(tokio::time::timeout(JOIN_WAIT, service.wait()).await);
             if progress.is_waiting() {

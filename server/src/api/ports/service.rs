@@ -61,7 +61,7 @@ impl Answer for PortService {
 
     fn on_connection(&self, caller: &Caller) -> PortService {
         let Connected { protocols, gateway, grpc, .. } = &*self.0;
-        let requests = grpc.context().components.metrics.clients.requests_of(caller.address);
+        let requests = grpc.context().telemetry.metrics.clients.requests_of(caller.address);
         PortService(Arc::new(Connected {
             protocols: *protocols,
             gateway: gateway.clone(),

@@ -4,13 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_backup::{Error, Event, Executor, LineId, Location, Sharing, UploadOptions};
-use kvorum_consensus::WallClock;
+use kvorum_backup::{Error, Event, LineId, Location, Sharing, UploadOptions};
 use tracing::warn;
 
 use super::locations;
-use super::monitor::Monitor;
-use crate::api::components::Components;
+use super::monitor::{LocalMember, Monitor};
 
 /// The longest time between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_secs(60);
@@ -19,9 +17,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 const RESTORE_ROUNDS: u32 = 5;
 
 pub(super) struct Checks {
-    pub(super) components: Components,
-    pub(super) executor: Executor,
-    pub(super) wall_clock: WallClock,
+    pub(super) local: Arc<LocalMember>,
     /// None without `--backup-url`.
     pub(super) uploading: Option<(Arc<Monitor>, Arc<UploadOptions>)>,
     pub(super) restore_from: Option<Location>,
@@ -40,8 +36,8 @@ impl Checks {
             } else if self.check_restore() {
                 rounds_left = RESTORE_ROUNDS - 1;
             }
-            if self.executor.sleep(heartbeat.unwrap_or(ROUND_INTERVAL).min(ROUND_INTERVAL)).is_err()
-            {
+            let pause = heartbeat.unwrap_or(ROUND_INTERVAL).min(ROUND_INTERVAL);
+            if self.local.executor.sleep(pause).is_err() {
                 return;
             }
         }
@@ -50,7 +46,7 @@ impl Checks {
     fn check_sharing(&self, sharing: &mut Sharing) {
         let Some((monitor, options)) = &self.uploading else { return };
         let was_unshared = sharing.is_unshared();
-        if self.components.member.status().is_leader {
+        if self.local.member.status().is_leader {
             *sharing = Sharing::default();
         } else if let Some(landmark) = monitor.take_landmark() {
             match sharing.check(&options.location, &landmark) {
@@ -58,7 +54,7 @@ impl Checks {
                 Err(error) => monitor.note(&Event::Failed(&error)),
             }
         }
-        self.components.backups.update(|state| state.is_unshared = sharing.is_unshared());
+        self.local.status.update(|state| state.is_unshared = sharing.is_unshared());
         if sharing.is_unshared() && !was_unshared {
             warn!(
                 url = options.location.url(),
@@ -70,7 +66,7 @@ impl Checks {
     /// False if the next round has to repeat it: the cluster has no backups of its own yet, or a request has failed.
     fn check_restore(&self) -> bool {
         let Some(location) = &self.restore_from else { return true };
-        let Components { config, backups: status, clock, .. } = &self.components;
+        let LocalMember { config, status, clock, .. } = &*self.local;
         let restore = locations::automatic_restore(config);
         let own_uploads =
             self.uploading.as_ref().filter(|_| locations::restores_own(&config.backup));
@@ -85,7 +81,7 @@ impl Checks {
         {
             return false;
         }
-        let now = self.wall_clock.unix_seconds();
+        let now = self.local.wall_clock.unix_seconds();
         let checked = restore.and_then(|restore| restore.check(location, own, now));
         let obstacle = checked.as_ref().err().map(ToString::to_string).unwrap_or_default();
         status.update(|state| state.restore_obstacle = obstacle);

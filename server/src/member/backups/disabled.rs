@@ -17,7 +17,12 @@ impl PendingBackups {
         Ok(None)
     }
 
-    pub(super) fn start(self, _: &Components, _: &mut JoinSet<()>) -> std::io::Result<Backups> {
+    pub(super) fn start(
+        self,
+        _: &MemberSpec,
+        _: &Components,
+        _: &mut JoinSet<()>,
+    ) -> std::io::Result<Backups> {
         match self {}
     }
 }

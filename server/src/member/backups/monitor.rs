@@ -4,15 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_backup::{Event, Executor, FreeSpace, Health, Hold, Landmark, Line, Saved, Span};
-use kvorum_consensus::WallClock;
+use kvorum_consensus::{Clock, RepeatLimit, WallClock};
+use kvorum_peer::CoreMember;
 use kvorum_proto::peer::{BackupAnswer, LocationState, ReportRequest, SavedSpan};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::api::components::Components;
+use crate::api::components::Telemetry;
+use crate::config::MemberConfig;
+use crate::doctor::Doctor;
+use crate::limits::space::Space;
+use crate::tasks::backup_status::BackupStatus;
+use crate::telemetry::metrics::Metrics;
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The longest time between two questions to the leader.
 const ASK_INTERVAL_MAX: Duration = Duration::from_secs(30);
@@ -23,10 +29,21 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// The most spans in a report. The newest ones count.
 const SPANS_MAX: usize = 100;
 
+/// The parts of this member that all threads of the backups use.
+pub(super) struct LocalMember {
+    pub(super) member: CoreMember,
+    pub(super) config: Arc<MemberConfig>,
+    pub(super) status: Arc<BackupStatus>,
+    pub(super) clock: Clock,
+    pub(super) wall_clock: WallClock,
+    pub(super) executor: Executor,
+}
+
 pub(super) struct Monitor {
-    components: Components,
+    pub(super) local: Arc<LocalMember>,
+    metrics: Arc<Metrics>,
+    warnings: Arc<RepeatLimit>,
     url: String,
-    wall_clock: WallClock,
     health: Mutex<Health>,
     hold: Mutex<Hold>,
     /// The last one of another member's uploader, until it is checked.
@@ -34,46 +51,42 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    pub(super) fn new(components: &Components, url: &str, wall_clock: WallClock) -> Monitor {
-        let store = components.member.reader().store();
+    pub(super) fn new(local: Arc<LocalMember>, telemetry: &Telemetry, url: &str) -> Monitor {
+        let store = local.member.reader().store();
         store.hold_changes_after(Some(store.revision()));
-        components.metrics.backups.is_configured.set(1);
-        components.backups.update(|state| url.clone_into(&mut state.url));
+        telemetry.metrics.backups.is_configured.set(1);
+        local.status.update(|state| url.clone_into(&mut state.url));
         Monitor {
-            components: components.clone(),
+            metrics: telemetry.metrics.clone(),
+            warnings: telemetry.warnings.clone(),
             url: url.to_owned(),
-            wall_clock,
-            health: Mutex::new(Health::new(components.clock.now())),
-            hold: Mutex::new(Hold::new(components.config.backup.interval)),
+            health: Mutex::new(Health::new(local.clock.now())),
+            hold: Mutex::new(Hold::new(local.config.backup.interval)),
             landmark: Mutex::default(),
+            local,
         }
-    }
-
-    /// Runs until the member stops.
-    pub(super) async fn run(self: Arc<Monitor>, executor: Executor) {
-        tokio::join!(self.hold_changes(&executor), self.follow_leader());
     }
 
     /// Takes an event of this member's uploader.
     pub(super) fn note(&self, event: &Event<'_>) {
-        let Components { backups: status, metrics, clock, .. } = &self.components;
+        let LocalMember { status, clock, .. } = &*self.local;
         self.hold.lock().note(event, clock.now());
-        self.health.lock().note(event, clock.now(), self.wall_clock.unix_seconds());
+        self.health.lock().note(event, clock.now(), self.local.wall_clock.unix_seconds());
         self.publish_health();
         match event {
             Event::Needs(_) => {}
             Event::Leads(leads) => {
                 status.forget_requests();
                 status.update(forget_landmark);
-                metrics.backups.is_uploader.set(*leads);
+                self.metrics.backups.is_uploader.set(*leads);
             }
             Event::Listed(line) => status.update(|state| show_listing(state, line)),
-            Event::Sent(bytes) => metrics.backups.sent_bytes.add(*bytes),
-            Event::SavedFull => metrics.backups.fulls.increment(),
+            Event::Sent(bytes) => self.metrics.backups.sent_bytes.add(*bytes),
+            Event::SavedFull => self.metrics.backups.fulls.increment(),
             Event::Saved(saved) => {
                 status.update(|state| show_saved(state, saved));
-                metrics.backups.saved_revision.set(saved.state.point.revision);
-                metrics.operations.backed_up.set(self.wall_clock.unix_seconds());
+                self.metrics.backups.saved_revision.set(saved.state.point.revision);
+                self.metrics.operations.backed_up.set(self.local.wall_clock.unix_seconds());
             }
             Event::Gap(revision) => self.note_gap(*revision),
             Event::Lost => status.update(|state| state.spans.clear()),
@@ -95,7 +108,7 @@ impl Monitor {
 
     /// True if a follower that stops has nothing to upload, or a leader with a quorum stays behind.
     pub(super) async fn can_leave_the_rest(&self) -> bool {
-        let Components { member, config, .. } = &self.components;
+        let LocalMember { member, config, .. } = &*self.local;
         let is_saved = self.health.lock().revision() >= Some(member.reader().store().revision());
         let has_leader = async {
             let confirmed = timeout(config.raft.election_timeout, member.read_barrier()).await;
@@ -104,8 +117,9 @@ impl Monitor {
         is_saved || has_leader.await
     }
 
-    async fn hold_changes(&self, executor: &Executor) {
-        let Components { member, space, clock, .. } = &self.components;
+    /// Keeps the store from dropping changes that are not saved yet. Runs until the member stops.
+    pub(super) async fn hold_changes(self: Arc<Self>, space: Arc<Space>) {
+        let LocalMember { member, executor, clock, .. } = &*self.local;
         let store = member.reader().store();
         loop {
             let is_full = member.full_disks().contains(&member.status().id);
@@ -113,23 +127,21 @@ impl Monitor {
                 available_bytes: if is_full { 0 } else { check.available_bytes },
                 reserve_bytes: check.needed_bytes,
             });
-            let holding = self.hold.lock().decide(
-                store.compact_revision()..=store.revision(),
-                space,
-                clock.now(),
-            );
+            let revisions = store.compact_revision()..=store.revision();
+            let holding = self.hold.lock().decide(revisions, space, clock.now());
             store.hold_changes_after(holding.after);
             if holding.aborts_requests {
                 executor.interrupt();
             }
             self.publish_health();
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn follow_leader(&self) {
-        let Components { member, doctor, config, clock, backups: status, .. } = &self.components;
-        let interval = config.backup.interval.clamp(LOOK_INTERVAL, ASK_INTERVAL_MAX);
+    /// Asks the leader what can be restored. Runs until the member stops.
+    pub(super) async fn follow_leader(self: Arc<Self>, doctor: Arc<Doctor>) {
+        let LocalMember { member, config, clock, status, .. } = &*self.local;
+        let interval = config.backup.interval.clamp(POLL_INTERVAL, ASK_INTERVAL_MAX);
         loop {
             sleep(interval).await;
             if member.status().is_leader {
@@ -154,7 +166,7 @@ impl Monitor {
             self.health.lock().adopt(revision, age, answered_at);
             self.publish_health();
             // An uploader that fails proves nothing about the location.
-            let is_fresh = age <= config.backup.interval.saturating_mul(2) + LOOK_INTERVAL;
+            let is_fresh = age <= config.backup.interval.saturating_mul(2) + POLL_INTERVAL;
             let landmark =
                 Landmark { full_name: location.full_name, seen_name: location.seen_name };
             *self.landmark.lock() = is_fresh.then_some(landmark);
@@ -167,18 +179,18 @@ impl Monitor {
     }
 
     fn publish_health(&self) {
-        let Components { backups: status, metrics, clock, .. } = &self.components;
+        let LocalMember { status, clock, .. } = &*self.local;
         let health = self.health.lock();
         status.update(|state| state.restorable_revision = health.revision());
-        metrics.backups.restorable_revision.set(health.revision().unwrap_or(0));
+        self.metrics.backups.restorable_revision.set(health.revision().unwrap_or(0));
         let now = clock.now();
         status.set_age(health.age(now), now);
-        metrics.backups.age_seconds.set(health.age(now).as_secs());
+        self.metrics.backups.age_seconds.set(health.age(now).as_secs());
     }
 
     fn note_gap(&self, revision: i64) {
-        self.components.backups.update(forget_landmark);
-        self.components.metrics.backups.gaps.increment();
+        self.local.status.update(forget_landmark);
+        self.metrics.backups.gaps.increment();
         warn!(
             url = self.url,
             revision,
@@ -187,13 +199,13 @@ impl Monitor {
     }
 
     fn note_failure(&self, error: &kvorum_backup::Error) {
-        let Components { member, backups: status, metrics, clock, warnings, .. } = &self.components;
+        let LocalMember { member, status, clock, .. } = &*self.local;
         if member.is_stopped() {
             return;
         }
         status.note_error(error.to_string(), clock.now());
-        metrics.backups.failures.increment();
-        if let Some(suppressed) = warnings.pass("backup location") {
+        self.metrics.backups.failures.increment();
+        if let Some(suppressed) = self.warnings.pass("backup location") {
             warn!(
                 url = self.url,
                 %error,

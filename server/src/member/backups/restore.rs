@@ -15,10 +15,9 @@ use tracing::{info, warn};
 
 use super::locations;
 use crate::config::BackupOptions;
-use crate::member::dirs::Dirs;
 use crate::member::etcd_data;
+use crate::member::opening::Opening;
 use crate::member::restore::{NewMember, last_change_seconds};
-use crate::member::spec::MemberSpec;
 
 struct CancelOnDrop(Executor);
 
@@ -43,8 +42,7 @@ struct Restore {
 }
 
 pub(in crate::member) async fn run(
-    spec: &MemberSpec,
-    (disk, dirs): (&Arc<dyn Disk>, &Dirs),
+    Opening { spec, disk, dirs, .. }: &Opening<'_>,
     identity: &Identity,
     needs_backup: bool,
 ) -> Result<(), String> {

@@ -2,11 +2,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use kvorum_backup::{Error, Executor, Location, Recipients, Retention, UploadOptions};
-use kvorum_consensus::WallClock;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -14,13 +13,11 @@ use tracing::warn;
 
 use super::checks::Checks;
 use super::locations;
-use super::monitor::Monitor;
-use super::source::MemberSource;
+use super::monitor::{LocalMember, Monitor};
 use super::uploads::{LastUpload, Uploads};
 use crate::api::components::Components;
 use crate::member::error::StartError;
 use crate::member::spec::MemberSpec;
-use crate::telemetry::dispatch::Logs;
 
 /// The backups of a member that is not open yet.
 pub(in crate::member) struct PendingBackups {
@@ -28,9 +25,6 @@ pub(in crate::member) struct PendingBackups {
     upload_to: Option<Location>,
     restore_from: Option<Location>,
     recipients: Recipients,
-    wall_clock: WallClock,
-    thread_name_prefix: String,
-    logs: Logs,
 }
 
 /// The threads of the backups. Dropping this ends them.
@@ -54,87 +48,59 @@ impl PendingBackups {
         // A mistake must not wait for the disaster.
         let restore_from =
             restore_url.map(|url| locations::automatic_restore(&spec.config).and(open(url)));
-        let recipients = Recipients::parse(&options.recipients);
-        Ok(Some(PendingBackups {
-            restore_from: restore_from.transpose().map_err(refused("--restore-from"))?,
-            upload_to: options
-                .url
-                .as_deref()
-                .map(open)
-                .transpose()
-                .map_err(refused("--backup-url"))?,
-            recipients: recipients.map_err(refused("--backup-recipients"))?,
-            executor,
-            wall_clock: spec.wall_clock.clone(),
-            thread_name_prefix: spec.thread_name_prefix.clone(),
-            logs: spec.logs.clone(),
-        }))
+        let restore_from = restore_from.transpose().map_err(refused("--restore-from"))?;
+        let upload_to = options.url.as_deref().map(open);
+        let upload_to = upload_to.transpose().map_err(refused("--backup-url"))?;
+        let recipients =
+            Recipients::parse(&options.recipients).map_err(refused("--backup-recipients"))?;
+        Ok(Some(PendingBackups { executor, upload_to, restore_from, recipients }))
     }
 
+    /// Starts the checks, and the uploads if there is a location for them.
     pub(in crate::member) fn start(
-        mut self,
+        self,
+        spec: &MemberSpec,
         components: &Components,
         tasks: &mut JoinSet<()>,
     ) -> io::Result<Backups> {
-        let executor = self.executor.clone();
+        let PendingBackups { executor, upload_to, restore_from, recipients } = self;
+        let status = &components.maintenance.backups;
+        let local = Arc::new(LocalMember {
+            member: components.member.clone(),
+            config: components.config.clone(),
+            status: status.clone(),
+            clock: spec.clock.clone(),
+            wall_clock: spec.wall_clock.clone(),
+            executor: executor.clone(),
+        });
+        // If a thread cannot be started, dropping this ends the other.
         let mut backups = Backups { executor, threads: Vec::new(), last_upload: None };
-        let uploading = self.upload_to.take().map(|it| self.upload_options(it, components));
-        if let Some((monitor, options)) = uploading.clone() {
-            tasks.spawn(monitor.clone().run(self.executor.clone()));
+        let mut uploading = None;
+        if let Some(location) = upload_to {
+            let telemetry = &components.telemetry;
+            let monitor = Arc::new(Monitor::new(local.clone(), telemetry, location.url()));
+            let fingerprint = (!recipients.is_empty()).then(|| recipients.fingerprint());
+            status.update(|state| state.recipients_fingerprint = fingerprint);
+            let settings = &spec.config.backup;
+            let options = Arc::new(UploadOptions {
+                source: monitor.clone(),
+                members_fingerprint: locations::members_fingerprint(&spec.config),
+                location: Arc::new(location),
+                recipients,
+                interval: settings.interval,
+                retention: Retention { window: settings.retention, days: settings.days },
+            });
+            tasks.spawn(monitor.clone().hold_changes(components.resources.space.clone()));
+            tasks.spawn(monitor.clone().follow_leader(telemetry.doctor.clone()));
             let (sender, stop) = oneshot::channel();
-            let uploads = Uploads {
-                options,
-                executor: self.executor.clone(),
-                status: components.backups.clone(),
-                member: components.member.status().id,
-                stop,
-            };
-            backups.threads.push(self.spawn("kv-backup", move || uploads.run())?);
-            backups.last_upload = Some((monitor, sender));
+            let uploads = Uploads { local: local.clone(), options: options.clone(), stop };
+            backups.threads.push(spec.spawn_thread("kv-backup", move || uploads.run())?);
+            backups.last_upload = Some((monitor.clone(), sender));
+            uploading = Some((monitor, options));
         }
-        let checks = Checks {
-            components: components.clone(),
-            executor: self.executor.clone(),
-            wall_clock: self.wall_clock.clone(),
-            uploading,
-            restore_from: self.restore_from.take(),
-        };
-        backups.threads.push(self.spawn("kv-backup-check", move || checks.run())?);
+        let checks = Checks { local, uploading, restore_from };
+        backups.threads.push(spec.spawn_thread("kv-backup-check", move || checks.run())?);
         Ok(backups)
-    }
-
-    fn upload_options(
-        &self,
-        location: Location,
-        components: &Components,
-    ) -> (Arc<Monitor>, Arc<UploadOptions>) {
-        let settings = &components.config.backup;
-        let monitor = Arc::new(Monitor::new(components, location.url(), self.wall_clock.clone()));
-        let fingerprint = (!self.recipients.is_empty()).then(|| self.recipients.fingerprint());
-        components.backups.update(|state| state.recipients_fingerprint = fingerprint);
-        let source = MemberSource {
-            components: components.clone(),
-            executor: self.executor.clone(),
-            wall_clock: self.wall_clock.clone(),
-            monitor: monitor.clone(),
-        };
-        let options = UploadOptions {
-            source: Arc::new(source),
-            members_fingerprint: locations::members_fingerprint(&components.config),
-            location: Arc::new(location),
-            recipients: self.recipients.clone(),
-            interval: settings.interval,
-            retention: Retention { window: settings.retention, days: settings.days },
-        };
-        (monitor, Arc::new(options))
-    }
-
-    fn spawn(&self, name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
-        let logs = self.logs.clone();
-        thread::Builder::new().name(format!("{}{name}", self.thread_name_prefix)).spawn(move || {
-            let _logs = logs.on_thread();
-            run();
-        })
     }
 }
 

@@ -4,31 +4,28 @@ use std::sync::Arc;
 use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::Duration;
 
-use kvorum_backup::{Done, Error, Event, Executor, Job, UploadOptions, Uploader};
-use kvorum_types::MemberId;
+use kvorum_backup::{Done, Error, Event, Job, UploadOptions, Uploader};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::tasks::backup_status::BackupStatus;
+use super::monitor::LocalMember;
 
 /// The longest time until the thread sees a change of leader, a request, or the end of a job.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The request for the last upload, which takes its result.
 pub(super) type LastUpload = oneshot::Sender<Result<(), Error>>;
 
 pub(super) struct Uploads {
     pub(super) options: Arc<UploadOptions>,
-    pub(super) executor: Executor,
-    pub(super) status: Arc<BackupStatus>,
-    pub(super) member: MemberId,
+    pub(super) local: Arc<LocalMember>,
     pub(super) stop: oneshot::Receiver<LastUpload>,
 }
 
 impl Uploads {
     /// Runs until the member stops.
     pub(super) fn run(mut self) {
-        match self.options.location.check(&self.member.to_string()) {
+        match self.options.location.check(&self.local.member.status().id.to_string()) {
             Ok(()) | Err(Error::Cancelled) => {}
             Err(error) => self.options.source.report(Event::Failed(&error)),
         }
@@ -47,12 +44,12 @@ impl Uploads {
                 uploader
                     .finish(job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
             }
-            self.status.take_requests().into_iter().for_each(|it| uploader.request_full(it));
+            self.local.status.take_requests().into_iter().for_each(|it| uploader.request_full(it));
             if let Some(job) = uploader.step() {
                 running = Some(spawn(scope, job)?);
             }
-            let wait = uploader.wait().unwrap_or(self.options.interval).min(LOOK_INTERVAL);
-            match self.executor.block_on(async { timeout(wait, &mut self.stop).await }) {
+            let wait = uploader.wait().unwrap_or(self.options.interval).min(POLL_INTERVAL);
+            match self.local.executor.block_on(async { timeout(wait, &mut self.stop).await }) {
                 Ok(Err(_no_stop)) => {}
                 Ok(Ok(Ok(answer))) => {
                     drop(answer.send(uploader.upload_rest()));

@@ -39,6 +39,7 @@ pub(crate) use super::workers::STOP_TIME_MAX;
 use super::workers::WorkerThreads;
 use crate::api::grpc::Watches;
 use crate::limits::memory::MemoryMonitor;
+use crate::net::sockets::BoundUrls;
 use crate::tasks::corruption::ChecksDone;
 use crate::tasks::timeline::Timeline;
 use crate::telemetry::metrics::{MetricsThread, Pages};
@@ -60,10 +61,7 @@ pub(crate) enum Stop {
 
 /// Data for the [`Server`](crate::Server) handle of a started member.
 pub(crate) struct Started {
-    pub(crate) endpoints: Vec<String>,
-    pub(crate) peer_urls: Vec<String>,
-    pub(crate) metrics_urls: Vec<String>,
-    pub(crate) http_urls: Vec<String>,
+    pub(crate) urls: BoundUrls,
     pub(crate) member: CoreMember,
     pub(crate) hub: kvorum_watch::Hub,
     /// Becomes true once, when the member is ready; see [`publish`](crate::tasks::attributes::publish).
@@ -86,12 +84,7 @@ struct Running {
     watches: Watches,
     timeline: Arc<Timeline>,
     workers: WorkerThreads,
-    ready: watch::Receiver<bool>,
-    endpoints: Vec<String>,
-    peer_urls: Vec<String>,
-    metrics_urls: Vec<String>,
-    http_urls: Vec<String>,
-    checks_done: Arc<ChecksDone>,
+
     _memory_monitor: Option<MemoryMonitor>,
     #[cfg(feature = "traces")]
     exporter: Option<Exporter>,

@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_disk::DiskLock;
 use kvorum_metrics::Registry;
-use kvorum_peer::Acceptor;
 use kvorum_peer::socket::BoundListener;
+use kvorum_peer::{Acceptor, PeerTransport};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -15,11 +16,13 @@ use tracing::info;
 
 use super::peer_service::PeerService;
 use super::{Running, Started};
-use crate::api::components::Components;
-use crate::api::grpc::{Context, Watches};
+use crate::api::components::{Components, Maintenance, Resources, Telemetry};
+use crate::api::grpc::Context;
+use crate::api::host_services::HostServices;
 use crate::api::relay::is_suspended;
+use crate::config::MemberConfig;
 use crate::limits::descriptors::Descriptors;
-use crate::limits::memory::{Memory, MemoryLimit, MemoryMonitor};
+use crate::limits::memory::{Memory, MemoryLimit};
 use crate::limits::space;
 use crate::member::backups::PendingBackups;
 use crate::member::build::{Built, build};
@@ -32,7 +35,8 @@ use crate::member::root_user::RootPassword;
 use crate::member::spec::MemberSpec;
 use crate::member::workers::WorkerThreads;
 use crate::net::certificates::MemberTls;
-use crate::net::sockets::{Sockets, advertised, listen};
+use crate::net::sockets::{BoundUrls, Sockets, advertised, listen};
+use crate::tasks::corruption::ChecksDone;
 use crate::tasks::{attributes, auto_compaction, corruption, near_quota, observer};
 use crate::telemetry::metrics::{
     Metrics, MetricsThread, ObservedDisk, Pages, Sources, follow_leaders,
@@ -44,8 +48,9 @@ use crate::telemetry::traces::Exporter;
 const GROUP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Running {
-    #[cfg_attr(not(feature = "srv"), expect(unused_mut))]
+    /// Opens the ports and then the data, and lets peers and clients in.
     pub(super) async fn open(mut spec: MemberSpec) -> Result<(Running, Started), StartError> {
+        // A mistake in the settings is refused before anything is written.
         spec.config.check_features()?;
         spec.config.check_role()?;
         spec.config.check_backup()?;
@@ -67,11 +72,13 @@ impl Running {
         spec.config.security.check(&spec.config.network, &spec.config.gateway)?;
         let tls = MemberTls::load(&spec.config, !spec.sockets.clients.is_empty())?;
         let mut sockets = Sockets::bind(&spec.config, &spec.sockets, &tls)?;
-        let (prefix, logs) = (spec.thread_name_prefix.clone(), spec.logs.clone());
-        let metrics_thread = MetricsThread::start(&prefix, &logs).map_err(StartError::Thread)?;
+
+        let metrics_thread = MetricsThread::start(&spec.thread_name_prefix, &spec.logs)
+            .map_err(StartError::Thread)?;
         metrics_thread.spawn(tls.clone().watch(metrics.events.certificate_days.clone()));
         metrics_thread.spawn(progress.clone().report());
         let memory_limit = MemoryLimit::new(metrics.limits.clone());
+        // Health checks are answered from here on, however long the data takes.
         let mut ports =
             OpenPorts::open(&spec, &memory_limit, &descriptors, &metrics_thread, &mut sockets)?;
         let opening = async {
@@ -80,116 +87,127 @@ impl Running {
             progress.measure(&*disk, (&dirs.wal, &dirs.member.join("checkpoint")));
             #[cfg(feature = "srv")]
             crate::member::srv_discovery::discover(&mut spec, &*disk, &dirs).await?;
-            build(spec, disk, &dirs, (&sockets, &tls), (metrics, memory_limit)).await
+            build(&mut spec, disk, &dirs, &sockets, &tls, metrics, memory_limit).await
         };
         let opened = opening.await;
         progress.finish();
-        match opened {
-            Ok(Built { components, watches, workers, memory_monitor }) => {
-                let threads = WorkerThreads::start(workers, &prefix, &logs, locks);
-                let (member, authenticator) =
-                    (components.member.clone(), components.authenticator.clone());
-                let (built, metrics) =
-                    ((components, watches, memory_monitor), (metrics_thread, registry));
-                let (mut running, started) =
-                    Running::start_serving(built, threads, (sockets, ports), metrics, backups)
-                        .await?;
-                if let Some(password) = root_password {
-                    running.tasks.spawn(password.keep_enabled(member, authenticator));
-                }
-                Ok((running, started))
-            }
-            Err(error) => {
-                ports.close_connections().await;
-                Err(error)
-            }
+        if opened.is_err() {
+            ports.close_connections().await;
         }
+        let built = opened?;
+        let components = built.components.clone();
+        let starting =
+            Running::start(&spec, built, locks, ports, metrics_thread, backups, sockets.peers);
+        let mut running = starting.await?;
+        let started = running.serve(&components, spec.services, registry, sockets.urls);
+        if let Some(password) = root_password {
+            running.tasks.spawn(password.keep_enabled(components.member, components.authenticator));
+        }
+        Ok((running, started))
     }
 
-    /// Connects the components of a member whose data is open, and lets clients in.
-    async fn start_serving(
-        (components, watches, memory_monitor): (Components, Watches, Option<MemoryMonitor>),
-        (workers, all_started): (WorkerThreads, io::Result<()>),
-        (sockets, ports): (Sockets, OpenPorts),
-        (metrics, registry): (MetricsThread, Registry),
+    /// Starts the threads of a member whose data is open, and lets its peers in.
+    async fn start(
+        spec: &MemberSpec,
+        built: Built,
+        locks: Vec<Box<dyn DiskLock>>,
+        ports: OpenPorts,
+        metrics: MetricsThread,
         backups: Option<PendingBackups>,
-    ) -> Result<(Running, Started), StartError> {
-        let (ready_sender, ready) = watch::channel(false);
+        peer_ports: Vec<BoundListener>,
+    ) -> Result<Running, StartError> {
+        let Built { components, watches, workers, credentials, memory_monitor } = built;
+        let Components { member, telemetry, maintenance, .. } = &components;
+        let (workers, all_started) = WorkerThreads::start(workers, spec, locks);
         let mut running = Running {
             tasks: JoinSet::new(),
             ports,
-            member: components.member.clone(),
+            member: member.clone(),
             watches,
-            timeline: components.timeline.clone(),
+            timeline: maintenance.timeline.clone(),
             workers,
-            ready,
-            endpoints: sockets.client_urls,
-            peer_urls: sockets.peer_urls,
-            metrics_urls: sockets.metrics_urls,
-            http_urls: sockets.http_urls,
-            checks_done: components.checks_done.clone(),
             _memory_monitor: memory_monitor,
             #[cfg(feature = "traces")]
             exporter: None,
             backups: None,
             metrics,
-            pending_writes: components.metrics.events.proposals_pending.clone(),
-            time_scale: components.config.raft.election_timeout.as_secs_f64().max(1.0),
+            pending_writes: telemetry.metrics.events.proposals_pending.clone(),
+            time_scale: spec.config.raft.election_timeout.as_secs_f64().max(1.0),
         };
-        let all_started = all_started.and_then(|()| {
-            running.backups =
-                backups.map(|it| it.start(&components, &mut running.tasks)).transpose()?;
+        let starting = async {
+            all_started.map_err(StartError::Thread)?;
+            let backups = backups.map(|it| it.start(spec, &components, &mut running.tasks));
+            running.backups = backups.transpose().map_err(StartError::Thread)?;
+            let doctor = telemetry.doctor.clone();
+            let service = PeerService { member: member.clone(), doctor, credentials };
+            let transport = maintenance.transport.clone();
+            let limit = Descriptors::of_process().peer_handshakes_max();
+            let acceptor = Arc::new(Acceptor::with_handshakes_max(transport, service, limit));
+            for bound in peer_ports {
+                let listener = listen(bound)?;
+                let acceptor = acceptor.clone();
+                running.tasks.spawn(async move { acceptor.run(listener).await });
+            }
+            // Peers that start at the same time ask for this member's hash too, so its port is open by now.
+            if spec.config.maintenance.corruption_checks.at_start {
+                let checked = corruption::check_at_start(member, &maintenance.transport).await;
+                checked.map_err(|others| {
+                    let others: Vec<String> = others.iter().map(ToString::to_string).collect();
+                    StartError::Corrupt { others: others.join(", ") }
+                })?;
+            }
             Ok(())
-        });
-        let opened = match all_started {
-            Ok(()) => running.accept_peers(&components, sockets.peers).await,
-            Err(error) => Err(StartError::Thread(error)),
         };
-        if let Err(error) = opened {
+        if let Err(error) = starting.await {
+            // Dropping `running` joins the workers, which end only after this.
             running.watches.stop();
             running.member.shutdown().await;
             running.ports.close_connections().await;
             return Err(error);
         }
-        let pages = running.serve(&components, registry);
-        running.spawn_background_tasks(&components);
-        running.spawn_on_metrics_thread(&components);
-        let advertised =
-            advertised(&components.config.network.advertise_client_urls, &running.endpoints);
-        running.publish(&components, advertised, ready_sender);
-        let started = running.started(pages);
-        Ok((running, started))
+        Ok(running)
     }
 
-    fn started(&self, pages: Pages) -> Started {
-        Started {
-            endpoints: self.endpoints.clone(),
-            peer_urls: self.peer_urls.clone(),
-            metrics_urls: self.metrics_urls.clone(),
-            http_urls: self.http_urls.clone(),
-            member: self.member.clone(),
-            hub: self.watches.hub(),
-            ready: self.ready.clone(),
-            core: Handle::current(),
-            checks_done: self.checks_done.clone(),
-            pages,
-            pause: Pause::new(vec![(Handle::current(), 1), self.ports.runtime()]),
-        }
+    /// Lets clients and scrapes in, and starts the background tasks.
+    fn serve(
+        &mut self,
+        components: &Components,
+        host: HostServices,
+        registry: Registry,
+        urls: BoundUrls,
+    ) -> Started {
+        let Components { config, member, hub, resources, telemetry, maintenance, .. } = components;
+        resources.memory.as_ref().inspect(|memory| memory.follow(member));
+        let checks_done = Arc::<ChecksDone>::default();
+        let pages = self.make_pages(components, registry, checks_done.clone());
+        let context = Context::new(components.clone(), pages.clone(), self.ports.closing());
+        self.ports.open_gates(&Arc::new(context), host);
+        self.spawn_background_tasks(components, checks_done.clone());
+        self.spawn_on_metrics_thread(telemetry, resources);
+        let ready =
+            self.publish(config.clone(), maintenance.transport.clone(), urls.clients.clone());
+        let core = Handle::current();
+        let pause = Pause::new(vec![(core.clone(), 1), self.ports.runtime()]);
+        let member = member.clone();
+        Started { urls, member, hub: hub.clone(), ready, core, checks_done, pages, pause }
     }
 
     /// Starts the background tasks: the catalog's index, auto-compaction, disk and quota checks, corruption checks.
-    fn spawn_background_tasks(&mut self, components: &Components) {
-        let Components { config, clock, space, transport, timeline, .. } = components.clone();
+    fn spawn_background_tasks(&mut self, components: &Components, checks_done: Arc<ChecksDone>) {
+        let Components { config, clock, resources, telemetry, maintenance, .. } =
+            components.clone();
+        let Maintenance { transport, timeline, scrubber, eraser, usage_log, .. } = maintenance;
+        let space = resources.space;
         let member = || self.member.clone();
-        if let Some(busy_poll) = &components.busy_poll {
+        if let Some(busy_poll) = &resources.busy_poll {
             self.tasks.spawn(busy_poll.clone().keep_awake());
             // Of several threads, one that sleeps watches the sockets, so another one would poll in vain.
             if let (clients, 1) = self.ports.runtime() {
                 self.tasks.spawn_on(busy_poll.clone().keep_awake(), &clients);
             }
         }
-        self.tasks.spawn(components.compaction_hashes.clone().run(member()));
-        let indexed_revision = components.metrics.catalog.indexed_revision.clone();
+        self.tasks.spawn(maintenance.compaction_hashes.run(member()));
+        let indexed_revision = telemetry.metrics.catalog.indexed_revision.clone();
         self.tasks.spawn(timeline.clone().run(member(), indexed_revision));
         let policy = config.maintenance.auto_compaction;
         if let Some(quota_bytes) =
@@ -199,27 +217,24 @@ impl Running {
         }
         self.tasks.spawn(auto_compaction::run(member(), timeline, clock, policy, is_suspended));
         self.tasks.spawn(space::watch(member(), space, config.storage.auto_disarm));
-        self.tasks.spawn(components.scrubber.clone().run());
-        self.tasks.spawn(components.eraser.clone().run(config.maintenance.erase_interval));
-        self.tasks.spawn(components.usage_log.clone().run());
-        self.tasks.spawn(components.doctor.clone().run());
-        self.tasks.spawn(corruption::watch(
-            member(),
-            transport,
-            config.maintenance.corruption_checks,
-            self.checks_done.clone(),
-        ));
+        self.tasks.spawn(scrubber.run());
+        self.tasks.spawn(eraser.run(config.maintenance.erase_interval));
+        self.tasks.spawn(usage_log.run());
+        self.tasks.spawn(telemetry.doctor.run());
+        let checks = config.maintenance.corruption_checks;
+        self.tasks.spawn(corruption::watch(member(), transport, checks, checks_done));
     }
 
     /// Starts the tasks that must not run beside consensus: the export of traces, and checks of the control group.
-    fn spawn_on_metrics_thread(&mut self, components: &Components) {
+    #[cfg_attr(not(feature = "traces"), expect(unused_variables))]
+    fn spawn_on_metrics_thread(&mut self, telemetry: &Telemetry, resources: &Resources) {
         #[cfg(feature = "traces")]
-        if let Some(tracer) = &components.tracer {
+        if let Some(tracer) = &telemetry.tracer {
             let (exporter, exporting) = Exporter::new(tracer.clone());
             self.metrics.spawn(exporting);
             self.exporter = Some(exporter);
         }
-        let (memory, busy_poll) = (components.memory.clone(), components.busy_poll.clone());
+        let Resources { memory, busy_poll, .. } = resources.clone();
         if memory.is_none() && busy_poll.is_none() {
             return;
         }
@@ -232,82 +247,46 @@ impl Running {
         });
     }
 
-    async fn accept_peers(
+    /// Starts the task that renders pages of metrics until the member closes, and the one that counts leader changes.
+    fn make_pages(
         &mut self,
         components: &Components,
-        bound: Vec<BoundListener>,
-    ) -> Result<(), StartError> {
-        let (transport, checks) =
-            (&components.transport, components.config.maintenance.corruption_checks);
-        let service = PeerService {
-            member: self.member.clone(),
-            doctor: components.doctor.clone(),
-            credentials: components.join_credentials.clone(),
-        };
-        let handshakes_max = Descriptors::of_process().peer_handshakes_max();
-        let acceptor = Acceptor::with_handshakes_max(transport.clone(), service, handshakes_max);
-        let acceptor = Arc::new(acceptor);
-        for bound in bound {
-            let (acceptor, listener) = (acceptor.clone(), listen(bound)?);
-            self.tasks.spawn(async move { acceptor.run(listener).await });
-        }
-        if checks.at_start {
-            let checked = corruption::check_at_start(&self.member, transport).await;
-            checked.map_err(|others| {
-                let others: Vec<String> = others.iter().map(ToString::to_string).collect();
-                StartError::Corrupt { others: others.join(", ") }
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Lets clients and scrapes in. Returns the metrics page.
-    fn serve(&mut self, components: &Components, registry: Registry) -> Pages {
-        components.memory.as_ref().inspect(|memory| memory.follow(&self.member));
-        let pages = self.make_pages(components, registry);
-        let closing = self.ports.closing();
-        let context = Context::new(components.clone(), pages.clone(), Handle::current(), closing);
-        self.ports.open_gates(&Arc::new(context));
-        pages
-    }
-
-    /// Starts the task that renders pages of metrics until the member closes, and the one that counts leader changes.
-    fn make_pages(&mut self, components: &Components, registry: Registry) -> Pages {
-        let Components { member, hub, pool, memory, space, metrics, checks_done, scrubber, .. } =
-            components.clone();
-        let changes = metrics.events.leader_changes.clone();
+        registry: Registry,
+        checks_done: Arc<ChecksDone>,
+    ) -> Pages {
+        let Components { member, hub, resources, telemetry, maintenance, .. } = components.clone();
+        let Resources { pool, memory, space, .. } = resources;
+        let scrubber = maintenance.scrubber;
+        let changes = telemetry.metrics.events.leader_changes.clone();
         self.tasks.spawn(follow_leaders(member.watch_status(), changes));
         let sources = Sources { member, hub, pool, memory, space, checks_done, scrubber };
-        let (pages, renderer) = Pages::new(metrics, registry, sources);
+        let (pages, renderer) = Pages::new(telemetry.metrics, registry, sources);
         self.metrics.spawn(renderer.run(self.ports.closing()));
         pages
     }
 
+    /// Publishes the member's name and client URLs. The result becomes true when that is done.
     fn publish(
         &mut self,
-        components: &Components,
-        client_urls: Vec<String>,
-        ready: watch::Sender<bool>,
-    ) {
-        let (member, endpoints) = (self.member.clone(), self.endpoints.clone());
-        let (transport, config) = (components.transport.clone(), components.config.clone());
+        config: Arc<MemberConfig>,
+        transport: Arc<PeerTransport>,
+        endpoints: Vec<String>,
+    ) -> watch::Receiver<bool> {
+        let (ready, is_ready) = watch::channel(false);
+        let member = self.member.clone();
+        let client_urls = advertised(&config.network.advertise_client_urls, &endpoints);
         self.tasks.spawn(async move {
             // The autopilot promotes a learner once it has published itself.
             if config.role.is_observer {
                 observer::declare(&member).await;
             }
-            if attributes::publish(
-                member,
-                || transport.is_foreign(),
-                config.name.clone(),
-                client_urls,
-            )
-            .await
-            {
+            let is_foreign = || transport.is_foreign();
+            if attributes::publish(member, is_foreign, config.name.clone(), client_urls).await {
                 info!(?endpoints, "ready to serve client requests");
                 ready.send_replace(true);
             }
         });
+        is_ready
     }
 }
 

@@ -30,7 +30,8 @@ const IDLE_BYTES: usize = 16 * 1024;
 pub(super) async fn serve<S: Answer>(
     socket: Socket,
     first_bytes: Vec<u8>,
-    (service, mut charge): (S, Charge),
+    service: S,
+    mut charge: Charge,
     timer: HeadTimer,
     closing: impl Future<Output = ()>,
 ) {
@@ -75,8 +76,7 @@ pub(super) async fn serve<S: Answer>(
         let received = connection.into_parts().read_buf.to_vec();
         // The head of the request stays charged, since the call keeps it.
         let charge = buffer.lock().charge.account().empty(Use::Buffer);
-        Box::pin(super::websocket::serve((reader, writer), &received, (service, charge), *call))
-            .await;
+        Box::pin(super::websocket::serve(reader, writer, &received, service, charge, *call)).await;
     }
 }
 
@@ -92,7 +92,8 @@ struct ReadBuffer {
 
 impl ReadBuffer {
     fn restart(&mut self, is_head: bool) {
-        (self.read_bytes, self.is_head) = (0, is_head);
+        self.read_bytes = 0;
+        self.is_head = is_head;
     }
 
     fn add(&mut self, bytes: usize) -> io::Result<()> {

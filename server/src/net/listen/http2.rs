@@ -19,7 +19,8 @@ static PANICS: LazyLock<RepeatLimit> = LazyLock::new(clock::repeat_limit);
 /// Serves a connection whose preface has been read. After `closing` it finishes the open requests.
 pub(super) async fn serve<S: Answer>(
     socket: Socket,
-    (service, buffers): (S, Charge),
+    service: S,
+    buffers: Charge,
     settings: Settings,
     closing: impl Future<Output = ()>,
 ) -> Result<(), ConnectionError> {
@@ -50,7 +51,7 @@ impl<'a, S: Answer> Service for Calls<'a, S> {
     }
 
     fn note_panic(&self) {
-        if let Some(suppressed) = PANICS.pass("") {
+        if let Some(suppressed) = PANICS.pass("panic of a request") {
             error!(
                 suppressed,
                 "the task of a request panicked, only that request is lost: this is a bug, please report it"

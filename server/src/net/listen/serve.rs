@@ -8,7 +8,7 @@ use futures_util::future::{AbortHandle, AbortRegistration, Abortable};
 use kvorum_consensus::RepeatLimit;
 use kvorum_http2::{ConnectionError, Settings};
 use kvorum_peer::clock;
-use kvorum_peer::socket::{Handshake, Handshakes, Listener, Socket};
+use kvorum_peer::socket::{Handshakes, Listener, Socket};
 use kvorum_tls::{Refusal, Tls, is_tls};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -68,7 +68,8 @@ impl<S: Answer> ClientPort<S> {
     /// Creates a port that serves `service` until `closing` becomes true.
     pub(crate) fn new(
         service: S,
-        (limits, memory_limit): (ClientPortLimits, &MemoryLimit),
+        limits: ClientPortLimits,
+        memory_limit: &MemoryLimit,
         closing: watch::Receiver<bool>,
     ) -> Arc<ClientPort<S>> {
         Arc::new(ClientPort {
@@ -109,10 +110,7 @@ impl<S: Answer> ClientPort<S> {
             };
             match listener.tls() {
                 Some(tls) => {
-                    let handshake =
-                        (self.handshakes.begin(), self.limits.descriptors.for_handshake());
-                    let security = (tls.clone(), listener.accepts_plain());
-                    tasks.spawn(self.clone().secure(socket, security, handshake));
+                    tasks.spawn(self.clone().secure(socket, tls.clone(), listener.accepts_plain()));
                     // The handshake that has given way closes its socket before the next one is accepted.
                     tokio::task::yield_now().await;
                 }
@@ -149,12 +147,15 @@ impl<S: Answer> ClientPort<S> {
 
     /// Performs the TLS handshake, and then drives the connection. It is admitted only then: connections that never
     /// finish their handshake keep nobody out. With `accepts_plain` the client's first byte decides if there is one.
-    async fn secure(
+    fn secure(
         self: Arc<Self>,
         socket: Socket,
-        (tls, accepts_plain): (Arc<Tls>, bool),
-        (handshake, (descriptor, displaced)): (Handshake, (Descriptor, AbortRegistration)),
-    ) {
+        tls: Arc<Tls>,
+        accepts_plain: bool,
+    ) -> impl Future<Output = ()> {
+        // The handshake counts against the limits at once, before its task runs.
+        let handshake = self.handshakes.begin();
+        let (descriptor, displaced) = self.limits.descriptors.for_handshake();
         let from = socket.remote_address();
         let mut closing = self.closing.clone();
         let shaking = async move {
@@ -163,28 +164,35 @@ impl<S: Answer> ClientPort<S> {
             }
             socket.accept_tls(&tls).await
         };
-        let shaking =
-            Abortable::new(handshake.run(timeout(HANDSHAKE_TIME_MAX, shaking)), displaced);
-        let shaken = tokio::select! {
-            shaken = shaking => shaken.ok().flatten(),
-            () = closed(&mut closing) => return,
-        };
-        drop(descriptor);
-        let refusal = match shaken {
-            Some(Ok(Ok(socket))) => {
-                let bytes = if matches!(socket, Socket::Tls(_)) { TLS_BYTES } else { PLAIN_BYTES };
-                if let Some(admitted) = self.admit(from, bytes).await {
-                    self.drive(socket, admitted).await;
+
+        async move {
+            let shaking =
+                Abortable::new(handshake.run(timeout(HANDSHAKE_TIME_MAX, shaking)), displaced);
+            let shaken = tokio::select! {
+                shaken = shaking => shaken.ok().flatten(),
+                () = closed(&mut closing) => return,
+            };
+            drop(descriptor);
+            let refusal = match shaken {
+                Some(Ok(Ok(socket))) => {
+                    let bytes =
+                        if matches!(socket, Socket::Tls(_)) { TLS_BYTES } else { PLAIN_BYTES };
+                    if let Some(admitted) = self.admit(from, bytes).await {
+                        self.drive(socket, admitted).await;
+                    }
+                    return;
                 }
-                return;
-            }
-            Some(Ok(Err(error))) => Refusal::of(&error),
-            Some(Err(_)) => Refusal::Lost("no handshake in time".to_owned()),
-            None => {
-                return self.memory_limit.alerts().reached(Limit::Handshakes, || describe(from));
-            }
-        };
-        self.log_refusal(from, &refusal);
+                Some(Ok(Err(error))) => Refusal::of(&error),
+                Some(Err(_)) => Refusal::Lost("no handshake in time".to_owned()),
+                None => {
+                    return self
+                        .memory_limit
+                        .alerts()
+                        .reached(Limit::Handshakes, || describe(from));
+                }
+            };
+            self.log_refusal(from, &refusal);
+        }
     }
 
     /// Logs why a client was refused, but not more often than once a minute for the same reason.
@@ -244,7 +252,8 @@ impl<S: Answer> ClientPort<S> {
         let from = socket.remote_address();
         let certificate = socket.peer_certificate().map(AsRef::as_ref);
         let caller = Caller::new(from, certificate, matches!(socket, Socket::Tls(_)), account);
-        let service = (self.service.on_connection(&caller), caller.account.empty(Use::Buffer));
+        let service = self.service.on_connection(&caller);
+        let buffers = caller.account.empty(Use::Buffer);
         let mut closing = self.closing.clone();
         let handshake_end = Instant::now() + HANDSHAKE_TIME_MAX;
         let opening = tokio::select! {
@@ -256,7 +265,8 @@ impl<S: Answer> ClientPort<S> {
             Ok(Ok(Opening::Http2)) => {
                 let time_left = handshake_end.saturating_duration_since(Instant::now());
                 let settings = self.limits.http2(time_left, caller.is_tls);
-                if let Err(error) = http2::serve(socket, service, settings, closing).await {
+                if let Err(error) = http2::serve(socket, service, buffers, settings, closing).await
+                {
                     self.log_end(from, &error);
                 }
             }
@@ -271,7 +281,7 @@ impl<S: Answer> ClientPort<S> {
                     reads: watch::Sender::new(()),
                 };
                 // Boxed, to keep the tasks of other connections small.
-                Box::pin(http1::serve(socket, bytes, service, timer, closing)).await;
+                Box::pin(http1::serve(socket, bytes, service, buffers, timer, closing)).await;
             }
             Ok(Err(error)) => debug!(%error, "client connection lost before its first request"),
             Err(_) => debug!(

@@ -77,7 +77,8 @@ fn port(connections_max: usize) -> Port {
     };
     let port = ClientPort::new(
         Echo { let_go: let_go.clone() },
-        (limits, &MemoryLimit::default()),
+        limits,
+        &MemoryLimit::default(),
         is_closing,
     );
     let task = tokio::spawn(port.run(Listener::new(bound).unwrap()));

@@ -48,9 +48,11 @@ const CONTROL_HEADER_BYTES: usize = 6;
 
 /// Serves the call until its response or the connection ends. `received` came after the handshake.
 pub(super) async fn serve<S: Answer>(
-    (reader, writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
+    reader: impl AsyncRead + Unpin,
+    writer: impl AsyncWrite + Unpin,
     received: &[u8],
-    (service, charge): (&S, Charge),
+    service: &S,
+    charge: Charge,
     call: WebSocketCall,
 ) {
     let config = WebSocketConfig::default()

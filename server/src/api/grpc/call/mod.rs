@@ -1,7 +1,6 @@
 //! One call as its handler sees it: its request, the thread on which it reads, and the conditions that end it.
 
 pub(crate) mod end;
-pub(crate) mod leader_watch;
 pub(crate) mod reads;
 mod request;
 

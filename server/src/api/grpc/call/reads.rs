@@ -167,30 +167,6 @@ pub(crate) fn is_large_txn(view: &View, request: &TxnRequest) -> bool {
         || request.compare.iter().any(|compare| !compare.range_end.is_empty())
 }
 
-/// Reads keys of `view` with `work` and encodes the response. A small read starts in the call's own task. If it turns
-/// out to be large, it is aborted and started again on a blocking thread, which requests memory before using it. No
-/// call holds data while it waits for more memory.
-pub(crate) async fn answer_from<M: Message + 'static>(
-    (context, account): (&Arc<Context>, &Account),
-    mut view: View,
-    size: Size,
-    work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
-) -> Result<Bytes, CallError> {
-    let size = match size {
-        Size::Small => {
-            let bytes_max = if context.turns.is_shared() { SHARED_FEW_BYTES } else { FEW_BYTES };
-            view = view.metered(Arc::new(Allowance::of(bytes_max)));
-            match answer_inline((context, account), bytes_max, work(context, &view))? {
-                InlineRead::Framed(framed) => return Ok(framed),
-                InlineRead::Waits => Size::Small,
-                InlineRead::Large { bytes } => Size::Large { bytes },
-            }
-        }
-        large => large,
-    };
-    Box::pin(answer_metered((context, account), view, size, work)).await
-}
-
 /// Result of a read in the call's own task.
 enum InlineRead {
     Framed(Bytes),
@@ -202,189 +178,180 @@ enum InlineRead {
     },
 }
 
-fn answer_inline<M: Message>(
-    (context, account): (&Context, &Account),
-    bytes_max: usize,
-    read: Result<M, RangeError>,
-) -> Result<InlineRead, CallError> {
-    let message = match read {
-        Ok(message) => message,
-        Err(error) if is_over_allowance(&error) => {
-            return Ok(InlineRead::Large { bytes: bytes_max });
+/// Runs the reads of one call, and charges their memory to its connection.
+#[derive(Clone, Copy)]
+pub(crate) struct Reads<'a> {
+    pub(crate) context: &'a Arc<Context>,
+    pub(crate) account: &'a Account,
+}
+
+impl Reads<'_> {
+    /// Reads keys of `view` with `work` and encodes the response. A small read starts in the call's own task. If it turns
+    /// out to be large, it is aborted and started again on a blocking thread, which requests memory before using it. No
+    /// call holds data while it waits for more memory.
+    pub(crate) async fn answer_from<M: Message + 'static>(
+        self,
+        mut view: View,
+        mut size: Size,
+        work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
+    ) -> Result<Bytes, CallError> {
+        if size == Size::Small {
+            let is_shared = self.context.turns.is_shared();
+            let bytes_max = if is_shared { SHARED_FEW_BYTES } else { FEW_BYTES };
+            view = view.metered(Arc::new(Allowance::of(bytes_max)));
+            match self.answer_inline(bytes_max, work(self.context, &view))? {
+                InlineRead::Framed(framed) => return Ok(framed),
+                InlineRead::Waits => {}
+                InlineRead::Large { bytes } => size = Size::Large { bytes },
+            }
         }
-        Err(error) if must_wait(&error) => return Ok(InlineRead::Waits),
-        Err(error) => return Err(context.range_error(error)),
-    };
-    let bytes = message.encoded_len();
-    if bytes <= COVERED_BYTES {
-        return frame_pooled(&context.components.pool, &message).map(InlineRead::Framed);
-    }
-    // The sizes of pooled buffers are powers of two.
-    let mut charge = account.empty(Use::Response);
-    if bytes > FEW_BYTES || charge.try_grow((PREFIX_BYTES + bytes).next_power_of_two()).is_err() {
-        return Ok(InlineRead::Large { bytes });
-    }
-    Ok(InlineRead::Framed(charge.attach(frame_pooled(&context.components.pool, &message)?)))
-}
-
-/// Reads and encodes a response on a blocking thread.
-async fn answer_metered<M: Message + 'static>(
-    (context, account): (&Arc<Context>, &Account),
-    view: View,
-    size: Size,
-    work: impl Fn(&Context, &View) -> Result<M, RangeError> + Send + 'static,
-) -> Result<Bytes, CallError> {
-    let encode = |context: &Context, message: M, metered: &MeteredCharge| {
-        let charge = metered.end(message.encoded_len())?;
-        Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
-    };
-    with_metered((context, account), view, size, work, encode).await
-}
-
-/// Reads about this many bytes on a blocking thread. Returns the result with the reservation for it.
-pub(crate) async fn read_metered<T: Send + 'static>(
-    (context, account): (&Arc<Context>, &Account),
-    view: View,
-    bytes: usize,
-    work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
-) -> Result<(T, Charge), CallError> {
-    with_metered((context, account), view, Size::Large { bytes }, work, |_, read, metered| {
-        Ok((read, metered.end(0)?))
-    })
-    .await
-}
-
-/// Runs `work` on a blocking thread, charging records before they are read, and then `finish`. A read that meets a damaged
-/// record begins again after the repair, and holds neither its slot nor its memory meanwhile.
-async fn with_metered<T: 'static, R: Send + 'static>(
-    (context, account): (&Arc<Context>, &Account),
-    view: View,
-    size: Size,
-    mut work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
-    finish: fn(&Context, T, &MeteredCharge) -> Result<R, CallError>,
-) -> Result<R, CallError> {
-    let bytes = match size {
-        Size::Small => 0,
-        Size::Large { bytes } => bytes.saturating_mul(READ_COPIES + 1),
-    };
-    let mut waiter = context.repair_waiter();
-    loop {
-        let (slot, charge) = enter(context, account, size, bytes).await?;
-        let (shared, view) = (context.clone(), view.clone());
-        let read = move || {
-            let metered = Arc::new(MeteredCharge::new(charge));
-            let outcome = match work(&shared, &view.metered(metered.clone())) {
-                Ok(read) => Ok(finish(&shared, read, &metered)),
-                Err(error) if is_over_allowance(&error) => Ok(Err(metered.refusal())),
-                Err(error) => Err(error),
-            };
-            (outcome, work)
+        let encode = |context: &Context, message: M, metered: &MeteredCharge| {
+            let charge = metered.end(message.encoded_len())?;
+            Ok(charge.into_response(frame_pooled(&context.resources.pool, &message)?))
         };
-        let outcome;
-        (outcome, work) = context.run_with_slot(slot, read).await?;
-        match outcome {
-            Ok(finished) => return finished,
-            Err(error) => context.wait_for_repair(&mut waiter, error).await?,
+        // Boxed, so that the tasks of the many small reads stay small.
+        Box::pin(self.metered(view, size, work, encode)).await
+    }
+
+    fn answer_inline<M: Message>(
+        self,
+        bytes_max: usize,
+        read: Result<M, RangeError>,
+    ) -> Result<InlineRead, CallError> {
+        let Reads { context, account } = self;
+        let message = match read {
+            Ok(message) => message,
+            Err(error) if is_over_allowance(&error) => {
+                return Ok(InlineRead::Large { bytes: bytes_max });
+            }
+            Err(error) if must_wait(&error) => return Ok(InlineRead::Waits),
+            Err(error) => return Err(context.range_error(error)),
+        };
+        let bytes = message.encoded_len();
+        if bytes <= COVERED_BYTES {
+            return frame_pooled(&context.resources.pool, &message).map(InlineRead::Framed);
+        }
+        // The sizes of pooled buffers are powers of two.
+        let mut charge = account.empty(Use::Response);
+        if bytes > FEW_BYTES || charge.try_grow((PREFIX_BYTES + bytes).next_power_of_two()).is_err()
+        {
+            return Ok(InlineRead::Large { bytes });
+        }
+        Ok(InlineRead::Framed(charge.attach(frame_pooled(&context.resources.pool, &message)?)))
+    }
+
+    /// Runs `work` on a blocking thread, charging records before they are read, and then `finish`. A read that meets a damaged
+    /// record begins again after the repair, and holds neither its slot nor its memory meanwhile.
+    pub(crate) async fn metered<T: 'static, R: Send + 'static>(
+        self,
+        view: View,
+        size: Size,
+        mut work: impl Fn(&Context, &View) -> Result<T, RangeError> + Send + 'static,
+        finish: fn(&Context, T, &MeteredCharge) -> Result<R, CallError>,
+    ) -> Result<R, CallError> {
+        let bytes = match size {
+            Size::Small => 0,
+            Size::Large { bytes } => bytes.saturating_mul(READ_COPIES + 1),
+        };
+        let mut waiter = self.context.repair_waiter();
+        loop {
+            let (slot, charge) = self.enter(size, bytes).await?;
+            let (shared, view) = (self.context.clone(), view.clone());
+            let read = move || {
+                let metered = Arc::new(MeteredCharge::new(charge));
+                let outcome = match work(&shared, &view.metered(metered.clone())) {
+                    Ok(read) => Ok(finish(&shared, read, &metered)),
+                    Err(error) if is_over_allowance(&error) => Ok(Err(metered.refusal())),
+                    Err(error) => Err(error),
+                };
+                (outcome, work)
+            };
+            let outcome;
+            (outcome, work) = self.context.run_with_slot(slot, read).await?;
+            match outcome {
+                Ok(finished) => return finished,
+                Err(error) => self.context.wait_for_repair(&mut waiter, error).await?,
+            }
         }
     }
-}
 
-/// Takes a slot for a read, and reserves its memory. A read that waits for memory holds no slot, and one that waits for a
-/// slot holds memory only if it had to wait for that before.
-async fn enter(
-    context: &Context,
-    account: &Account,
-    size: Size,
-    bytes: usize,
-) -> Result<(Turn, Charge), CallError> {
-    let slot = context.turns.read(account.client(), size).await?;
-    let mut charge = account.empty(Use::Reserved);
-    if charge.try_grow(bytes).is_ok() {
-        return Ok((slot, charge));
+    /// Takes a slot for a read, and reserves its memory. A read that waits for memory holds no slot, and one that waits for a
+    /// slot holds memory only if it had to wait for that before.
+    async fn enter(self, size: Size, bytes: usize) -> Result<(Turn, Charge), CallError> {
+        let slot = self.context.turns.read(self.account.client(), size).await?;
+        let mut charge = self.account.empty(Use::Reserved);
+        if charge.try_grow(bytes).is_ok() {
+            return Ok((slot, charge));
+        }
+        drop(slot);
+        charge.grow_to(bytes).await?;
+        Ok((self.context.turns.read(self.account.client(), size).await?, charge))
     }
-    drop(slot);
-    charge.grow_to(bytes).await?;
-    Ok((context.turns.read(account.client(), size).await?, charge))
-}
 
-fn is_over_allowance(error: &RangeError) -> bool {
-    matches!(error, RangeError::Store(ReadError::MemoryLimit))
-}
-
-/// Runs `work` and encodes its result, in the call's own task or, if `size` is large, on a blocking thread.
-pub(crate) async fn answer<M: Message + 'static>(
-    (context, account): (&Arc<Context>, &Account),
-    size: Size,
-    work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
-) -> Result<Bytes, CallError> {
-    match size {
-        Size::Small => encode(context, account.empty(Use::Reserved), work(context)?).await,
-        // Boxed, so that the tasks of the many small reads stay small.
-        Size::Large { bytes } => Box::pin(answer_blocking((context, account), bytes, work)).await,
+    /// Runs `work` and encodes its result, in the call's own task or, if `size` is large, on a blocking thread.
+    pub(crate) async fn answer<M: Message + 'static>(
+        self,
+        size: Size,
+        work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
+    ) -> Result<Bytes, CallError> {
+        let Size::Large { bytes } = size else {
+            return self.encode(self.account.empty(Use::Reserved), work(self.context)?).await;
+        };
+        // The waits are boxed, so that the tasks of the many small reads stay small.
+        let (slot, mut charge) = Box::pin(self.enter(size, answer_bytes(bytes))).await?;
+        let context = self.context.clone();
+        let answer = move || {
+            let message = work(&context)?;
+            charge.grow_now(answer_bytes(message.encoded_len()))?;
+            Ok(charge.into_response(frame_pooled(&context.resources.pool, &message)?))
+        };
+        Box::pin(self.context.run_with_slot(slot, answer)).await?
     }
-}
 
-/// Runs `work` and encodes its result on a blocking thread, with memory for about this many bytes.
-async fn answer_blocking<M: Message + 'static>(
-    (context, account): (&Arc<Context>, &Account),
-    bytes: usize,
-    work: impl FnOnce(&Context) -> Result<M, CallError> + Send + 'static,
-) -> Result<Bytes, CallError> {
-    let (slot, mut charge) =
-        enter(context, account, Size::Large { bytes }, answer_bytes(bytes)).await?;
-    run_with_slot(context, slot, move |context| {
-        let message = work(context)?;
-        charge.grow_now(answer_bytes(message.encoded_len()))?;
-        Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
-    })
-    .await
-}
-
-/// Encodes a response, on a blocking thread if it is long. The reservation `charge` grows if it is too small.
-pub(crate) async fn encode<M: Message + 'static>(
-    context: &Arc<Context>,
-    mut charge: Charge,
-    message: M,
-) -> Result<Bytes, CallError> {
-    let bytes = message.encoded_len();
-    if bytes <= COVERED_BYTES {
-        return frame_pooled(&context.components.pool, &message);
+    /// Encodes a response, on a blocking thread if it is long. The reservation `charge` grows if it is too small.
+    pub(crate) async fn encode(
+        self,
+        mut charge: Charge,
+        message: impl Message + 'static,
+    ) -> Result<Bytes, CallError> {
+        let bytes = message.encoded_len();
+        if bytes <= COVERED_BYTES {
+            return frame_pooled(&self.context.resources.pool, &message);
+        }
+        // No call holds data while it waits for more memory.
+        charge.grow_now(answer_bytes(bytes))?;
+        Box::pin(self.encode_charged(charge, bytes, message)).await
     }
-    // No call holds data while it waits for more memory.
-    charge.grow_now(answer_bytes(bytes))?;
-    Box::pin(encode_charged(context, charge, bytes, message)).await
-}
 
-/// Encodes a response without values to an applied command. It can no longer be refused, and is about as long as its
-/// request.
-pub(crate) async fn encode_applied<M: Message + 'static>(
-    (context, account): (&Arc<Context>, &Account),
-    message: M,
-) -> Result<Bytes, CallError> {
-    let bytes = message.encoded_len();
-    if bytes <= COVERED_BYTES {
-        return frame_pooled(&context.components.pool, &message);
+    /// Encodes a response without values to an applied command. It can no longer be refused, and is about as long as its
+    /// request.
+    pub(crate) async fn encode_applied(
+        self,
+        message: impl Message + 'static,
+    ) -> Result<Bytes, CallError> {
+        let bytes = message.encoded_len();
+        if bytes <= COVERED_BYTES {
+            return frame_pooled(&self.context.resources.pool, &message);
+        }
+        let mut charge = self.account.empty(Use::Reserved);
+        charge.resize(answer_bytes(bytes));
+        Box::pin(self.encode_charged(charge, bytes, message)).await
     }
-    let mut charge = account.empty(Use::Reserved);
-    charge.resize(answer_bytes(bytes));
-    Box::pin(encode_charged(context, charge, bytes, message)).await
-}
 
-async fn encode_charged<M: Message + 'static>(
-    context: &Arc<Context>,
-    charge: Charge,
-    bytes: usize,
-    message: M,
-) -> Result<Bytes, CallError> {
-    let client = charge.account().client().clone();
-    let encode = move |context: &Context| {
-        Ok(charge.into_response(frame_pooled(&context.components.pool, &message)?))
-    };
-    if bytes <= FEW_BYTES {
-        return encode(context);
+    async fn encode_charged(
+        self,
+        charge: Charge,
+        bytes: usize,
+        message: impl Message + 'static,
+    ) -> Result<Bytes, CallError> {
+        let encode = move |pool: &_| Ok(charge.into_response(frame_pooled(pool, &message)?));
+        if bytes <= FEW_BYTES {
+            return encode(&self.context.resources.pool);
+        }
+        let slot = self.context.turns.read(self.account.client(), Size::Large { bytes }).await?;
+        let pool = self.context.resources.pool.clone();
+        self.context.run_with_slot(slot, move || encode(&pool)).await?
     }
-    let slot = context.turns.read(&client, Size::Large { bytes }).await?;
-    run_with_slot(context, slot, encode).await
 }
 
 /// Memory for a response: the data read, and the encoded bytes.
@@ -392,11 +359,6 @@ pub(crate) fn answer_bytes(encoded_bytes: usize) -> usize {
     encoded_bytes.saturating_mul(2)
 }
 
-async fn run_with_slot<T: Send + 'static>(
-    context: &Arc<Context>,
-    slot: Turn,
-    work: impl FnOnce(&Context) -> Result<T, CallError> + Send + 'static,
-) -> Result<T, CallError> {
-    let shared = context.clone();
-    context.run_with_slot(slot, move || work(&shared)).await?
+fn is_over_allowance(error: &RangeError) -> bool {
+    matches!(error, RangeError::Store(ReadError::MemoryLimit))
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use prost::Message;
 
+use super::reads::Reads;
 use crate::api::errors::CallError;
 use crate::api::grpc::context::{Context, Permit, Permitted};
 use crate::api::grpc::wire::decode::decode;
@@ -35,7 +36,13 @@ impl<'a> Call<'a> {
 
     /// The context with the permit, for handlers that do several things.
     pub(crate) fn permitted(&self) -> Permitted {
-        Permitted::new(self.context, &self.permit, self.account())
+        let account = self.account().clone();
+        Permitted { context: self.context.clone(), permit: self.permit.clone(), account }
+    }
+
+    /// Runs the reads of this call.
+    pub(crate) fn reads(&self) -> Reads<'a> {
+        Reads { context: self.context, account: self.account() }
     }
 
     /// Decodes the request, then makes the checks that all calls have in common.

@@ -15,10 +15,7 @@ const PASSWORD_BARRIER_TIME_MAX: Duration = Duration::from_millis(500);
 
 impl Context {
     pub(super) fn checker(&self) -> Checker<'_> {
-        Checker {
-            reader: self.components.member.0.reader(),
-            authenticator: &self.components.authenticator,
-        }
+        Checker { reader: self.member.0.reader(), authenticator: &self.authenticator }
     }
 }
 

@@ -13,6 +13,7 @@ use kvorum_proto::errors::EtcdError;
 
 use super::permit::Permit;
 use super::shared::Context;
+use crate::api::components::Telemetry;
 use crate::api::errors::CallError;
 use crate::limits::alerts::Limit;
 use crate::telemetry::traces::{self, Trace};
@@ -25,15 +26,15 @@ const REQUEST_OVERHEAD_BYTES: usize = 18;
 
 impl Context {
     /// A view of the newest keys applied here, for a request that is still permitted.
-    pub(in super::super) fn view(&self, permit: &Permit) -> Result<View, CallError> {
+    pub(crate) fn view(&self, permit: &Permit) -> Result<View, CallError> {
         // The view comes first: the rules are then not older than its keys.
-        let view = self.components.member.0.reader().store().view();
+        let view = self.member.0.reader().store().view();
         permit.confirm(self)?;
         Ok(view)
     }
 
     /// Proposes a request whose reply has few values or none.
-    pub(in super::super) async fn propose(
+    pub(crate) async fn propose(
         &self,
         permit: &Permit,
         kind: CommandKind,
@@ -47,13 +48,13 @@ impl Context {
     }
 
     /// Proposes a request, encoded as the client sent it. The caller reads the values of the reply.
-    pub(in super::super) async fn propose_deferred(
+    pub(crate) async fn propose_deferred(
         &self,
         permit: &Permit,
         kind: CommandKind,
         request: Bytes,
     ) -> Result<PartialReply, CallError> {
-        if self.components.relay.is_armed() {
+        if self.relay.is_armed() {
             return Box::pin(self.propose_anywhere(permit, kind, request)).await;
         }
         self.propose_here(permit, kind, request).await
@@ -98,32 +99,27 @@ impl Context {
         request: Bytes,
     ) -> Result<PartialReply, CallError> {
         let bytes = request.len().saturating_add(REQUEST_OVERHEAD_BYTES);
-        if bytes > self.components.config.clients.limits.max_request_bytes {
+        if bytes > self.config.clients.limits.max_request_bytes {
             return Err(EtcdError::RequestTooLarge.into());
         }
-        let (events, since) = (&self.components.metrics.events, Instant::now());
-        let _pending = events.propose();
-        let _write =
-            self.components.busy_poll.as_ref().map(|busy_poll| busy_poll.begin_write(since));
-        let outcome = match self.components.tracer.as_ref().and_then(|_| traces::current()) {
-            None => {
-                self.components
-                    .member
-                    .0
-                    .propose_deferred(permit.sender(), kind, request, None)
-                    .await
-            }
+        let Telemetry { metrics, tracer, doctor, .. } = &self.telemetry;
+        let since = Instant::now();
+        let _pending = metrics.events.propose();
+        let _write = self.resources.busy_poll.as_ref().map(|polling| polling.begin_write(since));
+        let outcome = match tracer.as_ref().and_then(|_| traces::current()) {
+            None => self.member.0.propose_deferred(permit.sender(), kind, request, None).await,
+            // Boxed, to keep the tasks of other writes small.
             Some(trace) => Box::pin(self.propose_traced(&trace, permit, kind, request)).await,
         };
-        self.components.metrics.operations.requests.count_proposed(kind, since, outcome.is_ok());
+        metrics.operations.requests.count_proposed(kind, since, outcome.is_ok());
         if outcome.is_err() {
-            events.proposals_failed.increment();
+            metrics.events.proposals_failed.increment();
         }
         if matches!(outcome, Err(ProposeError::TooManyRequests)) {
-            self.components.metrics.limits.reached(Limit::Proposals, || "all");
+            metrics.limits.reached(Limit::Proposals, || "all");
         }
         if let Err(ProposeError::Command(CommandError::QuotaExceeded(excess))) = &outcome {
-            self.components.doctor.observe_excess(excess);
+            doctor.observe_excess(excess);
         }
         Ok(outcome?)
     }
@@ -136,7 +132,7 @@ impl Context {
         request: Bytes,
     ) -> Result<PartialReply, ProposeError> {
         let (began, milestones) = (SystemTime::now(), Arc::<MilestoneRecorder>::default());
-        let member = &self.components.member.0;
+        let member = &self.member.0;
         let outcome =
             member.propose_deferred(permit.sender(), kind, request, Some(milestones.clone())).await;
         trace.add_write(began, milestones.read());

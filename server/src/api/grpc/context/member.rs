@@ -17,7 +17,6 @@ use kvorum_types::{KeyRange, LeaseId, MemberId};
 use tokio::sync::watch;
 
 use super::permit::Permit;
-use super::public::PublicState;
 use crate::config::MemberConfig;
 use crate::limits::leases;
 use crate::tasks::corruption;
@@ -28,10 +27,6 @@ pub(crate) struct GuardedMember(pub(super) CoreMember);
 
 /// Facts that anybody may know, and health checks.
 impl GuardedMember {
-    pub(super) fn state(&self) -> PublicState<'_> {
-        PublicState::new(self.0.reader())
-    }
-
     pub(crate) fn status(&self) -> Status {
         self.0.status()
     }

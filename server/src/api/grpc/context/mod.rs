@@ -47,7 +47,7 @@ pub(super) use self::relayed::Relayed;
 pub(crate) use self::shared::Context;
 pub(super) use self::shared::{CLIENT_API_VERSION, requires_leader};
 pub(super) use self::store_reads::must_wait;
-pub(super) use self::watches::WatchStream;
+pub(super) use self::watches::{Owner, WatchStream};
 
 #[cfg(test)]
 mod tests;

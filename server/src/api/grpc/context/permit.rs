@@ -68,7 +68,8 @@ pub(crate) struct Requester {
 impl Requester {
     /// The client of a call of `method`, which needs `access`.
     pub(crate) fn new(
-        (method, access): (&'static str, Access),
+        method: &'static str,
+        access: Access,
         headers: &HeaderMap,
         caller: &Caller,
     ) -> Requester {

@@ -1,6 +1,5 @@
 //! A context together with a permit, for handlers that do several things for one request.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,34 +15,13 @@ use crate::limits::memory::Account;
 /// The context of one permitted request.
 #[derive(Clone)]
 pub(crate) struct Permitted {
-    context: Arc<Context>,
-    permit: Permit,
-    account: Account,
-}
-
-impl Deref for Permitted {
-    type Target = Arc<Context>;
-
-    fn deref(&self) -> &Arc<Context> {
-        &self.context
-    }
+    pub(crate) context: Arc<Context>,
+    pub(crate) permit: Permit,
+    /// The account of the request's connection.
+    pub(crate) account: Account,
 }
 
 impl Permitted {
-    pub(crate) fn new(context: &Arc<Context>, permit: &Permit, account: &Account) -> Permitted {
-        Permitted { context: context.clone(), permit: permit.clone(), account: account.clone() }
-    }
-
-    /// The account of the request's connection.
-    pub(crate) fn account(&self) -> &Account {
-        &self.account
-    }
-
-    /// The permit, for everything that asks for one.
-    pub(crate) fn permit(&self) -> &Permit {
-        &self.permit
-    }
-
     /// A view of the newest keys applied here.
     pub(crate) fn view(&self) -> Result<View, CallError> {
         self.context.view(&self.permit)

@@ -4,26 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_machine::{Alarm, AuthReader, MachineReader, Member};
-use kvorum_mvcc::{DefragmentationStatus, Sizes, StoreReader, UnpausedMaintenance};
+use kvorum_mvcc::{DefragmentationStatus, Sizes, UnpausedMaintenance};
 use kvorum_types::MemberId;
 
 /// The last published state, without keys and leases.
 #[derive(Clone, Copy)]
-pub(crate) struct PublicState<'a>(&'a MachineReader);
-
-/// Statistics of the store, and the throttling of its maintenance.
-#[derive(Clone, Copy)]
-pub(crate) struct StoreStats<'a>(&'a StoreReader);
+pub(crate) struct PublicState<'a>(pub(super) &'a MachineReader);
 
 impl<'a> PublicState<'a> {
-    pub(super) fn new(reader: &'a MachineReader) -> PublicState<'a> {
-        PublicState(reader)
-    }
-
-    pub(crate) fn store(self) -> StoreStats<'a> {
-        StoreStats(self.0.store())
-    }
-
     /// Users, roles and permissions. Their handlers confirm the permit before they answer.
     pub(crate) fn auth(self) -> &'a AuthReader {
         self.0.auth()
@@ -61,29 +49,27 @@ impl<'a> PublicState<'a> {
         self.0.downgrade()
     }
 
-    /// The cluster's feature level.
-    pub(crate) fn level(self) -> u32 {
+    /// The cluster version.
+    pub(crate) fn cluster_version(self) -> u32 {
         self.0.level()
     }
-}
 
-impl StoreStats<'_> {
     pub(crate) fn revision(self) -> i64 {
-        self.0.revision()
+        self.0.store().revision()
     }
 
     /// The progress of the running defragmentation. None if there is none.
     pub(crate) fn defragmentation(self) -> Option<DefragmentationStatus> {
-        self.0.defragmentation()
+        self.0.store().defragmentation()
     }
 
     /// Makes maintenance run without pauses until the result is dropped.
     pub(crate) fn unpause(self) -> UnpausedMaintenance {
-        self.0.unpause()
+        self.0.store().unpause()
     }
 
     /// True once the store has dropped what a compaction to this revision made due.
     pub(crate) fn is_reclaimed_up_to(self, revision: i64) -> bool {
-        self.0.is_reclaimed_up_to(revision)
+        self.0.store().is_reclaimed_up_to(revision)
     }
 }

@@ -92,21 +92,23 @@ struct AnyResponse {
 impl Context {
     /// The phase of the migration, as far as this member has applied it.
     pub(crate) fn phase(&self) -> Phase {
-        match self.components.relay.is_armed() {
-            true => phase_of(self.components.member.0.reader()),
+        match self.relay.is_armed() {
+            true => phase_of(self.member.0.reader()),
             false => Phase::default(),
         }
     }
 
     /// True if this member passes requests on to an etcd, or is about to.
     pub(crate) fn has_upstream(&self) -> bool {
-        !matches!(self.components.relay.upstream(), UpstreamSlot::Missing)
+        !matches!(self.relay.upstream(), UpstreamSlot::Missing)
     }
 
     /// Passes a client's request on, and returns the etcd's response. None: this member answers it.
-    pub(in super::super) async fn relay(
+    pub(crate) async fn relay(
         &self,
-        (path, access, relayed): (&'static str, Access, Relayed),
+        path: &'static str,
+        access: Access,
+        relayed: Relayed,
         origin: Origin<'_>,
         request: &Bytes,
     ) -> Result<Option<Bytes>, CallError> {
@@ -127,7 +129,7 @@ impl Context {
         let origin = if path == AUTHENTICATE { Origin::Nobody } else { origin };
         let response = self.forward(Forward { origin, path, access, class, request }).await?;
         if let (Some(_), Class::Once, UpstreamSlot::Ready(upstream)) =
-            (&response, class, self.components.relay.upstream())
+            (&response, class, self.relay.upstream())
             && path.starts_with("/etcdserverpb.Auth/")
         {
             // After an error the next poll reads them.
@@ -174,7 +176,7 @@ impl Context {
     }
 
     /// Renews a lease at the etcd, and returns its TTL. None: this member renews it.
-    pub(in super::super) async fn renew_upstream(
+    pub(crate) async fn renew_upstream(
         &self,
         permit: &Permit,
         id: LeaseId,
@@ -255,8 +257,7 @@ impl Context {
             let phase = self.phase();
             if must_wait(phase) {
                 let is_over = |state: &MachineReader| !must_wait(phase_of(state));
-                let resumed =
-                    timeout_at(deadline, wait_until(&self.components.member.0, is_over)).await;
+                let resumed = timeout_at(deadline, wait_until(&self.member.0, is_over)).await;
                 if !resumed.map_err(|_| EtcdError::Timeout)? {
                     return Err(EtcdError::Stopped.into());
                 }
@@ -266,7 +267,7 @@ impl Context {
             if !phase.is_replaying {
                 return Ok(None);
             }
-            let error = match self.components.relay.upstream() {
+            let error = match self.relay.upstream() {
                 UpstreamSlot::Missing => return Err(self.note_missing_upstream()),
                 UpstreamSlot::Pending => CallError::NoUpstream,
                 UpstreamSlot::Ready(upstream) => match ask(upstream).await {
@@ -285,9 +286,7 @@ impl Context {
 
     /// Waits until the applied state meets a condition. False if that takes too long.
     async fn catch_up(&self, is_met: impl Fn(&MachineReader) -> bool) -> bool {
-        timeout(CATCH_UP_TIME_MAX, wait_until(&self.components.member.0, is_met))
-            .await
-            .unwrap_or(false)
+        timeout(CATCH_UP_TIME_MAX, wait_until(&self.member.0, is_met)).await.unwrap_or(false)
     }
 
     /// True if an alarm refuses writes that is not one of a phase.
@@ -297,7 +296,7 @@ impl Context {
     }
 
     fn note_missing_upstream(&self) -> CallError {
-        if let Some(suppressed) = self.components.warnings.pass("no upstream") {
+        if let Some(suppressed) = self.telemetry.warnings.pass("no upstream") {
             warn!(
                 member = %self.member_id,
                 suppressed,

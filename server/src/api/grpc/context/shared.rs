@@ -1,10 +1,11 @@
 //! The rules that all client calls have in common: which of them this member may answer, what
 //! must be known before a read, and which error a client gets.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::{HeaderMap, HeaderName};
-use kvorum_consensus::{FatalError, Leadership};
+use kvorum_consensus::{Clock, FatalError, Leadership};
 use kvorum_machine::{Alarm, AlarmKind, Member, RangeError};
 use kvorum_mvcc as mvcc;
 use kvorum_mvcc::StoreError;
@@ -15,86 +16,110 @@ use kvorum_proto::wire::ResponseHeader;
 use kvorum_types::{ClusterId, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 use tracing::error;
 
 use super::member::GuardedMember;
+use super::permit::Permit;
 use super::public::PublicState;
 use super::queue_keys::QueueKeys;
 use super::shared_runs::SharedRuns;
 use super::turns::Turns;
 use super::watches::GuardedHub;
-use crate::api::components::Components;
+use crate::api::auth::Authenticator;
+use crate::api::components::{Components, Maintenance, Resources, Telemetry};
 use crate::api::errors::CallError;
+use crate::api::relay::Relay;
+use crate::config::MemberConfig;
 use crate::telemetry::metrics::Pages;
 use crate::telemetry::traces;
 
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
-pub(in super::super) const CLIENT_API_VERSION: HeaderName =
-    HeaderName::from_static("client-api-version");
+pub(crate) const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 
 /// The rules for client calls, and what the calls share.
 pub(crate) struct Context {
-    /// The components of the member, whose data is behind permits.
-    pub(crate) components: Components<GuardedMember, GuardedHub>,
+    pub(crate) config: Arc<MemberConfig>,
+    /// True for a member that joins an existing cluster.
+    pub(crate) is_joining: bool,
+    pub(crate) clock: Clock,
+    pub(crate) member: GuardedMember,
+    pub(crate) hub: GuardedHub,
+    pub(crate) authenticator: Arc<Authenticator>,
+    /// The etcd that requests go to during a live migration.
+    pub(crate) relay: Arc<Relay>,
+    pub(crate) resources: Resources,
+    pub(crate) telemetry: Telemetry,
+    maintenance: Maintenance,
     /// The `/metrics` page.
     pub(crate) pages: Pages,
-    pub(in super::super) member_id: MemberId,
+    pub(crate) member_id: MemberId,
     cluster_id: ClusterId,
     leadership: watch::Receiver<Leadership>,
     /// Runtime for work that must not end when the client cancels its call.
-    pub(in super::super) core: Handle,
+    pub(crate) core: Handle,
     /// Becomes true when the member stops accepting calls, and streams must end.
-    pub(in super::super) is_closing: watch::Receiver<bool>,
-    pub(in super::super) turns: Turns,
+    pub(crate) is_closing: watch::Receiver<bool>,
+    pub(crate) turns: Turns,
     /// Defragmentations; concurrent calls share one.
-    pub(in super::super) defragmentations: SharedRuns<Result<(), CallError>>,
+    pub(crate) defragmentations: SharedRuns<Result<(), CallError>>,
     /// Comparisons of all members' data; concurrent calls share one.
-    pub(in super::super) comparisons: SharedRuns<Option<CompareResponse>>,
+    pub(crate) comparisons: SharedRuns<Option<CompareResponse>>,
     /// Examinations of the cluster; concurrent calls share one.
-    pub(in super::super) examinations: SharedRuns<Option<ClusterView>>,
+    pub(crate) examinations: SharedRuns<Option<ClusterView>>,
     /// The queue keys of this member's calls that wait for a lock or a leadership.
-    pub(in super::super) queue_keys: QueueKeys,
+    pub(crate) queue_keys: QueueKeys,
     /// Changes with users, roles and permissions.
-    pub(in super::super) rules_changed: watch::Receiver<()>,
+    pub(crate) rules_changed: watch::Receiver<()>,
 }
 
 impl Context {
-    /// Serves the member `components`, which runs on the runtime `core`, until `is_closing` becomes true.
+    /// Serves a member until `is_closing` becomes true. Call it on the member's core thread.
     pub(crate) fn new(
         components: Components,
         pages: Pages,
-        core: Handle,
         is_closing: watch::Receiver<bool>,
     ) -> Context {
-        let status = components.member.status();
+        let Components { member, resources, telemetry, .. } = components;
+        let status = member.status();
         let (changed, rules_changed) = watch::channel(());
-        let listener = Box::new(move || changed.send_replace(()));
-        components.member.reader().auth().on_change(listener);
-        components.memory_limit.set_has_users(components.member.reader().auth().is_enabled());
-        let (clients, alerts) = (components.clients.clone(), components.metrics.limits.clone());
-        let turns = Turns::new(clients, alerts, components.member.request_timeout());
-        let components = components.guarded(GuardedMember, GuardedHub);
+        member.reader().auth().on_change(Box::new(move || changed.send_replace(())));
+        resources.memory_limit.set_has_users(member.reader().auth().is_enabled());
+        let alerts = telemetry.metrics.limits.clone();
         Context {
             member_id: status.id,
             cluster_id: status.cluster,
-            leadership: components.member.watch_status(),
-            core,
+            leadership: member.watch_status(),
+            core: Handle::current(),
             is_closing,
-            turns,
+            turns: Turns::new(resources.clients.clone(), alerts, member.request_timeout()),
             defragmentations: SharedRuns::default(),
             comparisons: SharedRuns::default(),
             examinations: SharedRuns::default(),
             queue_keys: QueueKeys::default(),
             rules_changed,
-            components,
+            config: components.config,
+            is_joining: components.is_joining,
+            clock: components.clock,
+            member: GuardedMember(member),
+            hub: GuardedHub(components.hub),
+            authenticator: components.authenticator,
+            relay: components.relay,
+            resources,
+            telemetry,
+            maintenance: components.maintenance,
             pages,
         }
     }
 
+    /// The background work on the data.
+    pub(crate) fn maintenance(&self, _: &Permit) -> &Maintenance {
+        &self.maintenance
+    }
+
     /// The last published state, without keys.
     pub(crate) fn reader(&self) -> PublicState<'_> {
-        self.components.member.state()
+        PublicState(self.member.0.reader())
     }
 
     /// The leader, as far as this member knows.
@@ -103,7 +128,7 @@ impl Context {
     }
 
     /// Finds a member by id in the applied member list.
-    pub(in super::super) fn known(&self, id: MemberId) -> Option<Member> {
+    pub(crate) fn known(&self, id: MemberId) -> Option<Member> {
         let members = self.reader().members();
         members.iter().find(|member| member.id == id).cloned()
     }
@@ -113,9 +138,7 @@ impl Context {
     pub(crate) fn is_learner(&self) -> bool {
         match self.known(self.member_id) {
             Some(own) => own.is_learner,
-            None => {
-                self.components.is_joining && !self.reader().removed().contains(&self.member_id)
-            }
+            None => self.is_joining && !self.reader().removed().contains(&self.member_id),
         }
     }
 
@@ -123,24 +146,22 @@ impl Context {
     pub(crate) fn is_observer(&self) -> bool {
         let own = self.known(self.member_id);
         let is_declared = own.as_ref().is_some_and(|own| own.is_observer);
-        is_declared
-            || (self.components.config.role.is_observer && own.is_none_or(|own| own.is_learner))
+        is_declared || (self.config.role.is_observer && own.is_none_or(|own| own.is_learner))
     }
 
     /// True if this member refuses most calls, as etcd's learners do. With autopilot, clients do not choose who is one.
     pub(crate) fn refuses_as_learner(&self) -> bool {
-        self.is_learner() && !self.is_observer() && self.components.config.role.autopilot.is_none()
+        self.is_learner() && !self.is_observer() && self.config.role.autopilot.is_none()
     }
 
     /// True while authentication is off in spite of `--root-password-file`.
     pub(crate) fn awaits_auth(&self) -> bool {
-        self.components.config.auth.root_password_file.is_some()
-            && !self.reader().auth().is_enabled()
+        self.config.auth.root_password_file.is_some() && !self.reader().auth().is_enabled()
     }
 
     /// Refuses a write that would exceed the quota.
-    pub(in super::super) async fn admit_bytes(&self, bytes: usize) -> Result<(), CallError> {
-        let space = &self.components.space;
+    pub(crate) async fn admit_bytes(&self, bytes: usize) -> Result<(), CallError> {
+        let space = &self.resources.space;
         if space.admits(self.reader().in_use_bytes(), bytes) {
             return Ok(());
         }
@@ -150,34 +171,22 @@ impl Context {
     }
 
     /// Bytes that optional work such as a backup must leave free on the disk.
-    pub(in super::super) async fn left_bytes(&self) -> Result<u64, CallError> {
-        let space = self.components.space.clone();
+    pub(crate) async fn left_bytes(&self) -> Result<u64, CallError> {
+        let space = self.resources.space.clone();
         let left_bytes = spawn_blocking(move || space.left_bytes()).await;
         Ok(left_bytes.map_err(|_| EtcdError::Stopped)?)
     }
 
     /// Runs `work` on the member's runtime. It continues when the client cancels the call.
-    pub(in super::super) async fn on_core<T, E>(
+    pub(crate) async fn on_core<T: Send + 'static, E: Into<CallError> + Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, E>> + Send + 'static,
-    ) -> Result<T, CallError>
-    where
-        T: Send + 'static,
-        E: Into<CallError> + Send + 'static,
-    {
-        match self.core.spawn(work).await {
-            Ok(done) => done.map_err(Into::into),
-            Err(ended) if ended.is_panic() => Err(self.note_panic()),
-            Err(_) => Err(EtcdError::Stopped.into()),
-        }
+    ) -> Result<T, CallError> {
+        self.core.spawn(work).await.map_err(|error| self.task_error(error))?.map_err(Into::into)
     }
 
     /// Checks that etcd makes before any handler runs. `serves_learner` is true for calls that a learner may answer.
-    pub(in super::super) fn admit(
-        &self,
-        headers: &HeaderMap,
-        serves_learner: bool,
-    ) -> Result<(), CallError> {
+    pub(crate) fn admit(&self, headers: &HeaderMap, serves_learner: bool) -> Result<(), CallError> {
         if !serves_learner && self.refuses_as_learner() {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
@@ -194,14 +203,14 @@ impl Context {
 
     /// Returns once this member's state includes every write acknowledged anywhere before the call.
     pub(crate) async fn read_barrier(&self) -> Result<(), CallError> {
-        let trace = self.components.tracer.as_ref().and_then(|_| traces::current());
+        let trace = self.telemetry.tracer.as_ref().and_then(|_| traces::current());
         let trace = trace.map(|trace| (trace, SystemTime::now()));
-        let done = self.components.member.0.read_barrier().await;
+        let done = self.member.0.read_barrier().await;
         if let Some((trace, began)) = trace {
             trace.add("read barrier", began);
         }
         if let Err(error) = &done {
-            self.components.metrics.events.count_read_failed(*error);
+            self.telemetry.metrics.events.count_read_failed(*error);
         }
         Ok(done?)
     }
@@ -216,14 +225,14 @@ impl Context {
             }
             return Ok(());
         }
-        if self.components.member.has_caught_up() {
+        if self.member.has_caught_up() {
             return Ok(());
         }
-        Ok(Box::pin(self.components.member.caught_up()).await?)
+        Ok(Box::pin(self.member.caught_up()).await?)
     }
 
     /// Fills in the header fields that the state machine does not know.
-    pub(in super::super) fn fill(&self, header: &mut Option<ResponseHeader>) {
+    pub(crate) fn fill(&self, header: &mut Option<ResponseHeader>) {
         let header = header.get_or_insert_default();
         header.cluster_id = self.cluster_id.0;
         header.member_id = self.member_id.0;
@@ -231,10 +240,20 @@ impl Context {
     }
 
     /// The header of a response at `revision`; 0 for responses without a revision.
-    pub(in super::super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
+    pub(crate) fn header(&self, revision: i64) -> Option<ResponseHeader> {
         let mut header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
         self.fill(&mut header);
         header
+    }
+
+    /// The header of a response at the newest revision that is applied here.
+    pub(crate) fn current_header(&self) -> Option<ResponseHeader> {
+        self.header(self.reader().revision())
+    }
+
+    /// The client's error for a task that has panicked, or has ended with its runtime.
+    pub(crate) fn task_error(&self, error: JoinError) -> CallError {
+        if error.is_panic() { self.note_panic() } else { EtcdError::Stopped.into() }
     }
 
     /// The client's error for a failed read. An inconsistent store also stops the member.
@@ -248,7 +267,7 @@ impl Context {
                 EtcdError::NoSpace.into()
             }
             RangeError::Store(mvcc::ReadError::File(error)) => {
-                self.components.member.fail(FatalError::Store(StoreError(error).into()));
+                self.member.fail(FatalError::Store(StoreError(error).into()));
                 EtcdError::Stopped.into()
             }
             RangeError::Store(_) => CallError::Internal,
@@ -262,8 +281,8 @@ impl Context {
 
     /// Counts and logs the panic of a handler. It costs only that call: changes of state are proposed as a whole.
     pub(crate) fn note_panic(&self) -> CallError {
-        let panic_count = self.components.metrics.calls.count_panic();
-        if let Some(suppressed) = self.components.warnings.pass("panic of a request handler") {
+        let panic_count = self.telemetry.metrics.calls.count_panic();
+        if let Some(suppressed) = self.telemetry.warnings.pass("panic of a request handler") {
             error!(
                 panic_count,
                 suppressed,
@@ -275,6 +294,6 @@ impl Context {
 }
 
 /// True if the client's `hasleader` header requires a leader.
-pub(in super::super) fn requires_leader(headers: &HeaderMap) -> bool {
+pub(crate) fn requires_leader(headers: &HeaderMap) -> bool {
     headers.get(HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use kvorum_consensus::RepairWaiter;
 use kvorum_machine::RangeError;
 use kvorum_mvcc::{MissingRecord, Read, ReadError, View};
-use kvorum_proto::errors::EtcdError;
 use kvorum_types::{KeyRange, Revision};
 use tokio::task::spawn_blocking;
 
@@ -24,7 +23,7 @@ const CHECKED_RECORDS_MAX: usize = 4096;
 
 impl Context {
     /// Reads from a view. A small read runs in the call's own task, unless it needs the disk.
-    pub(in super::super) async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         &self,
         view: View,
         is_large: bool,
@@ -38,14 +37,15 @@ impl Context {
         }
         let own = Client::default();
         let reading =
-            self.read_blocking((&own, Size::of(is_large)), (view, work), |(view, work)| work(view));
+            self.read_blocking(&own, Size::of(is_large), (view, work), |(view, work)| work(view));
         Ok(Box::pin(reading).await?.0)
     }
 
     /// Runs `work` on a blocking thread, and again after each repair that it needs. Returns its state too.
-    pub(in super::super) async fn read_blocking<S: Send + 'static, T: Send + 'static>(
+    pub(crate) async fn read_blocking<S: Send + 'static, T: Send + 'static>(
         &self,
-        (client, size): (&Client, Size),
+        client: &Client,
+        size: Size,
         mut state: S,
         work: fn(&mut S) -> Result<T, RangeError>,
     ) -> Result<(T, S), CallError> {
@@ -62,7 +62,7 @@ impl Context {
     }
 
     /// Runs `work` on a blocking thread. It continues, and keeps its slot, after its call was cancelled.
-    pub(in super::super) async fn run_with_slot<T: Send + 'static>(
+    pub(crate) async fn run_with_slot<T: Send + 'static>(
         &self,
         slot: Turn,
         work: impl FnOnce() -> T + Send + 'static,
@@ -71,18 +71,15 @@ impl Context {
             let _slot = slot;
             work()
         });
-        running.await.map_err(|error| match error.is_panic() {
-            true => self.note_panic(),
-            false => EtcdError::Stopped.into(),
-        })
+        running.await.map_err(|error| self.task_error(error))
     }
 
-    pub(in super::super) fn repair_waiter(&self) -> RepairWaiter {
-        self.components.member.0.repairs().waiter()
+    pub(crate) fn repair_waiter(&self) -> RepairWaiter {
+        self.member.0.repairs().waiter()
     }
 
     /// Waits until a read that failed with this error can be repeated, or returns the client's error.
-    pub(in super::super) async fn wait_for_repair(
+    pub(crate) async fn wait_for_repair(
         &self,
         waiter: &mut RepairWaiter,
         error: RangeError,
@@ -95,12 +92,12 @@ impl Context {
 
     /// Holds back a write for which the applier may read the records of these keys, while one of them is known to be
     /// missing. If it is lost, the write is refused: it would stop the member.
-    pub(in super::super) async fn admit_applier_reads(
+    pub(crate) async fn admit_applier_reads(
         &self,
         permit: &Permit,
         keys: Vec<KeyRange>,
     ) -> Result<(), CallError> {
-        let store = self.components.member.store(permit);
+        let store = self.member.store(permit);
         if store.damage_counts().unmended == 0 {
             return Ok(());
         }
@@ -121,6 +118,6 @@ impl Context {
 }
 
 /// True if a read has failed only because it may not wait.
-pub(in super::super) fn must_wait(error: &RangeError) -> bool {
+pub(crate) fn must_wait(error: &RangeError) -> bool {
     matches!(error, RangeError::Store(ReadError::WouldBlock | ReadError::Damaged { .. }))
 }

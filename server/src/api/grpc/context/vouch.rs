@@ -38,7 +38,7 @@ enum Probe {
 impl Context {
     /// The etcd with its users and roles. None if the cluster follows none, or this member has never reached it.
     pub(super) async fn upstream_rules(&self) -> Option<(Arc<Upstream>, Arc<Rules>)> {
-        match self.components.relay.upstream() {
+        match self.relay.upstream() {
             _ if !self.phase().is_replaying => return None,
             UpstreamSlot::Missing => return None,
             UpstreamSlot::Pending => {}
@@ -107,7 +107,7 @@ impl Context {
 
     fn certified_user(&self, origin: Origin<'_>) -> Option<Identity> {
         let Origin::Client(credentials) = origin else { return None };
-        self.components.authenticator.certified_user(credentials)
+        self.authenticator.certified_user(credentials)
     }
 
     /// Checks a caller that is known by its certificate. A denial is confirmed with fresh rules.
@@ -119,8 +119,7 @@ impl Context {
         request: &Bytes,
     ) -> Result<(), CallError> {
         let check = |rules: &Rules| match rules.is_enabled() {
-            true => access
-                .check(Some(user), rules, request, || self.components.member.0.reader().leases()),
+            true => access.check(Some(user), rules, request, || self.member.0.reader().leases()),
             false => Ok(()),
         };
         let rules = upstream.rules().expect("the caller has read them");

@@ -2,10 +2,12 @@
 
 use std::borrow::Cow;
 
+use kvorum_proto::errors::EtcdError;
 use kvorum_watch::{Create, Ended, Hub, Reply, Stream, TooManyStreams, Wake};
 
 use super::permit::Permit;
 use super::watch_meter::WatchMeter;
+use crate::api::errors::CallError;
 use crate::limits::memory::Account;
 
 /// The hub of all watchers.
@@ -15,25 +17,25 @@ pub(crate) struct GuardedHub(pub(super) Hub);
 /// A watch stream. Dropping it removes all its watchers.
 pub(crate) struct WatchStream(Stream);
 
+/// The reader of a watch stream.
+#[derive(PartialEq)]
+pub(crate) enum Owner {
+    Client,
+    /// A lock or an election, whose watchers are never refused for memory.
+    Member,
+}
+
 impl GuardedHub {
-    /// Opens a stream for a client. `wake` is called when there are replies, or when it takes requests again.
+    /// Opens a stream. `wake` is called when there are replies, or when it takes requests again.
     pub(crate) fn open(
         &self,
+        owner: Owner,
         account: &Account,
         wake: Wake,
-    ) -> Result<WatchStream, TooManyStreams> {
-        let meter = WatchMeter::new(account, true, wake.clone());
-        self.0.open_metered(wake, Box::new(meter)).map(WatchStream)
-    }
-
-    /// Opens a stream for the one watcher of a lock or an election, which is never refused for memory.
-    pub(crate) fn open_single(
-        &self,
-        account: &Account,
-        wake: Wake,
-    ) -> Result<WatchStream, TooManyStreams> {
-        let meter = WatchMeter::new(account, false, wake.clone());
-        self.0.open_metered(wake, Box::new(meter)).map(WatchStream)
+    ) -> Result<WatchStream, CallError> {
+        let meter = WatchMeter::new(account, owner == Owner::Client, wake.clone());
+        let opened = self.0.open_metered(wake, Box::new(meter));
+        opened.map(WatchStream).map_err(|TooManyStreams| CallError::TooManyWatchStreams)
     }
 }
 
@@ -57,7 +59,7 @@ impl WatchStream {
     }
 
     /// True if more requests should be read from the client. The wake callback tells when that is so again.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.0.has_room()
     }
 
@@ -70,8 +72,12 @@ impl WatchStream {
         self.0.close();
     }
 
-    /// The reason why no more replies will follow; `None` while the stream is open.
-    pub(crate) fn ended(&self) -> Option<Ended> {
-        self.0.ended()
+    /// Fails once no more replies will follow.
+    pub(crate) fn check_open(&self) -> Result<(), CallError> {
+        match self.0.ended() {
+            Some(Ended::Stopped) => Err(EtcdError::Stopped.into()),
+            Some(Ended::TooManyRequests) => Err(EtcdError::RequestTooManyRequests.into()),
+            None => Ok(()),
+        }
     }
 }

@@ -26,17 +26,18 @@ const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 pub(super) async fn admit(
     context: &Arc<Context>,
     method: &Method,
-    (headers, caller): (&HeaderMap, &Caller),
+    headers: &HeaderMap,
+    caller: &Caller,
     encoded: &Bytes,
 ) -> Result<Permit, CallError> {
-    let requester = Requester::new((method.path, method.access), headers, caller);
+    let requester = Requester::new(method.path, method.access, headers, caller);
     // While the cluster follows an etcd, the users of that one count.
     if method.takes_password
         && !context.phase().is_replaying
         && let Some(password) = Password::of(headers)
     {
         let client = || (Credentials::default(), caller.address);
-        let login = Audited::begin(context.components.audit.as_ref(), AUTHENTICATE, client);
+        let login = Audited::begin(context.telemetry.audit.as_ref(), AUTHENTICATE, client);
         login.received(|| {
             AuthenticateRequest { name: password.user.clone(), ..Default::default() }
                 .encode_to_vec()
@@ -77,7 +78,7 @@ fn check_request(
         Access::Keys(Keys::Put) => validate::put(&decode(encoded)?)?,
         Access::Keys(Keys::DeleteRange) => validate::delete_range(&decode(encoded)?)?,
         Access::Keys(Keys::Txn) => {
-            validate::txn(&decode(encoded)?, context.components.config.clients.limits.max_txn_ops)?;
+            validate::txn(&decode(encoded)?, context.config.clients.limits.max_txn_ops)?;
         }
         _ => {}
     }

@@ -3,7 +3,6 @@
 //! A panic in such a service costs only its own call: it is logged, and the client gets an internal error, even if a
 //! part of the response has been sent.
 
-use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,20 +23,16 @@ use crate::api::grpc::wire::reply::{self, ReplyBody};
 use crate::api::host_services::HostService;
 
 /// Answers a call of `service`.
-pub(super) async fn answer<B>(
+pub(super) async fn answer(
     context: &Arc<Context>,
     service: HostService,
-    request: Request<B>,
-) -> Response<ReplyBody>
-where
-    B: Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<Box<dyn Error + Send + Sync>>,
-{
+    request: Request<tonic::body::Body>,
+) -> Response<ReplyBody> {
     let timeout = match deadline::timeout(request.headers()) {
         Ok(timeout) => timeout,
         Err(error) => return reply::with_error(error),
     };
-    let calling = service.oneshot(request.map(tonic::body::Body::new));
+    let calling = service.oneshot(request);
     let answered = tokio::select! {
         biased;
         answered = AssertUnwindSafe(calling).catch_unwind() => answered,
@@ -56,7 +51,7 @@ where
 
 /// Counts and logs the panic of a service.
 fn note_panic(context: &Context) -> CallError {
-    let panic_count = context.components.metrics.calls.count_panic();
+    let panic_count = context.telemetry.metrics.calls.count_panic();
     error!(
         member = %context.member_id,
         panic_count,

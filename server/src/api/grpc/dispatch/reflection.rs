@@ -2,10 +2,9 @@
 
 use std::convert::Infallible;
 
-use bytes::Bytes;
 use http::{Request, Response};
-use http_body::Body;
 use kvorum_proto::FILE_DESCRIPTOR_SET;
+use tonic::body::Body;
 use tonic_reflection::server::Builder;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
@@ -20,8 +19,7 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 const BUILT_IN: &str = "the descriptors are part of the program";
 
-type Service =
-    BoxCloneSyncService<Request<tonic::body::Body>, Response<tonic::body::Body>, Infallible>;
+type Service = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// The reflection service for etcd's services and gRPC's own, in both versions of the protocol.
 #[derive(Clone)]
@@ -51,19 +49,12 @@ impl Reflection {
         path.starts_with("/grpc.reflection.")
     }
 
-    pub(super) async fn answer<B>(&self, request: Request<B>) -> Response<ReplyBody>
-    where
-        B: Body<Data = Bytes> + Send + 'static,
-        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-    {
+    pub(super) async fn answer(&self, request: Request<Body>) -> Response<ReplyBody> {
         // Each version answers the paths that it does not know with `Unimplemented`.
         let is_alpha = request.uri().path().starts_with("/grpc.reflection.v1alpha.");
         let service = if is_alpha { &self.v1alpha } else { &self.v1 };
-        let answered = service.clone().oneshot(request.map(tonic::body::Body::new)).await;
-        match answered {
-            Ok(response) => reply::from_tonic(response),
-            Err(never) => match never {},
-        }
+        let Ok(response) = service.clone().oneshot(request).await;
+        reply::from_tonic(response)
     }
 }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Request, Response};
-use http_body::Body;
 use parking_lot::Mutex;
 use tonic::Code;
+use tonic::body::Body as TonicBody;
 
 use super::method::{Handler, Method};
 use super::reflection::{self, Reflection};
@@ -25,7 +25,8 @@ use crate::api::grpc::context::{
 };
 use crate::api::grpc::services::{lease, watch};
 use crate::api::grpc::wire::decode::decoded_txn_bytes;
-use crate::api::grpc::wire::reply::{self, Answered, ReplyBody};
+use crate::api::grpc::wire::framing::CallBody;
+use crate::api::grpc::wire::reply::{self, Answered, Messages, ReplyBody};
 use crate::api::grpc::wire::requests::Requests;
 use crate::api::grpc::wire::{deadline, gzip, receive};
 use crate::api::host_services::HostServices;
@@ -86,7 +87,7 @@ struct CountedMethod {
 impl GrpcService {
     /// The service for clients that nothing is known about.
     pub(crate) fn new(context: Arc<Context>, host: HostServices) -> GrpcService {
-        let calls = &context.components.metrics.calls;
+        let calls = &context.telemetry.metrics.calls;
         let counted = |method: &'static Method| {
             let is_counted = method.is_counted();
             let metrics = is_counted.then(|| calls.method(method.path, method.streams()));
@@ -100,7 +101,7 @@ impl GrpcService {
 
     /// The service for the requests of `caller`.
     pub(crate) fn with_caller(&self, caller: Caller) -> GrpcService {
-        let caller = caller.with_client(self.context().components.clients.named(caller.name()));
+        let caller = caller.with_client(self.context().resources.clients.named(caller.name()));
         GrpcService { shared: self.shared.clone(), caller, user: Arc::default() }
     }
 
@@ -115,11 +116,12 @@ impl GrpcService {
     /// Lets the connection leave the share of clients that have not signed in, if a request names a user.
     pub(crate) fn note_user(&self, headers: &HeaderMap) {
         let GrpcService { shared, caller, .. } = self;
-        let (components, auth) = (&shared.context.components, shared.context.reader().auth());
-        components.memory_limit.set_has_users(auth.is_enabled());
+        let context = &shared.context;
+        let auth = context.reader().auth();
+        context.resources.memory_limit.set_has_users(auth.is_enabled());
         if caller.account.is_anonymous()
             && let Ok(Some(_)) =
-                components.authenticator.identify(&Credentials::of(headers, caller), &auth.rules())
+                context.authenticator.identify(&Credentials::of(headers, caller), &auth.rules())
         {
             caller.account.sign_in();
         }
@@ -127,12 +129,13 @@ impl GrpcService {
 
     /// The caller as the user that a request's token names. None without a valid token.
     fn as_user(&self, headers: &HeaderMap) -> Option<Caller> {
-        let (components, auth) = (&self.context().components, self.context().reader().auth());
+        let context = self.context();
+        let auth = context.reader().auth();
         let credentials = auth.is_enabled().then(|| Credentials::of(headers, &self.caller))?;
         let (token, mut last) = (credentials.token()?, self.user.lock());
         if last.as_ref().is_none_or(|last| last.token != token) {
-            let user = components.authenticator.identify(&credentials, &auth.rules()).ok()??;
-            let client = components.clients.named(format!("user {}", user.name()));
+            let user = context.authenticator.identify(&credentials, &auth.rules()).ok()??;
+            let client = context.resources.clients.named(format!("user {}", user.name()));
             *last = Some(User { token: token.to_vec(), caller: self.caller.with_client(client) });
         }
         last.as_ref().map(|last| last.caller.clone())
@@ -144,24 +147,29 @@ impl GrpcService {
     /// Dropping the future cancels the call; commands that it has proposed may still be applied.
     pub(crate) async fn call<B>(&self, request: Request<B>) -> Response<ReplyBody>
     where
-        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B: CallBody,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
         let GrpcService { shared, caller, .. } = self;
         let (head, body) = request.into_parts();
         self.note_user(&head.headers);
+        // Services built with tonic are not in the table, and reach no data.
         if Reflection::takes(head.uri.path()) {
-            let answer = shared.reflection.answer(Request::from_parts(head, body));
+            let answer = shared.reflection.answer(Request::from_parts(head, TonicBody::new(body)));
             return Box::pin(charged(&caller.account, reflection::CALL_BYTES, answer)).await;
         }
         if let Some(service) = shared.host.find(head.uri.path()) {
-            let answer = host::answer(&shared.context, service, Request::from_parts(head, body));
+            let answer = host::answer(
+                &shared.context,
+                service,
+                Request::from_parts(head, TonicBody::new(body)),
+            );
             return Box::pin(charged(&caller.account, STREAM_BYTES, answer)).await;
         }
+        // Fair admission counts by user where there is one, and otherwise by address.
         let user = self.as_user(&head.headers);
         let caller = user.as_ref().unwrap_or(caller);
-        let answered =
-            AssertUnwindSafe(shared.call(head.uri.path(), (&head.headers, caller), body));
+        let answered = AssertUnwindSafe(shared.call(head.uri.path(), &head.headers, caller, body));
         let answered = answered.catch_unwind().await;
         let answered = answered.unwrap_or_else(|_| Err(shared.context.note_panic()));
         match answered {
@@ -190,76 +198,82 @@ async fn charged(
 }
 
 impl Shared {
-    async fn call<B>(
+    /// Finds the method, and answers its call within a trace.
+    async fn call(
         &self,
         path: &str,
-        (headers, caller): (&HeaderMap, &Caller),
-        body: B,
-    ) -> Result<Response<ReplyBody>, CallError>
-    where
-        B: Body<Data = Bytes> + Send + Unpin + 'static,
-    {
+        headers: &HeaderMap,
+        caller: &Caller,
+        body: impl CallBody,
+    ) -> Result<Response<ReplyBody>, CallError> {
+        let context = &self.context;
         let timeout = deadline::timeout(headers)?;
         let found = self.methods.iter().find(|counted| counted.method.path == path);
         let counted = found.ok_or_else(|| table::unknown(path))?;
-        let tracer = self.context.components.tracer.as_ref();
-        match tracer.and_then(|tracer| tracer.begin(counted.method.path, headers)) {
-            None => self.answer(counted, (headers, caller), body, timeout).await,
-            Some(trace) => {
-                // Boxed, to keep the tasks of other calls small.
-                let call = Box::pin(self.answer(counted, (headers, caller), body, timeout));
-                let answered = trace.follow(call).await;
-                trace.end(answered.as_ref().err().map_or(Code::Ok, CallError::code));
-                answered
-            }
-        }
+        let method = counted.method;
+        let call = &IncomingCall { context, method, counted, headers, caller };
+        let tracer = context.telemetry.tracer.as_ref();
+        let Some(trace) = tracer.and_then(|tracer| tracer.begin(method.path, headers)) else {
+            return call.answer(body, timeout).await;
+        };
+        // Boxed, to keep the tasks of other calls small.
+        let answered = trace.follow(Box::pin(call.answer(body, timeout))).await;
+        trace.end(answered.as_ref().err().map_or(Code::Ok, CallError::code));
+        answered
     }
+}
 
-    async fn answer<B>(
+/// A call whose headers have arrived, on its way to its handler.
+struct IncomingCall<'a> {
+    context: &'a Arc<Context>,
+    method: &'static Method,
+    counted: &'a CountedMethod,
+    headers: &'a HeaderMap,
+    caller: &'a Caller,
+}
+
+impl<'a> IncomingCall<'a> {
+    /// Answers the call until its deadline, and records it in the metrics and the audit log.
+    async fn answer(
         &self,
-        counted: &CountedMethod,
-        (headers, caller): (&HeaderMap, &Caller),
-        body: B,
+        body: impl CallBody,
         timeout: Option<Duration>,
-    ) -> Result<Response<ReplyBody>, CallError>
-    where
-        B: Body<Data = Bytes> + Send + Unpin + 'static,
-    {
-        let path = counted.method.path;
-        let open = counted.begin_call(&self.context.components.metrics, headers);
-        self.context.components.clients.count_call(caller.account.client(), open.since());
+    ) -> Result<Response<ReplyBody>, CallError> {
+        let IncomingCall { context, method, counted, headers, caller } = *self;
+        let telemetry = &context.telemetry;
+        let open = counted.begin_call(&telemetry.metrics, headers);
+        context.resources.clients.count_call(caller.account.client(), open.since());
         let client = || (Credentials::of(headers, caller), caller.address);
-        let audited =
-            Audited::begin(self.context.components.audit.as_ref(), counted.method.path, client);
+        let audited = Audited::begin(telemetry.audit.as_ref(), method.path, client);
         let answered = tokio::select! {
             biased;
-            answered = self.dispatch(counted, (headers, caller), body, (&open, &audited)) => answered,
+            answered = self.dispatch(body, &open, &audited) => answered,
             () = deadline::passed(timeout) => Err(CallError::DeadlineExceeded),
         };
         audited.end(answered.as_ref().err());
         match answered {
             Ok(Answered::One(message)) => {
                 let took = open.took();
-                self.context.components.slow_requests.call(path, took, message.len());
+                telemetry.slow_requests.call(method.path, took, message.len());
                 caller.account.client().count_bytes(message.len());
                 if counted.is_kv {
-                    self.context.components.doctor.observe_call(took);
+                    telemetry.doctor.observe_call(took);
                 }
                 open.answered(&message);
                 let mut response = reply::with_message(message);
-                if path == table::STATUS {
-                    response
-                        .headers_mut()
-                        .insert(VERSION_HEADER, HeaderValue::from_static(VERSIONS.kvorum));
+                if method.path == table::STATUS {
+                    let version = HeaderValue::from_static(VERSIONS.kvorum);
+                    response.headers_mut().insert(VERSION_HEADER, version);
                 }
                 Ok(response)
             }
+            // A stream is counted when it ends.
             Ok(Answered::Many(messages)) => {
                 Ok(reply::with_messages(Box::pin(open.messages(messages, CallError::code))))
             }
             Err(error) => {
-                if let Some(limit) = admission::uncounted_limit(counted.method, &error) {
-                    self.context.components.metrics.limits.count(limit);
+                if let Some(limit) = admission::uncounted_limit(method, &error) {
+                    telemetry.metrics.limits.count(limit);
                 }
                 open.failed(error.code());
                 Err(error)
@@ -267,105 +281,79 @@ impl Shared {
         }
     }
 
-    async fn dispatch<B>(
+    /// Runs the handler. Rare steps are boxed, to keep the tasks of other calls small.
+    async fn dispatch(
         &self,
-        counted: &CountedMethod,
-        (headers, caller): (&HeaderMap, &Caller),
-        body: B,
-        records: (&OpenCall, &Audited),
-    ) -> Result<Answered, CallError>
-    where
-        B: Body<Data = Bytes> + Send + Unpin + 'static,
-    {
-        let (context, method) = (&self.context, counted.method);
+        body: impl CallBody,
+        open: &OpenCall,
+        audited: &Audited,
+    ) -> Result<Answered, CallError> {
+        let IncomingCall { context, method, headers, caller, .. } = *self;
         if starting::must_wait(context, headers, method.serves_learner) {
-            // Boxed, to keep the tasks of other calls small.
             Box::pin(starting::wait(context)).await?;
         }
         if context.awaits_auth() {
             return Box::pin(starting::answer_before_auth(context, method.path)).await;
         }
-        let requester = || Requester::new((method.path, method.access), headers, caller);
         let account = &caller.account;
-        match &method.handler {
+        let start_stream = match &method.handler {
             Handler::Unary(handler) => {
-                let message = self.receive(method, (headers, caller), body, records).await?;
-                if context.components.relay.is_armed() && method.relayed != Relayed::Never {
-                    let relaying =
-                        self.relay(method, (headers, caller), &message.encoded, records.1);
-                    if let Some(response) = Box::pin(relaying).await? {
-                        return Ok(Answered::One(response));
-                    }
+                let message = self.receive(body, open, audited).await?;
+                // During a live migration the etcd checks the permission, and answers.
+                if context.relay.is_armed()
+                    && method.relayed != Relayed::Never
+                    && let Some(response) = Box::pin(self.relay(&message.encoded, audited)).await?
+                {
+                    return Ok(Answered::One(response));
                 }
-                let call = self.permit(method, (headers, caller), message, records.1).await?;
+                let call = self.permit(message, audited).await?;
                 let answered = handler.answer(call).await?;
                 if method.is_listing
                     && let Answered::One(response) = &answered
                 {
                     account.admit_response(response.len())?;
                 }
-                Ok(answered)
+                return Ok(answered);
             }
             Handler::ResponseStream(handler) => {
-                let message = self.receive(method, (headers, caller), body, records).await?;
-                let call = self.permit(method, (headers, caller), message, records.1).await?;
+                let message = self.receive(body, open, audited).await?;
+                let call = self.permit(message, audited).await?;
                 let charge = account.lasting(STREAM_BYTES + call.encoded.len() * REQUEST_COPIES)?;
-                Ok(Answered::stream(handler(call).await?, charge))
+                return Ok(self.stream(handler(call).await?, charge));
             }
-            Handler::Watch => {
-                let charge = account.lasting(STREAM_BYTES)?;
-                let requests = self.requests(counted, (headers, account), body);
-                Ok(Answered::stream(
-                    watch::watch(context.clone(), headers, requests, requester())?,
-                    charge,
-                ))
-            }
-            Handler::LeaseKeepAlive => {
-                let charge = account.lasting(STREAM_BYTES)?;
-                let requests = self.requests(counted, (headers, account), body);
-                Ok(Answered::stream(
-                    lease::keep_alive(context.clone(), headers, requests, requester())?,
-                    charge,
-                ))
-            }
-        }
+            Handler::Watch => watch::watch,
+            Handler::LeaseKeepAlive => lease::keep_alive,
+        };
+        // The client streams its requests, and the handler gets a permit for each.
+        let charge = account.lasting(STREAM_BYTES)?;
+        let bytes_max = context.config.clients.limits.message_bytes_max();
+        let requests = Requests::new(body, headers, bytes_max, account)
+            .counted(self.counted.metrics.as_ref(), &context.resources.traffic);
+        let requester = Requester::new(method.path, method.access, headers, caller);
+        Ok(self.stream(start_stream(context.clone(), headers, requests, requester)?, charge))
     }
 
-    /// The requests of a call that streams them.
-    fn requests<B>(
-        &self,
-        counted: &CountedMethod,
-        (headers, account): (&HeaderMap, &Account),
-        body: B,
-    ) -> Requests<B>
-    where
-        B: Body<Data = Bytes> + Unpin,
-    {
-        let components = &self.context.components;
-        let requests = Requests::new(
-            body,
-            headers,
-            components.config.clients.limits.message_bytes_max(),
-            account,
-        );
-        requests.counted(counted.metrics.as_ref(), &components.traffic)
+    /// The response of a streaming call, which holds `charge` until it ends. A panic ends only this stream.
+    fn stream(&self, messages: Messages, charge: Charge) -> Answered {
+        let context = self.context.clone();
+        Answered::Many(Box::pin(AssertUnwindSafe(messages).catch_unwind().map(move |polled| {
+            let _held = &charge;
+            polled.unwrap_or_else(|_| Err(context.note_panic()))
+        })))
     }
 
     /// Receives the only request message of a call.
-    async fn receive<B>(
+    async fn receive(
         &self,
-        method: &'static Method,
-        (headers, caller): (&HeaderMap, &Caller),
-        body: B,
-        (open, audited): (&OpenCall, &Audited),
-    ) -> Result<Received, CallError>
-    where
-        B: Body<Data = Bytes> + Unpin,
-    {
-        let context = &self.context;
-        context.components.traffic.note();
-        let bytes_max = context.components.config.clients.limits.message_bytes_max();
+        body: impl CallBody,
+        open: &OpenCall,
+        audited: &Audited,
+    ) -> Result<Received, CallError> {
+        let IncomingCall { context, method, headers, caller, .. } = *self;
+        context.resources.traffic.note();
+        let bytes_max = context.config.clients.limits.message_bytes_max();
         let encoded = receive::message(body, headers, bytes_max, &caller.account).await?;
+        // A transaction of tiny operations takes far more memory decoded than encoded.
         let is_txn = method.access == Access::Keys(Keys::Txn);
         let decoded = match is_txn.then(|| decoded_txn_bytes(&encoded)) {
             Some(bytes) if bytes > 2 * COVERED_BYTES => {
@@ -379,17 +367,13 @@ impl Shared {
         Ok(Received { encoded, decoded })
     }
 
-    /// Passes a request on to the etcd that the cluster follows, and returns its response. None: this member answers.
-    async fn relay(
-        &self,
-        method: &'static Method,
-        (headers, caller): (&HeaderMap, &Caller),
-        encoded: &Bytes,
-        audited: &Audited,
-    ) -> Result<Option<Bytes>, CallError> {
+    /// Passes a request on to the etcd of a live migration, and returns its response. None: this member answers.
+    async fn relay(&self, encoded: &Bytes, audited: &Audited) -> Result<Option<Bytes>, CallError> {
+        let IncomingCall { context, method, headers, caller, .. } = *self;
         let credentials = Credentials::of(headers, caller);
-        let route = (method.path, method.access, method.relayed);
-        let relayed = self.context.relay(route, Origin::Client(&credentials), encoded).await;
+        let from = Origin::Client(&credentials);
+        let relayed =
+            context.relay(method.path, method.access, method.relayed, from, encoded).await;
         let Some(response) = relayed.transpose() else { return Ok(None) };
         // The etcd decides. The line of a request that it refuses tells the denial by its error.
         audited.permitted(|| None);
@@ -404,20 +388,13 @@ impl Shared {
     }
 
     /// Checks that the client may send a request.
-    async fn permit<'a>(
-        &'a self,
-        method: &'static Method,
-        (headers, caller): (&'a HeaderMap, &'a Caller),
-        Received { encoded, decoded }: Received,
-        audited: &Audited,
-    ) -> Result<Call<'a>, CallError> {
-        let context = &self.context;
+    async fn permit(&self, message: Received, audited: &Audited) -> Result<Call<'a>, CallError> {
+        let IncomingCall { context, method, headers, caller, .. } = *self;
+        let Received { encoded, decoded } = message;
         let permit = match Permit::while_open(context) {
             Some(permit) => permit,
             // Boxed, to keep the tasks small where authentication is off.
-            None => {
-                Box::pin(admission::admit(context, method, (headers, caller), &encoded)).await?
-            }
+            None => Box::pin(admission::admit(context, method, headers, caller, &encoded)).await?,
         };
         audited.permitted(|| permit.user());
         let serves_learner = method.serves_learner;

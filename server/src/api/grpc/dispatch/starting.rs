@@ -20,15 +20,15 @@ use crate::api::grpc::wire::reply::{self, Answered, ReplyBody};
 /// The longest wait of a call without a deadline. Clients repeat a call that has timed out.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The wait of a call at a member that joins by autopilot. It paces the retries of a client with no other endpoint.
+/// The wait of a call at a member that joins by autopilot. It throttles the retries of a client with no other endpoint.
 pub(crate) const JOIN_WAIT: Duration = Duration::from_millis(100);
 
 /// A call that requires a leader waits for an election timeout divided by this, counted from the loss of the last one.
-const ELECTION_PART: u32 = 4;
+const ELECTION_WAIT_DIVISOR: u32 = 4;
 
 /// True if a call has to wait until the member has caught up, or has a new leader.
 pub(super) fn must_wait(context: &Context, headers: &HeaderMap, serves_learner: bool) -> bool {
-    if context.components.member.has_caught_up() {
+    if context.member.has_caught_up() {
         return requires_leader(headers) && election_time_left(context).is_some();
     }
     requires_leader(headers) || (!serves_learner && (is_unlisted(context) || is_newcomer(context)))
@@ -40,9 +40,8 @@ fn is_unlisted(context: &Context) -> bool {
 
 /// True for a member with autopilot that has no vote. A replacement is listed as a voter before its vote counts.
 fn is_newcomer(context: &Context) -> bool {
-    let components = &context.components;
-    components.config.role.autopilot.is_some()
-        && (context.is_learner() || (components.is_joining && !components.member.has_vote()))
+    context.config.role.autopilot.is_some()
+        && (context.is_learner() || (context.is_joining && !context.member.has_vote()))
 }
 
 /// The response of a member that still asks its peers to join.
@@ -57,29 +56,28 @@ pub(super) async fn answer_before_auth(
 ) -> Result<Answered, CallError> {
     if path == table::VIEW {
         let reason = "the member waits for a quorum that enables authentication, as --root-password-file asks";
-        return doctor::waiting(&context.components.config.name, reason.to_owned())
-            .map(Answered::One);
+        return doctor::waiting(&context.config.name, reason.to_owned()).map(Answered::One);
     }
     tokio::time::sleep(JOIN_WAIT).await;
     Err(CallError::Joining)
 }
 
 fn election_time_left(context: &Context) -> Option<Duration> {
-    let time_max = context.components.config.raft.election_timeout / ELECTION_PART;
-    time_max.checked_sub(context.components.member.leaderless_time()?)
+    let time_max = context.config.raft.election_timeout / ELECTION_WAIT_DIVISOR;
+    time_max.checked_sub(context.member.leaderless_time()?)
 }
 
 /// Waits until the member has caught up, and an election that has just begun is over.
 pub(super) async fn wait(context: &Context) -> Result<(), CallError> {
     if let Some(time_left) = election_time_left(context) {
-        let mut leadership = context.components.member.watch_status();
+        let mut leadership = context.member.watch_status();
         drop(
             tokio::time::timeout(time_left, leadership.wait_for(|now| now.leader.is_some())).await,
         );
     }
     let catching_up = async {
         loop {
-            match context.components.member.caught_up().await {
+            match context.member.caught_up().await {
                 Err(ReadBarrierError::Timeout) => {}
                 done => return Ok(done?),
             }

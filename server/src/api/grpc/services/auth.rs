@@ -43,7 +43,7 @@ pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthStatusRequest {} = call.accept()?;
     let rules = newest_rules(&call).await?;
     let (enabled, auth_revision) = (rules.is_enabled(), rules.revision());
-    frame(&AuthStatusResponse { header: header(&call), enabled, auth_revision })
+    frame(&AuthStatusResponse { header: call.context.current_header(), enabled, auth_revision })
 }
 
 pub(crate) async fn enable(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -54,12 +54,12 @@ pub(crate) async fn enable(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn disable(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthDisableRequest {} = call.accept()?;
-    if call.context.components.config.auth.root_password_file.is_some() {
+    if call.context.config.auth.root_password_file.is_some() {
         return Err(EtcdError::InvalidAuthMgmt.into());
     }
     let header = if newest_rules(&call).await?.is_untouched() {
         // There is nothing to disable, and older members do not know the command.
-        header(&call)
+        call.context.current_header()
     } else {
         change(&call, Change::Disable(AuthDisable {})).await?
     };
@@ -71,7 +71,7 @@ pub(crate) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthenticateRequest { name: user, password: secret } = call.accept()?;
     let password = Password { user, secret };
     let context = call.context;
-    let authenticator = &context.components.authenticator;
+    let authenticator = &context.authenticator;
     for _ in 0..CHECKS_MAX {
         let rules = newest_rules(&call).await?;
         if !rules.is_enabled() {
@@ -95,7 +95,7 @@ pub(crate) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
             NotIssued::VerifyOnly => CallError::VerifyOnlyKey,
             NotIssued::NoKey => EtcdError::AuthNotEnabled.into(),
         })?;
-        return frame(&AuthenticateResponse { header: header(&call), token });
+        return frame(&AuthenticateResponse { header: call.context.current_header(), token });
     }
     Err(EtcdError::AuthOldRevision.into())
 }
@@ -105,7 +105,7 @@ async fn token_rules(call: &Call<'_>) -> Result<Arc<Rules>, CallError> {
     let context = call.context;
     let auth = context.reader().auth();
     let rules = auth.rules();
-    if rules.token_key().is_some() || !context.components.authenticator.needs_token_key() {
+    if rules.token_key().is_some() || !context.authenticator.needs_token_key() {
         return Ok(rules);
     }
     let key = spawn_blocking(new_token_key).await.map_err(|_| EtcdError::Stopped)?;
@@ -132,14 +132,14 @@ pub(crate) async fn get_user(call: Call<'_>) -> Result<Bytes, CallError> {
     let rules = permitted_rules(&call).await?;
     let user = rules.user(&name).ok_or(EtcdError::UserNotFound)?;
     let roles = user.roles().iter().map(|role| role.as_ref().to_owned()).collect();
-    frame(&AuthUserGetResponse { header: header(&call), roles })
+    frame(&AuthUserGetResponse { header: call.context.current_header(), roles })
 }
 
 pub(crate) async fn list_users(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthUserListRequest {} = call.accept()?;
     let rules = permitted_rules(&call).await?;
     let users = rules.users().map(|(name, _)| name.to_owned()).collect();
-    frame(&AuthUserListResponse { header: header(&call), users })
+    frame(&AuthUserListResponse { header: call.context.current_header(), users })
 }
 
 pub(crate) async fn delete_user(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -187,7 +187,7 @@ pub(crate) async fn get_role(call: Call<'_>) -> Result<Bytes, CallError> {
     let all = [Granted::new(Access::ReadWrite, "", &b"\0"[..])];
     let permissions = if role == ROOT { &all[..] } else { permissions };
     let perm = permissions.iter().map(to_proto).collect();
-    frame(&AuthRoleGetResponse { header: header(&call), perm })
+    frame(&AuthRoleGetResponse { header: call.context.current_header(), perm })
 }
 
 fn to_proto(permission: &Granted) -> Permission {
@@ -202,7 +202,7 @@ pub(crate) async fn list_roles(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthRoleListRequest {} = call.accept()?;
     let rules = permitted_rules(&call).await?;
     let roles = rules.roles().map(|(name, _)| name.to_owned()).collect();
-    frame(&AuthRoleListResponse { header: header(&call), roles })
+    frame(&AuthRoleListResponse { header: call.context.current_header(), roles })
 }
 
 pub(crate) async fn delete_role(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -231,7 +231,7 @@ pub(crate) async fn revoke_permission(call: Call<'_>) -> Result<Bytes, CallError
 }
 
 async fn hash(call: &Call<'_>, password: String) -> Result<Vec<u8>, CallError> {
-    let passwords = &call.context.components.authenticator.passwords;
+    let passwords = &call.context.authenticator.passwords;
     let hashed = passwords.hash(call.caller.address, password).await;
     hashed.map_err(|PasswordTooLong| CallError::PasswordTooLong)
 }
@@ -249,15 +249,11 @@ async fn permitted_rules(call: &Call<'_>) -> Result<Arc<Rules>, CallError> {
     Ok(rules)
 }
 
-fn header(call: &Call<'_>) -> Option<ResponseHeader> {
-    call.context.header(call.context.reader().store().revision())
-}
-
 /// Changes the rules for the client. Returns the header of the response.
 async fn change(call: &Call<'_>, change: Change) -> Result<Option<ResponseHeader>, CallError> {
     let request = AuthChange { change: Some(change) }.encode_to_vec();
     match call.context.propose(&call.permit, CommandKind::Auth, request.into()).await? {
-        Reply::Auth => Ok(header(call)),
+        Reply::Auth => Ok(call.context.current_header()),
         _ => Err(CallError::Internal),
     }
 }

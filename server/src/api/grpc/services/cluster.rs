@@ -65,9 +65,9 @@ pub(crate) async fn promote(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     let promoted = change(&call, MemberChange::Promote { id: MemberId(id) }).await;
     match &promoted {
-        Ok(_) => context.components.metrics.operations.promoted.increment(),
+        Ok(_) => context.telemetry.metrics.operations.promoted.increment(),
         Err(error) => {
-            context.components.metrics.operations.count_promotion_failed(&error.to_string())
+            context.telemetry.metrics.operations.count_promotion_failed(&error.to_string())
         }
     }
     frame(&MemberPromoteResponse { header: context.header(0), members: promoted? })
@@ -92,13 +92,13 @@ pub(crate) async fn list(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Changes the members; returns the new list.
 async fn change(call: &Call<'_>, change: MemberChange) -> Result<Vec<Member>, CallError> {
     let context = call.context;
-    let rules = context.components.config.raft.membership;
+    let rules = context.config.raft.membership;
     let learners_max = match context.phase().is_replaying {
         true => rules.max_learners.max(FOLLOWING_LEARNERS_MAX),
         false => rules.max_learners,
     };
     let rules = Reconfiguration { strict: rules.strict_reconfig_check, learners_max };
-    let (member, permit) = (context.components.member.clone(), call.permit.clone());
+    let (member, permit) = (context.member.clone(), call.permit.clone());
     let changing = async move { member.change_members(&permit, change, rules).await };
     let changed = context.on_core(changing).await;
     Ok(changed?.iter().map(to_proto).collect())

@@ -16,15 +16,17 @@ use crate::limits::memory::Account;
 /// Time limit for a message to arrive.
 pub(crate) const RECEIVE_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// The body of a request, which its call may hold for as long as it runs.
+pub(crate) trait CallBody: Body<Data = Bytes> + Send + Unpin + 'static {}
+
+impl<B: Body<Data = Bytes> + Send + Unpin + 'static> CallBody for B {}
+
 /// The next non-empty data of the stream. `None`: the stream has ended.
-pub(crate) fn poll_data<B>(
-    body: &mut B,
+pub(crate) fn poll_data(
+    body: &mut (impl Body<Data = Bytes> + Unpin),
     account: &Account,
     cx: &mut Context<'_>,
-) -> Poll<Result<Option<Bytes>, CallError>>
-where
-    B: Body<Data = Bytes> + Unpin,
-{
+) -> Poll<Result<Option<Bytes>, CallError>> {
     while !body.is_end_stream() {
         match ready!(Pin::new(&mut *body).poll_frame(cx)) {
             None => break,

@@ -3,7 +3,6 @@
 pub(crate) mod deadline;
 pub(crate) mod decode;
 pub(crate) mod framing;
-pub(crate) mod fuzz;
 pub(crate) mod gzip;
 pub(crate) mod prefix;
 pub(crate) mod receive;

@@ -22,15 +22,12 @@ use crate::limits::memory::{Account, COVERED_BYTES};
 const END_TIME_MAX: Duration = Duration::from_millis(10);
 
 /// Receives the only message of a call, of at most `bytes_max` bytes, and the end of the stream if it comes at once.
-pub(crate) async fn message<B>(
-    body: B,
+pub(crate) async fn message(
+    body: impl Body<Data = Bytes> + Unpin,
     headers: &HeaderMap,
     bytes_max: usize,
     account: &Account,
-) -> Result<Bytes, CallError>
-where
-    B: Body<Data = Bytes> + Unpin,
-{
+) -> Result<Bytes, CallError> {
     let prefix = Prefix { headers, bytes_max };
     within(RECEIVE_TIME_MAX, receive(body, &prefix, account)).await
 }
@@ -43,11 +40,13 @@ async fn within(
     timeout(time_max, receiving).await.unwrap_or(Err(CallError::DeadlineExceeded))
 }
 
-async fn receive<B>(mut body: B, prefix: &Prefix<'_>, account: &Account) -> Result<Bytes, CallError>
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    let first = next_data(&mut body, account).await?.ok_or(MessageError::Missing)?;
+async fn receive(
+    mut body: impl Body<Data = Bytes> + Unpin,
+    prefix: &Prefix<'_>,
+    account: &Account,
+) -> Result<Bytes, CallError> {
+    let first = poll_fn(|cx| poll_data(&mut body, account, cx)).await?;
+    let first = first.ok_or(MessageError::Missing)?;
     let is_short = first.len() <= COVERED_BYTES && first.first() != Some(&COMPRESSED);
     let message = if is_short && prefix.announced_end(&first)? == Some(first.len()) {
         first.slice(PREFIX_BYTES..)
@@ -55,44 +54,26 @@ where
         // Boxed, because it would make every call's task larger.
         Box::pin(join(first, &mut body, prefix, account)).await?
     };
-    // Boxed for the same reason.
-    if !body.is_end_stream() && Box::pin(is_followed(&mut body, account)).await? {
-        return Err(MessageError::Second.into());
+    if !body.is_end_stream() {
+        let next = poll_fn(|cx| poll_data(&mut body, account, cx));
+        // Boxed for the same reason.
+        if Box::pin(timeout(END_TIME_MAX, next)).await.unwrap_or(Ok(None))?.is_some() {
+            return Err(MessageError::Second.into());
+        }
     }
     Ok(message)
 }
 
 /// Receives the message that begins with `first`.
-async fn join<B>(
+async fn join(
     first: Bytes,
-    body: &mut B,
+    body: &mut (impl Body<Data = Bytes> + Unpin),
     prefix: &Prefix<'_>,
     account: &Account,
-) -> Result<Bytes, CallError>
-where
-    B: Body<Data = Bytes> + Unpin,
-{
+) -> Result<Bytes, CallError> {
     let mut requests = Requests::new(body, prefix.headers, prefix.bytes_max, account).after(first);
     let message = poll_fn(|cx| requests.poll_next(cx)).await?.ok_or(MessageError::Missing)?;
     if requests.has_rest() { Err(MessageError::Second.into()) } else { Ok(message) }
-}
-
-/// True if more data follows within [`END_TIME_MAX`].
-async fn is_followed<B>(body: &mut B, account: &Account) -> Result<bool, CallError>
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    match timeout(END_TIME_MAX, next_data(body, account)).await {
-        Ok(data) => Ok(data?.is_some()),
-        Err(_) => Ok(false),
-    }
-}
-
-async fn next_data<B>(body: &mut B, account: &Account) -> Result<Option<Bytes>, CallError>
-where
-    B: Body<Data = Bytes> + Unpin,
-{
-    poll_fn(|cx| poll_data(body, account, cx)).await
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt::Write;
+use std::mem::take;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -56,7 +57,7 @@ pub(crate) struct ReplyBody {
     gzip: Option<Account>,
 }
 
-/// The framed messages of one call, as they become ready.
+/// The framed messages of one call, as they become ready. It is not polled again after an error or its end.
 pub(crate) type Messages = Pin<Box<dyn Stream<Item = Result<Bytes, CallError>> + Send>>;
 
 /// Successful response of a call.
@@ -65,15 +66,6 @@ pub(crate) enum Answered {
     One(Bytes),
     /// Framed messages, or the chunks of one, as they become ready.
     Many(Messages),
-}
-
-impl Answered {
-    /// The messages of a streaming call, which keeps `charge` until it ends.
-    pub(crate) fn stream(messages: Messages, charge: Charge) -> Answered {
-        Answered::Many(Box::pin(messages.inspect(move |_| {
-            let _kept = &charge;
-        })))
-    }
 }
 
 #[derive(Default)]
@@ -280,47 +272,34 @@ impl Body for ReplyBody {
             let compress = |account: &Account| Some(account.hold(gzip::deflate(&framed)?));
             Frame::data(gzip.as_ref().and_then(compress).unwrap_or(framed))
         };
-        let (frame, next) = match std::mem::take(content) {
+        // A stream returns early with each chunk. What passes this `match` is the last frame of its content.
+        let (frame, next) = match content {
             Content::Nothing => return Poll::Ready(None),
-            Content::Message(framed) => (pack(framed), Content::Success),
-            Content::Success => (success(), Content::Nothing),
-            Content::Plain(bytes) => (Frame::data(bytes), Content::Nothing),
-            Content::Streamed(mut chunks) => match chunks.as_mut().poll_next(cx) {
-                Poll::Ready(Some(chunk)) => (Frame::data(chunk), Content::Streamed(chunks)),
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => {
-                    *content = Content::Streamed(chunks);
-                    return Poll::Pending;
-                }
+            Content::Message(framed) => (Some(pack(take(framed))), Content::Success),
+            Content::Success => (Some(success()), Content::Nothing),
+            Content::Plain(bytes) => (Some(Frame::data(take(bytes))), Content::Nothing),
+            Content::Streamed(chunks) => match ready!(chunks.as_mut().poll_next(cx)) {
+                Some(chunk) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
+                None => (None, Content::Nothing),
             },
-            Content::Messages(mut messages, mut splitter) => loop {
+            Content::Messages(messages, splitter) => loop {
                 if let Some(chunk) = splitter.next() {
-                    break (pack(chunk), Content::Messages(messages, splitter));
+                    return Poll::Ready(Some(Ok(pack(chunk))));
                 }
-                match messages.as_mut().poll_next(cx) {
-                    Poll::Ready(Some(Ok(framed))) => splitter.rest = framed,
-                    Poll::Ready(Some(Err(error))) => break (failure(error), Content::Nothing),
-                    Poll::Ready(None) => break (success(), Content::Nothing),
-                    Poll::Pending => {
-                        *content = Content::Messages(messages, splitter);
-                        return Poll::Pending;
-                    }
+                match ready!(messages.as_mut().poll_next(cx)) {
+                    Some(Ok(framed)) => splitter.rest = framed,
+                    Some(Err(error)) => break (Some(failure(error)), Content::Nothing),
+                    None => break (Some(success()), Content::Nothing),
                 }
             },
-            Content::Tonic(mut body, mut kept) => {
-                match poll_tonic(&mut body, kept.as_deref_mut(), cx) {
-                    Poll::Ready(Some(Ok(frame))) => (frame, Content::Tonic(body, kept)),
-                    Poll::Ready(Some(Err(status))) => (failure(status), Content::Nothing),
-                    Poll::Ready(None) => return Poll::Ready(None),
-                    Poll::Pending => {
-                        *content = Content::Tonic(body, kept);
-                        return Poll::Pending;
-                    }
-                }
-            }
+            Content::Tonic(body, kept) => match ready!(poll_tonic(body, kept.as_deref_mut(), cx)) {
+                Some(Ok(frame)) => return Poll::Ready(Some(Ok(frame))),
+                Some(Err(status)) => (Some(failure(status)), Content::Nothing),
+                None => (None, Content::Nothing),
+            },
         };
         *content = next;
-        Poll::Ready(Some(Ok(frame)))
+        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -57,7 +57,7 @@ pub(super) fn answer(
 /// The members that answer this one, and how many log entries each lacks. A follower knows that of others from their
 /// last reports, so under load they seem to lack what has come since.
 fn state(context: &Context, access: ConsoleAccess) -> Value {
-    let member = &context.components.member;
+    let member = &context.member;
     let (status, reachable) = (member.status(), member.reachable());
     let members: Vec<Value> = context
         .reader()

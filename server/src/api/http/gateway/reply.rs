@@ -17,7 +17,7 @@ use crate::api::grpc::ReplyBody;
 use crate::limits::memory::Use;
 
 /// Approximate size of a chunk of a long response.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// Header with the content type of the gRPC response, which etcd's gateway passes on.
@@ -25,7 +25,7 @@ const GRPC_CONTENT_TYPE: HeaderName = HeaderName::from_static("grpc-metadata-con
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// The response of a call that failed.
-pub(super) fn error(status: &Status) -> Response<ReplyBody> {
+pub(crate) fn error(status: &Status) -> Response<ReplyBody> {
     let mut response = respond(ReplyBody::plain(error_json(status, Escapes::None)));
     *response.status_mut() = http_status(status.code());
     if status.code() == Code::Unauthenticated
@@ -51,7 +51,7 @@ pub(super) async fn one(
     responses.next().await.transpose()?;
     let mut writer = JsonWriter::new(encoded, message.clone(), Escapes::None);
     let mut json = String::new();
-    let is_done = writer.write(&mut json, PIECE_BYTES).map_err(malformed)?;
+    let is_done = writer.write(&mut json, CHUNK_BYTES).map_err(malformed)?;
     let body = if is_done { ReplyBody::plain(json) } else { in_chunks(json, writer) };
     let mut response = respond(body);
     response.headers_mut().insert(GRPC_CONTENT_TYPE, GRPC);
@@ -66,7 +66,7 @@ fn in_chunks(first: String, writer: JsonWriter) -> ReplyBody {
         }
         let mut json = String::new();
         // Its client notices that a malformed message ends too early.
-        writer.write(&mut json, PIECE_BYTES).ok()?;
+        writer.write(&mut json, CHUNK_BYTES).ok()?;
         (!json.is_empty()).then(|| (Bytes::from(json), (None, writer)))
     });
     ReplyBody::streamed(Box::pin(chunks))
@@ -121,14 +121,14 @@ impl Results {
         let mut json = std::mem::take(before).to_owned();
         let mut charge = self.responses.account().empty(Use::Reserved);
         loop {
-            let bytes_max = json.len() + PIECE_BYTES;
+            let bytes_max = json.len() + CHUNK_BYTES;
             if writer.write(&mut json, bytes_max)? {
                 json.push_str("}\n");
                 self.writing = None;
                 break;
             }
             // The text doubles its capacity when it grows.
-            if charge.try_grow(2 * (json.len() + PIECE_BYTES)).is_err() {
+            if charge.try_grow(2 * (json.len() + CHUNK_BYTES)).is_err() {
                 break;
             }
         }

@@ -14,6 +14,7 @@ use tonic::Status;
 
 use super::decode::decode;
 use super::values::{Values, invalid};
+use crate::api::grpc::CallBody;
 
 /// The body of a gRPC request: framed messages.
 pub(super) enum Requests {
@@ -40,14 +41,11 @@ pub(super) struct RequestError {
 
 impl Requests {
     /// Translates each value of a body to a message of the given type, until one fails.
-    pub(super) fn many<B>(
-        values: Values<B>,
+    pub(super) fn many(
+        values: Values<impl CallBody>,
         message: &'static MessageDescriptor,
         failure: Arc<Failure>,
-    ) -> Requests
-    where
-        B: Body<Data = Bytes> + Send + Unpin + 'static,
-    {
+    ) -> Requests {
         let reading = (values, failure, true);
         Requests::Many(Box::pin(stream::unfold(reading, move |state| async move {
             let (mut values, failure, is_first) = state;

@@ -182,7 +182,7 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
 
 /// The maximum length of a JSON value on this member.
 pub(super) fn value_bytes_max(context: &Context) -> usize {
-    let message_bytes_max = context.components.config.clients.limits.message_bytes_max();
+    let message_bytes_max = context.config.clients.limits.message_bytes_max();
     message_bytes_max.saturating_mul(JSON_PER_MESSAGE_MAX).min(JSON_BYTES_MAX)
 }
 

@@ -89,7 +89,7 @@ async fn cpu_profile(query: &Query<'_>) -> Response<ReplyBody> {
 
 async fn heap_profile(context: &Context) -> Response<ReplyBody> {
     let unavailable = |text: String| refused(StatusCode::SERVICE_UNAVAILABLE, text);
-    let Some(memory) = context.components.memory.clone() else {
+    let Some(memory) = context.resources.memory.clone() else {
         return unavailable("the program that embeds this member owns the allocator".to_owned());
     };
     let taken = spawn_blocking(move || {

@@ -10,7 +10,7 @@ use crate::api::grpc::wire::reply::frame;
 /// Starts a pass of the scrubber, or tells how far the last requested one is.
 pub(crate) async fn check(call: Call<'_>) -> Result<Bytes, CallError> {
     let CheckDiskRequest { start } = call.accept()?;
-    let scrubber = &call.context.components.scrubber;
+    let scrubber = &call.context.maintenance(&call.permit).scrubber;
     if start {
         scrubber.request();
     }

@@ -23,7 +23,7 @@ use crate::doctor::describe_settings;
 /// Judges the cluster as this member sees it.
 pub(crate) async fn diagnose(call: Call<'_>) -> Result<Bytes, CallError> {
     let DiagnoseRequest {} = call.accept()?;
-    let endpoint = call.context.components.config.name.clone();
+    let endpoint = call.context.config.name.clone();
     let reply = Reply::View(examine(call.context).await?);
     frame(&kvorum_policy::doctor::diagnose(&[Answer { endpoint, reply }]).to_proto())
 }
@@ -31,7 +31,7 @@ pub(crate) async fn diagnose(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn view(call: Call<'_>) -> Result<Bytes, CallError> {
     let ViewRequest {} = call.accept()?;
     let view = examine(call.context).await?.encode_to_vec();
-    let name = call.context.components.config.name.clone();
+    let name = call.context.config.name.clone();
     frame(&ViewResponse { name, state: Some(State::View(view.into())) })
 }
 
@@ -51,7 +51,7 @@ pub(crate) async fn details(call: Call<'_>) -> Result<Bytes, CallError> {
         Ok(page) => String::from_utf8_lossy(&page.plain).into_owned(),
         Err(error) => format!("# {error}"),
     };
-    let settings = describe_settings(&call.context.components.config);
+    let settings = describe_settings(&call.context.config);
     #[cfg(feature = "cli")]
     let warnings = crate::telemetry::logging::recent_warnings();
     #[cfg(not(feature = "cli"))]
@@ -61,7 +61,7 @@ pub(crate) async fn details(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn activity(call: Call<'_>) -> Result<Bytes, CallError> {
     let ActivityRequest {} = call.accept()?;
-    frame(&call.context.components.doctor.activity())
+    frame(&call.context.telemetry.doctor.activity())
 }
 
 /// Concurrent calls share one examination.
@@ -70,7 +70,7 @@ async fn examine(context: &Arc<Context>) -> Result<ClusterView, CallError> {
     let examining = context.examinations.join(async move {
         let alarms =
             shared.reader().alarms().iter().filter(|it| !is_migration_alarm(it)).copied().collect();
-        let doctor = shared.components.doctor.clone();
+        let doctor = shared.telemetry.doctor.clone();
         shared.core.spawn(async move { doctor.view(alarms).await }).await.ok()?
     });
     Ok(examining.await.flatten().ok_or(EtcdError::Stopped)?)

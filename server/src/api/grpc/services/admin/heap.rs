@@ -56,7 +56,7 @@ pub(crate) async fn profile(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Admits a call, and returns the memory management; an error if the embedding program owns the allocator.
 fn admit(call: &Call<'_>) -> Result<Memory, CallError> {
     call.admit()?;
-    call.context.components.memory.clone().ok_or(CallError::ForeignAllocator)
+    call.context.resources.memory.clone().ok_or(CallError::ForeignAllocator)
 }
 
 async fn change(

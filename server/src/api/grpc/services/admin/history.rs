@@ -10,7 +10,7 @@ use kvorum_proto::errors::EtcdError;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::call::reads::{self, Size};
+use crate::api::grpc::call::reads::Size;
 
 /// The most changes in a page.
 const PAGE_CHANGES_MAX: u32 = 1000;
@@ -22,11 +22,11 @@ const PAGE_BYTES_MAX: usize = 1024 * 1024;
 pub(crate) async fn revision_at(call: Call<'_>) -> Result<Bytes, CallError> {
     let RevisionAtRequest { unix_seconds, serializable } = call.decode()?;
     let view = admit(&call, serializable).await?;
-    reads::answer((call.context, call.account()), Size::of(true), move |context| {
-        let revision = context.components.timeline.revision_at(&view, unix_seconds)?;
-        Ok(RevisionAtResponse { revision })
-    })
-    .await
+    let timeline = call.context.maintenance(&call.permit).timeline.clone();
+    let find = move |_: &_| {
+        Ok(RevisionAtResponse { revision: timeline.revision_at(&view, unix_seconds)? })
+    };
+    call.reads().answer(Size::of(true), find).await
 }
 
 /// Lists one page of a key's changes.
@@ -37,7 +37,7 @@ pub(crate) async fn changes(call: Call<'_>) -> Result<Bytes, CallError> {
     }
     let view = admit(&call, request.serializable).await?;
     let work = move |_: &_, view: &View| page(view, &request);
-    reads::answer_from((call.context, call.account()), view, Size::of(true), work).await
+    call.reads().answer_from(view, Size::of(true), work).await
 }
 
 /// Makes the checks of any read, and returns the view to read from.

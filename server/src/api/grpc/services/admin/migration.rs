@@ -12,7 +12,7 @@ use crate::api::relay::{OrderKind, Refusal, UpstreamSlot};
 
 pub(crate) async fn set_upstream(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: SetUpstreamRequest = call.accept()?;
-    let relay = &call.context.components.relay;
+    let relay = &call.context.relay;
     match (call.context.phase().is_replaying, relay.upstream()) {
         (false, _) => relay.order(OrderKind::SetUpstream(request)).await?,
         (true, UpstreamSlot::Ready(upstream)) if upstream.cluster == request.cluster_id => {}
@@ -24,7 +24,7 @@ pub(crate) async fn set_upstream(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn hand_over(call: Call<'_>) -> Result<Bytes, CallError> {
     let HandOverRequest {} = call.accept()?;
     if !call.context.phase().is_replaying {
-        call.context.components.relay.order(OrderKind::HandOver).await?;
+        call.context.relay.order(OrderKind::HandOver).await?;
     }
     frame(&HandOverResponse {})
 }

@@ -18,10 +18,10 @@ use prost::Message;
 
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::call::reads::{self, Size};
+use crate::api::grpc::call::reads::Size;
 use crate::api::grpc::context::Context;
 use crate::api::grpc::wire::reply::frame;
-use crate::tasks::usage;
+use crate::tasks::usage::{self, UsageLog};
 
 /// The most folders and the most keys in a response.
 const ROWS_MAX: u32 = 10_000;
@@ -42,20 +42,21 @@ pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
     let (view, user) = (context.view(&call.permit)?, call.permit.admitted());
     // The rules are then not older than the view.
     let rules = context.reader().auth().rules();
-    let (size, shared) = (walk_size(&view, &request.prefix), context.clone());
+    let size = walk_size(&view, &request.prefix);
+    let usage_log = context.maintenance(&call.permit).usage_log.clone();
     let turn = context.turns.read(call.account().client(), size).await?;
     let measuring = context.run_with_slot(turn, move || {
         let access = match user {
             Some((user, ..)) => rules.key_access(user.claim(&rules))?,
             None => KeyAccess::ALL,
         };
-        Ok::<_, CallError>(measure_in(&shared, &view, &request, &access))
+        Ok::<_, CallError>(measure_in(&usage_log, &view, &request, &access))
     });
     frame(&measuring.await??)
 }
 
 fn measure_in(
-    context: &Context,
+    usage_log: &UsageLog,
     view: &View,
     request: &MeasureRequest,
     access: &KeyAccess<'_>,
@@ -66,7 +67,7 @@ fn measure_in(
     let may_read = |key: &[u8]| access.check_read(key, &[]).is_ok();
     let summary = usage::summarize(view, request.prefix.clone(), counter, may_read);
     let since = Some(request.since_unix_seconds).filter(|since| *since > 0);
-    let sample = since.and_then(|since| context.components.usage_log.at(since));
+    let sample = since.and_then(|since| usage_log.at(since));
     let folder = |folder: NamedUsage| {
         // A sample counts all keys.
         let sample = sample.as_ref().filter(|_| may_read_all(access, &folder.name));
@@ -93,8 +94,7 @@ pub(crate) async fn count_leases(call: Call<'_>) -> Result<Bytes, CallError> {
     }
     context.admit_read(serializable).await?;
     call.permitted().confirm()?;
-    let mut users =
-        context.components.member.leases_by_user(&call.permit, &context.components.config);
+    let mut users = context.member.leases_by_user(&call.permit, &context.config);
     if let Some((own, _)) = call.permit.user().filter(|(own, rules)| rules.check_root(own).is_err())
     {
         users.retain(|row| row.user == *own);
@@ -138,8 +138,8 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn delete_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     let DeleteQuotaRequest { prefix } = call.accept()?;
     call.context.admit_read(false).await?;
-    // A mistake must not raise the cluster's level.
-    if call.context.components.member.quotas(&call.permit).is_empty() {
+    // A mistake must not raise the cluster version.
+    if call.context.member.quotas(&call.permit).is_empty() {
         return Err(CallError::QuotaNotFound);
     }
     propose(&call, Change::Delete(prefix)).await?;
@@ -150,9 +150,8 @@ pub(crate) async fn list_quotas(call: Call<'_>) -> Result<Bytes, CallError> {
     let ListQuotasRequest {} = call.accept()?;
     let context = call.context;
     context.admit_read(false).await?;
-    let (view, quotas) =
-        (context.view(&call.permit)?, context.components.member.quotas(&call.permit));
-    reads::answer((context, call.account()), Size::of(true), move |_| {
+    let (view, quotas) = (context.view(&call.permit)?, context.member.quotas(&call.permit));
+    let list = move |_: &Context| {
         let listed = quotas.iter().map(|(prefix, limits)| QuotaUsage {
             usage: Some(usage_to_proto(usage::total(&view, prefix))),
             quota: Some(admin::Quota {
@@ -163,8 +162,8 @@ pub(crate) async fn list_quotas(call: Call<'_>) -> Result<Bytes, CallError> {
             }),
         });
         Ok(ListQuotasResponse { quotas: listed.collect() })
-    })
-    .await
+    };
+    call.reads().answer(Size::of(true), list).await
 }
 
 async fn propose(call: &Call<'_>, change: Change) -> Result<(), CallError> {

@@ -8,6 +8,7 @@ use kvorum_mvcc::{Read, View};
 use kvorum_proto::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::entry::CommandKind;
+use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::response_op::Response;
 use kvorum_proto::wire::{
     Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, ResponseHeader,
@@ -20,7 +21,6 @@ use tokio::time::sleep;
 
 use super::key_watch::KeyWatch;
 use super::queue_range::{QueueRange, linearizable_view};
-use super::relayed;
 use super::session::Session;
 use super::task::CallEnded;
 use crate::api::errors::CallError;
@@ -55,38 +55,39 @@ pub(super) enum WaitError {
 
 impl From<CallError> for WaitError {
     fn from(error: CallError) -> WaitError {
-        WaitError::Failed(relayed(error))
+        WaitError::Failed(error.relayed())
     }
 }
 
 impl Candidate {
-    /// Creates the session's key below `name`. An existing key keeps its place and its value, and nothing is written.
+    /// Begins a session, and creates its key below `name`. An existing key keeps its place and its value, and nothing is written.
     ///
     /// Earlier keys are looked up afterwards, in this member's state, so that applying the transaction needs no
     /// sorting.
     pub(super) async fn enter(
-        context: &Permitted,
-        session: Session,
+        client: &Permitted,
+        lease: i64,
         name: &[u8],
         value: Bytes,
     ) -> Result<Candidate, CallError> {
+        let session = Session::begin(client, lease).await?;
         let queue = QueueRange::below(name);
         let key = queue.key_of(session.lease);
         let get = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let put =
             PutRequest { key: key.clone(), value, lease: session.lease.0, ..PutRequest::default() };
         // Register first: an earlier call of the same lease that is cancelled now then leaves the key to this one.
-        let entry = context.queue_keys.join(key.clone());
-        let entered = txn(
-            context,
-            TxnRequest {
-                compare: vec![is_created_at(&key, 0)],
-                success: vec![operation(Request::RequestPut(put))],
-                failure: vec![operation(Request::RequestRange(get))],
-            },
-        );
-        let entered = entered.await?;
-        let found = if entered.succeeded { None } else { read_by(&entered, 0) };
+        let entry = client.context.queue_keys.join(key.clone());
+        let put = Request::RequestPut(put);
+        let entered = match if_created_at(client, &key, 0, put, Some(get)).await {
+            Ok(entered) => entered,
+            Err(error) => {
+                drop(entry);
+                session.end(client).await;
+                return Err(error);
+            }
+        };
+        let found = if entered.succeeded { None } else { read_by(&entered) };
         if entered.succeeded {
             entry.set_created();
         }
@@ -107,45 +108,45 @@ impl Candidate {
     /// this key still existed.
     pub(super) async fn wait_turn(
         &self,
-        context: &Permitted,
+        client: &Permitted,
         ended: &mut CallEnded,
     ) -> Result<Option<ResponseHeader>, WaitError> {
         // A member has applied every transaction that it has answered, so its own view is recent enough.
-        let view = context.view()?;
-        if self.is_first(context, view).await? {
+        let view = client.view()?;
+        if self.is_first(client, view).await? {
             // The client may have gone away before its turn came.
             return if ended.is_now() { Err(WaitError::CallEnded) } else { Ok(self.header) };
         }
-        let waiting = self.session.alive_while(context, self.wait(context));
+        let waiting = self.session.alive_while(client, self.wait(client));
         tokio::select! {
             biased;
             () = ended.wait() => Err(WaitError::CallEnded),
-            waited = waiting => waited.map(|revision| context.header(revision)),
+            waited = waiting => waited.map(|revision| client.context.header(revision)),
         }
     }
 
     /// True if the key still exists and is the oldest.
-    async fn is_first(&self, context: &Permitted, view: View) -> Result<bool, CallError> {
-        let own = view.state(&self.key, 0).map_err(|error| context.read_error(error))?;
+    async fn is_first(&self, client: &Permitted, view: View) -> Result<bool, CallError> {
+        let own = view.state(&self.key, 0).map_err(|error| client.context.read_error(error))?;
         if own.is_none_or(|own| own.create_revision != self.created) {
             return Ok(false);
         }
-        let before = self.queue.find_last_before(context, view, self.created).await;
+        let before = self.queue.find_last_before(client, view, self.created).await;
         before.map(|before| before.is_none())
     }
 
-    async fn wait(&self, context: &Permitted) -> Result<i64, WaitError> {
+    async fn wait(&self, client: &Permitted) -> Result<i64, WaitError> {
         let deletes = Filters { no_put: true, no_delete: false };
         loop {
-            let view = linearizable_view(context).await?;
+            let view = linearizable_view(client).await?;
             let revision = view.revision();
-            let own = view.state(&self.key, 0).map_err(|error| context.read_error(error))?;
+            let own = view.state(&self.key, 0).map_err(|error| client.context.read_error(error))?;
             if own.is_none_or(|own| own.create_revision != self.created) {
                 return Err(WaitError::Lost);
             }
-            let before = self.queue.find_last_before(context, view, self.created).await?;
+            let before = self.queue.find_last_before(client, view, self.created).await?;
             let Some(before) = before else { return Ok(revision) };
-            let key_watch = KeyWatch::open(context)?;
+            let key_watch = KeyWatch::open(client)?;
             let before = Bytes::copy_from_slice(before.key());
             for key in [before, self.key.clone()] {
                 key_watch.watch(key, Bytes::new(), revision.saturating_add(1), deletes);
@@ -158,26 +159,41 @@ impl Candidate {
     /// Changes the value of the key.
     pub(super) async fn set_value(
         &self,
-        context: &Permitted,
+        client: &Permitted,
         value: Bytes,
     ) -> Result<(), WaitError> {
         let lease = self.session.lease;
-        let put = put_if_created_at(context, &self.key, self.created, value, lease).await?;
+        let put = put_if_created_at(client, &self.key, self.created, value, lease).await?;
         if put.succeeded { Ok(()) } else { Err(WaitError::Lost) }
     }
 
+    /// Leaves the queue after a failed wait, and returns the client's error. `lost` is that for a key that is gone.
+    pub(super) async fn abort(
+        &self,
+        client: &Permitted,
+        error: WaitError,
+        lost: CallError,
+    ) -> CallError {
+        self.leave(client).await;
+        match error {
+            WaitError::Lost => lost,
+            WaitError::CallEnded => EtcdError::Canceled.into(),
+            WaitError::Failed(error) => error,
+        }
+    }
+
     /// Leaves the queue. Retries until the key is deleted, or gone with its lease.
-    pub(super) async fn leave(&self, context: &Permitted) {
-        let context = &context.as_member();
-        if self.session.end(context).await || !self.entry.should_delete() {
+    async fn leave(&self, client: &Permitted) {
+        let client = &client.as_member();
+        if self.session.end(client).await || !self.entry.should_delete() {
             return;
         }
         loop {
-            let deleted = delete_if_created_at(context, &self.key, self.created);
+            let deleted = delete_if_created_at(client, &self.key, self.created);
             let is_left = deleted.await.is_ok();
-            let member = &context.components.member;
-            let is_lease_gone = !member.has_lease(context.permit(), self.session.lease);
-            if is_left || is_lease_gone || *context.is_closing.borrow() {
+            let member = &client.context.member;
+            let is_lease_gone = !member.has_lease(&client.permit, self.session.lease);
+            if is_left || is_lease_gone || *client.context.is_closing.borrow() {
                 return;
             }
             sleep(LEAVE_RETRY_INTERVAL).await;
@@ -187,68 +203,57 @@ impl Candidate {
 
 /// Deletes a key, if it is still the one created at revision `created`.
 pub(super) async fn delete_if_created_at(
-    context: &Permitted,
+    client: &Permitted,
     key: &Bytes,
     created: i64,
 ) -> Result<TxnResponse, CallError> {
     let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
-    let request = TxnRequest {
-        compare: vec![is_created_at(key, created)],
-        success: vec![operation(Request::RequestDeleteRange(delete))],
-        failure: Vec::new(),
-    };
-    txn(context, request).await
+    if_created_at(client, key, created, Request::RequestDeleteRange(delete), None).await
 }
 
 /// Sets a key, if it is still the one created at revision `created`.
 pub(super) async fn put_if_created_at(
-    context: &Permitted,
+    client: &Permitted,
     key: &Bytes,
     created: i64,
     value: Bytes,
     lease: LeaseId,
 ) -> Result<TxnResponse, CallError> {
     let put = PutRequest { key: key.clone(), value, lease: lease.0, ..PutRequest::default() };
-    let request = TxnRequest {
-        compare: vec![is_created_at(key, created)],
-        success: vec![operation(Request::RequestPut(put))],
-        failure: Vec::new(),
-    };
-    txn(context, request).await
+    if_created_at(client, key, created, Request::RequestPut(put), None).await
 }
 
-async fn txn(context: &Permitted, request: TxnRequest) -> Result<TxnResponse, CallError> {
-    let applying = async {
-        validate::txn(&request, context.components.config.clients.limits.max_txn_ops)?;
-        match context.propose(CommandKind::Txn, request.encode_to_vec().into()).await? {
-            Reply::Txn(mut response) => {
-                context.fill(&mut response.header);
-                Ok(response)
-            }
-            _ => Err(CallError::Internal),
-        }
-    };
-    applying.await.map_err(relayed)
-}
-
-/// Compares the revision at which a key was created; 0 means that it does not exist.
-fn is_created_at(key: &Bytes, revision: i64) -> Compare {
-    Compare {
+/// Runs `then` if a key was created at this revision, where 0 means that it does not exist. Otherwise reads `or_read`.
+async fn if_created_at(
+    client: &Permitted,
+    key: &Bytes,
+    created: i64,
+    then: Request,
+    or_read: Option<RangeRequest>,
+) -> Result<TxnResponse, CallError> {
+    let compare = Compare {
         result: CompareResult::Equal.into(),
         target: CompareTarget::Create.into(),
         key: key.clone(),
         range_end: Bytes::new(),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-    }
+        target_union: Some(TargetUnion::CreateRevision(created)),
+    };
+    let operation = |request| RequestOp { request: Some(request) };
+    let failure = or_read.map(Request::RequestRange).map(operation).into_iter().collect();
+    let request = TxnRequest { compare: vec![compare], success: vec![operation(then)], failure };
+    let operations_max = client.context.config.clients.limits.max_txn_ops;
+    validate::txn(&request, operations_max).map_err(|error| CallError::from(error).relayed())?;
+    let reply = client.propose(CommandKind::Txn, request.encode_to_vec().into()).await;
+    let Reply::Txn(mut response) = reply.map_err(CallError::relayed)? else {
+        return Err(CallError::Internal.relayed());
+    };
+    client.context.fill(&mut response.header);
+    Ok(response)
 }
 
-fn operation(request: Request) -> RequestOp {
-    RequestOp { request: Some(request) }
-}
-
-/// The key-value that an operation of a transaction has read.
-fn read_by(response: &TxnResponse, operation: usize) -> Option<KeyValue> {
-    match response.responses.get(operation)?.response.as_ref()? {
+/// The key-value that the first operation of a transaction has read.
+fn read_by(response: &TxnResponse) -> Option<KeyValue> {
+    match response.responses.first()?.response.as_ref()? {
         Response::ResponseRange(range) => range.kvs.first().cloned(),
         _ => None,
     }

@@ -6,104 +6,83 @@ use kvorum_proto::api::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::KeyValue;
 use prost::Message;
 
-use super::candidate::{Candidate, WaitError, delete_if_created_at, put_if_created_at};
+use crate::api::grpc::call::Call;
+use crate::api::grpc::wire::reply::frame;
+
+use super::candidate::{Candidate, delete_if_created_at, put_if_created_at};
 use super::queue_range::QueueRange;
 use super::session::Session;
-use super::task::CallEnded;
+use super::task::{self, CallEnded};
 use crate::api::errors::CallError;
 use crate::api::grpc::context::Permitted;
 
 /// Waits for the leadership, which lasts as long as the lease.
-pub(super) async fn campaign(
-    context: Permitted,
-    request: CampaignRequest,
-    mut ended: CallEnded,
-) -> Result<CampaignResponse, CallError> {
-    let (context, CampaignRequest { name, lease, value }) = (&context, request);
-    let session = Session::begin(context, lease).await?;
-    let candidate = match Candidate::enter(context, session, &name, value.clone()).await {
-        Ok(candidate) => candidate,
-        Err(error) => {
-            session.end(context).await;
-            return Err(error);
+pub(crate) async fn campaign(call: Call<'_>) -> Result<Bytes, CallError> {
+    let CampaignRequest { name, lease, value } = call.accept()?;
+    let campaigning = |client: Permitted, mut ended: CallEnded| async move {
+        let candidate = Candidate::enter(&client, lease, &name, value.clone()).await?;
+        let waiting = async {
+            // The key of an earlier campaign keeps its position, and gets the new value.
+            if candidate.value.as_ref().is_some_and(|found| *found != value) {
+                candidate.set_value(&client, value).await?;
+            }
+            candidate.wait_turn(&client, &mut ended).await
+        };
+        if let Err(error) = waiting.await {
+            return Err(candidate.abort(&client, error, CallError::ElectionNotLeader).await);
         }
+        let lease = candidate.session.lease.0;
+        let leader = LeaderKey { name, key: candidate.key, rev: candidate.created, lease };
+        Ok(CampaignResponse { header: candidate.header, leader: Some(leader) })
     };
-    let stood = async {
-        if candidate.value.as_ref().is_some_and(|found| *found != value) {
-            candidate.set_value(context, value).await?;
-        }
-        candidate.wait_turn(context, &mut ended).await
-    };
-    match stood.await {
-        Ok(_) => Ok(CampaignResponse {
-            header: candidate.header,
-            leader: Some(LeaderKey {
-                name,
-                key: candidate.key,
-                rev: candidate.created,
-                lease: session.lease.0,
-            }),
-        }),
-        Err(error) => {
-            candidate.leave(context).await;
-            Err(match error {
-                WaitError::Lost => CallError::ElectionNotLeader,
-                WaitError::CallEnded => EtcdError::Canceled.into(),
-                WaitError::Failed(error) => error,
-            })
-        }
-    }
+    frame(&task::run(&call.permitted(), campaigning).await?)
 }
 
 /// Changes the value of the leader's key, if the caller is still the leader.
-pub(super) async fn proclaim(
-    context: &Permitted,
-    request: ProclaimRequest,
-) -> Result<ProclaimResponse, CallError> {
+pub(crate) async fn proclaim(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request: ProclaimRequest = call.accept()?;
+    let client = &call.permitted();
     let leader = request.leader.ok_or(CallError::LeaderKeyMissing)?;
-    let session = Session::begin(context, leader.lease).await?;
+    let session = Session::begin(client, leader.lease).await?;
     let LeaderKey { key, rev, .. } = leader;
-    let put = put_if_created_at(context, &key, rev, request.value, session.lease).await;
+    let put = put_if_created_at(client, &key, rev, request.value, session.lease).await;
     if !put.as_ref().is_ok_and(|put| put.succeeded) {
-        session.end(context).await;
+        session.end(client).await;
     }
     match put? {
-        put if put.succeeded => Ok(ProclaimResponse { header: put.header }),
+        put if put.succeeded => frame(&ProclaimResponse { header: put.header }),
         _ => Err(CallError::ElectionNotLeader),
     }
 }
 
 /// Resigns the leadership. Succeeds too if it is already over.
-pub(super) async fn resign(
-    context: &Permitted,
-    request: ResignRequest,
-) -> Result<ResignResponse, CallError> {
+pub(crate) async fn resign(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request: ResignRequest = call.accept()?;
+    let client = &call.permitted();
     let leader = request.leader.ok_or(CallError::LeaderKeyMissing)?;
-    let deleted = delete_if_created_at(context, &leader.key, leader.rev).await?;
-    Ok(ResignResponse { header: deleted.header })
+    let deleted = delete_if_created_at(client, &leader.key, leader.rev).await?;
+    frame(&ResignResponse { header: deleted.header })
 }
 
 /// The current leader and its value.
-pub(super) async fn leader(
-    context: &Permitted,
-    request: &LeaderRequest,
-) -> Result<LeaderResponse, CallError> {
-    let (found, revision) = QueueRange::below(&request.name).find_first(context).await?;
+pub(crate) async fn leader(call: Call<'_>) -> Result<Bytes, CallError> {
+    let request: LeaderRequest = call.accept()?;
+    let client = &call.permitted();
+    let (found, revision) = QueueRange::below(&request.name).find_first(client).await?;
     let found = found.ok_or(CallError::ElectionNoLeader)?;
-    leader_response(context, &found, revision)
+    frame(&leader_response(client, &found, revision)?)
 }
 
 /// The response for a leader's key.
 pub(super) fn leader_response(
-    context: &Permitted,
+    client: &Permitted,
     found: &KeyValue,
     revision: i64,
 ) -> Result<LeaderResponse, CallError> {
     let kv = mvccpb::KeyValue::decode(Bytes::copy_from_slice(found.encoded()));
     let kv = kv.map_err(|_| CallError::Internal)?;
-    Ok(LeaderResponse { header: context.header(revision), kv: Some(kv) })
+    Ok(LeaderResponse { header: client.context.header(revision), kv: Some(kv) })
 }

@@ -6,11 +6,10 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
-use kvorum_proto::errors::EtcdError;
-use kvorum_watch::{Create, Ended, Filters, Reply, TooManyStreams};
+use kvorum_watch::{Create, Filters, Reply};
 
 use crate::api::errors::CallError;
-use crate::api::grpc::context::{Permit, Permitted, WatchStream};
+use crate::api::grpc::context::{Owner, Permit, Permitted, WatchStream};
 
 /// Bytes of changes read from the hub at once.
 const CHUNK_BYTES_MAX: usize = 64 * 1024;
@@ -23,13 +22,12 @@ pub(super) struct KeyWatch {
 }
 
 impl KeyWatch {
-    pub(super) fn open(context: &Permitted) -> Result<KeyWatch, CallError> {
+    pub(super) fn open(client: &Permitted) -> Result<KeyWatch, CallError> {
         let woken = Arc::new(AtomicWaker::new());
         let waker = woken.clone();
-        let opened =
-            context.components.hub.open_single(context.account(), Arc::new(move || waker.wake()));
-        let stream = opened.map_err(|TooManyStreams| CallError::TooManyWatchStreams)?;
-        Ok(KeyWatch { stream, permit: context.permit().clone(), woken })
+        let wake = Arc::new(move || waker.wake());
+        let stream = client.context.hub.open(Owner::Member, &client.account, wake)?;
+        Ok(KeyWatch { stream, permit: client.permit.clone(), woken })
     }
 
     /// Watches a key, or a range if `range_end` is not empty, from `start_revision`, which must not be 0.
@@ -55,13 +53,8 @@ impl KeyWatch {
             if !replies.is_empty() {
                 return Poll::Ready(Ok(replies));
             }
-            match self.stream.ended() {
-                Some(Ended::Stopped) => Poll::Ready(Err(EtcdError::Stopped.into())),
-                Some(Ended::TooManyRequests) => {
-                    Poll::Ready(Err(EtcdError::RequestTooManyRequests.into()))
-                }
-                None => Poll::Pending,
-            }
+            self.stream.check_open()?;
+            Poll::Pending
         })
         .await
     }

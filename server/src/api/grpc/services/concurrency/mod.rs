@@ -32,52 +32,6 @@ mod queue_range;
 mod session;
 mod task;
 
-use bytes::Bytes;
-
-pub(crate) use self::observe::observe;
-use crate::api::errors::CallError;
-use crate::api::grpc::call::Call;
-use crate::api::grpc::wire::reply::frame;
-
-/// Waits for a lock.
-pub(crate) async fn lock(call: Call<'_>) -> Result<Bytes, CallError> {
-    let request = call.accept()?;
-    frame(
-        &task::run(&call.permitted(), |context, ended| lock::lock(context, request, ended)).await?,
-    )
-}
-
-pub(crate) async fn unlock(call: Call<'_>) -> Result<Bytes, CallError> {
-    let request = call.accept()?;
-    frame(&lock::unlock(&call.permitted(), request).await?)
-}
-
-/// Waits for a leadership.
-pub(crate) async fn campaign(call: Call<'_>) -> Result<Bytes, CallError> {
-    let request = call.accept()?;
-    let campaign = |context, ended| election::campaign(context, request, ended);
-    frame(&task::run(&call.permitted(), campaign).await?)
-}
-
-pub(crate) async fn proclaim(call: Call<'_>) -> Result<Bytes, CallError> {
-    let request = call.accept()?;
-    frame(&election::proclaim(&call.permitted(), request).await?)
-}
-
-pub(crate) async fn leader(call: Call<'_>) -> Result<Bytes, CallError> {
-    let request = call.accept()?;
-    frame(&election::leader(&call.permitted(), &request).await?)
-}
-
-pub(crate) async fn resign(call: Call<'_>) -> Result<Bytes, CallError> {
-    let request = call.accept()?;
-    frame(&election::resign(&call.permitted(), request).await?)
-}
-
-/// Wraps an error of an underlying service, which etcd's servers send as `Unknown`.
-fn relayed(error: CallError) -> CallError {
-    match error {
-        CallError::Relayed(_) | CallError::DataLoss(_) => error,
-        error => CallError::Relayed(Box::new(error)),
-    }
-}
+pub(crate) use election::{campaign, leader, proclaim, resign};
+pub(crate) use lock::{lock, unlock};
+pub(crate) use observe::observe;

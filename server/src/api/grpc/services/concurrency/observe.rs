@@ -11,10 +11,9 @@
 //! newest.
 
 use std::collections::VecDeque;
-use std::panic::AssertUnwindSafe;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, stream};
+use futures_util::stream;
 use kvorum_proto::api::mvccpb::event::EventType;
 use kvorum_proto::api::v3electionpb::{LeaderRequest, LeaderResponse};
 use kvorum_proto::wire::Event;
@@ -24,43 +23,29 @@ use tokio::sync::watch;
 use super::election::leader_response;
 use super::key_watch::KeyWatch;
 use super::queue_range::QueueRange;
-use super::relayed;
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
-use crate::api::grpc::call::end::CallEnd;
+use crate::api::grpc::call::end::{CallEnd, call_end};
 use crate::api::grpc::context::Permitted;
 use crate::api::grpc::wire::reply::{Messages, frame};
 
 /// Starts a call.
 pub(crate) async fn observe(call: Call<'_>) -> Result<Messages, CallError> {
     let request: LeaderRequest = call.accept()?;
-    let context = call.permitted();
-    let rules_changed = context.rules_changed.clone();
-    let end = CallEnd::watch(&context, call.headers);
+    let client = call.permitted();
+    let rules_changed = client.context.rules_changed.clone();
+    let end = call_end(call.context, call.headers);
     let queue = QueueRange::below(&request.name);
-    let observing = Observing {
-        context,
-        rules_changed,
-        queue,
-        phase: Phase::Looking,
-        found: VecDeque::new(),
-        end,
-        is_over: false,
-    };
+    let found = VecDeque::new();
+    let observing = Observing { client, rules_changed, queue, phase: Phase::Looking, found, end };
     Ok(Box::pin(stream::unfold(observing, |mut observing| async move {
-        if observing.is_over {
-            return None;
-        }
-        let next = AssertUnwindSafe(observing.next()).catch_unwind().await;
-        let next = next.unwrap_or_else(|_| Err(observing.context.note_panic()));
-        observing.is_over = next.is_err();
-        Some((next, observing))
+        Some((observing.next().await, observing))
     })))
 }
 
 /// A running call.
 struct Observing {
-    context: Permitted,
+    client: Permitted,
     /// Changes with users, roles and permissions.
     rules_changed: watch::Receiver<()>,
     queue: QueueRange,
@@ -68,7 +53,6 @@ struct Observing {
     /// Responses to send.
     found: VecDeque<LeaderResponse>,
     end: CallEnd,
-    is_over: bool,
 }
 
 enum Phase {
@@ -83,26 +67,26 @@ enum Phase {
 impl Observing {
     async fn next(&mut self) -> Result<Bytes, CallError> {
         while self.found.is_empty() {
-            let Observing { context, rules_changed, queue, phase, end, .. } = self;
+            let Observing { client, rules_changed, queue, phase, end, .. } = self;
             let replies = async {
-                context.account().wait_for_reader().await;
+                client.account.wait_for_reader().await;
                 match phase {
-                    Phase::Looking => look(context, queue).await,
+                    Phase::Looking => look(client, queue).await,
                     Phase::Vacant(key_watch) | Phase::Led(key_watch) => {
-                        Ok(Step::Replies(key_watch.next().await.map_err(relayed)?))
+                        Ok(Step::Replies(key_watch.next().await.map_err(CallError::relayed)?))
                     }
                 }
             };
             let step = tokio::select! {
                 biased;
-                error = end.wait() => return Err(error),
+                error = end => return Err(error),
                 Ok(()) = rules_changed.changed() => {
-                    context.confirm().map_err(relayed)?;
+                    client.confirm().map_err(CallError::relayed)?;
                     continue;
                 }
                 step = replies => step?,
             };
-            context.confirm().map_err(relayed)?;
+            client.confirm().map_err(CallError::relayed)?;
             match step {
                 Step::Found(found, phase) => {
                     self.found.extend(found);
@@ -112,7 +96,7 @@ impl Observing {
             }
         }
         match self.found.pop_front() {
-            Some(found) => Ok(self.context.account().hold(frame(&found)?)),
+            Some(found) => Ok(self.client.account.hold(frame(&found)?)),
             None => Err(CallError::Internal),
         }
     }
@@ -132,12 +116,12 @@ impl Observing {
                 };
                 if matches!(self.phase, Phase::Vacant(_)) {
                     let revision = kv.mod_revision();
-                    self.found.push_back(leader_response(&self.context, &kv, revision)?);
+                    self.found.push_back(leader_response(&self.client, &kv, revision)?);
                     let key = Bytes::copy_from_slice(kv.key());
-                    self.phase = Phase::Led(follow_leader(&self.context, key, revision)?);
+                    self.phase = Phase::Led(follow_leader(&self.client, key, revision)?);
                     return Ok(());
                 }
-                self.found.push_back(leader_response(&self.context, &kv, reply.revision)?);
+                self.found.push_back(leader_response(&self.client, &kv, reply.revision)?);
             }
         }
         Ok(())
@@ -150,23 +134,23 @@ enum Step {
     Replies(Vec<Reply>),
 }
 
-async fn look(context: &Permitted, queue: &QueueRange) -> Result<Step, CallError> {
-    let (found, revision) = queue.find_first(context).await?;
+async fn look(client: &Permitted, queue: &QueueRange) -> Result<Step, CallError> {
+    let (found, revision) = queue.find_first(client).await?;
     let Some(found) = found else {
-        let key_watch = KeyWatch::open(context).map_err(relayed)?;
+        let key_watch = KeyWatch::open(client).map_err(CallError::relayed)?;
         let puts = Filters { no_put: false, no_delete: true };
         let QueueRange { first, end } = queue.clone();
         key_watch.watch(first, end, revision.saturating_add(1), puts);
         return Ok(Step::Found(None, Phase::Vacant(key_watch)));
     };
     let key = Bytes::copy_from_slice(found.key());
-    let key_watch = follow_leader(context, key, revision)?;
-    Ok(Step::Found(Some(leader_response(context, &found, revision)?), Phase::Led(key_watch)))
+    let key_watch = follow_leader(client, key, revision)?;
+    Ok(Step::Found(Some(leader_response(client, &found, revision)?), Phase::Led(key_watch)))
 }
 
 /// Watches the leader's key for changes after `revision`.
-fn follow_leader(context: &Permitted, key: Bytes, revision: i64) -> Result<KeyWatch, CallError> {
-    let key_watch = KeyWatch::open(context).map_err(relayed)?;
+fn follow_leader(client: &Permitted, key: Bytes, revision: i64) -> Result<KeyWatch, CallError> {
+    let key_watch = KeyWatch::open(client).map_err(CallError::relayed)?;
     key_watch.watch(key, Bytes::new(), revision.saturating_add(1), Filters::default());
     Ok(key_watch)
 }

@@ -7,7 +7,6 @@ use kvorum_proto::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use kvorum_proto::wire::{KeyValue, RangeRequest};
 use kvorum_types::LeaseId;
 
-use super::relayed;
 use crate::api::errors::CallError;
 use crate::api::grpc::call::reads;
 use crate::api::grpc::context::Permitted;
@@ -63,49 +62,49 @@ impl QueueRange {
     /// Finds the oldest key; also returns the revision of the lookup.
     pub(super) async fn find_first(
         &self,
-        context: &Permitted,
+        client: &Permitted,
     ) -> Result<(Option<KeyValue>, i64), CallError> {
-        let (view, request) = (linearizable_view(context).await?, self.created_first());
+        let (view, request) = (linearizable_view(client).await?, self.created_first());
         let revision = view.revision();
-        let Some(first) = find_one(context, view.clone(), request).await? else {
+        let Some(first) = find_one(client, view.clone(), request).await? else {
             return Ok((None, revision));
         };
         let key = Bytes::copy_from_slice(first.key());
         let whole = RangeRequest { key, ..RangeRequest::default() };
-        Ok((find_one(context, view, whole).await?, revision))
+        Ok((find_one(client, view, whole).await?, revision))
     }
 
     /// Finds the newest key that was created before `revision`.
     pub(super) async fn find_last_before(
         &self,
-        context: &Permitted,
+        client: &Permitted,
         view: View,
         revision: i64,
     ) -> Result<Option<KeyValue>, CallError> {
-        find_one(context, view, self.created_last_before(revision)).await
+        find_one(client, view, self.created_last_before(revision)).await
     }
 }
 
 /// A view that includes every write acknowledged before the call.
-pub(super) async fn linearizable_view(context: &Permitted) -> Result<View, CallError> {
-    context.admit_read(false).await.map_err(relayed)?;
-    context.view().map_err(relayed)
+pub(super) async fn linearizable_view(client: &Permitted) -> Result<View, CallError> {
+    client.context.admit_read(false).await.map_err(CallError::relayed)?;
+    client.view().map_err(CallError::relayed)
 }
 
 async fn find_one(
-    context: &Permitted,
+    client: &Permitted,
     view: View,
     request: RangeRequest,
 ) -> Result<Option<KeyValue>, CallError> {
     let is_large = reads::is_large_range(&view, &request);
-    let account = context.account().clone();
-    let found = context.read(view, is_large, move |view| {
+    let account = client.account.clone();
+    let found = client.context.read(view, is_large, move |view| {
         // Charged without a check: a refused caller would lose its place in the queue.
         let mut charge = account.empty(Use::Reserved);
         charge.resize(reads::estimated_bytes(view, &request));
         range::range(view, &request)
     });
-    Ok(found.await.map_err(relayed)?.kvs.into_iter().next())
+    Ok(found.await.map_err(CallError::relayed)?.kvs.into_iter().next())
 }
 
 #[cfg(test)]

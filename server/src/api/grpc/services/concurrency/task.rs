@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 
-use kvorum_proto::errors::EtcdError;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -30,22 +29,18 @@ impl CallEnded {
 
 /// Runs `work` in its own task. If the call is cancelled, `work` is notified and continues.
 pub(super) async fn run<T: Send + 'static, W>(
-    context: &Permitted,
+    client: &Permitted,
     work: impl FnOnce(Permitted, CallEnded) -> W,
 ) -> Result<T, CallError>
 where
     W: Future<Output = Result<T, CallError>> + Send + 'static,
 {
-    let charge = context.account().lasting(WAITING_BYTES)?;
+    let charge = client.account.lasting(WAITING_BYTES)?;
     let (_here, ended) = oneshot::channel();
-    let working = work(context.clone(), CallEnded(ended));
+    let working = work(client.clone(), CallEnded(ended));
     let task = tokio::spawn(async move {
         let _charge = charge;
         working.await
     });
-    match task.await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => Err(context.note_panic()),
-        Err(_) => Err(EtcdError::Stopped.into()),
-    }
+    task.await.map_err(|error| client.context.task_error(error))?
 }

@@ -1,10 +1,10 @@
 //! The calls of the KV service that have one response.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum_machine::{AlarmKind, PartialReply, Reply, level, range, txn, validate};
+use kvorum_mvcc::View;
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{
@@ -19,12 +19,12 @@ use super::written;
 use crate::api::errors::CallError;
 use crate::api::grpc::call::Call;
 use crate::api::grpc::call::reads;
-use crate::api::grpc::context::{Context, Permit};
+use crate::api::grpc::context::Context;
 use crate::api::grpc::wire::reply::{Answered, frame};
 use crate::limits::memory::{Account, Charge};
 
 /// Interval at which a physical compaction is checked for completion.
-const SCRUB_INTERVAL: Duration = Duration::from_millis(10);
+const RECLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Reads keys at the newest or an older revision. As in etcd, a learner answers serializable reads.
 pub(crate) async fn range(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -32,11 +32,11 @@ pub(crate) async fn range(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     context.admit(call.headers, request.serializable)?;
     validate::range(&request)?;
-    context.components.metrics.events.ranges.increment();
+    context.telemetry.metrics.events.ranges.increment();
     let since = Instant::now();
-    let answer = read_range(context, (&call.permit, call.account()), request).await;
-    context.components.metrics.operations.count_range(since, answer.is_ok());
-    context.components.slow_requests.read(since, || format_range(&call));
+    let answer = read_range(&call, request).await;
+    context.telemetry.metrics.operations.count_range(since, answer.is_ok());
+    context.telemetry.slow_requests.read(since, || format_range(&call));
     answer
 }
 
@@ -50,106 +50,99 @@ fn format_range(call: &Call<'_>) -> String {
     )
 }
 
-async fn read_range(
-    context: &Arc<Context>,
-    (permit, account): (&Permit, &Account),
-    request: RangeRequest,
-) -> Result<Bytes, CallError> {
-    context.admit_read(request.serializable).await?;
-    let view = context.view(permit)?;
+async fn read_range(call: &Call<'_>, request: RangeRequest) -> Result<Bytes, CallError> {
+    call.context.admit_read(request.serializable).await?;
+    let view = call.context.view(&call.permit)?;
     let size = reads::size_of_range(&view, &request);
-    reads::answer_from((context, account), view, size, move |context, view| {
+    let read = move |context: &Context, view: &View| {
         let mut response = range::range(view, &request)?;
         context.fill(&mut response.header);
         Ok(response)
-    })
-    .await
+    };
+    call.reads().answer_from(view, size, read).await
 }
 
 /// Sets a key.
-pub(crate) async fn put(call: Call<'_>) -> Result<Answered, CallError> {
+pub(crate) async fn put(mut call: Call<'_>) -> Result<Answered, CallError> {
     let request: PutRequest = call.accept()?;
-    let (context, account, encoded) = (call.context, call.account(), call.encoded);
+    let context = call.context;
     validate::put(&request)?;
-    context.components.memory_limit.admit_put()?;
+    context.resources.memory_limit.admit_put()?;
+    // The applier reads the old record, which must not be damaged.
     if request.ignore_value || request.ignore_lease {
         let key = vec![KeyRange::point(request.key.clone())];
         Box::pin(context.admit_applier_reads(&call.permit, key)).await?;
     }
-    let kept_bytes =
-        reads::kept_bytes(context.components.member.store(&call.permit), [&request].into_iter());
-    let _kept = reserve(account, kept_bytes).await?;
-    context.admit_bytes(encoded.len() + kept_bytes.unwrap_or(0)).await?;
-    let reply = propose(context, (&call.permit, account), CommandKind::Put, encoded).await?;
+    let kept_bytes = reads::kept_bytes(context.member.store(&call.permit), [&request].into_iter());
+    let _kept = reserve(call.account(), kept_bytes).await?;
+    context.admit_bytes(call.encoded.len() + kept_bytes.unwrap_or(0)).await?;
+    let reply = propose(&mut call, CommandKind::Put).await?;
     let select = |reply| if let Reply::Put(response) = reply { Some(response) } else { None };
-    written::answer((context, account), reply, select).await
+    written::answer(call.reads(), reply, select).await
 }
 
 /// Deletes keys.
-pub(crate) async fn delete_range(call: Call<'_>) -> Result<Answered, CallError> {
+pub(crate) async fn delete_range(mut call: Call<'_>) -> Result<Answered, CallError> {
     let request: DeleteRangeRequest = call.accept()?;
-    let (context, account, encoded) = (call.context, call.account(), call.encoded);
+    let context = call.context;
     validate::delete_range(&request)?;
-    let bytes = reads::previous_bytes(context.components.member.store(&call.permit), &request);
-    admit_response(account, bytes).await?;
-    let reply =
-        propose(context, (&call.permit, account), CommandKind::DeleteRange, encoded).await?;
+    let bytes = reads::previous_bytes(context.member.store(&call.permit), &request);
+    admit_response(call.account(), bytes).await?;
+    let reply = propose(&mut call, CommandKind::DeleteRange).await?;
     let select =
         |reply| if let Reply::DeleteRange(response) = reply { Some(response) } else { None };
-    written::answer((context, account), reply, select).await
+    written::answer(call.reads(), reply, select).await
 }
 
 /// Runs a transaction. One that can only read leaves no entry in the log.
-pub(crate) async fn txn(call: Call<'_>) -> Result<Answered, CallError> {
+pub(crate) async fn txn(mut call: Call<'_>) -> Result<Answered, CallError> {
     let request: TxnRequest = call.accept()?;
-    let (context, account, encoded) = (call.context, call.account(), call.encoded);
-    validate::txn(&request, context.components.config.clients.limits.max_txn_ops)?;
+    let context = call.context;
+    validate::txn(&request, context.config.clients.limits.max_txn_ops)?;
     if txn::is_read_only(&request) {
         let since = Instant::now();
-        let answer = read_only_txn(context, (&call.permit, account), request).await;
-        context.components.metrics.operations.requests.count_read_only_txn(since, answer.is_ok());
+        let answer = read_only_txn(&call, request).await;
+        context.telemetry.metrics.operations.requests.count_read_only_txn(since, answer.is_ok());
         return answer.map(Answered::One);
     }
+    // A damaged record would stop the applier, so the write waits here for its repair.
     let keys = txn::records_read(&request);
     if !keys.is_empty() {
         Box::pin(context.admit_applier_reads(&call.permit, keys)).await?;
     }
+    // A put with `ignore_value` writes bytes that its request does not hold. They count too.
     let puts = txn::operations(&request).filter_map(|operation| match operation {
         Request::RequestPut(put) => Some(put),
         _ => None,
     });
-    let kept_bytes = reads::kept_bytes(context.components.member.store(&call.permit), puts);
-    let _kept = reserve(account, kept_bytes).await?;
+    let kept_bytes = reads::kept_bytes(context.member.store(&call.permit), puts);
+    let _kept = reserve(call.account(), kept_bytes).await?;
     if txn::may_put(&request) {
-        context.components.memory_limit.admit_put()?;
-        context.admit_bytes(encoded.len() + kept_bytes.unwrap_or(0)).await?;
+        context.resources.memory_limit.admit_put()?;
+        context.admit_bytes(call.encoded.len() + kept_bytes.unwrap_or(0)).await?;
         if !txn::has_put(&request) {
             admit_nested_puts(context).await?;
         }
     }
-    let level = level::of_txn(&request);
-    if level > context.reader().level() {
-        let raise = RaiseLevel { level, ..RaiseLevel::default() };
-        context
-            .propose(&call.permit, CommandKind::RaiseLevel, raise.encode_to_vec().into())
-            .await?;
+    // Older members would apply some transactions differently, so the cluster version is raised first.
+    let version = level::of_txn(&request);
+    if version > context.reader().cluster_version() {
+        let raise = RaiseLevel { level: version, ..RaiseLevel::default() }.encode_to_vec();
+        context.propose(&call.permit, CommandKind::RaiseLevel, raise.into()).await?;
     }
-    let bytes = reads::bytes_beside_writes(context.components.member.store(&call.permit), &request);
-    admit_response(account, bytes).await?;
-    let reply = propose(context, (&call.permit, account), CommandKind::Txn, encoded).await?;
+    let bytes = reads::bytes_beside_writes(context.member.store(&call.permit), &request);
+    admit_response(call.account(), bytes).await?;
+    let reply = propose(&mut call, CommandKind::Txn).await?;
     let select = |reply| if let Reply::Txn(response) = reply { Some(response) } else { None };
-    written::answer((context, account), reply, select).await
+    written::answer(call.reads(), reply, select).await
 }
 
 /// Proposes a write when it is its client's turn.
-async fn propose(
-    context: &Context,
-    (permit, account): (&Permit, &Account),
-    kind: CommandKind,
-    request: Bytes,
-) -> Result<PartialReply, CallError> {
-    let _turn = context.turns.write(account.client(), request.len()).await?;
-    context.propose_deferred(permit, kind, request).await
+async fn propose(call: &mut Call<'_>, kind: CommandKind) -> Result<PartialReply, CallError> {
+    // The call must not hold the request's memory while its response is read.
+    let request = std::mem::take(&mut call.encoded);
+    let _turn = call.context.turns.write(call.account().client(), request.len()).await?;
+    call.context.propose_deferred(&call.permit, kind, request).await
 }
 
 /// Refuses a write whose response of about this many bytes would not fit into memory now. Once it is proposed, it is
@@ -182,20 +175,16 @@ async fn admit_nested_puts(context: &Context) -> Result<(), CallError> {
     Ok(())
 }
 
-async fn read_only_txn(
-    context: &Arc<Context>,
-    (permit, account): (&Permit, &Account),
-    request: TxnRequest,
-) -> Result<Bytes, CallError> {
-    context.admit_read(txn::is_serializable(&request)).await?;
-    let view = context.view(permit)?;
+async fn read_only_txn(call: &Call<'_>, request: TxnRequest) -> Result<Bytes, CallError> {
+    call.context.admit_read(txn::is_serializable(&request)).await?;
+    let view = call.context.view(&call.permit)?;
     let size = reads::size_of_txn(&view, &request);
-    reads::answer_from((context, account), view, size, move |context, view| {
+    let read = move |context: &Context, view: &View| {
         let mut response = txn::read_only(view, &request)?;
         context.fill(&mut response.header);
         Ok(response)
-    })
-    .await
+    };
+    call.reads().answer_from(view, size, read).await
 }
 
 /// Compacts history. A physical compaction is answered once its disk space is free.
@@ -207,10 +196,10 @@ pub(crate) async fn compact(call: Call<'_>) -> Result<Bytes, CallError> {
         return Err(CallError::Internal);
     };
     if request.physical {
-        let store = context.reader().store();
+        let store = context.reader();
         let _unpaused = store.unpause();
         while !store.is_reclaimed_up_to(request.revision) {
-            sleep(SCRUB_INTERVAL).await;
+            sleep(RECLAIM_POLL_INTERVAL).await;
         }
     }
     context.fill(&mut response.header);

@@ -21,40 +21,40 @@ const CHOICES_MAX: usize = 4;
 /// Grants a lease.
 pub(crate) async fn grant(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: LeaseGrantRequest = call.accept()?;
-    let context = &call.permitted();
+    let client = &call.permitted();
     let mut response = if request.id == 0 {
-        grant_any(context, request.ttl).await?
+        grant_any(client, request.ttl).await?
     } else {
-        grant_as(context, request.id, request.ttl).await?
+        grant_as(client, request.id, request.ttl).await?
     };
-    context.fill(&mut response.header);
+    client.context.fill(&mut response.header);
     frame(&response)
 }
 
 /// Grants a lease with a random free id.
 pub(crate) async fn grant_any(
-    context: &Permitted,
+    client: &Permitted,
     ttl: i64,
 ) -> Result<LeaseGrantResponse, CallError> {
     let taken = CallError::Etcd(EtcdError::LeaseExist);
     for _ in 1..CHOICES_MAX {
-        match grant_as(context, random_id(), ttl).await {
+        match grant_as(client, random_id(), ttl).await {
             Err(error) if error == taken => {}
             granted => return granted,
         }
     }
-    grant_as(context, random_id(), ttl).await
+    grant_as(client, random_id(), ttl).await
 }
 
-async fn grant_as(context: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
-    let ttl = ttl.max(context.components.config.raft.lease_ttl_min());
+async fn grant_as(client: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
+    let ttl = ttl.max(client.context.config.raft.lease_ttl_min());
     let request = LeaseGrantRequest { id, ttl }.encode_to_vec();
-    check_limit(context)?;
-    context.components.memory_limit.admit_put()?;
-    context.admit_bytes(request.len()).await?;
-    match context.propose(CommandKind::LeaseGrant, request.into()).await? {
+    check_limit(client)?;
+    client.context.resources.memory_limit.admit_put()?;
+    client.context.admit_bytes(request.len()).await?;
+    match client.propose(CommandKind::LeaseGrant, request.into()).await? {
         Reply::LeaseGrant(response) => {
-            context.components.metrics.operations.count_granted(response.ttl);
+            client.context.telemetry.metrics.operations.count_granted(response.ttl);
             Ok(response)
         }
         _ => Err(CallError::Internal),
@@ -62,13 +62,13 @@ async fn grant_as(context: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantRe
 }
 
 /// Fails if the user has as many leases as it may have.
-fn check_limit(context: &Permitted) -> Result<(), CallError> {
-    let Some((user, rules)) = context.permit().user() else { return Ok(()) };
-    let count = context.components.member.lease_count_of(context.permit(), &user);
-    match leases::limit_of(&context.components.config, &rules, &user) {
+fn check_limit(client: &Permitted) -> Result<(), CallError> {
+    let Some((user, rules)) = client.permit.user() else { return Ok(()) };
+    let count = client.context.member.lease_count_of(&client.permit, &user);
+    match leases::limit_of(&client.context.config, &rules, &user) {
         Some(limit) if count >= limit => {
             let user = user.escape_debug();
-            context.components.memory_limit.alerts().reached(Limit::Leases, || &user);
+            client.context.resources.memory_limit.alerts().reached(Limit::Leases, || &user);
             Err(CallError::Quota(format!(
                 "user \"{user}\" has reached the limit of {limit} leases: revoke some, or raise --max-leases-per-user"
             )))
@@ -77,7 +77,6 @@ fn check_limit(context: &Permitted) -> Result<(), CallError> {
     }
 }
 
-/// A random positive number.
 /// Draws an id that has a letter in hexadecimal, so that `kvorumctl txn` cannot take its printed form for a decimal one.
 fn random_id() -> i64 {
     loop {
@@ -91,10 +90,10 @@ fn random_id() -> i64 {
 /// Revokes a lease, and deletes its keys.
 pub(crate) async fn revoke(call: Call<'_>) -> Result<Bytes, CallError> {
     let LeaseRevokeRequest { .. } = call.accept()?;
-    let context = call.permitted();
-    match context.propose(CommandKind::LeaseRevoke, call.encoded).await? {
+    let client = call.permitted();
+    match client.propose(CommandKind::LeaseRevoke, call.encoded).await? {
         Reply::LeaseRevoke(mut response) => {
-            context.fill(&mut response.header);
+            client.context.fill(&mut response.header);
             frame(&response)
         }
         _ => Err(CallError::Internal),

@@ -7,8 +7,6 @@
 //! The header of a response has the revision at which its request was received, so it never shows a revision at which
 //! the lease was already gone.
 
-use std::future::Future;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{self, Poll};
@@ -17,7 +15,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::Stream;
 use futures_util::stream::FuturesOrdered;
 use http::HeaderMap;
-use http_body::Body;
 use kvorum_proto::api::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader,
 };
@@ -27,9 +24,10 @@ use prost::Message;
 use super::renew::{renew, renew_now};
 use crate::api::audit::Audited;
 use crate::api::errors::CallError;
-use crate::api::grpc::call::end::CallEnd;
+use crate::api::grpc::call::end::{CallEnd, call_end};
 use crate::api::grpc::context::{Context, Permit, Requester};
 use crate::api::grpc::wire::decode::decode;
+use crate::api::grpc::wire::framing::CallBody;
 use crate::api::grpc::wire::prefix::{PREFIX_BYTES, prefix};
 use crate::api::grpc::wire::reply::Messages;
 use crate::api::grpc::wire::requests::Requests;
@@ -50,24 +48,21 @@ const ANSWER_BYTES: usize = PREFIX_BYTES + 64;
 type Answer = Pin<Box<dyn Future<Output = Result<LeaseKeepAliveResponse, CallError>> + Send>>;
 
 /// Starts a call.
-pub(crate) fn keep_alive<B>(
+pub(crate) fn keep_alive(
     context: Arc<Context>,
     headers: &HeaderMap,
-    requests: Requests<B>,
+    requests: Requests<impl CallBody>,
     requester: Requester,
-) -> Result<Messages, CallError>
-where
-    B: Body<Data = Bytes> + Send + Unpin + 'static,
-{
+) -> Result<Messages, CallError> {
     context.admit(headers, false)?;
     Ok(Box::pin(Call {
         charge: requests.account().empty(Use::Reserved),
         requests: Some(requests),
         requester,
         pending: FuturesOrdered::new(),
-        end: CallEnd::watch(&context, headers),
+        end: call_end(&context, headers),
         last_error: None,
-        is_over: false,
+
         context,
     }))
 }
@@ -83,54 +78,41 @@ struct Call<B> {
     end: CallEnd,
     /// The error that ends the call after the pending responses.
     last_error: Option<CallError>,
-    is_over: bool,
+
     context: Arc<Context>,
     /// The memory of `pending`.
     charge: Charge,
 }
 
-impl<B: Body<Data = Bytes> + Send + Unpin> Stream for Call<B> {
+impl<B: CallBody> Stream for Call<B> {
     type Item = Result<Bytes, CallError>;
 
+    /// All responses that are ready in order, or the final status of the call.
     fn poll_next(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
         let call = self.get_mut();
-        if call.is_over {
-            return Poll::Ready(None);
+        let mut answers = BytesMut::new();
+        // Read requests first: those read in one turn share one round to the leader.
+        if let Err(error) = call.take_requests(cx, &mut answers) {
+            call.requests = None;
+            call.last_error = Some(error);
         }
-        let polled = catch_unwind(AssertUnwindSafe(|| call.poll_answers(cx)))
-            .unwrap_or_else(|_| Poll::Ready(Some(Err(call.context.note_panic()))));
-        call.is_over = matches!(polled, Poll::Ready(None | Some(Err(_))));
-        polled
+        if let Err(error) = call.drain(cx, &mut answers) {
+            call.requests = None;
+            call.pending = FuturesOrdered::new();
+            call.last_error = Some(error);
+        }
+        call.charge.resize(call.pending.len().saturating_sub(1) * PENDING_BYTES);
+        if !answers.is_empty() {
+            return Poll::Ready(Some(Ok(call.charge.account().hold(answers.freeze()))));
+        }
+        if call.requests.is_none() && call.pending.is_empty() {
+            return Poll::Ready(call.last_error.take().map(Err));
+        }
+        call.end.as_mut().poll(cx).map(|error| Some(Err(error)))
     }
 }
 
-impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
-    /// All responses that are ready in order, or the final status of the call.
-    fn poll_answers(
-        &mut self,
-        cx: &mut task::Context<'_>,
-    ) -> Poll<Option<Result<Bytes, CallError>>> {
-        let mut answers = BytesMut::new();
-        // Read requests first: those read in one turn share one round to the leader.
-        if let Err(error) = self.take_requests(cx, &mut answers) {
-            self.requests = None;
-            self.last_error = Some(error);
-        }
-        if let Err(error) = self.drain(cx, &mut answers) {
-            self.requests = None;
-            self.pending = FuturesOrdered::new();
-            self.last_error = Some(error);
-        }
-        self.charge.resize(self.pending.len().saturating_sub(1) * PENDING_BYTES);
-        if !answers.is_empty() {
-            return Poll::Ready(Some(Ok(self.charge.account().hold(answers.freeze()))));
-        }
-        if self.requests.is_none() && self.pending.is_empty() {
-            return Poll::Ready(self.last_error.take().map(Err));
-        }
-        self.end.poll(cx).map(|error| Some(Err(error)))
-    }
-
+impl<B: CallBody> Call<B> {
     /// Reads requests while there is capacity for more. A request that needs no waiting is answered at once.
     fn take_requests(
         &mut self,
@@ -151,10 +133,9 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
             match requests.poll_next(cx)? {
                 Poll::Ready(Some(encoded)) => {
                     let LeaseKeepAliveRequest { id } = decode(&encoded)?;
-                    let header = self.context.header(self.context.reader().store().revision());
-                    let audited = self
-                        .requester
-                        .audit(self.context.components.audit.as_ref(), || encoded.clone());
+                    let header = self.context.current_header();
+                    let log = self.context.telemetry.audit.as_ref();
+                    let audited = self.requester.audit(log, || encoded.clone());
                     let checked = self.requester.permit_now(&self.context, &encoded);
                     let next = checked.as_ref().filter(|_| self.pending.is_empty());
                     match next.and_then(|permit| renew_now(&self.context, permit, LeaseId(id))) {
@@ -165,7 +146,7 @@ impl<B: Body<Data = Bytes> + Send + Unpin> Call<B> {
                         None => {
                             let checked = checked.ok_or_else(|| (self.requester.clone(), encoded));
                             let context = self.context.clone();
-                            let answer = answer(context, checked, (header, id), audited);
+                            let answer = answer(context, checked, header, id, audited);
                             self.pending.push_back(Box::pin(answer));
                         }
                     }
@@ -203,7 +184,8 @@ fn put(answer: &LeaseKeepAliveResponse, answers: &mut BytesMut) -> Result<(), Ca
 async fn answer(
     context: Arc<Context>,
     checked: Result<Permit, (Requester, Bytes)>,
-    (header, id): (Option<ResponseHeader>, i64),
+    header: Option<ResponseHeader>,
+    id: i64,
     audited: Audited,
 ) -> Result<LeaseKeepAliveResponse, CallError> {
     let renewing = async {

@@ -11,24 +11,24 @@ pub(crate) async fn renew(
     permit: &Permit,
     id: LeaseId,
 ) -> Result<i64, CallError> {
-    if context.components.relay.is_armed()
+    if context.relay.is_armed()
         && let Some(ttl) = Box::pin(context.renew_upstream(permit, id)).await?
     {
         return Ok(ttl);
     }
     let permit = permit.for_changes(context)?;
-    Ok(counted(context, context.components.member.keep_alive(&permit, id).await?))
+    Ok(counted(context, context.member.keep_alive(&permit, id).await?))
 }
 
 /// Keeps a lease alive if that is possible without waiting.
 pub(super) fn renew_now(context: &Context, permit: &Permit, id: LeaseId) -> Option<i64> {
-    context.components.member.keep_alive_now(permit, id).map(|ttl| counted(context, ttl))
+    context.member.keep_alive_now(permit, id).map(|ttl| counted(context, ttl))
 }
 
 /// Counts a renewed lease; a `ttl` of 0 means that the lease does not exist.
 fn counted(context: &Context, ttl: i64) -> i64 {
     if ttl > 0 {
-        context.components.metrics.operations.renewed.increment();
+        context.telemetry.metrics.operations.renewed.increment();
     }
     ttl
 }

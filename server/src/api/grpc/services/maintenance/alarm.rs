@@ -29,12 +29,12 @@ pub(crate) async fn alarm(call: Call<'_>) -> Result<Bytes, CallError> {
             context.read_barrier().await?;
             let alarms = context.reader().alarms();
             let is_any = request.alarm == AlarmType::None as i32;
-            let is_wanted = |alarm: &&Alarm| is_any || to_proto(alarm).alarm == request.alarm;
-            alarms.iter().filter(is_wanted).copied().collect()
+            let is_requested = |alarm: &&Alarm| is_any || to_proto(alarm).alarm == request.alarm;
+            alarms.iter().filter(is_requested).copied().collect()
         }
         Err(_) => Vec::new(),
     };
-    let header = context.header(context.reader().store().revision());
+    let header = context.current_header();
     frame(&AlarmResponse { header, alarms: alarms.iter().map(to_proto).collect() })
 }
 
@@ -43,7 +43,7 @@ fn to_proto(alarm: &Alarm) -> AlarmMember {
 }
 
 /// An alarm as `Status` shows it: the Go text of the message.
-pub(crate) fn in_words(alarm: &Alarm) -> String {
+pub(crate) fn describe(alarm: &Alarm) -> String {
     let kind = AlarmType::try_from(alarm.kind.number()).unwrap_or_default();
     format!("memberID:{} alarm:{}", alarm.member.0, kind.as_str_name())
 }

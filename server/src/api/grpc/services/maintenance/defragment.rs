@@ -32,7 +32,7 @@ pub(crate) async fn defragment(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Progress of the running defragmentation.
 pub(crate) async fn progress(call: Call<'_>) -> Result<Bytes, CallError> {
     let DefragmentationRequest {} = call.accept()?;
-    let (moved_bytes, total_bytes) = match call.context.reader().store().defragmentation() {
+    let (moved_bytes, total_bytes) = match call.context.reader().defragmentation() {
         Some(DefragmentationStatus::Running { done_bytes, total_bytes }) => {
             (done_bytes, total_bytes)
         }
@@ -43,18 +43,14 @@ pub(crate) async fn progress(call: Call<'_>) -> Result<Bytes, CallError> {
 
 /// Defragments, with metrics for the duration and for a run in progress.
 async fn measured(context: Arc<Context>, permit: Permit) -> Result<(), CallError> {
-    let (operations, since) = (&context.components.metrics.operations, Instant::now());
+    let (operations, since) = (&context.telemetry.metrics.operations, Instant::now());
     operations.defragmenting.set(true);
-    let ended = run(&context, &permit).await;
+    let ended = context.maintenance(&permit).eraser.erase().await;
     operations.defragmenting.set(false);
     if ended.is_ok() {
         operations.defragment.observe(since.elapsed());
     }
-    ended
-}
-
-async fn run(context: &Context, _: &Permit) -> Result<(), CallError> {
-    context.components.eraser.erase().await.map_err(|error| match error {
+    ended.map_err(|error| match error {
         ErasureError::Log(EraseError::Stopped) => EtcdError::Stopped.into(),
         error => CallError::NotDefragmented(error.to_string()),
     })

@@ -29,7 +29,7 @@ pub(crate) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
         }
         DowngradeAction::Enable => {
             let target = check(context, &request.version).await?;
-            Some(Downgrade { enabled: true, target_version: target.shown() })
+            Some(Downgrade { enabled: true, target_version: target.with_patch() })
         }
         // Without a downgrade there is nothing to cancel, and nothing is written.
         DowngradeAction::Cancel => {
@@ -52,7 +52,7 @@ pub(crate) async fn downgrade(call: Call<'_>) -> Result<Bytes, CallError> {
              `kvorum migrate back` or a backup"
         );
     }
-    let header = context.header(context.reader().store().revision());
+    let header = context.current_header();
     frame(&DowngradeResponse { header, version })
 }
 
@@ -97,7 +97,7 @@ impl MinorVersion {
         is_number.then_some(MinorVersion { major, minor })
     }
 
-    fn shown(self) -> String {
+    fn with_patch(self) -> String {
         format!("{}.{}.0", self.major, self.minor)
     }
 }

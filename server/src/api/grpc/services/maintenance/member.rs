@@ -23,8 +23,8 @@ use crate::config::version::{self, VERSIONS};
 pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let StatusRequest {} = call.accept()?;
     let context = call.context;
-    let status = context.components.member.status();
-    let store = context.reader().store();
+    let status = context.member.status();
+
     let sizes = context.reader().sizes();
     let in_use_bytes = i64::try_from(sizes.in_use_bytes).unwrap_or(i64::MAX);
     // Never 0, because tools divide by it. Both sizes are without compression, so their difference is what a
@@ -32,13 +32,13 @@ pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let db_size = i64::try_from(sizes.stored_bytes).unwrap_or(i64::MAX).max(1);
     let no_leader = status.leader.is_none().then(|| EtcdError::NoLeader.message().to_owned());
     let alarms = context.reader().alarms();
-    let full_disks = context.components.member.full_disks();
+    let full_disks = context.member.full_disks();
     let full_disks = full_disks.iter().map(|id| format!("member {id} has a full disk"));
     let errors = no_leader.into_iter().chain(catching_up(context));
-    let errors = errors.chain(alarms.iter().map(alarm::in_words)).chain(full_disks).collect();
+    let errors = errors.chain(alarms.iter().map(alarm::describe)).chain(full_disks).collect();
     let downgrade = context.reader().downgrade();
     frame(&StatusResponse {
-        header: context.header(store.revision()),
+        header: context.current_header(),
         version: VERSIONS.server.to_owned(),
         db_size,
         // An empty store takes some space too.
@@ -60,14 +60,14 @@ pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
 
 /// The error that `Status` reports while a restarted member does not answer reads yet.
 fn catching_up(context: &Context) -> Option<String> {
-    let is_behind = !context.components.member.has_caught_up();
+    let is_behind = !context.member.has_caught_up();
     is_behind
         .then(|| "kvorum: started and still catching up: reads are not answered yet".to_owned())
 }
 
 /// The quota in bytes; 0 if there is none.
 fn quota_bytes(context: &Context) -> i64 {
-    let quota = context.components.space.quota_bytes();
+    let quota = context.resources.space.quota_bytes();
     quota.map_or(0, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
 }
 
@@ -89,7 +89,7 @@ pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
     }
     // A transfer from the leader to itself is already done.
     if target != own {
-        let (member, permit) = (context.components.member.clone(), call.permit.clone());
+        let (member, permit) = (context.member.clone(), call.permit.clone());
         context.on_core(async move { member.transfer_leadership(&permit, target).await }).await?;
         // The new leader has won its election. Wait until a majority has confirmed it, so that the next call finds a
         // usable leader. If that takes too long, it leads nevertheless.
@@ -107,7 +107,7 @@ pub(crate) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
     let view = context.view(&call.permit)?;
     let (header, since) = (context.header(view.revision()), Instant::now());
     let found = hashed(context, view, 0).await?;
-    context.components.metrics.operations.hash.observe(since.elapsed());
+    context.telemetry.metrics.operations.hash.observe(since.elapsed());
     frame(&HashResponse { header, hash: found.hash })
 }
 
@@ -123,7 +123,7 @@ pub(crate) async fn compare(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Compares the data of all members; concurrent callers share one comparison. `None` if it is impossible now.
 async fn compare_members(context: &Context, permit: &Permit) -> Option<CompareResponse> {
     let (member, transport) =
-        (context.components.member.clone(), context.components.transport.clone());
+        (context.member.clone(), context.maintenance(permit).transport.clone());
     let (core, permit) = (context.core.clone(), permit.clone());
     let comparing = async move {
         let comparing = core.spawn(async move { member.compare(&permit, &transport).await });
@@ -138,13 +138,13 @@ pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
     let HashKvRequest { revision } = call.accept()?;
     let context = call.context;
     context.admit_read(true).await?;
-    if let Some(found) = context.components.compaction_hashes.find(revision).await {
-        return frame(&hash_kv_response(context, context.reader().store().revision(), found));
+    if let Some(found) = context.maintenance(&call.permit).compaction_hashes.find(revision).await {
+        return frame(&hash_kv_response(context, context.reader().revision(), found));
     }
     let view = context.view(&call.permit)?;
     let (newest_revision, since) = (view.revision(), Instant::now());
     let found = hashed(context, view, revision).await?;
-    context.components.metrics.operations.hash_of_revision.observe(since.elapsed());
+    context.telemetry.metrics.operations.hash_of_revision.observe(since.elapsed());
     frame(&hash_kv_response(context, newest_revision, found))
 }
 
@@ -159,7 +159,7 @@ fn hash_kv_response(context: &Context, revision: i64, found: HashResult) -> Hash
 
 /// The hash of history up to `revision`. Aborted when the member stops.
 async fn hashed(context: &Context, view: View, revision: i64) -> Result<HashResult, CallError> {
-    let member = context.components.member.clone();
+    let member = context.member.clone();
     let hash = move |view: &View| Ok(view.hash_while(revision, || !member.is_stopped())?);
     context.read(view, true, hash).await?.ok_or(EtcdError::Stopped.into())
 }

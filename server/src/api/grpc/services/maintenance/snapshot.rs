@@ -8,12 +8,11 @@
 //!
 //! An increment, which has only what changed since an earlier backup, is made and sent in the same way.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, stream};
+use futures_util::stream;
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kvorum_consensus::{Backup, BackupFormat, BackupOptions};
@@ -31,9 +30,9 @@ use crate::config::version::VERSIONS;
 use crate::limits::memory::Charge;
 
 /// Bytes of state in one message.
-const PIECE_BYTES: usize = 32 * 1024;
+const CHUNK_BYTES: usize = 32 * 1024;
 /// Bytes read at a time.
-const READ_BYTES: usize = 8 * PIECE_BYTES;
+const READ_BYTES: usize = 8 * CHUNK_BYTES;
 /// Length of the digest at the end of a backup.
 const DIGEST_BYTES: u64 = 32;
 
@@ -45,7 +44,7 @@ const FORMAT_ETCD: &[u8] = b"etcd";
 const KVORUM_AGENTS: [&[u8]; 2] = [b"kvorum-client/", b"tonic/"];
 
 /// The format in which a client wants its backup.
-pub(crate) fn wanted_format(headers: &HeaderMap) -> Result<BackupFormat, CallError> {
+pub(crate) fn requested_format(headers: &HeaderMap) -> Result<BackupFormat, CallError> {
     match headers.get(FORMAT).map(HeaderValue::as_bytes) {
         Some(FORMAT_KVORUM) => Ok(BackupFormat::Kvorum),
         Some(FORMAT_ETCD) => Ok(BackupFormat::Etcd),
@@ -61,7 +60,7 @@ pub(crate) fn wanted_format(headers: &HeaderMap) -> Result<BackupFormat, CallErr
 /// Makes a backup, and starts to stream it.
 pub(crate) async fn snapshot(call: Call<'_>) -> Result<Messages, CallError> {
     let SnapshotRequest {} = call.accept()?;
-    let format = wanted_format(call.headers)?;
+    let format = requested_format(call.headers)?;
     if format == BackupFormat::Etcd {
         log_omissions(&call);
     }
@@ -70,13 +69,13 @@ pub(crate) async fn snapshot(call: Call<'_>) -> Result<Messages, CallError> {
 
 /// Logs what etcd's format cannot hold. The protocol has no way to tell the client.
 fn log_omissions(call: &Call<'_>) {
-    let components = &call.context.components;
+    let context = call.context;
     info!(
         "making a backup in etcd's format, without the times of changes and the owners of leases"
     );
-    let quota_count = components.member.quotas(&call.permit).iter().len();
+    let quota_count = context.member.quotas(&call.permit).iter().len();
     if quota_count > 0
-        && let Some(suppressed) = components.warnings.pass("backup without quotas")
+        && let Some(suppressed) = context.telemetry.warnings.pass("backup without quotas")
     {
         warn!(
             quota_count,
@@ -94,21 +93,14 @@ pub(crate) async fn increment(call: Call<'_>) -> Result<Messages, CallError> {
     send(call, BackupOptions { since: Some(base), ..BackupOptions::default() }).await
 }
 
-async fn send(call: Call<'_>, rules: BackupOptions) -> Result<Messages, CallError> {
+async fn send(call: Call<'_>, options: BackupOptions) -> Result<Messages, CallError> {
     let context = call.context.clone();
     let (charge, since) = (call.account().reserve(READ_BYTES).await?, Instant::now());
-    let backup = back_up(&context, &call.permit, rules).await?;
-    let (read, sent_bytes) = (Bytes::new(), 0);
+    let backup = back_up(&context, &call.permit, options).await?;
     let permit = call.permit.clone();
-    let streaming = Streaming { context, permit, backup, since, read, sent_bytes, charge };
-    Ok(Box::pin(stream::unfold(Some(streaming), |streaming| async move {
-        let mut streaming = streaming?;
-        let next = AssertUnwindSafe(streaming.next()).catch_unwind().await;
-        let message = next.unwrap_or_else(|_| Some(Err(streaming.context.note_panic())))?;
-        // After an error there is nothing more to send.
-        let rest = message.is_ok().then_some(streaming);
-        Some((message, rest))
-    })))
+    let streaming =
+        Streaming { context, permit, backup, since, read: Bytes::new(), sent_bytes: 0, charge };
+    Ok(Box::pin(stream::try_unfold(streaming, Streaming::next)))
 }
 
 /// Makes a backup of the state. A member that was just started catches up first; without a leader it backs up the state
@@ -116,17 +108,17 @@ async fn send(call: Call<'_>, rules: BackupOptions) -> Result<Messages, CallErro
 async fn back_up(
     context: &Context,
     permit: &Permit,
-    rules: BackupOptions,
+    options: BackupOptions,
 ) -> Result<Backup, CallError> {
     while let Err(error) = context.admit_read(true).await {
         if error == EtcdError::Stopped.into() {
             return Err(error);
         }
         if context.leader().is_none() {
-            if let Some(suppressed) = context.components.warnings.pass("backup without a leader") {
+            if let Some(suppressed) = context.telemetry.warnings.pass("backup without a leader") {
                 warn!(
                     member = %context.member_id,
-                    revision = context.reader().store().revision(),
+                    revision = context.reader().revision(),
                     suppressed,
                     "no leader to catch up with since this member's start: the backup may lack the latest writes; \
                      prefer one from a cluster with a leader"
@@ -135,9 +127,9 @@ async fn back_up(
             break;
         }
     }
-    let (left_bytes, rate) = (context.left_bytes().await?, context.components.backup_rate);
-    let rules = BackupOptions { left_bytes, rate, ..rules };
-    Ok(context.components.member.backup(permit, rules).await?)
+    let (left_bytes, rate) = (context.left_bytes().await?, context.maintenance(permit).backup_rate);
+    let options = BackupOptions { left_bytes, rate, ..options };
+    Ok(context.member.backup(permit, options).await?)
 }
 
 /// A backup being sent.
@@ -154,29 +146,27 @@ struct Streaming {
 }
 
 impl Streaming {
-    async fn next(&mut self) -> Option<Result<Bytes, CallError>> {
-        self.context.components.traffic.note();
-        if let Err(error) = self.permit.confirm(&self.context) {
-            return Some(Err(error));
-        }
+    /// The next message, and the rest of the stream.
+    async fn next(mut self) -> Result<Option<(Bytes, Streaming)>, CallError> {
+        self.context.resources.traffic.note();
+        self.permit.confirm(&self.context)?;
         let state_bytes = self.backup.bytes() - DIGEST_BYTES;
         let left = self.backup.bytes() - self.sent_bytes;
         if left == 0 {
-            self.context.components.metrics.operations.count_backup(self.since);
-            return None;
+            self.context.telemetry.metrics.operations.count_backup(self.since);
+            return Ok(None);
         }
         if self.read.is_empty() {
-            self.read = match self.backup.read_at(self.sent_bytes, READ_BYTES).await {
-                Ok(read) if read.is_empty() => return Some(Err(CallError::Internal)),
-                Ok(read) => read,
-                Err(error) => return Some(Err(error.into())),
-            };
+            self.read = self.backup.read_at(self.sent_bytes, READ_BYTES).await?;
+            if self.read.is_empty() {
+                return Err(CallError::Internal);
+            }
         }
         // The digest is sent in its own message.
         let state_left = state_bytes.saturating_sub(self.sent_bytes);
         let chunk_bytes = match usize::try_from(state_left).unwrap_or(usize::MAX) {
-            0 => PIECE_BYTES,
-            state_left => PIECE_BYTES.min(state_left),
+            0 => CHUNK_BYTES,
+            state_left => CHUNK_BYTES.min(state_left),
         };
         let blob = self.read.split_to(chunk_bytes.min(self.read.len()));
         self.sent_bytes += blob.len() as u64;
@@ -186,7 +176,7 @@ impl Streaming {
             blob,
             version: VERSIONS.storage.to_owned(),
         });
-        Some(framed.map(|framed| self.charge.account().hold(framed)))
+        Ok(Some((self.charge.account().hold(framed?), self)))
     }
 }
 
@@ -202,7 +192,7 @@ mod tests {
             if !format.is_empty() {
                 headers.insert(FORMAT, HeaderValue::from_static(format));
             }
-            wanted_format(&headers)
+            requested_format(&headers)
         };
         assert_eq!(wanted("grpc-go/1.79.3", ""), Ok(BackupFormat::Etcd));
         assert_eq!(wanted("grpc-python/1.60.0 grpc-c/37.0.0", ""), Ok(BackupFormat::Etcd));
@@ -213,6 +203,6 @@ mod tests {
         assert_eq!(wanted("tonic/0.14.2", "etcd"), Ok(BackupFormat::Etcd));
         assert_eq!(wanted("grpc-go/1.79.3", "kvorum"), Ok(BackupFormat::Kvorum));
         assert!(wanted("tonic/0.14.2", "bbolt").is_err());
-        assert_eq!(wanted_format(&HeaderMap::new()), Ok(BackupFormat::Etcd));
+        assert_eq!(requested_format(&HeaderMap::new()), Ok(BackupFormat::Etcd));
     }
 }

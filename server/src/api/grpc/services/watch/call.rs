@@ -1,18 +1,14 @@
 //! The response side of a Watch call.
 
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{self, Poll, ready};
 
 use bytes::Bytes;
-use futures_util::{FutureExt, Stream};
+use futures_util::{FutureExt, stream};
 use http::HeaderMap;
-use http_body::Body;
 use kvorum_http2::StreamReset;
 use kvorum_proto::errors::EtcdError;
-use kvorum_watch::{Ended, TooManyStreams};
 use tokio::task::AbortHandle;
 
 use super::guard::WatchGuard;
@@ -20,38 +16,35 @@ use super::request_task::RequestTask;
 use super::shared::{Shared, Wakers};
 use super::{CHUNK_BYTES_MAX, response};
 use crate::api::errors::CallError;
-use crate::api::grpc::call::leader_watch::{leader_lost, leaderless_time_max};
-use crate::api::grpc::context::{Context, Requester, requires_leader};
+use crate::api::grpc::call::end::{leader_lost, leaderless_time_max};
+use crate::api::grpc::context::{Context, Owner, Requester, requires_leader};
 use crate::api::grpc::wire::deadline;
+use crate::api::grpc::wire::framing::CallBody;
 use crate::api::grpc::wire::reply::Messages;
 use crate::api::grpc::wire::requests::Requests;
 use crate::limits::memory::{Account, Throttle};
 
 /// Starts a call.
-pub(crate) fn watch<B>(
+pub(crate) fn watch(
     context: Arc<Context>,
     headers: &HeaderMap,
-    requests: Requests<B>,
+    requests: Requests<impl CallBody>,
     requester: Requester,
-) -> Result<Messages, CallError>
-where
-    B: Body<Data = Bytes> + Send + Unpin + 'static,
-{
+) -> Result<Messages, CallError> {
     let timeout = deadline::timeout(headers)?;
     context.admit(headers, false)?;
     let (requires_leader, is_observer) = (requires_leader(headers), context.is_observer());
-    if is_observer
-        && context.components.member.leaderless_time() >= Some(leaderless_time_max(&context))
-    {
+    // A cut-off observer would accept watchers that never get an event.
+    if is_observer && context.member.leaderless_time() >= Some(leaderless_time_max(&context)) {
         return Err(CallError::ObserverCutOff);
     }
     let account = requests.account().clone();
     let wakers = Arc::<Wakers>::default();
     let woken = wakers.clone();
-    let opened = context.components.hub.open(&account, Arc::new(move || woken.wake()));
-    let stream = opened.map_err(|TooManyStreams| CallError::TooManyWatchStreams)?;
+    let stream = context.hub.open(Owner::Client, &account, Arc::new(move || woken.wake()))?;
     let guard = WatchGuard::new(requester);
     let shared = Arc::new(Shared { stream, guard, wakers, end: OnceLock::new() });
+    // Requests have a task of their own, which runs even while the client does not read.
     let request_task = RequestTask {
         shared: shared.clone(),
         requests,
@@ -62,16 +55,11 @@ where
     let error =
         if requires_leader { EtcdError::NoLeader.into() } else { CallError::ObserverCutOff };
     let leader_lost = leader_lost(&context, requires_leader || is_observer).map(|()| error);
-    let request_task = tokio::spawn(request_task.run(leader_lost, timeout));
+    let request_task = tokio::spawn(request_task.run(leader_lost, timeout)).abort_handle();
+    let throttle = Throttle::default();
     let chunks = VecDeque::new();
-    Ok(Box::pin(Call {
-        shared,
-        chunks,
-        context,
-        request_task: request_task.abort_handle(),
-        account,
-        throttle: Throttle::default(),
-    }))
+    let mut call = Call { shared, chunks, context, request_task, account, throttle };
+    Ok(Box::pin(stream::poll_fn(move |cx| call.poll_chunk(cx).map(Some))))
 }
 
 /// A running call. Dropping it cancels all its watchers.
@@ -84,17 +72,6 @@ struct Call {
     request_task: AbortHandle,
     account: Account,
     throttle: Throttle,
-}
-
-impl Stream for Call {
-    type Item = Result<Bytes, CallError>;
-
-    fn poll_next(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
-        let call = self.get_mut();
-        catch_unwind(AssertUnwindSafe(|| call.poll_chunk(cx)))
-            .unwrap_or_else(|_| Poll::Ready(Err(call.context.note_panic())))
-            .map(Some)
-    }
 }
 
 impl Call {
@@ -118,13 +95,8 @@ impl Call {
         if let Some(chunk) = self.chunks.pop_front() {
             return Poll::Ready(Ok(chunk));
         }
-        match self.shared.stream.ended() {
-            Some(Ended::Stopped) => Poll::Ready(Err(EtcdError::Stopped.into())),
-            Some(Ended::TooManyRequests) => {
-                Poll::Ready(Err(EtcdError::RequestTooManyRequests.into()))
-            }
-            None => Poll::Pending,
-        }
+        self.shared.stream.check_open()?;
+        Poll::Pending
     }
 }
 

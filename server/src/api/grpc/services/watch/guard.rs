@@ -76,7 +76,7 @@ impl WatchGuard {
         context: &Context,
         request: &WatchCreateRequest,
     ) -> Result<Result<Permit, &'static str>, CallError> {
-        let audited = self.requester.audit(context.components.audit.as_ref(), || range_of(request));
+        let audited = self.requester.audit(context.telemetry.audit.as_ref(), || range_of(request));
         let permitted = match Permit::while_open(context) {
             // As in etcd, this is refused before anybody is asked for a permission.
             _ if request.start_revision < 0 => {
@@ -145,7 +145,7 @@ impl WatchGuard {
         replies.retain(|reply| reply.created || !denied.contains_key(&reply.watch_id));
         for (watch_id, error) in denied {
             if let Some(Checked { user, range }) = state.checked.remove(&watch_id) {
-                let audited = self.requester.audit(context.components.audit.as_ref(), || range);
+                let audited = self.requester.audit(context.telemetry.audit.as_ref(), || range);
                 // The user with the roles that it had: with them the watcher was allowed.
                 audited.permitted(|| Some((user.name().clone(), before.clone())));
                 audited.end(Some(&error));
@@ -154,7 +154,7 @@ impl WatchGuard {
             stream.cancel(watch_id);
             replies.push(Reply {
                 watch_id,
-                revision: context.reader().store().revision(),
+                revision: context.reader().revision(),
                 canceled: true,
                 cancel_reason: Cow::Borrowed(reason(&error)),
                 ..Reply::default()

@@ -6,16 +6,13 @@
 //! reads again.
 
 use std::convert::Infallible;
-use std::future::{Future, pending, poll_fn};
+use std::future::{pending, poll_fn};
 use std::panic::AssertUnwindSafe;
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
-use http_body::Body;
 use kvorum_http2::StreamReset;
 use tokio::time::sleep;
 
@@ -23,6 +20,8 @@ use super::request;
 use super::shared::Shared;
 use crate::api::errors::CallError;
 use crate::api::grpc::context::Context;
+use crate::api::grpc::wire::deadline;
+use crate::api::grpc::wire::framing::CallBody;
 use crate::api::grpc::wire::requests::Requests;
 
 /// Maximum number of requests read before other tasks run.
@@ -38,7 +37,7 @@ pub(super) struct RequestTask<B> {
     pub(super) context: Arc<Context>,
 }
 
-impl<B: Body<Data = Bytes> + Send + Unpin> RequestTask<B> {
+impl<B: CallBody> RequestTask<B> {
     /// Reads requests until the call ends: by `leader_lost`, by the client's deadline in `time_left`, or by an invalid
     /// request. Then all resources of the call are freed, and the client is told the reason: in the trailers of its
     /// stream if it still reads, otherwise by a reset.
@@ -49,16 +48,10 @@ impl<B: Body<Data = Bytes> + Send + Unpin> RequestTask<B> {
     ) {
         let RequestTask { shared, requests, reset_delay, reset, context } = self;
         let ended = async {
-            let deadline = async {
-                match time_left {
-                    Some(time) => sleep(time).await,
-                    None => pending().await,
-                }
-            };
             tokio::select! {
                 biased;
                 error = leader_lost => error,
-                () = deadline => CallError::DeadlineExceeded,
+                () = deadline::passed(time_left) => CallError::DeadlineExceeded,
                 error = read_requests(requests, &shared, &context) => error,
                 never = wake_for_rules(&shared, &context) => match never {},
             }
@@ -75,14 +68,11 @@ impl<B: Body<Data = Bytes> + Send + Unpin> RequestTask<B> {
 
 /// Passes requests to the hub, as long as it has capacity for them. Returns only on an error: a client that has closed its
 /// side still receives events.
-async fn read_requests<B>(
-    mut requests: Requests<B>,
+async fn read_requests(
+    mut requests: Requests<impl CallBody>,
     shared: &Shared,
     context: &Context,
-) -> CallError
-where
-    B: Body<Data = Bytes> + Send + Unpin,
-{
+) -> CallError {
     // New watchers start after the member's applied revision, so a restarted member must catch up first.
     if let Err(error) = context.admit_read(true).await {
         return error;
@@ -114,13 +104,13 @@ async fn wake_for_rules(shared: &Shared, context: &Context) -> Infallible {
 
 /// Waits until the hub has capacity for a request.
 async fn wait_for_capacity(shared: &Shared) {
-    let looked = poll_fn(|cx| {
-        if shared.stream.has_room() {
+    let capacity = poll_fn(|cx| {
+        if shared.stream.has_capacity() {
             return Poll::Ready(());
         }
         shared.wakers.requests.register(cx.waker());
         // There may have been capacity before the waker was registered.
-        if shared.stream.has_room() { Poll::Ready(()) } else { Poll::Pending }
+        if shared.stream.has_capacity() { Poll::Ready(()) } else { Poll::Pending }
     });
-    pin!(looked).await;
+    capacity.await;
 }

@@ -51,7 +51,7 @@ pub(super) fn encode(
             events: Vec::new(),
             state_complete: reply.state_complete,
         };
-        put(&head, reply.events.parts(), events_bytes, &mut buffer, (account, chunks))?;
+        put(&head, reply.events.parts(), events_bytes, &mut buffer, account, chunks)?;
     }
     cut(&mut buffer, account, chunks);
     Ok(())
@@ -63,7 +63,8 @@ fn put<'a>(
     events: impl Iterator<Item = &'a Bytes>,
     events_bytes: usize,
     buffer: &mut BytesMut,
-    (account, chunks): (&Account, &mut VecDeque<Bytes>),
+    account: &Account,
+    chunks: &mut VecDeque<Bytes>,
 ) -> Result<(), CallError> {
     buffer.put_slice(&prefix(head.encoded_len().saturating_add(events_bytes))?);
     head.encode_raw(buffer);
@@ -175,7 +176,7 @@ mod tests {
             };
             let events_bytes = parts.iter().map(Bytes::len).sum();
             let (mut buffer, mut chunks) = (BytesMut::new(), VecDeque::new());
-            put(&head, parts.iter(), events_bytes, &mut buffer, (&Account::default(), &mut chunks))
+            put(&head, parts.iter(), events_bytes, &mut buffer, &Account::default(), &mut chunks)
                 .unwrap();
             cut(&mut buffer, &Account::default(), &mut chunks);
             let wanted = pb::WatchResponse {
@@ -198,7 +199,7 @@ mod tests {
         let (mut buffer, mut chunks) = (BytesMut::new(), VecDeque::new());
         let head = WatchResponse::default();
         let bytes = i32::MAX as usize + 1;
-        let refused = put(&head, [].iter(), bytes, &mut buffer, (&Account::default(), &mut chunks))
+        let refused = put(&head, [].iter(), bytes, &mut buffer, &Account::default(), &mut chunks)
             .unwrap_err();
         assert_eq!(
             refused.to_string(),

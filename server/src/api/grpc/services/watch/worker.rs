@@ -55,7 +55,7 @@ impl Watches {
             if is_stopped.load(Ordering::Acquire) {
                 return Step::Stopped;
             }
-            wants(hub.step(begun.elapsed()), |error| failing.fail(error))
+            worker_step(hub.step(begun.elapsed()), |error| failing.fail(error))
         };
         let panicked = move |worker| panicking.fail(FatalError::Panicked { worker });
         (watches, Worker::new(NAME, notifier, step, panicked))
@@ -74,7 +74,7 @@ impl Watches {
 }
 
 /// Translates the result of a hub step. A store that cannot be read stops the member.
-fn wants(step: HubStep, fail: impl FnOnce(FatalError)) -> Step {
+fn worker_step(step: HubStep, fail: impl FnOnce(FatalError)) -> Step {
     match step {
         HubStep::Again => Step::Again,
         HubStep::Wait(time) => Step::Wait(time),
@@ -102,12 +102,12 @@ mod tests {
     #[test]
     fn only_a_store_that_cannot_be_read_ends_the_member() {
         let second = Some(Duration::from_secs(1));
-        let goes_on = |step| wants(step, |error| panic!("{error}"));
+        let goes_on = |step| worker_step(step, |error| panic!("{error}"));
         assert_eq!(goes_on(HubStep::Again), Step::Again);
         assert_eq!(goes_on(HubStep::Wait(second)), Step::Wait(second));
         let mut failed = None;
         let damaged = HubStep::Failed(FileError::Corrupt { what: "block 7".to_owned() });
-        assert_eq!(wants(damaged, |error| failed = Some(error)), Step::Stopped);
+        assert_eq!(worker_step(damaged, |error| failed = Some(error)), Step::Stopped);
         assert!(matches!(failed, Some(FatalError::Store(_))), "{failed:?}");
     }
 }

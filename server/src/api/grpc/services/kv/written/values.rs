@@ -13,19 +13,19 @@ use prost::encoding::message;
 
 use super::layout::ValueField;
 use crate::api::errors::CallError;
-use crate::api::grpc::call::reads;
+use crate::api::grpc::call::reads::{self, Reads, Size};
 use crate::api::grpc::context::Context;
 use crate::limits::memory::{Account, Charge};
 
 /// A chunk ends with the value that makes it this long.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// The values of one response.
 #[derive(Clone)]
 pub(super) struct Values {
-    context: Arc<Context>,
-    account: Account,
-    reads: Arc<DeferredReads>,
+    pub(super) context: Arc<Context>,
+    pub(super) account: Account,
+    pub(super) reads: Arc<DeferredReads>,
 }
 
 /// The keys of a read whose values have not been sent.
@@ -35,14 +35,6 @@ struct Remaining {
 }
 
 impl Values {
-    pub(super) fn new(
-        context: Arc<Context>,
-        account: Account,
-        reads: Arc<DeferredReads>,
-    ) -> Values {
-        Values { context, account, reads }
-    }
-
     /// The encoded result of the read with this index, as entries of `field`.
     pub(super) fn chunks(
         &self,
@@ -72,8 +64,11 @@ impl Values {
         let view = self.reads.view().at_point(*point);
         let bytes = reads::estimated_bytes(self.reads.view(), &listing);
         let list = move |_: &Context, view: &_| range::list(view, &request);
-        let (mut listed, _charge) =
-            reads::read_metered((&self.context, &self.account), view, bytes, list).await?;
+        let call = Reads { context: &self.context, account: &self.account };
+        let size = Size::Large { bytes };
+        let reading =
+            call.metered(view, size, list, |_, listed, meter| Ok((listed, meter.end(0)?)));
+        let (mut listed, _charge) = reading.await?;
         let keys = std::mem::take(&mut listed.kvs).into_iter();
         let fields = if field == ValueField::Range { listed.encode_to_vec() } else { Vec::new() };
         Ok((fields, Remaining { keys, _charge }))
@@ -88,8 +83,8 @@ impl Values {
         let DeferredRead { point, request, .. } = self.reads.reads()[read].clone();
         let view = self.reads.view().at_point(point);
         let filling = Filling { view, request, field, remaining, chunk: Vec::new() };
-        let turn = (self.account.client(), reads::Size::of(true));
-        match self.context.read_blocking(turn, filling, Filling::fill).await? {
+        let client = self.account.client();
+        match self.context.read_blocking(client, Size::of(true), filling, Filling::fill).await? {
             (true, Filling { chunk, remaining, .. }) => Ok((chunk, remaining)),
             (false, _) => Err(CallError::Internal),
         }
@@ -108,7 +103,7 @@ struct Filling {
 impl Filling {
     /// Adds values until the chunk is full. After an error it goes on where it stopped. False if a key is not there.
     fn fill(&mut self) -> Result<bool, RangeError> {
-        while self.chunk.len() < PIECE_BYTES
+        while self.chunk.len() < CHUNK_BYTES
             && let Some(mut kv) = self.remaining.keys.as_slice().first().cloned()
         {
             if !self.request.keys_only {
