@@ -20,8 +20,9 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::drill::Subject;
-use super::process::{Signals, exit, failed, raise_descriptor_limit, removed};
-use super::{dev, downgrade_layout, drill, snapshot, systemd, wal};
+use super::process::{Failure, Signals, exit, exit_code, failed, raise_descriptor_limit, removed};
+use super::snapshot::{dump, location, restore, salvage, status};
+use super::{dev, downgrade_layout, drill, systemd, wal};
 use crate::api::relay::Relay;
 use crate::config::{
     Action, Diagnostics, FollowArguments, LocationAction, LogConfig, MemberConfig, SnapshotAction,
@@ -59,25 +60,16 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
             ExitCode::SUCCESS
         }
         Action::Wal(command) => wal::run(&command),
-        Action::Snapshot(SnapshotAction::Status { path, others, output }) => {
-            snapshot::run_status(&path, &others, output)
+        Action::Snapshot(action) => run_snapshot(action),
+        Action::DowngradeLayout(settings) => {
+            on_runtime(async { Ok(exit_code(downgrade_layout::run(&settings).await)) })
         }
-        Action::Snapshot(SnapshotAction::Restore(arguments)) => snapshot::run_restore(&arguments),
-        Action::Snapshot(SnapshotAction::Drill(settings)) => {
-            on_runtime(run_drill(Subject::Files(settings)))
-        }
-        Action::Snapshot(SnapshotAction::Location(command)) => match command.action {
-            LocationAction::Drill => on_runtime(run_drill(Subject::Location(command))),
-            _ => snapshot::run_location(&command),
-        },
-        Action::Snapshot(SnapshotAction::Salvage(settings)) => snapshot::salvage(&settings),
-        Action::DowngradeLayout(settings) => on_runtime(downgrade_layout::run(&settings)),
-        Action::Convert(arguments) => crate::migration::offline::run(&arguments),
+        Action::Convert(arguments) => exit_code(crate::migration::offline::run(&arguments)),
         Action::Follower(request) => live::ask(&request),
-        Action::MigrateBack(settings) => on_runtime(live::migrate_back(&settings)),
+        Action::MigrateBack(settings) => on_runtime(live::migrate_back(&settings).map(Ok)),
         Action::Dev(arguments) => {
             if let Err(error) = logging::start(&LogConfig::of(arguments.log)) {
-                return failed(&error.to_string());
+                return failed(error);
             }
             on_runtime(dev::run(arguments.member_count, arguments.tls))
         }
@@ -90,17 +82,34 @@ fn run_collected(arguments: Vec<OsString>, environment: Vec<(OsString, OsString)
     }
 }
 
+fn run_snapshot(action: SnapshotAction) -> ExitCode {
+    raise_descriptor_limit();
+    exit_code(match action {
+        SnapshotAction::Status { path, others, output } => status::run(&path, &others, output),
+        SnapshotAction::Restore(arguments) => restore::run(&arguments),
+        SnapshotAction::Salvage(settings) => salvage::run(&settings),
+        SnapshotAction::Drill(settings) => return on_runtime(drill::run(Subject::Files(settings))),
+        SnapshotAction::Location(command) => match &command.action {
+            LocationAction::Dump(prefix) => dump::run(&command, prefix),
+            LocationAction::List(output) => location::list(&command, *output),
+            LocationAction::Restore(arguments) => location::restore(&command, arguments),
+            LocationAction::Prune { is_confirmed } => location::prune(&command, *is_confirmed),
+            LocationAction::Drill => return on_runtime(drill::run(Subject::Location(command))),
+        },
+    })
+}
+
 /// Sets up the process for a member, and runs it.
 fn run_member(
     config: &MemberConfig,
     Diagnostics { notes, warnings }: Diagnostics,
     environment: &[(OsString, OsString)],
-    member: impl Future<Output = ExitCode>,
+    member: impl Future<Output = Result<ExitCode, Failure>>,
 ) -> ExitCode {
     let (data_dir, settings) = (&config.storage.data_dir, &config.resources.memory);
     let restarted = memory::restart_if_wanted(data_dir, settings, environment);
     if let Err(error) = prepare(config) {
-        return failed(&error);
+        return failed(error);
     }
     for note in notes {
         info!("{note}");
@@ -114,8 +123,8 @@ fn run_member(
 }
 
 /// Starts the log, and sets up the process.
-fn prepare(config: &MemberConfig) -> Result<(), String> {
-    logging::start(&config.telemetry.log).map_err(|error| error.to_string())?;
+fn prepare(config: &MemberConfig) -> Result<(), Failure> {
+    logging::start(&config.telemetry.log)?;
     if config.resources.lock_memory {
         // Pages are locked when they are used first. Locking all of them at once would use memory that nothing needs.
         let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
@@ -130,10 +139,10 @@ fn prepare(config: &MemberConfig) -> Result<(), String> {
 }
 
 /// Runs an async command on a single-threaded runtime.
-fn on_runtime(command: impl Future<Output = ExitCode>) -> ExitCode {
+fn on_runtime(command: impl Future<Output = Result<ExitCode, Failure>>) -> ExitCode {
     raise_descriptor_limit();
     match runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(command),
+        Ok(runtime) => runtime.block_on(command).unwrap_or_else(failed),
         Err(error) => {
             errln!("kvorum: cannot start: {error}");
             ExitCode::FAILURE
@@ -141,55 +150,36 @@ fn on_runtime(command: impl Future<Output = ExitCode>) -> ExitCode {
     }
 }
 
-async fn run_drill(subject: Subject) -> ExitCode {
-    match Signals::listen() {
-        Ok(mut signals) => drill::run(subject, async { _ = signals.next().await }).await,
-        Err(error) => failed(&format!("cannot listen for signals: {error}")),
-    }
-}
-
-async fn serve(config: &MemberConfig) -> ExitCode {
-    let mut signals = match Signals::listen() {
-        Ok(signals) => signals,
-        Err(error) => return failed(&format!("cannot listen for signals: {error}")),
-    };
+async fn serve(config: &MemberConfig) -> Result<ExitCode, Failure> {
+    let mut signals = Signals::listen()?;
     loop {
-        match serve_member(config, None, &mut signals).await {
-            Ok(Served::Exit(code)) => return code,
-            Ok(Served::Rejoin) => {}
-            Err(error) => return failed(&error.to_string()),
+        if let Served::Exit(code) = serve_member(config, None, &mut signals).await? {
+            return Ok(code);
         }
     }
 }
 
 /// Serves as a member that follows an etcd until it takes over from it.
-async fn serve_after(settings: &FollowArguments) -> ExitCode {
-    let mut signals = match Signals::listen() {
-        Ok(signals) => signals,
-        Err(error) => return failed(&format!("cannot listen for signals: {error}")),
-    };
+async fn serve_after(settings: &FollowArguments) -> Result<ExitCode, Failure> {
+    let mut signals = Signals::listen()?;
     loop {
-        let prepared = tokio::select! {
-            prepared = live::prepare(settings) => prepared,
+        tokio::select! {
+            prepared = live::prepare(settings) => prepared?,
             never = systemd::extend_preparation() => match never {},
             name = signals.next() => {
                 info!(signal = name, "exiting before the data of the etcd was there");
                 exit(0)
             }
         };
-        if let Err(error) = prepared {
-            return failed(&error.to_string());
-        }
+
         match serve_member(&settings.member, Some(&settings.source), &mut signals).await {
-            Ok(Served::Exit(code)) => return code,
+            Ok(Served::Exit(code)) => return Ok(code),
             Ok(Served::Rejoin) => {}
             Err(reason) if reason.needs_backup() => {
                 warn!(%reason, "the new member starts again from another backup of the etcd");
-                if let Err(error) = live::delete_member(settings) {
-                    return failed(&error.to_string());
-                }
+                live::delete_member(settings)?;
             }
-            Err(error) => return failed(&error.to_string()),
+            Err(error) => return Err(error.into()),
         }
     }
 }
@@ -221,21 +211,19 @@ async fn serve_member(
         "starting"
     );
     let (relay, orders) = Relay::with_task();
-    let mut member = member(config.clone());
+    let mut member = Builder::of(config.clone());
+    // The member manages the allocator if this process uses ours.
+    member.spec.heap = Heap::of_process();
     member.spec.relay = relay.clone();
     let progress = member.spec.progress.clone();
-    let starting = async {
-        tokio::select! {
-            started = member.start() => started,
-            never = systemd::extend_start(progress) => match never {},
-        }
-    };
+
     let server = tokio::select! {
-        started = starting => match started {
+        started = member.start() => match started {
             Ok(server) => server,
-            Err(error) if error.is_removed() => return Ok(Served::Exit(removed(&error.to_string()))),
-            Err(error) => return Ok(Served::Exit(failed(&error.to_string()))),
+            Err(error) if error.is_removed() => return Ok(Served::Exit(removed(error))),
+            Err(error) => return Ok(Served::Exit(failed(error))),
         },
+        never = systemd::extend_start(progress) => match never {},
         // No request has been acknowledged yet, so there is nothing to shut down in order.
         name = signals.next() => {
             info!(signal = name, "exiting before the start was done");
@@ -250,35 +238,21 @@ async fn serve_member(
                     info!("autopilot: starting this member again, no action needed");
                     Served::Rejoin
                 }
-                Err(error) if error.is_removed() => Served::Exit(removed(&error.to_string())),
-                Err(error) => Served::Exit(failed(&error.to_string())),
+                Err(error) if error.is_removed() => Served::Exit(removed(error)),
+                Err(error) => Served::Exit(failed(error)),
             });
         }
         never = systemd::run_watchdog(&server) => match never {},
-        ended = live::run(&server, config, from, &relay, orders) => Some(ended),
+        ended = live::run(&server, config, from, &relay, orders) => ended,
         name = signals.next() => {
             info!(signal = name, "stopping");
             systemd::stopping();
-            None
+            return Ok(Served::Exit(shut_down(server).await));
         }
     };
-    match ended {
-        None => Ok(Served::Exit(shut_down(server).await)),
-        Some(ended) => {
-            // The reason to stop is the migration's, and more important than a failure on the way.
-            let _ = server.stop().await;
-            Err(ended)
-        }
-    }
-}
-
-/// The member, which manages the allocator if this process uses ours.
-fn member(config: MemberConfig) -> Builder {
-    let member = Builder::of(config);
-    match Heap::of_process() {
-        Some(heap) => member.heap(heap),
-        None => member,
-    }
+    // The reason to stop is the migration's, and more important than a failure on the way.
+    let _ = server.stop().await;
+    Err(ended)
 }
 
 /// Waits for an orderly shutdown while it makes progress, at most [`STOP_TIME_MAX`]. Further signals change nothing: some
@@ -298,11 +272,11 @@ async fn shut_down(server: Server) -> ExitCode {
                 exit(0)
             }
             Some(failure) => {
-                failed(&failure.to_string());
+                failed(failure);
                 exit(1)
             }
         },
-        Ok(Err(error)) if error.is_removed() => removed(&error.to_string()),
-        Ok(Err(error)) => failed(&error.to_string()),
+        Ok(Err(error)) if error.is_removed() => removed(error),
+        Ok(Err(error)) => failed(error),
     }
 }

@@ -1,6 +1,5 @@
 //! `kvorum dev`: a temporary cluster in one process.
 
-use std::error::Error;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -10,8 +9,9 @@ use std::time::{Duration, SystemTime};
 use kvorum_tls::{Authority, KeyPair, Purpose};
 use tempfile::TempDir;
 
-use super::process::{Signals, failed};
+use super::process::{Failure, Signals};
 use crate::config::{ConsoleAccess, GatewayOptions, TlsSettings};
+use crate::embed::builder::Builder;
 use crate::embed::cluster::Cluster;
 use crate::net::certificates::write_private;
 
@@ -24,37 +24,24 @@ const VALIDITY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Starts `member_count` members on the loopback interface and runs them until a signal or a failure. With `tls`,
 /// clients and members need certificates, which are made for this cluster.
-pub(crate) async fn run(member_count: usize, tls: bool) -> ExitCode {
-    let mut signals = match Signals::listen() {
-        Ok(signals) => signals,
-        Err(error) => return failed(&format!("cannot listen for signals: {error}")),
-    };
-    let dir = match TempDir::with_prefix("kvorum-dev-") {
-        Ok(dir) => dir,
-        Err(error) => return failed(&format!("cannot make a directory for the data: {error}")),
-    };
-    let certificates = match tls.then(|| Certificates::make(dir.path())).transpose() {
-        Ok(certificates) => certificates,
-        Err(error) => return failed(&format!("cannot make certificates: {error}")),
-    };
+pub(crate) async fn run(member_count: usize, tls: bool) -> Result<ExitCode, Failure> {
+    let mut signals = Signals::listen()?;
+    let dir = TempDir::with_prefix("kvorum-dev-")
+        .map_err(|error| format!("cannot make a directory for the data: {error}"))?;
+    let certificates = tls.then(|| Certificates::make(dir.path())).transpose();
+    let certificates =
+        certificates.map_err(|error| format!("cannot make certificates: {error}"))?;
     let cluster = tokio::select! {
-        started = start(&dir, member_count, certificates.as_ref()) => match started {
-            Ok(cluster) => cluster,
-            Err(error) => return failed(&error.to_string()),
-        },
-        _ = signals.next() => return ExitCode::SUCCESS,
+        started = start(&dir, member_count, certificates.as_ref()) => started?,
+        _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
     out!("{}", greeting(&cluster, &dir, certificates.as_ref()));
-    let failure = tokio::select! {
-        ended = cluster.wait() => ended.err(),
-        _ = signals.next() => None,
-    };
-    // All members end together, so there is nobody to transfer the leadership to.
-    drop(cluster);
-    match failure {
-        None => ExitCode::SUCCESS,
-        Some(failure) => failed(&failure.to_string()),
+    tokio::select! {
+        ended = cluster.wait() => ended?,
+        _ = signals.next() => {}
     }
+    // The cluster is dropped: all members end together, so there is nobody to transfer the leadership to.
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The files of a CA, and of the certificates that it has signed for members and clients.
@@ -65,9 +52,9 @@ struct Certificates {
 }
 
 impl Certificates {
-    fn make(dir: &Path) -> Result<Certificates, Box<dyn Error>> {
+    fn make(dir: &Path) -> Result<Certificates, Failure> {
         let ca = Authority::new("kvorum dev", VALIDITY)?;
-        let issue = |name: &str, purpose| -> Result<KeyPair, Box<dyn Error>> {
+        let issue = |name: &str, purpose| -> Result<KeyPair, Failure> {
             let hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
             let now = SystemTime::now();
             let issued = ca.issue(name, hosts, purpose, (now, now + VALIDITY))?;
@@ -94,13 +81,9 @@ impl Certificates {
 
     /// The flags of `kvorumctl` and `etcdctl` that use the client's certificate.
     fn flags(&self) -> String {
-        let (ca, KeyPair { certificate, key }) = (&self.ca, &self.client);
-        format!(
-            " --cacert {} --cert {} --key {}",
-            ca.display(),
-            certificate.display(),
-            key.display()
-        )
+        let files = [&self.ca, &self.client.certificate, &self.client.key];
+        let [ca, certificate, key] = files.map(|file| file.display());
+        format!(" --cacert {ca} --cert {certificate} --key {key}")
     }
 }
 
@@ -108,31 +91,25 @@ async fn start(
     dir: &TempDir,
     member_count: usize,
     certificates: Option<&Certificates>,
-) -> Result<Cluster, Box<dyn Error>> {
+) -> Result<Cluster, Failure> {
     let listeners = (0..member_count).map(listen).collect::<io::Result<Vec<_>>>();
     let mut listeners = listeners
         .map_err(|error| format!("cannot listen on http://127.0.0.1:0: {error}"))?
         .into_iter();
     let (tls, data_dir) = (certificates.map(Certificates::settings), dir.path().to_owned());
-    let cluster = Cluster::builder().members(member_count).data_dir(dir.path()).configure(
-        move |number, builder| {
-            let gateway =
-                GatewayOptions { console: ConsoleAccess::Read, ..GatewayOptions::default() };
-            let builder = builder.name(name(number)).data_dir(data_dir.join(name(number)));
-            let builder = builder.gateway(gateway);
-            let builder = match &tls {
-                Some(tls) => builder.client_tls(tls.clone()).peer_tls(tls.clone()),
-                None => builder,
-            };
-            match listeners.next() {
-                Some((client, peer)) => {
-                    builder.client_listeners(vec![client]).peer_listeners(vec![peer])
-                }
-                None => builder,
-            }
-        },
-    );
-    Ok(cluster.start().await?)
+    let configure = move |number, builder: Builder| {
+        let gateway = GatewayOptions { console: ConsoleAccess::Read, ..GatewayOptions::default() };
+        let (client, peer) = listeners.next().expect("each member has its sockets");
+        let builder = builder.name(name(number)).data_dir(data_dir.join(name(number)));
+        let builder =
+            builder.gateway(gateway).client_listeners(vec![client]).peer_listeners(vec![peer]);
+        match &tls {
+            Some(tls) => builder.client_tls(tls.clone()).peer_tls(tls.clone()),
+            None => builder,
+        }
+    };
+    let cluster = Cluster::builder().members(member_count).data_dir(dir.path());
+    Ok(cluster.configure(configure).start().await?)
 }
 
 fn name(number: usize) -> String {

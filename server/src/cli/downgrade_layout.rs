@@ -1,13 +1,13 @@
 //! `kvorum downgrade-layout`: rewrites the data directory of a stopped member for versions 0.1.0 and 0.2.0.
 
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use kvorum_consensus::write_old_layout;
 use kvorum_disk::{BallastDisk, Disk, LockError, RealDisk};
 use kvorum_machine::Layout;
 
+use super::process::Failure;
 use crate::config::DowngradeLayoutSettings;
 use crate::member::dirs::Dirs;
 use crate::member::error::StartError;
@@ -16,27 +16,18 @@ use crate::member::error::StartError;
 const VERSIONS: &str = "kvorum 0.1.0 and 0.2.0";
 
 /// Runs the subcommand. The report goes to standard output, progress and errors to standard error.
-pub(crate) async fn run(settings: &DowngradeLayoutSettings) -> ExitCode {
-    match downgrade(&Dirs::at(&settings.data_dir, settings.wal_dir.as_deref())).await {
-        Ok(report) => {
-            out!("{report}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            errln!("Error: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-async fn downgrade(dirs: &Dirs) -> Result<String, String> {
+pub(crate) async fn run(settings: &DowngradeLayoutSettings) -> Result<(), Failure> {
+    let dirs = Dirs::at(&settings.data_dir, settings.wal_dir.as_deref());
+    let data_dir = dirs.data.display();
     let disk = Arc::new(RealDisk::new());
     // Taking the locks creates files, so wrong paths are refused first.
     if !dirs.member.is_dir() {
-        return Err(format!("{} is no data directory: it has no `member`", dirs.data.display()));
+        return Err(format!("{data_dir} is no data directory: it has no `member`").into());
     }
-    if kvorum_wal::identity(&*disk, &dirs.wal).map_err(|error| error.to_string())?.is_none() {
-        return Err(format!("{} has no log: name the member's --wal-dir", dirs.wal.display()));
+    if kvorum_wal::identity(&*disk, &dirs.wal)?.is_none() {
+        return Err(
+            format!("{} has no log: name the member's --wal-dir", dirs.wal.display()).into()
+        );
     }
     let _locks = dirs.lock(&*disk).await.map_err(|error| match error {
         StartError::Locked(LockError::Held { .. }) => format!("{error}: stop the member first"),
@@ -45,7 +36,7 @@ async fn downgrade(dirs: &Dirs) -> Result<String, String> {
     let layout = Layout { dir: dirs.member.clone() };
     let has_segments = layout.state().exists();
     if has_segments {
-        errln!("writing the old layout of {}", dirs.data.display());
+        errln!("writing the old layout of {data_dir}");
     }
     let position = write_old_layout(disk.clone(), &dirs.member, &dirs.wal)
         .map_err(|error| format!("cannot write the old layout: {error}"))?;
@@ -54,10 +45,11 @@ async fn downgrade(dirs: &Dirs) -> Result<String, String> {
     if ballast.exists() {
         disk.remove(&ballast).map_err(|error| format!("{}: {error}", ballast.display()))?;
     }
-    if !has_segments {
-        return Ok(format!("{} already has the layout of {VERSIONS}\n", dirs.data.display()));
+    match has_segments {
+        true => out!("{}", report(&dirs.data, &layout, position.map(|position| position.index))),
+        false => outln!("{data_dir} already has the layout of {VERSIONS}"),
     }
-    Ok(report(&dirs.data, &layout, position.map(|position| position.index)))
+    Ok(())
 }
 
 /// `index` is the last log entry in the checkpoint, if one was written.

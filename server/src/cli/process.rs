@@ -1,6 +1,6 @@
 //! This process: its limit on open files, the signals that ask for its end, and the reason that it gives.
 
-use std::io;
+use std::fmt::Display;
 use std::process::ExitCode;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -12,6 +12,9 @@ use crate::telemetry::logging;
 /// Limit on open file descriptors that the process asks for, up to the system's hard limit.
 const DESCRIPTORS_REQUESTED: u64 = 1 << 20;
 
+/// The error that ends a command. It is only printed, so any error converts to it.
+pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+
 /// The signals that ask the process to end.
 pub(crate) struct Signals {
     terminate: Signal,
@@ -20,11 +23,11 @@ pub(crate) struct Signals {
 
 impl Signals {
     /// Starts to catch the signals; from now on they no longer kill the process.
-    pub(crate) fn listen() -> io::Result<Signals> {
-        Ok(Signals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
+    pub(crate) fn listen() -> Result<Signals, Failure> {
+        let listen =
+            |kind| signal(kind).map_err(|error| format!("cannot listen for signals: {error}"));
+        let terminate = listen(SignalKind::terminate())?;
+        Ok(Signals { terminate, interrupt: listen(SignalKind::interrupt())? })
     }
 
     /// The name of the next signal.
@@ -57,8 +60,15 @@ pub(crate) fn raise_descriptor_limit() {
     }
 }
 
+/// Ends a command that works on files. An error goes to standard error, in etcdutl's format.
+pub(crate) fn exit_code(done: Result<(), Failure>) -> ExitCode {
+    let Err(error) = done else { return ExitCode::SUCCESS };
+    errln!("Error: {error}");
+    ExitCode::FAILURE
+}
+
 /// Reports the reason why the process ends, to the log and to standard error.
-pub(crate) fn failed(message: &str) -> ExitCode {
+pub(crate) fn failed(message: impl Display) -> ExitCode {
     error!("{message}");
     errln!("kvorum: {message}");
     ExitCode::FAILURE
@@ -66,7 +76,7 @@ pub(crate) fn failed(message: &str) -> ExitCode {
 
 /// Reports that the cluster has removed this member. The exit code is success, so that a supervisor does not restart
 /// it.
-pub(crate) fn removed(message: &str) -> ExitCode {
+pub(crate) fn removed(message: impl Display) -> ExitCode {
     warn!("{message}");
     errln!("kvorum: {message}");
     ExitCode::SUCCESS

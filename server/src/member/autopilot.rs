@@ -101,7 +101,8 @@ impl JoinPeers for Pilot<'_> {
 
     #[cfg(feature = "backup")]
     async fn restore(&self, identity: &Identity, needs_backup: bool) -> Result<(), String> {
-        super::backups::restore::run(self.opening, identity, needs_backup).await
+        let restored = super::backups::restore::run(self.opening, identity, needs_backup).await;
+        restored.map_err(|error| error.to_string())
     }
 
     fn count(&self, decision: Decision) {

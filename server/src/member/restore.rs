@@ -1,27 +1,55 @@
-//! Creates a member of a new cluster from a state. Every restore and every conversion ends here.
+//! The ids and the errors that all restores and conversions have in common.
 
-use std::path::Path;
-use std::sync::Arc;
+use std::io;
+use std::path::{Path, PathBuf};
 
-use kvorum_consensus::{Bootstrap, BootstrapError, bootstrap_member};
-use kvorum_disk::Disk;
+use kvorum_consensus::{Bootstrap, BootstrapError};
+use kvorum_disk::is_out_of_space;
+use kvorum_etcd_data::DataError;
 use kvorum_machine::InitialState;
+use kvorum_wal::OpenError;
 
 use crate::config::{MemberConfig, identity};
 
-/// A member whose directories are empty.
-pub(crate) struct NewMember<'a> {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) member_dir: &'a Path,
-    pub(crate) wal_dir: &'a Path,
-    pub(crate) wal: kvorum_wal::Options,
-    pub(crate) bootstrap: Bootstrap,
+/// The reason why no member was made from a backup, or from the data of an etcd.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RestoreError {
+    #[error("data-dir {:?} not empty or could not be read", .0.display().to_string())]
+    DataDirInUse(PathBuf),
+    #[error("wal-dir {:?} exists", .0.display().to_string())]
+    WalDirExists(PathBuf),
+    #[error("cannot write to {0}: {1}")]
+    Unwritable(PathBuf, io::Error),
+    #[error("{0}: {1}")]
+    Io(PathBuf, io::Error),
+    #[error("{0}: an etcd is running on this data: stop it first")]
+    EtcdRunning(PathBuf),
+    #[error("{0}. `etcdutl hashkv FILE` changes a file in this way; --skip-hash-check accepts it")]
+    WrongDigest(DataError),
+    #[error(transparent)]
+    EtcdData(#[from] DataError),
+    #[error(
+        "the disk of {0} is full: free some space, or choose another --data-dir, and run this again ({1})"
+    )]
+    DiskFull(PathBuf, BootstrapError),
+    #[error(transparent)]
+    Bootstrap(BootstrapError),
 }
 
-impl NewMember<'_> {
-    /// Writes its files. They are durable on return. The caller keeps a member from starting on incomplete ones.
-    pub(crate) fn create(self, state: &dyn InitialState) -> Result<(), BootstrapError> {
-        bootstrap_member(self.disk, self.member_dir, self.wal_dir, self.wal, state, self.bootstrap)
+impl RestoreError {
+    /// The error for a member that could not be written to `data_dir`.
+    pub(crate) fn of_bootstrap(error: BootstrapError, data_dir: &Path) -> RestoreError {
+        let is_full = match &error {
+            BootstrapError::Write(source) | BootstrapError::Log(OpenError::Io { source, .. }) => {
+                is_out_of_space(source.kind())
+            }
+            BootstrapError::Checkpoint(error) => error.is_out_of_space(),
+            BootstrapError::Log(_) | BootstrapError::NotAMember => false,
+        };
+        match is_full {
+            true => RestoreError::DiskFull(data_dir.to_owned(), error),
+            false => RestoreError::Bootstrap(error),
+        }
     }
 }
 

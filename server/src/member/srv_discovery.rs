@@ -76,7 +76,10 @@ async fn find(
             own.push((url, addresses));
         }
     }
-    let (mut members, mut reasons, mut others) = (Vec::new(), Vec::new(), 0..);
+    let mut members = Vec::new();
+    // A failed lookup is reported only if this member is not found.
+    let mut reasons = Vec::new();
+    let mut others = 0..;
     for (service, scheme) in SERVICES {
         let suffix = if discovery.name.is_empty() { "" } else { "-" };
         let record = format!("_{service}{suffix}{}._tcp.{}", discovery.name, discovery.domain);

@@ -8,13 +8,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_consensus::{Bootstrap, clear_member_dir};
+use kvorum_consensus::{Bootstrap, bootstrap_member, clear_member_dir};
 use kvorum_disk::{Disk, RealDisk};
 use kvorum_machine::InitialState;
 
 use crate::config::RestoreArguments;
-use crate::member::etcd_data::{MEMBER, NEW, describe};
-use crate::member::restore::NewMember;
+use crate::member::etcd_data::{MEMBER, NEW};
+use crate::member::restore::RestoreError;
 
 /// The directories of an unfinished restore.
 pub(crate) struct Staging {
@@ -29,19 +29,22 @@ pub(crate) struct Staging {
 
 impl Staging {
     /// Fails unless the data directory is empty, or holds only an interrupted restore. That is deleted.
-    pub(crate) fn begin(settings: &RestoreArguments) -> Result<Staging, String> {
+    pub(crate) fn begin(settings: &RestoreArguments) -> Result<Staging, RestoreError> {
         let storage = &settings.member.storage;
         Staging::begin_in(&storage.data_dir, storage.wal_dir.as_deref())
     }
 
     /// Like [`Staging::begin`]. Without `wal_dir`, the log is in the data directory.
-    pub(crate) fn begin_in(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Staging, String> {
+    pub(crate) fn begin_in(
+        data_dir: &Path,
+        wal_dir: Option<&Path>,
+    ) -> Result<Staging, RestoreError> {
         check_unused(data_dir)?;
         if let Some(wal_dir) = wal_dir.filter(|dir| dir.exists()) {
-            return Err(format!("wal-dir {:?} exists", wal_dir.display().to_string()));
+            return Err(RestoreError::WalDirExists(wal_dir.to_owned()));
         }
         Staging::create(data_dir, wal_dir)
-            .map_err(|error| format!("cannot write to {}: {error}", data_dir.display()))
+            .map_err(|error| RestoreError::Unwritable(data_dir.to_owned(), error))
     }
 
     /// Writes the member, and lets it start. Durable on return.
@@ -49,19 +52,13 @@ impl Staging {
         self,
         state: &dyn InitialState,
         bootstrap: Bootstrap,
-    ) -> Result<(), String> {
+    ) -> Result<(), RestoreError> {
         let Staging { data_dir, member_dir, wal_dir, .. } = &self;
         let disk = Arc::new(RealDisk::new());
-        let member = NewMember {
-            disk: disk.clone(),
-            member_dir,
-            wal_dir,
-            wal: Default::default(),
-            bootstrap,
-        };
-        member.create(state).map_err(|error| describe(&error, data_dir))?;
+        bootstrap_member(disk.clone(), member_dir, wal_dir, Default::default(), state, bootstrap)
+            .map_err(|error| RestoreError::of_bootstrap(error, data_dir))?;
         let renamed = disk.rename(member_dir, &data_dir.join(MEMBER));
-        renamed.map_err(|error| format!("{}: {error}", data_dir.display()))
+        renamed.map_err(|error| RestoreError::Io(data_dir.clone(), error))
     }
 
     fn create(data_dir: &Path, wal_dir: Option<&Path>) -> io::Result<Staging> {
@@ -105,14 +102,11 @@ fn within_member<'a>(data_dir: &Path, path: &'a Path) -> Option<&'a Path> {
 }
 
 /// Fails unless a data directory is missing, or holds nothing but an interrupted restore or conversion.
-fn check_unused(data_dir: &Path) -> Result<(), String> {
+fn check_unused(data_dir: &Path) -> Result<(), RestoreError> {
     match fs::read_dir(data_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
         Ok(entries) if entries.iter().all(|entry| entry.file_name() == NEW) => Ok(()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        _ => Err(format!(
-            "data-dir {:?} not empty or could not be read",
-            data_dir.display().to_string()
-        )),
+        _ => Err(RestoreError::DataDirInUse(data_dir.to_owned())),
     }
 }
 
@@ -131,7 +125,10 @@ mod tests {
         let staging = Staging::begin_in(&link, Some(&real.join("member/log"))).unwrap();
         assert_eq!(staging.wal_dir, link.join("member.new/log"));
         assert_eq!(within_member(&link, &real.join("log")), None);
-        assert!(Staging::begin_in(&real, None).is_err_and(|it| it.contains("another restore")));
+        assert!(
+            Staging::begin_in(&real, None)
+                .is_err_and(|it| it.to_string().contains("another restore"))
+        );
         assert!(staging.member_dir.exists());
         drop(staging);
         assert_eq!(real.read_dir().unwrap().count(), 0);

@@ -1,7 +1,7 @@
 //! `kvorum migrate` from the data directory or a backup of an etcd.
 
+use std::error::Error;
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use kvorum_disk::{Disk, RealDisk};
@@ -18,19 +18,9 @@ const IS_CORRUPT: &str = "the etcd took no writes, and neither does this cluster
      not, end the alarm with `kvorumctl alarm disarm`";
 
 /// Runs `kvorum migrate`.
-pub(crate) fn run(settings: &ConvertArguments) -> ExitCode {
-    match migrate(settings) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            errln!("Error: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn migrate(settings: &ConvertArguments) -> Result<(), String> {
+pub(crate) fn run(settings: &ConvertArguments) -> Result<(), Box<dyn Error + Send + Sync>> {
     let ConvertArguments { from, from_wal_dir, member: config, .. } = settings;
-    config.check_bootstrap().map_err(|error| error.to_string())?;
+    config.check_bootstrap()?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let data_dir = &config.storage.data_dir;
     let staging = Staging::begin_in(data_dir, None)?;

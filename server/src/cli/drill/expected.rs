@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use kvorum_mvcc::HashResult;
 use kvorum_types::Revision;
 
+use crate::cli::process::Failure;
 use crate::cli::snapshot::{Change, Source};
 
 /// The name of etcd's bucket for key-values, with which each hash begins.
@@ -18,12 +19,12 @@ const BUCKET: &[u8] = b"key";
 const TOMBSTONE_MARK: &[u8] = b"t";
 
 /// Number of times that a file is read: for its digest, its checksums, and twice here.
-const READING_COUNT: u64 = 4;
+const PASS_COUNT: u64 = 4;
 
 /// Hash and size of the state in a backup.
 #[derive(Debug, PartialEq)]
-pub(super) struct Expected {
-    pub(super) hash: HashResult,
+pub(crate) struct Expected {
+    pub(crate) hash: HashResult,
     /// Live keys at the last revision.
     pub(super) key_count: usize,
     /// Changes in the file.
@@ -33,22 +34,22 @@ pub(super) struct Expected {
 impl Expected {
     /// Verifies a backup that consists of these files and of those that they need, and computes its hash at a revision,
     /// or at the last one for 0.
-    pub(super) fn of(
+    pub(crate) fn of(
         given: &[PathBuf],
         skip_hash_check: bool,
         at: i64,
-    ) -> Result<Expected, String> {
-        Expected::of_source(&Source::of_files(given, skip_hash_check, READING_COUNT)?, at)
+    ) -> Result<Expected, Failure> {
+        Expected::of_source(&Source::of_files(given, skip_hash_check, PASS_COUNT)?, at)
     }
 
-    pub(super) fn of_source(source: &Source, at: i64) -> Result<Expected, String> {
+    pub(super) fn of_source(source: &Source, at: i64) -> Result<Expected, Failure> {
         let (last, compact_revision) = source.revisions();
         // The texts are etcdutl's.
         let revision = match at {
             0 => last,
-            _ if at > last => return Err("mvcc: required revision is a future revision".to_owned()),
+            _ if at > last => return Err("mvcc: required revision is a future revision".into()),
             _ if at < compact_revision => {
-                return Err("mvcc: required revision has been compacted".to_owned());
+                return Err("mvcc: required revision has been compacted".into());
             }
             _ => at,
         };
@@ -69,8 +70,8 @@ struct Key {
 fn hash(
     revision: i64,
     compact_revision: i64,
-    every_change: impl Fn(&mut dyn FnMut(Change<'_>)) -> Result<(), String>,
-) -> Result<Expected, String> {
+    every_change: impl Fn(&mut dyn FnMut(Change<'_>)) -> Result<(), Failure>,
+) -> Result<Expected, Failure> {
     let each_change = |take: &mut dyn FnMut(Change<'_>)| {
         every_change(&mut |change| {
             if change.revision.main <= revision {

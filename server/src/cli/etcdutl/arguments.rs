@@ -43,7 +43,7 @@ pub(super) enum Task {
 pub(super) fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task, String> {
     let not_unicode = |word: OsString| format!("{word:?} is not valid UTF-8");
     let words = arguments.into_iter().map(|word| word.into_string().map_err(not_unicode));
-    let (global, words) = take_global(words.collect::<Result<_, _>>()?)?;
+    let (output, words) = take_global(words.collect::<Result<_, _>>()?)?;
     let mut words = command_first(words);
     let is_help = |word: &String| matches!(word.as_str(), "-h" | "--help");
     if words.is_empty() || words.iter().any(is_help) {
@@ -51,8 +51,8 @@ pub(super) fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task
     }
     let command = words.remove(0);
     match command.as_str() {
-        "snapshot" => snapshot(words, global.output),
-        "hashkv" => hash_kv(words, &global),
+        "snapshot" => snapshot(words, output),
+        "hashkv" => hash_kv(words, output),
         "defrag" => {
             maintenance(words, &["data-dir"], "kvorum gives free space back while it serves")
         }
@@ -71,16 +71,10 @@ pub(super) fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task
     }
 }
 
-/// Flags that every command has.
-#[derive(Default)]
-struct Global {
-    /// The word after `--write-out`. Empty: none.
-    output: String,
-}
-
-/// Removes the flags that every command has from the arguments.
-fn take_global(words: Vec<String>) -> Result<(Global, Vec<String>), String> {
-    let (mut global, mut rest) = (Global::default(), Vec::new());
+/// Removes the flags that every command has from the arguments. Returns the value of `--write-out`, and the rest.
+fn take_global(words: Vec<String>) -> Result<(Option<String>, Vec<String>), String> {
+    let mut output = None;
+    let mut rest = Vec::new();
     let mut words = words.into_iter();
     while let Some(word) = words.next() {
         let (name, value) = match word.split_once('=') {
@@ -99,15 +93,15 @@ fn take_global(words: Vec<String>) -> Result<(Global, Vec<String>), String> {
         let value = value.ok_or_else(|| format!("flag needs an argument: {word}"))?;
         // Nothing waits for a lock here, so there is no use for the timeout.
         if !is_timeout {
-            global.output = value;
+            output = Some(value).filter(|name| !name.is_empty());
         }
     }
-    Ok((global, rest))
+    Ok((output, rest))
 }
 
-fn snapshot(words: Vec<String>, output: String) -> Result<Task, String> {
+fn snapshot(words: Vec<String>, output: Option<String>) -> Result<Task, String> {
     let formats = match words.first().map(String::as_str) {
-        Some("status") if !output.is_empty() => {
+        Some("status") if let Some(output) = output => {
             format_of(&output)?;
             vec!["-w".to_owned(), output]
         }
@@ -118,7 +112,7 @@ fn snapshot(words: Vec<String>, output: String) -> Result<Task, String> {
     Ok(Task::Snapshot(words.collect()))
 }
 
-fn hash_kv(words: Vec<String>, global: &Global) -> Result<Task, String> {
+fn hash_kv(words: Vec<String>, output: Option<String>) -> Result<Task, String> {
     let (files, flags) = split(words, &["rev"])?;
     let [path] = &*files else {
         return Err(format!("accepts 1 arg(s), received {}", files.len()));
@@ -132,7 +126,8 @@ fn hash_kv(words: Vec<String>, global: &Global) -> Result<Task, String> {
             format!("invalid argument {text:?} for \"--rev\" flag: it must be a revision, or 0")
         })?,
     };
-    Ok(Task::HashKv { path: path.into(), revision, output: format_of(&global.output)? })
+    let output = output.as_deref().map_or(Ok(SnapshotOutput::Simple), format_of)?;
+    Ok(Task::HashKv { path: path.into(), revision, output })
 }
 
 /// A command that only etcd's data needs. All of its flags are required.
@@ -208,7 +203,7 @@ fn unknown_flag(flag: &str) -> String {
 
 fn format_of(name: &str) -> Result<SnapshotOutput, String> {
     match name {
-        "" | "simple" => Ok(SnapshotOutput::Simple),
+        "simple" => Ok(SnapshotOutput::Simple),
         "json" => Ok(SnapshotOutput::Json),
         "table" => Ok(SnapshotOutput::Table),
         "fields" => Ok(SnapshotOutput::Fields),

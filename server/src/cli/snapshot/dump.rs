@@ -17,16 +17,17 @@ use kvorum_proto::wire::KeyValue;
 use super::new_cluster::{local_time, unix_now};
 use super::source::unix_seconds;
 use super::{Source, location};
+use crate::cli::process::Failure;
 use crate::config::{LocationCommand, When};
 
 /// Number of times that a file is read: for its digest, its checksums, and here.
 const READING_COUNT: u64 = 3;
 
-pub(super) fn run(command: &LocationCommand, prefix: &[u8]) -> Result<(), String> {
+pub(crate) fn run(command: &LocationCommand, prefix: &[u8]) -> Result<(), Failure> {
     let (source, when) = match command.source.contains("://") {
         true => (location::source(command)?, &None),
         false if Path::new(&command.source).is_dir() => {
-            return Err("a folder is given as file:///PATH".to_owned());
+            return Err("a folder is given as file:///PATH".into());
         }
         false => (
             Source::of_files(&[command.source.clone().into()], false, READING_COUNT)?,
@@ -44,24 +45,19 @@ pub(super) fn run(command: &LocationCommand, prefix: &[u8]) -> Result<(), String
     let printed = writeln!(output, "revision {revision}").and_then(|()| {
         keys.into_iter().try_for_each(|(key, record)| {
             let record = KeyValue::from_encoded(record).map_err(io::Error::other)?;
-            writeln!(
-                output,
-                "{} {} {}",
-                STANDARD.encode(key),
-                STANDARD.encode(record.value()),
-                record.lease()
-            )
+            let value = STANDARD.encode(record.value());
+            writeln!(output, "{} {value} {}", STANDARD.encode(key), record.lease())
         })
     });
     match printed.and_then(|()| output.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(format!("cannot print the keys: {error}"))
+            Err(format!("cannot print the keys: {error}").into())
         }
         _ => Ok(()),
     }
 }
 
-fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {
+fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, Failure> {
     let (last, compacted) = source.revisions();
     let revision = match (when, source) {
         (None, _) => last,
@@ -70,10 +66,10 @@ fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {
             revision_of_time(&**state, unix_seconds(text)?)?
         }
         (Some(When::Index(_)), _) => {
-            return Err("--to-index needs the URL of a location".to_owned());
+            return Err("--to-index needs the URL of a location".into());
         }
         (Some(When::Time(_)), Source::Etcd(_)) => {
-            return Err("a backup of etcd has no times: give a revision".to_owned());
+            return Err("a backup of etcd has no times: give a revision".into());
         }
     };
     match (compacted..=last).contains(&revision) {
@@ -81,12 +77,13 @@ fn revision_at(source: &Source, when: Option<&When>) -> Result<i64, String> {
         false => Err(format!(
             "revision {revision} is not in the backup, which has {} to {last}",
             compacted.max(1)
-        )),
+        )
+        .into()),
     }
 }
 
 /// A file does not say when it was saved, so it covers no time after its last change.
-fn revision_of_time(state: &dyn InitialState, seconds: u64) -> Result<i64, String> {
+fn revision_of_time(state: &dyn InitialState, seconds: u64) -> Result<i64, Failure> {
     let marks = state.time_marks();
     let newest = state.revision();
     let history = Marks { marks: &marks, oldest: state.compact_revision().max(1), newest };
@@ -97,7 +94,7 @@ fn revision_of_time(state: &dyn InitialState, seconds: u64) -> Result<i64, Strin
             "the cluster may have changed between this backup and that time: its last change is revision {newest}, of {}; \
              give that revision to take it all the same",
             local_time(last)
-        )),
+        ).into()),
         _ => Ok(times::check_revision(revision)?),
     }
 }

@@ -6,6 +6,7 @@ use kvorum_disk::{Disk, RealDisk};
 use kvorum_etcd_data::ReadOptions;
 
 use super::new_cluster;
+use crate::cli::process::Failure;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data::{Source, marks, open};
 use crate::member::restore::names;
@@ -14,12 +15,12 @@ use crate::migration::conversion::Conversion;
 use crate::migration::offline::report_alarm;
 
 /// Restores a backup in etcd's format as `kvorum snapshot restore` does with one in kvorum's.
-pub(crate) fn restore(settings: &RestoreArguments, staging: Staging) -> Result<(), String> {
+pub(crate) fn restore(settings: &RestoreArguments, staging: Staging) -> Result<(), Failure> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let options = ReadOptions { any_digest: settings.skip_hash_check, ..ReadOptions::default() };
     let (data, _guard) = open(disk, &settings.path, &options)?;
     if data.digest().is_none() && !settings.skip_hash_check {
-        return Err("snapshot missing hash but --skip-hash-check=false".to_owned());
+        return Err("snapshot missing hash but --skip-hash-check=false".into());
     }
     let bump = [settings.bump_revision, settings.mark_compacted.into()];
     let marks: Vec<u64> = marks(&data)?.into_iter().chain(bump).collect();

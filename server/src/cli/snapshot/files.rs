@@ -5,11 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kvorum_disk::Disk;
 use kvorum_machine::{BackupDigest, BackupLabel, NamedBase};
 
+use crate::cli::process::Failure;
 use crate::member::etcd_data;
 
 /// The files of one backup.
@@ -23,7 +25,7 @@ pub(crate) struct BackupFiles {
 
 impl BackupFiles {
     /// Finds all files of the backup that consists of the given ones, in any order, and of those that they need.
-    pub(crate) fn find(disk: &dyn Disk, given: &[PathBuf]) -> Result<BackupFiles, String> {
+    pub(crate) fn find(disk: &dyn Disk, given: &[PathBuf]) -> Result<BackupFiles, Failure> {
         let mut labels = Vec::with_capacity(given.len());
         for path in given {
             match BackupLabel::read(disk, path) {
@@ -34,9 +36,11 @@ impl BackupFiles {
                 }
                 Err(_) if etcd_data::is_database(disk, path) => {
                     let path = path.display();
-                    return Err(format!("{path} is in etcd's format, which has no increments"));
+                    return Err(
+                        format!("{path} is in etcd's format, which has no increments").into()
+                    );
                 }
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.into()),
             }
         }
         let bases: BTreeSet<BackupDigest> =
@@ -49,7 +53,7 @@ impl BackupFiles {
         match given.iter().find(is_foreign) {
             Some(path) => {
                 let (path, last) = (path.display(), files.last.display());
-                Err(format!("{path} is no part of the backup that ends with {last}"))
+                Err(format!("{path} is no part of the backup that ends with {last}").into())
             }
             None => Ok(files),
         }
@@ -66,7 +70,7 @@ fn earlier(
     disk: &dyn Disk,
     given: &[BackupLabel],
     last: &BackupLabel,
-) -> Result<Vec<PathBuf>, String> {
+) -> Result<Vec<PathBuf>, Failure> {
     let digests = |label: &BackupLabel| Some((label.digest?, label.clone()));
     let mut known: BTreeMap<BackupDigest, BackupLabel> = given.iter().filter_map(digests).collect();
     let mut is_complete = false;
@@ -117,4 +121,30 @@ fn labels_in(disk: &dyn Disk, dir: &Path) -> Vec<(BackupDigest, BackupLabel)> {
     let files = paths.filter(|path| fs::metadata(path).is_ok_and(|found| found.is_file()));
     let labels = files.filter_map(|path| BackupLabel::read(disk, &path).ok());
     labels.filter_map(|label| Some((label.digest?, label))).collect()
+}
+
+/// Checks that a path can be that of a backup.
+pub(super) fn check(command: &str, path: &Path) -> Result<(), Failure> {
+    let reason = match fs::metadata(path) {
+        Ok(found) if found.is_dir() => "is a directory".to_owned(),
+        Ok(_) => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => "does not exist".to_owned(),
+        Err(error) => format!("cannot be read: {error}"),
+    };
+    Err(format!("snapshot {command} needs a backup file, but {} {reason}", path.display()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_that_is_no_file_is_named_with_its_reason() {
+        let check = |command, path| check(command, path).map_err(|error| error.to_string());
+        let refused =
+            |reason: &str| Err(format!("snapshot status needs a backup file, but {reason}"));
+        assert_eq!(check("status", Path::new("/")), refused("/ is a directory"));
+        assert_eq!(check("status", Path::new("/none")), refused("/none does not exist"));
+        assert_eq!(check("status", Path::new("/dev/null")), Ok(()));
+    }
 }

@@ -14,8 +14,9 @@ use serde_json::json;
 
 use super::new_cluster::{local_time, restored, unix_now};
 use super::source::unix_seconds;
-use super::status::table_of;
+use super::status::table;
 use super::{Progress, Source, install};
+use crate::cli::process::Failure;
 use crate::config::{LocationCommand, RestoreArguments, SnapshotOutput, When};
 use crate::member::staging::Staging;
 
@@ -28,8 +29,8 @@ struct Opened {
 }
 
 impl Opened {
-    fn of(LocationCommand { source, state, .. }: &LocationCommand) -> Result<Opened, String> {
-        let executor = Executor::new().map_err(|error| error.to_string())?;
+    fn of(LocationCommand { source, state, .. }: &LocationCommand) -> Result<Opened, Failure> {
+        let executor = Executor::new()?;
         let location =
             Location::open(source, &Access::of_process(state.uses_instance_credentials), executor);
         let identities = state.identity_file.as_deref().map(Identities::read).transpose();
@@ -39,17 +40,17 @@ impl Opened {
             Some(When::Index(index)) => Target::Index(*index),
             Some(When::Time(text)) => Target::Time(unix_seconds(text)?),
         };
-        let identities = identities.map_err(|error| error.to_string())?.unwrap_or_default();
+        let identities = identities?.unwrap_or_default();
         let selection = Selection {
             cluster: state.cluster.clone().map_or(Choice::Only, Choice::Named),
             target,
             identities,
             now: unix_now(),
         };
-        Ok(Opened { location: location.map_err(|error| error.to_string())?, selection })
+        Ok(Opened { location: location?, selection })
     }
 
-    fn fetch(&self, dir: &Path, progress: &Progress) -> Result<Fetched, String> {
+    fn fetch(&self, dir: &Path, progress: &Progress) -> Result<Fetched, Failure> {
         let show = |done, all| progress.show(done, all);
         let state = fetch(&self.location, &self.selection, dir, &show).map_err(self.failed())?;
         for error in state.detours() {
@@ -60,12 +61,12 @@ impl Opened {
         Ok(state)
     }
 
-    fn lines(&self) -> Result<Lines, String> {
+    fn lines(&self) -> Result<Lines, Failure> {
         Lines::read(&self.location).map_err(self.failed())
     }
 
     /// `--restore-from` takes the heir of a named cluster, and the commands do not. So they say that there is one.
-    fn warn_of_heirs(&self, lines: &Lines) -> Result<(), String> {
+    fn warn_of_heirs(&self, lines: &Lines) -> Result<(), Failure> {
         for heir in lines.heirs(&self.selection.cluster).map_err(self.failed())? {
             let end = heir.end().unwrap_or_default();
             errln!(
@@ -76,12 +77,12 @@ impl Opened {
         Ok(())
     }
 
-    fn failed(&self) -> impl Fn(Error) -> String {
-        |error| format!("{}: {error}", self.location.url())
+    fn failed(&self) -> impl Fn(Error) -> Failure {
+        |error| format!("{}: {error}", self.location.url()).into()
     }
 }
 
-pub(super) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<(), String> {
+pub(crate) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<(), Failure> {
     let opened = Opened::of(command)?;
     let lines = opened.lines()?;
     let lines = match &opened.selection.cluster {
@@ -97,13 +98,8 @@ pub(super) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<
         let ends = [span.first.end(), span.end];
         let [from, to] = ends.map(|it| local_time(it.stamp.seconds));
         let size = DecimalBytes(span.bytes()).to_string();
-        let revisions = ends.map(|it| it.point.revision.to_string());
-        [
-            &[line.id.to_string(), from, to][..],
-            &revisions,
-            &[size, parent(line).unwrap_or_default()],
-        ]
-        .concat()
+        let [first, last] = ends.map(|it| it.point.revision.to_string());
+        vec![line.id.to_string(), from, to, first, last, size, parent(line).unwrap_or_default()]
     };
     let described = |(line, span): &(&Line, Span)| {
         let [from, to] = [span.first.end(), span.end]
@@ -115,28 +111,29 @@ pub(super) fn list(command: &LocationCommand, output: SnapshotOutput) -> Result<
             format!("{}\n", spans.iter().map(described).collect::<serde_json::Value>())
         }
         _ if spans.is_empty() => return Err(opened.failed()(Error::Empty)),
-        SnapshotOutput::Table => table_of(&HEADINGS, &spans.iter().map(row).collect::<Vec<_>>()),
+        SnapshotOutput::Table => table(&HEADINGS, &spans.iter().map(row).collect::<Vec<_>>()),
         SnapshotOutput::Simple | SnapshotOutput::Fields => {
             spans.iter().map(|it| row(it).join(", ") + "\n").collect()
         }
     };
     out!("{text}");
-    lines
-        .iter()
-        .filter_map(|line| line.covering_spans().err())
-        .for_each(|error| errln!("Warning: {error}"));
+    for error in lines.iter().filter_map(|line| line.covering_spans().err()) {
+        errln!("Warning: {error}");
+    }
     Ok(())
 }
 
-pub(super) fn restore(
+pub(crate) fn restore(
     command: &LocationCommand,
     settings: &RestoreArguments,
-) -> Result<(), String> {
-    settings.member.check_bootstrap().map_err(|error| error.to_string())?;
+) -> Result<(), Failure> {
+    settings.member.check_bootstrap()?;
     let opened = Opened::of(command)?;
     let staging = Staging::begin(settings)?;
     let cluster_of = |line, point| restored(settings, &marks(settings, line, point)).cluster;
     let lines = opened.lines()?;
+    // An operator who repeats the flags of an earlier restore wants one more member of that cluster. Without a name the
+    // newest backups are chosen, which are by now its own, and they would make a second cluster.
     if command.state.cluster.is_none() {
         let checked = lines.refuse_second_cluster(opened.selection.target, &cluster_of);
         checked.map_err(opened.failed())?;
@@ -146,6 +143,7 @@ pub(super) fn restore(
     // The disk of the new member is the one that has space for its data.
     let state = opened.fetch(&staging.member_dir, &progress)?;
     let cluster = cluster_of(state.line(), state.point());
+    // The opposite mistake: the chosen state gives the id of a cluster that exists. That needs its parent by name.
     let joined = lines.cluster_to_join(&opened.selection.cluster, state.line(), cluster);
     let joined = joined.map_err(opened.failed())?;
     if let Some(line) = joined {
@@ -190,7 +188,7 @@ pub(super) fn restore(
     Ok(())
 }
 
-pub(super) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(), String> {
+pub(crate) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(), Failure> {
     let opened = Opened::of(command)?;
     let pruning = Pruning::of(&opened.lines()?, &opened.selection.cluster, opened.selection.now)
         .map_err(opened.failed())?;
@@ -217,7 +215,7 @@ pub(super) fn prune(command: &LocationCommand, is_confirmed: bool) -> Result<(),
     Ok(())
 }
 
-pub(super) fn source(command: &LocationCommand) -> Result<Source, String> {
+pub(crate) fn source(command: &LocationCommand) -> Result<Source, Failure> {
     let opened = Opened::of(command)?;
     opened.warn_of_heirs(&opened.lines()?)?;
     let state = opened.fetch(&temp_dir(), &Progress::of_bytes(0))?;
@@ -226,10 +224,10 @@ pub(super) fn source(command: &LocationCommand) -> Result<Source, String> {
 }
 
 /// Passes on the chosen state with its description. Without a choice, those are states that together need every object.
-pub(in crate::cli) fn each_state(
+pub(crate) fn each_state(
     command: &LocationCommand,
-    take: &mut dyn FnMut(String, Source) -> Result<(), String>,
-) -> Result<(), String> {
+    take: &mut dyn FnMut(String, Source) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let opened = Opened::of(command)?;
     opened.warn_of_heirs(&opened.lines()?)?;
     let mut take = |state: Fetched| take(describe(&state), Source::Kvorum(Box::new(state)));
@@ -254,24 +252,20 @@ pub(in crate::cli) fn each_state(
 }
 
 /// Fails if a bump is too small for its purpose: clients of the replaced cluster have seen higher revisions.
-fn check_bump(state: &Fetched, cluster: ClusterId, bump: u64) -> Result<(), String> {
+fn check_bump(state: &Fetched, cluster: ClusterId, bump: u64) -> Result<(), Failure> {
     let raised = state.revision().saturating_add_unsigned(bump);
     match state.replaced_revision(cluster) {
         Some(used) if bump > 0 && raised <= used => Err(format!(
             "--bump-revision {bump} gives revision {raised}, but revisions up to {used} may have been used: take --bump-revision {}",
             used.abs_diff(state.revision()).saturating_add(bump)
-        )),
+        ).into()),
         Some(_) | None => Ok(()),
     }
 }
 
 fn describe(state: &Fetched) -> String {
-    format!(
-        "revision {} of cluster {}, {}",
-        state.revision(),
-        state.line(),
-        local_time(state.unix_seconds())
-    )
+    let time = local_time(state.unix_seconds());
+    format!("revision {} of cluster {}, {time}", state.revision(), state.line())
 }
 
 /// Numbers that identify the restored state.

@@ -9,6 +9,7 @@ use kvorum_consensus::Bootstrap;
 use kvorum_machine::InitialState;
 
 use super::prefixes::PrefixState;
+use crate::cli::process::Failure;
 use crate::config::RestoreArguments;
 use crate::member::restore::bootstrap;
 use crate::member::staging::Staging;
@@ -32,17 +33,18 @@ pub(crate) fn restore(
     state: &dyn InitialState,
     marks: &[u64],
     seconds: Option<u64>,
-) -> Result<Restored, String> {
+) -> Result<Restored, Failure> {
     let revision = bumped_revision(state.revision(), settings.bump_revision)?;
     let bootstrap = restored(settings, marks);
-    let part = Part::of(state, settings)?;
-    staging.finish(part.state(), bootstrap.clone())?;
+    let has_prefixes = !settings.prefixes.is_empty();
+    let part = has_prefixes.then(|| PrefixState::of(state, &settings.prefixes)).transpose()?;
+    staging.finish(part.as_ref().map_or(state, |part| part), bootstrap.clone())?;
     let time = seconds.map_or("an unknown time".to_owned(), time_and_age);
-    let state = format!(
-        "  state      revision {}, of {time}\n{}",
-        state.revision(),
-        part.describe(settings)
-    );
+    let mut state = format!("  state      revision {}, of {time}\n", state.revision());
+    if let Some(part) = part {
+        let prefixes: Vec<_> = settings.prefixes.iter().map(|it| format!("{it:?}")).collect();
+        state += &format!("  only       {}; leases {}\n", prefixes.join(", "), part.leases().len());
+    }
     Ok(Restored { bootstrap, revision, state })
 }
 
@@ -65,14 +67,15 @@ fn time_and_age(seconds: u64) -> String {
 }
 
 /// The revision after a bump, which must not exceed [`REVISION_MAX`].
-fn bumped_revision(revision: i64, bump: u64) -> Result<i64, String> {
+fn bumped_revision(revision: i64, bump: u64) -> Result<i64, Failure> {
     revision.checked_add_unsigned(bump).filter(|raised| *raised <= REVISION_MAX).ok_or_else(|| {
-        format!("--bump-revision {bump} raises revision {revision} beyond {REVISION_MAX}")
+        format!("--bump-revision {bump} raises revision {revision} beyond {REVISION_MAX}").into()
     })
 }
 
 /// Like [`bootstrap`], with the settings of a restore.
 pub(crate) fn restored(settings: &RestoreArguments, marks: &[u64]) -> Bootstrap {
+    // Other prefixes make another cluster. 256 is no byte, so it separates them.
     let prefixes = settings.prefixes.iter().flat_map(|it| it.bytes().map(u64::from).chain([256]));
     let marks: Vec<u64> = marks.iter().copied().chain(prefixes).collect();
     Bootstrap {
@@ -82,42 +85,15 @@ pub(crate) fn restored(settings: &RestoreArguments, marks: &[u64]) -> Bootstrap 
     }
 }
 
-/// The part of a state that a restore takes.
-struct Part<'a> {
-    whole: &'a dyn InitialState,
-    prefixes: Option<PrefixState<'a>>,
-}
-
-impl<'a> Part<'a> {
-    fn of(whole: &'a dyn InitialState, settings: &'a RestoreArguments) -> Result<Part<'a>, String> {
-        let prefixes = Some(&settings.prefixes).filter(|prefixes| !prefixes.is_empty());
-        let prefixes = prefixes.map(|prefixes| PrefixState::of(whole, prefixes)).transpose()?;
-        Ok(Part { whole, prefixes })
-    }
-
-    fn state(&self) -> &dyn InitialState {
-        self.prefixes.as_ref().map_or(self.whole, |state| state)
-    }
-
-    /// A line for people, unless this is the whole state.
-    fn describe(&self, settings: &RestoreArguments) -> String {
-        let line = |state: &PrefixState<'_>| {
-            let prefixes: Vec<_> = settings.prefixes.iter().map(|it| format!("{it:?}")).collect();
-            format!("  only       {}; leases {}\n", prefixes.join(", "), state.leases().len())
-        };
-        self.prefixes.as_ref().map(line).unwrap_or_default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_bump_leaves_revisions_for_new_writes() {
-        assert_eq!(bumped_revision(7, 0), Ok(7));
-        assert_eq!(bumped_revision(7, 1_000_000_000), Ok(1_000_000_007));
-        let refused = bumped_revision(7, u64::MAX).unwrap_err();
+        assert_eq!(bumped_revision(7, 0).unwrap(), 7);
+        assert_eq!(bumped_revision(7, 1_000_000_000).unwrap(), 1_000_000_007);
+        let refused = bumped_revision(7, u64::MAX).unwrap_err().to_string();
         assert!(
             refused.starts_with("--bump-revision 18446744073709551615 raises revision 7 beyond")
         );

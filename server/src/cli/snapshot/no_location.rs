@@ -1,31 +1,32 @@
 //! The commands on a location in a build without the feature `backup`.
 
 use super::Source;
+use crate::cli::process::Failure;
 use crate::config::{LocationCommand, RestoreArguments, SnapshotOutput};
 
-fn refused<T>() -> Result<T, String> {
-    Err("kvorum-server is built without the feature `backup`".to_owned())
+fn refused<T>() -> Result<T, Failure> {
+    Err("kvorum-server is built without the feature `backup`".into())
 }
 
-pub(super) fn list(_: &LocationCommand, _: SnapshotOutput) -> Result<(), String> {
+pub(crate) fn list(_: &LocationCommand, _: SnapshotOutput) -> Result<(), Failure> {
     refused()
 }
 
-pub(super) fn restore(_: &LocationCommand, _: &RestoreArguments) -> Result<(), String> {
+pub(crate) fn restore(_: &LocationCommand, _: &RestoreArguments) -> Result<(), Failure> {
     refused()
 }
 
-pub(super) fn prune(_: &LocationCommand, _: bool) -> Result<(), String> {
+pub(crate) fn prune(_: &LocationCommand, _: bool) -> Result<(), Failure> {
     refused()
 }
 
-pub(super) fn source(_: &LocationCommand) -> Result<Source, String> {
+pub(crate) fn source(_: &LocationCommand) -> Result<Source, Failure> {
     refused()
 }
 
-pub(in crate::cli) fn each_state(
+pub(crate) fn each_state(
     _: &LocationCommand,
-    _: &mut dyn FnMut(String, Source) -> Result<(), String>,
-) -> Result<(), String> {
+    _: &mut dyn FnMut(String, Source) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     refused()
 }

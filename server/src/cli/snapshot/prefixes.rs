@@ -13,6 +13,8 @@ use kvorum_machine::quota::Quotas;
 use kvorum_machine::{Alarm, CheckpointError, InitialBlocks, InitialLease, InitialState};
 use kvorum_mvcc::{Change, HistoryPacker, RestoreError, TimeMark, changes_in};
 
+use crate::cli::process::Failure;
+
 /// The keys of some prefixes with their history and their leases. It is no heir of the whole state in a backup location.
 pub(crate) struct PrefixState<'a> {
     whole: &'a dyn InitialState,
@@ -25,11 +27,11 @@ impl<'a> PrefixState<'a> {
     pub(crate) fn of(
         whole: &'a dyn InitialState,
         prefixes: &'a BTreeSet<String>,
-    ) -> Result<PrefixState<'a>, String> {
+    ) -> Result<PrefixState<'a>, Failure> {
         let mut state = PrefixState { whole, prefixes, lease_ids: BTreeSet::new() };
         let (mut unseen, mut lease_of_key) = (prefixes.clone(), HashMap::new());
-        for block in whole.blocks().map_err(|error| error.to_string())? {
-            for change in state.select(block).map_err(|error| error.to_string())? {
+        for block in whole.blocks()? {
+            for change in state.select(block)? {
                 let key = change.record.key();
                 unseen.retain(|prefix| !key.starts_with(prefix.as_bytes()));
                 match change.record.lease() {
@@ -39,7 +41,7 @@ impl<'a> PrefixState<'a> {
             }
         }
         if let Some(prefix) = unseen.first() {
-            return Err(format!("the backup has no key with the prefix {prefix:?}"));
+            return Err(format!("the backup has no key with the prefix {prefix:?}").into());
         }
         state.lease_ids = lease_of_key.into_values().collect();
         Ok(state)

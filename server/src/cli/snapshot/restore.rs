@@ -4,18 +4,25 @@ use kvorum_consensus::Bootstrap;
 use kvorum_disk::RealDisk;
 use kvorum_machine::{BackupChain, BackupCheck, BackupSummary, InitialState};
 
-use super::files::BackupFiles;
+use super::files::{BackupFiles, check};
 use super::new_cluster::{self, Restored};
 use super::progress::Progress;
+use crate::cli::process::Failure;
 use crate::config::RestoreArguments;
 use crate::member::etcd_data;
 use crate::member::restore::{last_change_seconds, names};
 use crate::member::staging::Staging;
 
+/// Runs the subcommand.
+pub(crate) fn run(settings: &RestoreArguments) -> Result<(), Failure> {
+    settings.others.iter().chain([&settings.path]).try_for_each(|path| check("restore", path))?;
+    restore(settings)
+}
+
 /// Creates the directories of a member from a backup. Everything is durable on return.
-pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
+pub(crate) fn restore(settings: &RestoreArguments) -> Result<(), Failure> {
     let others = &settings.others[..];
-    settings.member.check_bootstrap().map_err(|error| error.to_string())?;
+    settings.member.check_bootstrap()?;
     let staging = Staging::begin(settings)?;
     if others.is_empty() && etcd_data::is_database(&RealDisk::new(), &settings.path) {
         return super::etcd_format::restore(settings, staging);
@@ -26,8 +33,7 @@ pub(crate) fn run(settings: &RestoreArguments) -> Result<(), String> {
     // Each file is read once for its digest, once for a check of every block, and once for the copy.
     let progress = Progress::new(&files.all(), if settings.skip_hash_check { 2 } else { 3 });
     files.all().iter().for_each(|path| progress.say(&format!("verifying {}", path.display())));
-    let backup = BackupChain::verify(&progress, &files.earlier, &files.last, check);
-    let backup = backup.map_err(|error| error.to_string())?;
+    let backup = BackupChain::verify(&progress, &files.earlier, &files.last, check)?;
     let marks = marks(settings, &backup.summary());
     let described =
         install(settings, staging, &backup, &marks, last_change_seconds(&backup), &progress)?;
@@ -52,7 +58,7 @@ pub(crate) fn install(
     marks: &[u64],
     seconds: Option<u64>,
     progress: &Progress,
-) -> Result<String, String> {
+) -> Result<String, Failure> {
     progress.say(&format!("restoring into {}", settings.member.storage.data_dir.display()));
     let Restored { bootstrap, revision, state } =
         new_cluster::restore(settings, staging, state, marks, seconds)?;

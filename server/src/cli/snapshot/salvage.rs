@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use kvorum_consensus::last_wal_dir;
@@ -13,45 +12,33 @@ use kvorum_machine::{Backup, RejectedState};
 use kvorum_wal::{Remains, inspect};
 use tempfile::TempDir;
 
-use crate::cli::process::raise_descriptor_limit;
+use crate::cli::process::Failure;
 use crate::config::SalvageSettings;
 
 /// The bytes of the backup that are written at a time.
 const WRITE_BYTES: usize = 1 << 20;
 
 /// Runs the subcommand. The report goes to standard output, an error to standard error.
-pub(crate) fn run(settings: &SalvageSettings) -> ExitCode {
-    raise_descriptor_limit();
-    match salvage(settings) {
-        Ok(report) => {
-            out!("{report}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            errln!("Error: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn salvage(
-    SalvageSettings { data_dir, wal_dir, path }: &SalvageSettings,
-) -> Result<String, String> {
+pub(crate) fn run(settings: &SalvageSettings) -> Result<(), Failure> {
+    let SalvageSettings { data_dir, wal_dir, path } = settings;
     let member_dir = data_dir.join("member");
     if !member_dir.is_dir() {
-        return Err(format!("{} is no data directory: it has no `member`", data_dir.display()));
+        return Err(
+            format!("{} is no data directory: it has no `member`", data_dir.display()).into()
+        );
     }
     if path.exists() {
-        return Err(format!("{} exists: name a new file", path.display()));
+        return Err(format!("{} exists: name a new file", path.display()).into());
     }
     let disk = RealDisk::new();
     let wal_dir = wal_dir.clone().map_or_else(|| last_wal_dir(&disk, &member_dir), Ok);
     let wal_dir = wal_dir.map_err(|error| format!("{}: {error}", member_dir.display()))?;
     let _lock = lock_out_member(&disk, data_dir)?;
+    // The scratch directory is on the disk of the backup, which is renamed out of it.
     let beside = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let scratch = TempDir::with_prefix_in("kvorum-salvage-", beside)
         .map_err(|error| format!("cannot write to {}: {error}", beside.display()))?;
-    let mut log = Remains::read(&disk, &wal_dir).map_err(|error| error.to_string())?;
+    let mut log = Remains::read(&disk, &wal_dir)?;
     // Nothing in the scratch directory has to survive a crash.
     let unsynced = Arc::new(RealDisk::without_sync());
     let salvaged = kvorum_consensus::salvage(unsynced, &member_dir, scratch.path(), &mut log);
@@ -61,16 +48,17 @@ fn salvage(
     })?;
     let written = write_backup(&disk, &mut salvaged.backup, &scratch.path().join("backup"), path);
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-    Ok(report(path, &salvaged, &log, log_damage(&disk, &wal_dir)))
+    out!("{}", report(path, &salvaged, &log, log_damage(&disk, &wal_dir)));
+    Ok(())
 }
 
 /// Keeps the member from starting meanwhile, and refuses one that runs. A directory that cannot be locked, as on a
 /// read-only mount, is read without the lock.
-fn lock_out_member(disk: &RealDisk, data_dir: &Path) -> Result<Option<Box<dyn DiskLock>>, String> {
+fn lock_out_member(disk: &RealDisk, data_dir: &Path) -> Result<Option<Box<dyn DiskLock>>, Failure> {
     let file = data_dir.join("LOCK");
     match file.exists().then(|| disk.lock(&file)) {
         Some(Err(held @ LockError::Held { .. })) => {
-            Err(format!("{held}: stop it, or save a backup with `kvorumctl snapshot save`"))
+            Err(format!("{held}: stop it, or save a backup with `kvorumctl snapshot save`").into())
         }
         locked => Ok(locked.and_then(Result::ok)),
     }

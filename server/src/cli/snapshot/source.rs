@@ -13,6 +13,7 @@ use kvorum_proto::wire::KeyValue;
 use kvorum_types::Revision;
 
 use super::{BackupFiles, Progress};
+use crate::cli::process::Failure;
 use crate::member::etcd_data;
 
 /// A change as a backup holds it.
@@ -35,17 +36,16 @@ impl Source {
         given: &[PathBuf],
         skip_hash_check: bool,
         reading_count: u64,
-    ) -> Result<Source, String> {
+    ) -> Result<Source, Failure> {
         let files = BackupFiles::find(&RealDisk::new(), given)?;
         let disk = &Arc::new(Progress::new(&files.all(), reading_count));
         files.all().iter().for_each(|path| disk.say(&format!("reading {}", path.display())));
         if etcd_data::is_database(&**disk, &files.last) {
-            let data = EtcdData::open(disk.clone(), &files.last, None);
-            return data.map(|data| Source::Etcd(Box::new(data))).map_err(|e| e.to_string());
+            return Ok(Source::Etcd(Box::new(EtcdData::open(disk.clone(), &files.last, None)?)));
         }
         let check = if skip_hash_check { BackupCheck::NoDigest } else { BackupCheck::Digest };
         let backup = BackupChain::verify(&**disk, &files.earlier, &files.last, check);
-        Ok(Source::Kvorum(Box::new(backup.map_err(|error| error.to_string())?)))
+        Ok(Source::Kvorum(Box::new(backup?)))
     }
 
     /// The last revision, and that of the compaction.
@@ -57,12 +57,11 @@ impl Source {
     }
 
     /// Reads all changes, in the order of their revisions.
-    pub(crate) fn each_change(&self, take: &mut dyn FnMut(Change<'_>)) -> Result<(), String> {
+    pub(crate) fn each_change(&self, take: &mut dyn FnMut(Change<'_>)) -> Result<(), Failure> {
         match self {
             Source::Kvorum(backup) => {
-                for block in backup.blocks().map_err(|error| error.to_string())? {
-                    let block = block.map_err(|error| error.to_string())?;
-                    for change in changes_in(block).map_err(|error| error.to_string())? {
+                for block in backup.blocks()? {
+                    for change in changes_in(block?)? {
                         take(Change {
                             revision: change.revision,
                             is_tombstone: change.is_tombstone,
@@ -74,9 +73,8 @@ impl Source {
             }
             Source::Etcd(data) => {
                 for change in data.changes() {
-                    let change = change.map_err(|error| error.to_string())?;
-                    let record = KeyValue::from_encoded(change.record.clone());
-                    let record = record.map_err(|error| error.to_string())?;
+                    let change = change?;
+                    let record = KeyValue::from_encoded(change.record.clone())?;
                     take(Change {
                         revision: change.revision,
                         is_tombstone: change.is_tombstone,
@@ -91,6 +89,6 @@ impl Source {
 }
 
 /// A typed time, in seconds since the Unix epoch.
-pub(super) fn unix_seconds(text: &str) -> Result<u64, String> {
+pub(super) fn unix_seconds(text: &str) -> Result<u64, Failure> {
     Ok(times::parse(text, &Local::now())?.timestamp().max(0).unsigned_abs())
 }

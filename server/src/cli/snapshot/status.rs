@@ -8,19 +8,21 @@ use kvorum_etcd_data::{DataError, EtcdData};
 use kvorum_machine::{BackupChain, BackupCheck, BackupError, BackupSummary};
 use serde_json::json;
 
-use super::files::BackupFiles;
+use super::files::{BackupFiles, check};
+use crate::cli::process::Failure;
 use crate::config::SnapshotOutput;
 use crate::config::version::VERSIONS;
 use crate::member::etcd_data;
 
 const HEADINGS: [&str; 5] = ["hash", "revision", "total keys", "total size", "version"];
 
-pub(super) fn run(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> Result<(), String> {
+pub(crate) fn run(path: &Path, others: &[PathBuf], output: SnapshotOutput) -> Result<(), Failure> {
+    let given = [others, &[path.to_owned()]].concat();
+    given.iter().try_for_each(|path| check("status", path))?;
     let status = match others.is_empty() && etcd_data::is_database(&RealDisk::new(), path) {
-        true => status_of_etcd(path).map_err(|error| error.to_string())?,
+        true => status_of_etcd(path)?,
         false => {
-            let BackupSummary { hash, revision, change_count, bytes, .. } =
-                verified(&[others, &[path.to_owned()]].concat())?;
+            let BackupSummary { hash, revision, change_count, bytes, .. } = verified(&given)?;
             let version = VERSIONS.storage.to_owned();
             Status { hash, revision, key_count: change_count, bytes, version }
         }
@@ -45,7 +47,7 @@ fn status_of_etcd(path: &Path) -> Result<Status, DataError> {
     Ok(Status { hash, revision: data.revision(), key_count, bytes: data.bytes(), version })
 }
 
-fn verified(given: &[PathBuf]) -> Result<BackupSummary, String> {
+fn verified(given: &[PathBuf]) -> Result<BackupSummary, Failure> {
     let disk = RealDisk::new();
     let files = BackupFiles::find(&disk, given)?;
     // Standard output is etcdutl's, for scripts.
@@ -59,7 +61,7 @@ fn verified(given: &[PathBuf]) -> Result<BackupSummary, String> {
         Err(BackupError::NoDigest) => verify(BackupCheck::NoDigest),
         verified => verified,
     };
-    Ok(file.map_err(|error| error.to_string())?.summary())
+    Ok(file?.summary())
 }
 
 fn describe(status: &Status, output: SnapshotOutput) -> String {
@@ -73,16 +75,16 @@ fn describe(status: &Status, output: SnapshotOutput) -> String {
     ];
     match output {
         SnapshotOutput::Simple => format!("{}\n", row.join(", ")),
-        SnapshotOutput::Table => table(&HEADINGS, &row),
+        SnapshotOutput::Table => table(&HEADINGS, &[row.to_vec()]),
         SnapshotOutput::Json => {
-            let shown = json!({
+            let object = json!({
                 "hash": hash,
                 "revision": revision,
                 "totalKey": key_count,
                 "totalSize": bytes,
                 "version": version,
             });
-            format!("{shown}\n")
+            format!("{object}\n")
         }
         SnapshotOutput::Fields => format!(
             "\"Hash\" : {hash}\n\"Revision\" : {revision}\n\"Keys\" : {key_count}\n\"Size\" : {bytes}\n\
@@ -91,13 +93,8 @@ fn describe(status: &Status, output: SnapshotOutput) -> String {
     }
 }
 
-/// One row below its headings, for people.
-pub(crate) fn table(headings: &[&str], row: &[String]) -> String {
-    table_of(headings, &[row.to_vec()])
-}
-
 /// Rows below their headings.
-pub(super) fn table_of(headings: &[&str], rows: &[Vec<String>]) -> String {
+pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let width = |(at, heading): (usize, &&str)| {
         rows.iter().map(|row| row[at].len()).fold(heading.len(), usize::max)
     };
@@ -107,11 +104,8 @@ pub(super) fn table_of(headings: &[&str], rows: &[Vec<String>]) -> String {
     let headings: String =
         headings.map(|(heading, width)| format!("| {:^width$} ", heading.to_uppercase())).collect();
     let line = |row: &Vec<String>| {
-        row.iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("| {cell:>width$} "))
-            .collect::<String>()
-            + "|\n"
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("| {cell:>width$} "));
+        cells.collect::<String>() + "|\n"
     };
     format!("{rule}+\n{headings}|\n{rule}+\n{}{rule}+\n", rows.iter().map(line).collect::<String>())
 }
@@ -161,7 +155,7 @@ mod tests {
 
     #[test]
     fn sizes_are_written_as_etcdutl_writes_them() {
-        let shown = [9, 10, 999, 1_000, 20_512, 999_949, 1_234_567].map(human);
-        assert_eq!(shown, ["9 B", "10 B", "999 B", "1.0 kB", "20 kB", "1000 kB", "1.2 MB"]);
+        let sizes = [9, 10, 999, 1_000, 20_512, 999_949, 1_234_567].map(human);
+        assert_eq!(sizes, ["9 B", "10 B", "999 B", "1.0 kB", "20 kB", "1000 kB", "1.2 MB"]);
     }
 }

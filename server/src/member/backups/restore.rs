@@ -1,12 +1,13 @@
 //! Creates the first member of a new cluster from `--restore-from`.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_backup::{AutomaticRestore, BUMP_REVISION, Error, Executor, Fetched, Location, utc};
-use kvorum_consensus::{Bootstrap, Identity, WallClock};
+use kvorum_consensus::{Bootstrap, BootstrapError, Identity, WallClock, bootstrap_member};
 use kvorum_disk::{Disk, RealDisk};
-use kvorum_etcd_data::EtcdData;
+use kvorum_etcd_data::{DataError, EtcdData};
 use kvorum_machine::{
     BackupChain, BackupCheck, CheckpointError, InitialBlocks, InitialLease, InitialState,
 };
@@ -17,7 +18,36 @@ use super::locations;
 use crate::config::BackupOptions;
 use crate::member::etcd_data;
 use crate::member::opening::Opening;
-use crate::member::restore::{NewMember, last_change_seconds};
+use crate::member::restore::last_change_seconds;
+
+/// The reason why `--restore-from` has made no member.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::member) enum AutoRestoreError {
+    #[error("{0} has no backups: correct it, or add --allow-empty-start")]
+    NoBackups(String),
+    #[error(
+        "{0} has no backups, and a member has --initial-cluster-state existing: check the location, and that the \
+         members' volumes are mounted"
+    )]
+    NoBackupsOfExisting(String),
+    #[error("{0} is a folder: a location there is file://{0}")]
+    Folder(PathBuf),
+    #[error("{0} has no digest: save it with `etcdctl snapshot save`")]
+    NoDigest(PathBuf),
+    /// The file or the location of this name has no backup that may be restored.
+    #[error("{0}: {1}")]
+    Source(String, Box<Error>),
+    #[error(transparent)]
+    Settings(#[from] Error),
+    #[error(transparent)]
+    Backup(#[from] kvorum_machine::BackupError),
+    #[error(transparent)]
+    EtcdData(#[from] DataError),
+    #[error(transparent)]
+    Bootstrap(#[from] BootstrapError),
+    #[error(transparent)]
+    Thread(#[from] io::Error),
+}
 
 struct CancelOnDrop(Executor);
 
@@ -45,16 +75,16 @@ pub(in crate::member) async fn run(
     Opening { spec, disk, dirs, .. }: &Opening<'_>,
     identity: &Identity,
     needs_backup: bool,
-) -> Result<(), String> {
+) -> Result<(), AutoRestoreError> {
     let options = spec.config.backup.clone();
-    let mut settings =
-        locations::automatic_restore(&spec.config).map_err(|error| error.to_string())?;
+    let mut settings = locations::automatic_restore(&spec.config)?;
     settings.may_start_empty &= !needs_backup;
     settings.new_cluster = Some(identity.cluster);
-    let executor = Executor::new().map_err(|error| error.to_string())?;
+    let executor = Executor::new()?;
     let location =
         locations::restore_url(&options).map(|it| locations::open(it, &options, &executor));
-    let location = location.transpose().map_err(|error| error.to_string())?;
+    let location = location.transpose()?;
+    // A start that is dropped cannot stop the thread, but ends its requests.
     let _cancel = CancelOnDrop(executor);
     let progress = spec.progress.clone();
     let restore = Restore {
@@ -73,23 +103,23 @@ pub(in crate::member) async fn run(
         Some(location) => restore.restore_location(&location),
         None => restore.restore_file(),
     });
-    restoring.await.map_err(|error| error.to_string())?
+    restoring.await.map_err(io::Error::other)?
 }
 
 impl Restore {
-    fn restore_file(&self) -> Result<(), String> {
+    fn restore_file(&self) -> Result<(), AutoRestoreError> {
         let file = self.options.restore_from.as_deref().unwrap_or_default();
         (self.show_wait)(&format!("restoring {file}"));
         let state = read_file(Path::new(file))?;
         let seconds = last_change_seconds(&*state);
         let checked = self.settings.check_age(seconds, self.wall_clock.unix_seconds());
-        checked.map_err(|error| format!("{file}: {error}"))?;
+        checked.map_err(|error| AutoRestoreError::Source(file.into(), error.into()))?;
         self.create(&*state, BUMP_REVISION)?;
         self.log_restored(&*state, seconds, None);
         Ok(())
     }
 
-    fn restore_location(&self, location: &Location) -> Result<(), String> {
+    fn restore_location(&self, location: &Location) -> Result<(), AutoRestoreError> {
         let url = location.url();
         // The disk of an embedded member may be in memory.
         let dir = Some(self.member_dir.clone()).filter(|dir| dir.is_dir());
@@ -101,11 +131,8 @@ impl Restore {
             Ok(Some((state, bump))) => {
                 self.create(&state, bump)?;
                 self.record(location, &state, bump);
-                self.log_restored(
-                    &state,
-                    Some(state.unix_seconds()),
-                    Some(state.line().to_string()),
-                );
+                let folder = state.line().to_string();
+                self.log_restored(&state, Some(state.unix_seconds()), Some(folder));
                 Ok(())
             }
             Ok(None) => {
@@ -114,8 +141,11 @@ impl Restore {
                 info!(%cluster, url, "autopilot: bootstrapping a new cluster: all initial members are empty, and there are no backups");
                 Ok(())
             }
-            Err(Error::Empty) => Err(no_backups(url, self.needs_backup)),
-            Err(error) => Err(format!("{url}: {error}")),
+            Err(Error::Empty) if self.needs_backup => {
+                Err(AutoRestoreError::NoBackupsOfExisting(url.into()))
+            }
+            Err(Error::Empty) => Err(AutoRestoreError::NoBackups(url.into())),
+            Err(error) => Err(AutoRestoreError::Source(url.into(), error.into())),
         }
     }
 
@@ -132,17 +162,12 @@ impl Restore {
         }
     }
 
-    fn create(&self, state: &dyn InitialState, bump_revision: u64) -> Result<(), String> {
+    fn create(&self, state: &dyn InitialState, bump_revision: u64) -> Result<(), BootstrapError> {
         let Identity { cluster, member, initial_members: members, .. } = self.identity.clone();
         let mark_compacted = bump_revision > 0;
-        let member = NewMember {
-            disk: self.disk.clone(),
-            member_dir: &self.member_dir,
-            wal_dir: &self.wal_dir,
-            wal: self.wal.clone(),
-            bootstrap: Bootstrap { cluster, member, members, bump_revision, mark_compacted },
-        };
-        member.create(state).map_err(|error| error.to_string())
+        let bootstrap = Bootstrap { cluster, member, members, bump_revision, mark_compacted };
+        let Restore { disk, member_dir, wal_dir, wal, .. } = self;
+        bootstrap_member(disk.clone(), member_dir, wal_dir, wal.clone(), state, bootstrap)
     }
 
     /// `from` is the folder in a location, and None for a file.
@@ -161,33 +186,20 @@ impl Restore {
     }
 }
 
-/// The error for a location without backups, with the next step.
-fn no_backups(url: &str, needs_backup: bool) -> String {
-    match needs_backup {
-        true => format!(
-            "{url} has no backups, and a member has --initial-cluster-state existing: check the location, and that the \
-             members' volumes are mounted"
-        ),
-        false => format!("{url} has no backups: correct it, or add --allow-empty-start"),
-    }
-}
-
 /// Verifies a full backup in kvorum's format or in etcd's.
-fn read_file(path: &Path) -> Result<Box<dyn InitialState>, String> {
+fn read_file(path: &Path) -> Result<Box<dyn InitialState>, AutoRestoreError> {
     let disk = Arc::new(RealDisk::new());
     if path.is_dir() {
-        return Err(format!("{0} is a folder: a location there is file://{0}", path.display()));
+        return Err(AutoRestoreError::Folder(path.to_owned()));
     }
     if !etcd_data::is_database(&*disk, path) {
         let backup = BackupChain::verify(&*disk, &[], path, BackupCheck::Digest);
-        return Ok(Box::new(backup.map_err(|error| error.to_string())?));
+        return Ok(Box::new(backup?));
     }
-    let data = EtcdData::open(disk, path, None).map_err(|error| error.to_string())?;
+    let data = EtcdData::open(disk, path, None)?;
     match data.digest() {
         Some(_) => Ok(Box::new(etcd_data::Source(data))),
-        None => {
-            Err(format!("{} has no digest: save it with `etcdctl snapshot save`", path.display()))
-        }
+        None => Err(AutoRestoreError::NoDigest(path.to_owned())),
     }
 }
 

@@ -25,11 +25,12 @@ use kvorum_etcd_data::{EtcdData, ReadOptions, database_in, is_just_restored};
 use kvorum_types::MemberId;
 use tracing::{info, warn};
 
-use super::convert::{convert_with_log, describe, marks, members_flag, open};
+use super::convert::{convert, marks, members_flag, open};
 use super::members::{Difference, compare};
 use super::source::Source;
 use super::{MEMBER, NEW};
 use crate::config::{DEFAULT_TOKEN, InitialCluster, MemberConfig, ServerUrl, identity};
+use crate::member::restore::RestoreError;
 
 /// The directory of the etcd's data after it was converted.
 const KEPT: &str = "member.etcd";
@@ -50,7 +51,6 @@ pub(crate) enum ImportError {
     EtcdData {
         /// True if the log has a directory of its own, so that the data cannot be converted in place.
         has_wal_dir: bool,
-        /// The data directory.
         dir: PathBuf,
         /// The command that converts it.
         command: String,
@@ -87,12 +87,7 @@ pub(crate) enum ImportError {
         "--import-etcd-data works without --wal-dir only: use `kvorum migrate --from {data_dir} --from-wal-dir \
          {wal_dir} --data-dir NEW`"
     )]
-    WalDir {
-        /// The data directory.
-        data_dir: PathBuf,
-        /// The directory of the log.
-        wal_dir: PathBuf,
-    },
+    WalDir { data_dir: PathBuf, wal_dir: PathBuf },
     /// The data has several members, and this one is not among them.
     #[error(
         "{0}: its members do not include the one that wrote it: start with --force-new-cluster"
@@ -104,7 +99,6 @@ pub(crate) enum ImportError {
          --initial-cluster: start with --force-new-cluster, or with --initial-cluster {members} if those are right"
     )]
     UnconfirmedMembers {
-        /// The data directory.
         dir: PathBuf,
         /// The error of the snapshot or the log.
         cause: String,
@@ -118,15 +112,10 @@ pub(crate) enum ImportError {
     Learner(PathBuf, String),
     /// The data could not be read or converted.
     #[error("cannot take over the data of an etcd: {0}")]
-    Failed(String),
+    Failed(#[from] RestoreError),
     /// A directory could not be read or renamed.
     #[error("{path}: {source}")]
-    Io {
-        /// The directory.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
 /// Refuses a data directory whose member is still being written, or whose writer was interrupted.
@@ -159,6 +148,7 @@ pub(crate) fn refuse(
         let (dir, has_wal_dir) = (dir.clone(), config.storage.wal_dir.is_some());
         return Err(ImportError::EtcdData { has_wal_dir, dir, command: migrate_command(config) });
     }
+    // The default directories of etcd and kvorum differ. An empty cluster must not begin beside the data.
     let default = |suffix: &str| PathBuf::from(format!("{}.{suffix}", config.name));
     let is_new = !disk.exists(&dir.join(MEMBER)).map_err(io)?;
     if is_new && *dir == default("kvorum") {
@@ -282,11 +272,11 @@ pub(crate) fn take_over(
     }
     info!(data_dir = %dir.display(), is_restored, "converting the data of an etcd");
     let options = ReadOptions { log_dir: separate_log, ..ReadOptions::default() };
-    let (data, _guard) = open(disk.clone(), dir, &options).map_err(ImportError::Failed)?;
+    let (data, _guard) = open(disk.clone(), dir, &options)?;
     let bootstrap = bootstrap(config, &data)?;
     let (source, new_log) = (Source(data), separate_log.map(new_log));
-    convert_with_log(disk, &source, dir, new_log.as_deref(), bootstrap)
-        .map_err(|error| ImportError::Failed(describe(&error, dir)))?;
+    convert(disk, &source, dir, new_log.as_deref(), bootstrap)?;
+    // After this rename, a start that was interrupted only finishes the other renames.
     disk.rename(&member_dir, &kept).map_err(io)?;
     put_in_place(&**disk, dir, separate_log).map_err(io)?;
     report(&source.0, &kept);
@@ -372,35 +362,29 @@ fn check_members(config: &MemberConfig, data: &EtcdData) -> Result<(), ImportErr
 fn bootstrap(config: &MemberConfig, data: &EtcdData) -> Result<Bootstrap, ImportError> {
     let dir = || config.storage.data_dir.clone();
     let own = data.member().unwrap_or_default();
-    if !config.bootstrap.force_new_cluster {
+    let members = if config.bootstrap.force_new_cluster {
+        let urls = config.network.initial_advertise_peer_urls.iter();
+        let peer_urls = urls.map(|url| url.as_str().to_owned()).collect();
+        vec![InitialMember { id: own, name: config.name.clone(), peer_urls }]
+    } else {
         check_members(config, data)?;
-    }
-    let known = data.members().get(&own.0);
-    if known.is_none() && !config.bootstrap.force_new_cluster {
-        return Err(ImportError::NotAMember(dir()));
-    }
-    let alone = || {
-        let urls =
-            config.network.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned());
-        vec![InitialMember { id: own, name: config.name.clone(), peer_urls: urls.collect() }]
-    };
-    let members = match config.bootstrap.force_new_cluster {
-        true => alone(),
-        false => {
-            let all = data.members().values();
-            if let Some(learner) = all.clone().find(|member| member.is_learner) {
-                return Err(ImportError::Learner(dir(), learner.name.clone()));
-            }
-            all.map(|member| InitialMember {
-                id: MemberId(member.id),
-                name: member.name.clone(),
-                peer_urls: member.peer_urls.clone(),
-            })
-            .collect()
+        if !data.members().contains_key(&own.0) {
+            return Err(ImportError::NotAMember(dir()));
         }
+        let all = data.members().values();
+        if let Some(learner) = all.clone().find(|member| member.is_learner) {
+            return Err(ImportError::Learner(dir(), learner.name.clone()));
+        }
+        all.map(|member| InitialMember {
+            id: MemberId(member.id),
+            name: member.name.clone(),
+            peer_urls: member.peer_urls.clone(),
+        })
+        .collect()
     };
+    // Members that convert different data get different cluster ids, and refuse each other.
     let ids: Vec<MemberId> = members.iter().map(|member| member.id).collect();
-    let mut marks = marks(data).map_err(ImportError::Failed)?;
+    let mut marks = marks(data)?;
     if !config.bootstrap.force_new_cluster {
         marks.push(data.members_fingerprint());
     }

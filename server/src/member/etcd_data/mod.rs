@@ -11,7 +11,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use convert::{convert, describe, marks, members_flag, open};
+pub(crate) use convert::{convert, marks, members_flag, open};
 pub(crate) use import::{ImportError, refuse, refuse_unfinished, take_over};
 pub(crate) use members::compare;
 pub(crate) use source::{Source, is_database};

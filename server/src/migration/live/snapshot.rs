@@ -103,8 +103,7 @@ fn convert(backup: &Path, config: &MemberConfig) -> Result<i64> {
     let source = Source(data);
     let mut state = Conversion::new(&source);
     state.is_live = true;
-    etcd_data::convert(&disk, &state, data_dir, bootstrap)
-        .map_err(|error| MigrateError::setup(etcd_data::describe(&error, data_dir)))?;
+    etcd_data::convert(&disk, &state, data_dir, None, bootstrap).map_err(MigrateError::setup)?;
     disk.rename(&data_dir.join(NEW), &data_dir.join(MEMBER))
         .map_err(MigrateError::of_file(data_dir))?;
     origin::remove(backup)?;

@@ -1,0 +1,73 @@
+//! Runs the commands of etcdutl.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use kvorum_mvcc::HashResult;
+use serde_json::json;
+
+use super::arguments::{self, Task};
+use super::maintenance;
+use crate::cli::command;
+use crate::cli::drill::Expected;
+use crate::cli::process::{Failure, exit_code};
+use crate::cli::snapshot::status::table;
+use crate::config::SnapshotOutput;
+
+const HASH_HEADINGS: [&str; 3] = ["hash", "hash revision", "compact revision"];
+
+/// Runs a command of etcdutl with these arguments (without the name of the program).
+pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    run_collected(arguments.into_iter().collect()).unwrap_or_else(|error| exit_code(Err(error)))
+}
+
+fn run_collected(arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
+    match arguments::read(arguments)? {
+        Task::Print(text) => out!("{text}"),
+        Task::Snapshot(words) => return Ok(command::run(words.into_iter().map(Into::into), [])),
+        Task::HashKv { path, revision, output } => {
+            // As with etcdutl, the file needs no digest.
+            out!("{}", describe(&Expected::of(&[path], true, revision)?.hash, output));
+        }
+        Task::Maintenance { data_dir, reason } => {
+            maintenance::check(&data_dir)?;
+            errln!("nothing to do for {}: {reason}", data_dir.display());
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn describe(result: &HashResult, output: SnapshotOutput) -> String {
+    let HashResult { hash, revision, compact_revision } = *result;
+    let row = [hash.to_string(), revision.to_string(), compact_revision.to_string()];
+    match output {
+        SnapshotOutput::Simple => format!("{}\n", row.join(", ")),
+        SnapshotOutput::Table => table(&HASH_HEADINGS, &[row.to_vec()]),
+        SnapshotOutput::Json => {
+            let compacted = compact_revision;
+            let object =
+                json!({ "hash": hash, "hashRevision": revision, "compactRevision": compacted });
+            format!("{object}\n")
+        }
+        SnapshotOutput::Fields => format!(
+            "\"Hash\" : {hash}\n\"Hash revision\" : {revision}\n\"Compact revision\" : {compact_revision}\n"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hash_is_shown_in_etcdutls_formats() {
+        let result = HashResult { hash: 8_699_225, revision: 6, compact_revision: 3 };
+        let of = |output| describe(&result, output);
+        assert_eq!(of(SnapshotOutput::Simple), "8699225, 6, 3\n");
+        let json: serde_json::Value = serde_json::from_str(&of(SnapshotOutput::Json)).unwrap();
+        assert_eq!(json, json!({ "hash": 8_699_225, "hashRevision": 6, "compactRevision": 3 }));
+        assert!(of(SnapshotOutput::Fields).ends_with("\"Compact revision\" : 3\n"));
+        let table = of(SnapshotOutput::Table);
+        assert!(table.contains("HASH REVISION") && table.contains("8699225"), "{table}");
+    }
+}
