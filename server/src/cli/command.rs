@@ -258,7 +258,7 @@ async fn serve_member(
 /// Waits for an orderly shutdown while it makes progress, at most [`STOP_TIME_MAX`]. Further signals change nothing: some
 /// supervisors send several at once.
 async fn shut_down(server: Server) -> ExitCode {
-    let member = server.member().clone();
+    let member = server.consensus().clone();
     let mut stopping = pin!(server.stop());
     match timeout(STOP_TIME_MAX, stopping.as_mut()).await {
         Ok(Ok(())) => {

@@ -4,5 +4,6 @@
 
 pub(crate) mod builder;
 pub(crate) mod cluster;
+pub(crate) mod compat;
 pub mod fuzz;
 pub(crate) mod server;

@@ -1,11 +1,14 @@
 //! The handle to a running member.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, JoinHandle};
 
-use kvorum_consensus::Status;
+use kvorum_consensus::{SnapshotTraffic, Status};
+use kvorum_mvcc::StoreReader;
 use kvorum_peer::CoreMember;
+use kvorum_types::MemberId;
 use tokio::sync::{oneshot, watch};
 
 use super::builder::Builder;
@@ -130,13 +133,48 @@ impl Server {
         self.started.member.status()
     }
 
+    /// The newest revision that this member has applied. Other members may be ahead of it.
+    pub fn revision(&self) -> i64 {
+        self.store().revision()
+    }
+
+    /// The revision of the last compaction that this member has applied; `None` before the first.
+    pub fn compact_revision(&self) -> Option<i64> {
+        Some(self.store().compact_revision()).filter(|revision| *revision >= 0)
+    }
+
+    /// The cluster version, which rises when a feature is first used that older releases of kvorum lack.
+    pub fn cluster_version(&self) -> u32 {
+        self.consensus().reader().level()
+    }
+
+    /// The sets of voters that each need a quorum: one, or two during a membership change.
+    pub fn voters(&self) -> Vec<BTreeSet<MemberId>> {
+        self.consensus().voters()
+    }
+
+    /// True while this member's wall clock is over a minute from those of the majority.
+    pub fn is_clock_skewed(&self) -> bool {
+        self.consensus().is_clock_skewed()
+    }
+
+    /// The number of damaged records on this member of which no member has a good copy.
+    pub fn lost_record_count(&self) -> u64 {
+        self.consensus().repairs().lost_count()
+    }
+
+    /// The bytes of the snapshots that this member has sent to others, before and after compression.
+    pub fn snapshot_traffic(&self) -> SnapshotTraffic {
+        self.consensus().snapshot_traffic()
+    }
+
     /// Statistics of the member's watchers.
-    pub fn watch_figures(&self) -> kvorum_watch::HubFigures {
+    pub fn watch_stats(&self) -> kvorum_watch::HubFigures {
         self.started.hub.figures()
     }
 
     /// Number of successful corruption checks.
-    pub fn corruption_figures(&self) -> CorruptionStats {
+    pub fn corruption_stats(&self) -> CorruptionStats {
         self.started.checks_done.stats()
     }
 
@@ -158,8 +196,8 @@ impl Server {
         &self.started.core
     }
 
-    /// The consensus member itself, for operations that no client request offers.
-    pub fn member(&self) -> &CoreMember {
+    /// The consensus member.
+    pub(crate) fn consensus(&self) -> &CoreMember {
         &self.started.member
     }
 
@@ -204,6 +242,12 @@ impl Server {
 
 /// Controls for tests that run members in their own process.
 impl Server {
+    /// The member's store, for tests that damage its files.
+    #[doc(hidden)]
+    pub fn store(&self) -> &StoreReader {
+        self.consensus().reader().store()
+    }
+
     /// Holds the member's threads still until [`Server::resume`], as SIGSTOP does with a process: its sockets stay open,
     /// and nobody gets an answer.
     #[doc(hidden)]

@@ -281,7 +281,7 @@ mod tests {
     async fn a_member_that_stops_does_not_hash_to_the_end() {
         let server = Server::builder().in_memory().start().await.unwrap();
         server.ready().await.unwrap();
-        let member = server.member().clone();
+        let member = server.consensus().clone();
         for number in 0..2_000 {
             let put = kvorum_proto::wire::PutRequest {
                 key: format!("key{number}").into(),

@@ -167,7 +167,7 @@ async fn the_list_of_members_carries_no_revision() {
     let request = MemberListRequest { linearizable: true };
     let listed = ClusterClient::new(channel).member_list(request).await.unwrap().into_inner();
     let header = listed.header.unwrap();
-    let id = server.member().status().id.0;
+    let id = server.status().id.0;
     assert_eq!((header.revision, header.member_id), (0, id));
     assert!(header.raft_term > 0 && header.cluster_id != 0);
     assert_eq!(listed.members.iter().map(|member| member.id).collect::<Vec<_>>(), [id]);
@@ -203,17 +203,17 @@ async fn no_alarm_is_on_at_first() {
     assert_eq!(listed.alarms, []);
     let header = listed.header.unwrap();
     assert_eq!(header.revision, 1);
-    assert_eq!(header.member_id, server.member().status().id.0);
+    assert_eq!(header.member_id, server.status().id.0);
     server.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn the_status_is_complete() {
     let (server, channel) = member().await;
-    server.member().caught_up().await.unwrap();
+    server.ready().await.unwrap();
     let mut maintenance = MaintenanceClient::new(channel);
     let status = maintenance.status(StatusRequest {}).await.unwrap().into_inner();
-    let id = server.member().status().id.0;
+    let id = server.status().id.0;
     assert_eq!((status.version.as_str(), status.storage_version.as_str()), ("3.7.4", "3.7.0"));
     assert_eq!(status.leader, id);
     assert!(status.db_size > 0, "tools divide by it");

@@ -6,3 +6,4 @@ mod many;
 mod observed;
 mod released;
 mod services;
+mod state;

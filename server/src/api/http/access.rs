@@ -121,6 +121,7 @@ mod tests {
         GatewayOptions { origins, ..GatewayOptions::default() }
     }
 
+    #[cfg(feature = "gateway")]
     #[test]
     fn a_page_on_another_server_is_refused_unless_it_is_listed() {
         let listed = || Origins::Listed(["https://a.example".to_owned()].into());

@@ -186,7 +186,7 @@ async fn check_health(socket: &Path) -> Result<(), Failure> {
 
 /// The member's HashKV. It is computed here, and not asked for by a call, since a backup may have users.
 async fn hash_of(server: &Server, revision: i64) -> Result<HashResult, Failure> {
-    let view = server.member().reader().store().view().kept();
+    let view = server.store().view().kept();
     let hashed = spawn_blocking(move || view.hash(revision)).await;
     hashed?.map_err(|error| format!("the restored member cannot be read: {error}").into())
 }

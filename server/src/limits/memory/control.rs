@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::allocator::Allocator;
-use super::effective::{EffectiveSettings, RulesError, fitted};
+use super::effective::{EffectiveSettings, MemorySettingsError, fitted};
 use super::file::{self, SettingsFileError};
 use super::machine::Machine;
 use super::memory_limit::{MemoryLimit, MemoryLimitStats};
@@ -30,10 +30,10 @@ const PROFILE_BYTES_MAX: u64 = 256 << 20;
 pub enum MemoryError {
     /// An invalid value; nothing was changed.
     #[error(transparent)]
-    Rules(#[from] RulesError),
+    Rules(#[from] MemorySettingsError),
     /// Settings to be persisted would prevent the next start; nothing was changed.
     #[error("these settings, once persisted, would prevent the next start with its flags: {0}")]
-    NextStart(RulesError),
+    NextStart(MemorySettingsError),
     /// Persisted settings conflict with the flags.
     #[error(
         "{path} conflicts with the flags: {source}; it was written by `kvorumctl heap ... --persist`: remove it to \
@@ -43,7 +43,7 @@ pub enum MemoryError {
         /// The settings file.
         path: PathBuf,
         /// The conflict.
-        source: RulesError,
+        source: MemorySettingsError,
     },
     /// An invalid combination of settings; nothing was changed.
     #[error("{0}")]

@@ -27,7 +27,7 @@ pub(crate) struct EffectiveSettings {
 
 /// Error for invalid memory settings.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum RulesError {
+pub enum MemorySettingsError {
     /// Invalid settings of the allocator.
     #[error(transparent)]
     Heap(#[from] SettingsError),
@@ -66,7 +66,7 @@ impl EffectiveSettings {
     pub(crate) fn of(
         settings: &Settings,
         memory_bytes: Option<u64>,
-    ) -> Result<EffectiveSettings, RulesError> {
+    ) -> Result<EffectiveSettings, MemorySettingsError> {
         settings.check()?;
         let limits = [
             ("soft", settings.soft_limit_bytes, SOFT_PERCENT),
@@ -79,7 +79,7 @@ impl EffectiveSettings {
                 Some(bytes) => {
                     let bytes_max = memory_bytes.unwrap_or(u64::MAX);
                     if !(LIMIT_BYTES_MIN..=bytes_max).contains(&bytes) {
-                        return Err(RulesError::Limit { which, bytes, bytes_max });
+                        return Err(MemorySettingsError::Limit { which, bytes, bytes_max });
                     }
                     Some(bytes)
                 }
@@ -91,7 +91,7 @@ impl EffectiveSettings {
             && set > hard
         {
             if settings.soft_limit_bytes.is_some() {
-                return Err(RulesError::Crossed { soft: set, hard });
+                return Err(MemorySettingsError::Crossed { soft: set, hard });
             }
             // A derived soft limit is lowered to fit an explicit hard limit.
             soft = Some(hard / HARD_PERCENT * SOFT_PERCENT);
@@ -116,13 +116,13 @@ pub(super) fn fitted(settings: &Settings, memory_bytes: Option<u64>) -> Settings
     }
 }
 
-fn quiet_purge(milliseconds: Option<u64>) -> Result<Option<Duration>, RulesError> {
+fn quiet_purge(milliseconds: Option<u64>) -> Result<Option<Duration>, MemorySettingsError> {
     let Some(milliseconds) = milliseconds else { return Ok(Some(QUIET_PURGE)) };
     let time = Duration::from_millis(milliseconds);
     match time {
         Duration::ZERO => Ok(None),
         time if (QUIET_PURGE_MIN..=QUIET_PURGE_MAX).contains(&time) => Ok(Some(time)),
-        _ => Err(RulesError::QuietPurge(milliseconds)),
+        _ => Err(MemorySettingsError::QuietPurge(milliseconds)),
     }
 }
 

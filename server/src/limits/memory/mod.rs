@@ -33,7 +33,7 @@ pub(crate) use account::Account;
 pub(crate) use charge::{COVERED_BYTES, Charge};
 pub use control::MemoryError;
 pub(crate) use control::{Memory, SettingsChange, State};
-pub use effective::RulesError;
+pub use effective::MemorySettingsError;
 pub use file::SettingsFileError;
 pub(crate) use memory_limit::{MemoryLimit, Shortage};
 pub(crate) use memory_monitor::{MemoryMonitor, Traffic};

@@ -68,7 +68,7 @@ pub(crate) async fn run(
     }
     let mut task = Task {
         server,
-        member: server.member(),
+        member: server.consensus(),
         options,
         relay,
         source: None,

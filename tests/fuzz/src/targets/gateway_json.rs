@@ -7,12 +7,12 @@
 
 use bytes::Bytes;
 use kvorum_proto::txn::TxnRequest;
-use kvorum_server::hostile;
+use kvorum_server::fuzz;
 use prost::Message;
 
 /// Runs the target.
 pub fn gateway_json(bytes: &[u8]) {
-    let Some((first, second)) = hostile::transaction(bytes) else { return };
+    let Some((first, second)) = fuzz::transaction(bytes) else { return };
     assert_eq!(first, second, "{}", String::from_utf8_lossy(bytes));
     if let Err(error) = TxnRequest::decode(Bytes::clone(&first)) {
         assert!(error.to_string().contains("recursion"), "{error}");

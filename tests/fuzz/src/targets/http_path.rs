@@ -5,11 +5,11 @@
 //! - Only the two lists of checks, and single checks by name, are health checks. Excluded checks are named in the
 //!   query.
 
-use kvorum_server::hostile;
+use kvorum_server::fuzz;
 
 /// Runs the target.
 pub fn http_path(bytes: &[u8]) {
-    let Some((check_count, excluded)) = hostile::path(bytes) else { return };
+    let Some((check_count, excluded)) = fuzz::path(bytes) else { return };
     let text = String::from_utf8_lossy(bytes);
     if let Some(count) = check_count {
         assert!(text.contains("/livez") || text.contains("/readyz"), "{text:?} asks for {count}");

@@ -7,7 +7,7 @@
 
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{DiscoverReply, DiscoveredMember, HandshakeReply, HashReply, Message};
-use kvorum_server::hostile::{self, CALLED, LISTED};
+use kvorum_server::fuzz::{self, CALLED, LISTED};
 use prost::Message as _;
 
 use super::peer_stream::{MAGIC_BYTES, MESSAGE_BYTES_MAX, block_on, frames, payloads};
@@ -23,7 +23,7 @@ pub fn peer_call(bytes: &[u8]) {
     if is_sealed {
         seal::peer_stream(&mut stream);
     }
-    let came = block_on(hostile::peer_answer(&stream[MAGIC_BYTES..], MESSAGE_BYTES_MAX));
+    let came = block_on(fuzz::peer_answer(&stream[MAGIC_BYTES..], MESSAGE_BYTES_MAX));
     let sent = payloads(&stream);
     let reply = sent.first().and_then(|reply| HandshakeReply::decode(*reply).ok());
     let answer = sent.get(1).and_then(|answer| Message::decode(*answer).ok()?.body);

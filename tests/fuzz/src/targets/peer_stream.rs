@@ -8,7 +8,7 @@
 use std::cell::OnceCell;
 
 use kvorum_proto::peer::{Handshake, Lane};
-use kvorum_server::hostile::{self, CALLED, PeerStream};
+use kvorum_server::fuzz::{self, CALLED, PeerStream};
 use prost::Message;
 use tokio::runtime::{Builder, Runtime};
 
@@ -41,7 +41,7 @@ pub fn peer_stream(bytes: &[u8]) {
     if is_sealed {
         seal::peer_stream(&mut stream);
     }
-    let came = block_on(hostile::peer_stream(&stream, MESSAGE_BYTES_MAX));
+    let came = block_on(fuzz::peer_stream(&stream, MESSAGE_BYTES_MAX));
     let PeerStream { caller, messages, error } = came;
     assert!(caller.is_some() || (messages.is_empty() && error.is_some()), "no hands were shaken");
     let sent = payloads(&stream);

@@ -5,7 +5,7 @@
 //! - However the body is split, the same message is received, or none.
 
 use bytes::Bytes;
-use kvorum_server::hostile;
+use kvorum_server::fuzz;
 
 use super::peer_stream::block_on;
 use crate::input::{Input, Writer};
@@ -19,16 +19,16 @@ pub fn request_body(bytes: &[u8]) {
     let cut = usize::from(input.byte());
     let bytes_max = usize::from(input.u16());
     let body = Bytes::copy_from_slice(input.rest());
-    let whole = block_on(hostile::request(vec![body.clone()], bytes_max));
+    let whole = block_on(fuzz::request(vec![body.clone()], bytes_max));
     if let Ok(message) = &whole {
         assert!(message.len() <= bytes_max, "{} bytes, {bytes_max} allowed", message.len());
         assert_eq!(body.get(5..), Some(message.as_ref()), "another message than was sent");
     }
     let pieces: Vec<Bytes> = body.chunks(cut.max(1)).map(Bytes::copy_from_slice).collect();
-    let joined = block_on(hostile::request(pieces, bytes_max));
+    let joined = block_on(fuzz::request(pieces, bytes_max));
     assert_eq!(joined.is_ok(), whole.is_ok(), "{whole:?} whole, {joined:?} in pieces");
     assert!(joined.is_err() || joined == whole, "another message when it came in pieces");
-    let timeout = hostile::timeout(&body);
+    let timeout = fuzz::timeout(&body);
     assert!(timeout.is_none_or(|timeout| timeout.as_secs() <= TIMEOUT_SECONDS_MAX));
 }
 

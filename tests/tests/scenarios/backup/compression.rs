@@ -33,7 +33,7 @@ async fn a_snapshot_of_kubernetes_objects_takes_two_fifths_of_its_bytes_at_most(
     cluster.assert_members_agree().await;
 
     let members = (0..3).filter(|member| *member != away);
-    let traffic = members.map(|member| cluster.server(member).member().snapshot_traffic());
+    let traffic = members.map(|member| cluster.server(member).snapshot_traffic());
     let (bytes, sent_bytes) = traffic
         .fold((0, 0), |(bytes, sent_bytes), one| (bytes + one.bytes, sent_bytes + one.sent_bytes));
     println!("{bytes} bytes of snapshots went as {sent_bytes}");

@@ -227,7 +227,7 @@ async fn members_under_load_and_compactions_raise_no_alarm() {
 
 /// The checks that all members have completed as leaders without a finding.
 fn figures(cluster: &Cluster) -> CorruptionStats {
-    let each = (0..cluster.len()).map(|member| cluster.server(member).corruption_figures());
+    let each = (0..cluster.len()).map(|member| cluster.server(member).corruption_stats());
     each.fold(CorruptionStats::default(), |sum, one| CorruptionStats {
         checks: sum.checks + one.checks,
         compaction_checks: sum.compaction_checks + one.compaction_checks,

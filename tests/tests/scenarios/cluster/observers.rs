@@ -17,7 +17,7 @@ async fn watch_key(endpoint: &Endpoint) -> Watching {
 async fn observers_serve_everything_and_are_learners_to_etcds_tools() {
     for builder in [Cluster::of(1), Cluster::of(1).autopilot()] {
         let mut cluster = builder.in_memory().start().await;
-        let level = |cluster: &Cluster| cluster.server(0).member().reader().level();
+        let level = |cluster: &Cluster| cluster.server(0).cluster_version();
         assert_eq!(level(&cluster), 0);
         // More than --max-learners.
         let (first, second) = (cluster.add_observer().await, cluster.add_observer().await);

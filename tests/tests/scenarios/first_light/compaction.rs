@@ -63,7 +63,7 @@ async fn physical_waits_for_the_scrubbing() {
     let request =
         kvorum_proto::api::etcdserverpb::CompactionRequest { revision: newest, physical: true };
     let response = endpoint.kv().compact(request).await.unwrap().into_inner();
-    let store = cluster.server(0).member().reader().store();
+    let store = cluster.server(0).store();
     assert!(store.is_reclaimed_up_to(newest), "answered before the history was gone");
     assert_eq!(store.compact_revision(), newest);
     assert_eq!(revision(&response.header), newest);

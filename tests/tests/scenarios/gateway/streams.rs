@@ -52,7 +52,7 @@ async fn the_watchers_of_a_client_that_hangs_up_are_gone() {
     let request = r#"{"create_request":{"key":"YQ=="}}"#;
     let mut watch = begin(&cluster, "/v3/watch", request).await;
     assert_eq!(result(&mut watch).await["created"], true);
-    let watchers = || cluster.server(0).watch_figures().watchers;
+    let watchers = || cluster.server(0).watch_stats().watchers;
     let there = async || if watchers() == 1 { Ok(()) } else { Err(watchers()) };
     eventually("a watcher", there).await;
     drop(watch);

@@ -71,7 +71,7 @@ impl Client {
 }
 
 async fn wait_for_watchers(cluster: &Cluster, wanted: u64) {
-    let count = || cluster.server(0).watch_figures().watchers;
+    let count = || cluster.server(0).watch_stats().watchers;
     let is_there = async || if count() == wanted { Ok(()) } else { Err(count()) };
     eventually("the number of watchers", is_there).await;
 }

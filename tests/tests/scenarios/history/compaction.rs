@@ -24,10 +24,9 @@ async fn run_and_restart(cluster: &mut Cluster, minutes: u64) {
 
 /// Waits for the first compaction, and returns its revision.
 async fn first_compaction(cluster: &Cluster) -> i64 {
-    let store = cluster.server(0).member().reader().store();
-    eventually("a compaction", async || match store.compact_revision() {
-        revision if revision > 0 => Ok(revision),
-        none => Err(none),
+    let server = cluster.server(0);
+    eventually("a compaction", async || {
+        server.compact_revision().filter(|revision| *revision > 0).ok_or("none yet")
     })
     .await
 }

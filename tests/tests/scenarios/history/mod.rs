@@ -32,7 +32,7 @@ async fn set_clocks(cluster: &Cluster, seconds: u64) {
 }
 
 async fn wait_for_skew(cluster: &Cluster, member: usize, is_skewed: bool) {
-    let member = cluster.server(member).member();
+    let member = cluster.server(member);
     eventually("the clocks to be compared", async || {
         (member.is_clock_skewed() == is_skewed).then_some(()).ok_or("not yet")
     })

@@ -59,7 +59,7 @@ pub async fn wait_written(cluster: &Cluster) {
 }
 
 pub fn store(cluster: &Cluster, member: usize) -> &StoreReader {
-    cluster.server(member).member().reader().store()
+    cluster.server(member).store()
 }
 
 /// Flips a bit of a value in every segment of a member that holds it.

@@ -69,5 +69,5 @@ async fn a_second_voter_is_ready_only_when_it_has_its_vote() {
         other => Err(other),
     })
     .await;
-    assert_eq!(cluster.server(added).member().voters()[0].len(), 2);
+    assert_eq!(cluster.server(added).voters()[0].len(), 2);
 }

@@ -43,6 +43,10 @@ async fn embed(cluster: &Cluster, member: usize) -> Server {
 async fn raise(server: &Server) -> Result<(), ProposeError> {
     let request = RaiseLevel { level: LEVEL, ..RaiseLevel::default() }.encode_to_vec();
     loop {
+        #[expect(
+            deprecated,
+            reason = "no request raises the cluster version and does nothing else"
+        )]
         let raised = server.member().propose(CommandKind::RaiseLevel, request.clone().into()).await;
         if !matches!(raised, Err(ProposeError::MemberSilent { .. })) {
             return raised.map(drop);
@@ -101,7 +105,7 @@ async fn a_level_that_the_release_supports_is_raised_while_its_members_run() {
     cluster.stop(2).await;
     let server = embed(&cluster, 2).await;
     raise(&server).await.expect("all members support the level");
-    assert_eq!(server.member().reader().level(), LEVEL);
+    assert_eq!(server.cluster_version(), LEVEL);
     server.stop().await.expect("the member ends well");
     cluster.restart(2).await;
     cluster.endpoint(2).put("after", "1").await.expect("the release serves at that level");

@@ -112,7 +112,7 @@ async fn a_request_that_is_too_large_ends_the_stream() {
     assert_ended(stream.end().await, Code::ResourceExhausted, message);
     eventually("the watcher to be gone", async || {
         put(&endpoint, "b", "1").await;
-        match cluster.server(0).watch_figures().watchers {
+        match cluster.server(0).watch_stats().watchers {
             0 => Ok(()),
             other => Err(other),
         }

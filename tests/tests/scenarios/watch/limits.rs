@@ -96,7 +96,7 @@ async fn block(cluster: &Cluster, endpoint: &Endpoint, watchers: u64) {
     let value = "v".repeat(500_000);
     eventually("the watchers to be blocked", async || {
         put(endpoint, "a", &value).await;
-        match cluster.server(0).watch_figures().blocked {
+        match cluster.server(0).watch_stats().blocked {
             blocked if blocked == watchers => Ok(()),
             other => Err(other),
         }
@@ -106,7 +106,7 @@ async fn block(cluster: &Cluster, endpoint: &Endpoint, watchers: u64) {
 
 async fn watchers_are(cluster: &Cluster, watchers: u64) {
     eventually("the watchers to be gone", async || {
-        match cluster.server(0).watch_figures().watchers {
+        match cluster.server(0).watch_stats().watchers {
             left if left == watchers => Ok(()),
             other => Err(other),
         }
@@ -125,7 +125,7 @@ async fn a_stream_too_many_is_refused_and_the_others_go_on() {
     put(&endpoint, "a", "1").await;
     assert_eq!(told_next(&mut one, 1).await, ["put a=1 @2"]);
     drop(other);
-    eventually("a place to be free", async || match cluster.server(0).watch_figures().streams {
+    eventually("a place to be free", async || match cluster.server(0).watch_stats().streams {
         1 => Ok(()),
         streams => Err(streams),
     })
@@ -174,7 +174,7 @@ async fn a_client_that_does_not_read_loses_its_stream_with_the_leader() {
     cluster.kill(2);
     watchers_are(&cluster, 1).await;
     assert_eq!(wanting.reset().await, Some(Reason::CANCEL));
-    assert_eq!(cluster.server(0).watch_figures().watchers, 1, "the other goes on");
+    assert_eq!(cluster.server(0).watch_stats().watchers, 1, "the other goes on");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,11 +226,9 @@ async fn streams_that_are_reset_at_any_moment_leave_nothing_behind() {
         }
     }
     watchers_are(&cluster, 1).await;
-    eventually("the streams to be gone", async || {
-        match cluster.server(0).watch_figures().streams {
-            1 => Ok(()),
-            streams => Err(streams),
-        }
+    eventually("the streams to be gone", async || match cluster.server(0).watch_stats().streams {
+        1 => Ok(()),
+        streams => Err(streams),
     })
     .await;
     assert_eq!(told_next(&mut kept, 34).await.len(), 34);

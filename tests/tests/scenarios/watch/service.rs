@@ -396,7 +396,7 @@ async fn a_stream_that_is_dropped_takes_its_watchers_along() {
             assert!(stream.response().await.created);
         }
     }
-    let figures = || cluster.server(0).watch_figures();
+    let figures = || cluster.server(0).watch_stats();
     assert_eq!((figures().streams, figures().watchers), (2, 200));
     drop(dropped);
     eventually("the watchers to be gone", async || {
