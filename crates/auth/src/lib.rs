@@ -1,4 +1,4 @@
-//! Users, roles, and permissions over key ranges: the rules that decide who may read and write which keys.
+//! Internal to kvorum: users, roles, and permissions over key ranges, which decide who may read and write which keys.
 //!
 //! This crate must never read a clock, draw a random number, hash a password or know a request: it is part of the
 //! replicated state, and equal changes give equal rules on every member.

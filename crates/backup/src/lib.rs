@@ -1,5 +1,5 @@
-//! Continuous backups in a **location**: a folder or a bucket. It must never hold up a write, delete what a kept state
-//! needs, or return another state than the one that was asked for.
+//! Internal to kvorum: continuous backups in a **location**, which is a folder or a bucket. It must never hold up a write,
+//! delete what a kept state needs, or return another state than the one that was asked for.
 //!
 //! ```text
 //!  full ----changes----changes----merged------changes--     one line for each cluster

@@ -1,5 +1,5 @@
-//! All durable file I/O of a member (files, names and locks), on a real disk or on a faulty one in memory that loses
-//! power, fills up and fails on request.
+//! Internal to kvorum: all durable file I/O of a member (files, names and locks), on a real disk or on a faulty one in
+//! memory that loses power, fills up and fails on request.
 //!
 //! This crate must never know what bytes mean: it holds no caller's file format, checksum or record.
 //!

@@ -1,5 +1,5 @@
-//! Reads the data of a stopped etcd (3.4 to 3.8) where it lies, and writes its database format. It must never change the
-//! data it reads, nor hold a whole database or log in memory.
+//! Internal to kvorum: reads the data of a stopped etcd (3.4 to 3.8) where it lies, and writes its database format. It must
+//! never change the data it reads, nor hold a whole database or log in memory.
 //!
 //! ```text
 //! member/snap/db     -> bolt -> bucket -> database --+--> data: revisions, leases, users, members

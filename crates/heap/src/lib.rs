@@ -1,5 +1,5 @@
-//! The jemalloc allocator of a process: its memory statistics, its settings while running and for the next start, and
-//! profiles of the places that allocate memory.
+//! Internal to kvorum: the jemalloc allocator of a process, with its memory statistics, its settings while running and for
+//! the next start, and profiles of the places that allocate memory.
 //!
 //! This crate must never be global state for others: code that reads or changes the allocator is given a [`Heap`],
 //! which exists only if the process allocates from jemalloc.

@@ -1,5 +1,5 @@
-//! The server side of HTTP/2 connections (RFC 9113), made for gRPC. It must never open a socket, start a task, or look
-//! into a message.
+//! Internal to kvorum: the server side of HTTP/2 connections (RFC 9113), made for gRPC. It must never open a socket, start
+//! a task, or look into a message.
 //!
 //! [`serve`] runs one connection and all its requests in the caller's task, in turns:
 //!

@@ -1,4 +1,4 @@
-//! Leases: the granted leases, the keys attached to them, and the leases that are due at a given time.
+//! Internal to kvorum: the granted leases, the keys attached to them, and the leases that are due at a given time.
 //!
 //! This crate must never delete a key or read a clock: it returns what the caller must do, and gets the time as an
 //! argument.

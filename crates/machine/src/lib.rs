@@ -1,5 +1,5 @@
-//! The replicated state machine: applies the commands of the log one at a time and in order, with the same outcome on
-//! every member, and writes its whole state to checkpoints and restores it from them.
+//! Internal to kvorum: the replicated state machine, which applies the commands of the log one at a time and in order, with
+//! the same outcome on every member, and writes its whole state to checkpoints and restores it from them.
 //!
 //! This crate must never read a clock, draw a random number, start a thread, or access the disk other than through the
 //! store and `disk`. The configuration of a member must not change the effect of a command.

@@ -1,5 +1,5 @@
-//! Counters, gauges and histograms with labels, and their text for monitoring systems. This crate must never be global:
-//! callers hold handles, and two members in one process have two registries.
+//! Internal to kvorum: counters, gauges and histograms with labels, and their text for monitoring systems. This crate must
+//! never be global: callers hold handles, and two members in one process have two registries.
 //!
 //! # Model
 //!

@@ -1,5 +1,5 @@
-//! A multi-version key-value store: index, segments, views, write transactions, compaction and history hash.
-//! This crate must never know of leases, permissions, sockets or async code, and has no clock and no threads.
+//! Internal to kvorum: a multi-version key-value store, with index, segments, views, write transactions, compaction and
+//! history hash. This crate must never know of leases, permissions, sockets or async code, and has no clock and no threads.
 //!
 //! # Model
 //!

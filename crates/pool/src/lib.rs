@@ -1,4 +1,4 @@
-//! Reusable byte buffers in twelve size classes, with a limit on the memory of idle buffers.
+//! Internal to kvorum: reusable byte buffers in twelve size classes, with a limit on the memory of idle buffers.
 //!
 //! This crate must never know who uses a buffer or what is in it.
 //!

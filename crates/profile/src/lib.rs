@@ -1,4 +1,5 @@
-//! Profiles in the format of pprof: a value for each call stack, as `go tool pprof` and most other profilers read it.
+//! Internal to kvorum: profiles in the format of pprof, with a value for each call stack, as `go tool pprof` and most other
+//! profilers read it.
 //!
 //! This crate must never measure anything. Its callers do, and add what they found to a [`Profile`].
 

@@ -1,5 +1,5 @@
-//! Rust types, clients and service traits for everything under `proto/` (etcd's v3 API, the admin API, the log
-//! entry and the peer protocol), and the table of etcd's error texts.
+//! Internal to kvorum: Rust types, clients and service traits for everything under `proto/` (etcd's v3 API, the admin API,
+//! the log entry and the peer protocol), and the table of etcd's error texts.
 //!
 //! This crate must never hold logic: senders and receivers decide what a message means.
 //!

@@ -1,4 +1,5 @@
-//! TLS of a port and of a client: certificates from PEM files, who is let in, and changes of the files while it runs.
+//! Internal to kvorum: TLS of a port and of a client, with certificates from PEM files, rules for who is let in, and
+//! reloading of the files while it runs.
 //!
 //! This crate must never open a socket or decide when a handshake has taken too long: it is given a connected stream.
 //!

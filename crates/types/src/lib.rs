@@ -1,5 +1,5 @@
-//! Basic types shared by all crates: ids, revisions, key ranges, log positions, sums of usage, a cursor that never reads
-//! past the end of its bytes, and parsers for the durations and sizes of flags.
+//! Internal to kvorum: basic types shared by all crates, such as ids, revisions, key ranges, log positions, sums of usage,
+//! a cursor that never reads past the end of its bytes, and parsers for the durations and sizes of flags.
 //!
 //! This crate must never hold policy: no limits, no defaults, no input or output, no time.
 

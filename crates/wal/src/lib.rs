@@ -1,5 +1,5 @@
-//! The write-ahead log: appends entries and votes, syncs them in groups, reads them back, truncates and purges, and
-//! survives a power loss at any moment.
+//! Internal to kvorum: the write-ahead log, which appends entries and votes, syncs them in groups, reads them back,
+//! truncates and purges, and survives a power loss at any moment.
 //!
 //! This crate must never know Raft's roles, decode a command, or read a clock; and it never reports as synced what is
 //! not.

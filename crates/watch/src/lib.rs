@@ -1,5 +1,5 @@
-//! Delivers events to watchers: range index, catch-up, batching and progress notifications.
-//! This crate must never own a socket, a thread or a clock, and must never delay a write.
+//! Internal to kvorum: delivers events to watchers, with range index, catch-up, batching and progress notifications. This
+//! crate must never own a socket, a thread or a clock, and must never delay a write.
 //!
 //! # Model
 //!

@@ -1,4 +1,5 @@
-//! Judges of histories: they check the requests and responses of a store's clients against the rules of the API.
+//! Internal to kvorum: judges of histories, which check the requests and responses of a store's clients against the rules
+//! of the API.
 //!
 //! This crate must never know a server, a clock, a network or how a history came about.
 

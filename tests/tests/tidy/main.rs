@@ -97,6 +97,7 @@ fn the_tree_is_tidy() {
     findings.extend(circles::check(&sources));
     for manifest in &manifests {
         findings.extend(manifests::check(manifest));
+        findings.extend(publishing::check_internal(manifest, &sources));
     }
     findings.extend(publishing::check_dependencies(&manifests));
     findings.extend(names::listed_files_exist(&files));

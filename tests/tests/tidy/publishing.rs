@@ -1,7 +1,10 @@
 //! Rules for publishing. `cargo package --workspace` needs them, and takes too long to run as a test.
 //!
 //! - A dependency on a package of the workspace has its version, which counts once both are in a registry.
-//! - That package is published too. Only tests may use one that is not: it has no version, so cargo leaves it out.
+//! - Three packages are for users. Each other one says first that it is internal, and is pinned with `=`, so that its API
+//!   may change in any release.
+//! - A package that another depends on is published too. Only tests may use one that is not: it has no version, so cargo
+//!   leaves it out.
 //! - Compiled code takes no file from outside the package's folder. A symbolic link in the folder is packaged as the
 //!   file that it points to.
 
@@ -14,23 +17,31 @@ use crate::source::Source;
 /// The start of the path of a file in a folder further up.
 const UP: &str = "../";
 
+/// The packages that are meant for users.
+const PUBLIC: [&str; 3] = ["kvorum-client", "kvorum-server", "kvorum-testkit"];
+/// The start of the description, and of the docs, of every other published package.
+const INTERNAL: &str = "Internal to kvorum: ";
+
 /// Checks the dependencies between the packages of the workspace.
 pub fn check_dependencies(manifests: &[Manifest]) -> Vec<Finding> {
     let Some(root) = manifests.iter().find(|manifest| manifest.folder.is_empty()) else {
         return vec![Finding::new("Cargo.toml", 0, "there is no manifest of the workspace")];
     };
     let workspace = root.table.get("workspace");
-    let version = workspace.and_then(|table| table.get("package")?.get("version"));
+    let version = workspace.and_then(|table| table.get("package")?.get("version")?.as_str());
     let ours = workspace.and_then(|table| table.get("dependencies")?.as_table());
     let unpublished: Vec<&str> =
         manifests.iter().filter_map(|manifest| unpublished_name(&manifest.table)).collect();
     let mut left_out = Vec::new();
     let mut findings = Vec::new();
     for (name, requirement) in ours.into_iter().flatten() {
-        if unpublished.contains(&name.as_str()) && requirement.get("version").is_none() {
+        let pin = if PUBLIC.contains(&name.as_str()) { "" } else { "=" };
+        let expected = format!("{pin}{}", version.unwrap_or_default());
+        let required = requirement.get("version").and_then(Value::as_str);
+        if unpublished.contains(&name.as_str()) && required.is_none() {
             left_out.push(name);
-        } else if name.starts_with("kvorum-") && requirement.get("version") != version {
-            let what = format!("{name} needs the version of the workspace beside its path");
+        } else if name.starts_with("kvorum-") && required != Some(&expected) {
+            let what = format!("{name} needs the version {expected:?} beside its path");
             findings.push(root.finding(name, what));
         }
     }
@@ -48,6 +59,26 @@ pub fn check_dependencies(manifests: &[Manifest]) -> Vec<Finding> {
                 }
             }
         }
+    }
+    findings
+}
+
+/// Checks that a published package that is not for users says so, in its description and in its first doc line.
+pub fn check_internal(manifest: &Manifest, sources: &[Source]) -> Vec<Finding> {
+    let field = |key: &str| manifest.table.get("package")?.get(key)?.as_str();
+    let is_internal = field("name").is_some_and(|name| !PUBLIC.contains(&name));
+    if !is_internal || unpublished_name(&manifest.table).is_some() {
+        return Vec::new();
+    }
+    let what = format!("the package is not for users: begin with {INTERNAL:?}");
+    let mut findings = Vec::new();
+    if !field("description").is_some_and(|text| text.starts_with(INTERNAL)) {
+        findings.push(manifest.finding("description", what.clone()));
+    }
+    let path = format!("{}/src/lib.rs", manifest.folder);
+    let lib = sources.iter().find(|source| source.path == path);
+    if !lib.is_some_and(|lib| lib.text.starts_with(&format!("//! {INTERNAL}"))) {
+        findings.push(Finding::new(&path, 1, what));
     }
     findings
 }
@@ -86,7 +117,7 @@ pub fn check_paths(source: &Source) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::{check_dependencies, check_paths};
+    use super::{check_dependencies, check_internal, check_paths};
     use crate::manifests::Manifest;
     use crate::source::sample;
 
@@ -109,9 +140,10 @@ mod tests {
 
     #[test]
     fn a_dependency_without_the_right_version_is_found() {
-        let good = "kvorum-wal = { path = \"crates/wal\", version = \"0.1.0\" }\n";
+        let good = "kvorum-wal = { path = \"crates/wal\", version = \"=0.1.0\" }\n";
         assert!(findings(good, "publish.workspace = true\n").is_empty());
-        for bad in ["", ", version = \"0.0.9\""] {
+        for bad in ["", ", version = \"0.0.9\"", ", version = \"=0.0.9\"", ", version = \"0.1.0\""]
+        {
             let line = format!("kvorum-wal = {{ path = \"crates/wal\"{bad} }}\n");
             let found = findings(&line, "");
             assert_eq!(found.len(), 1, "{line}");
@@ -127,6 +159,21 @@ mod tests {
         let found = findings("", "publish = false\n");
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("server/Cargo.toml:2: kvorum-wal has publish"), "{found:?}");
+    }
+
+    #[test]
+    fn an_internal_package_that_does_not_say_so_is_found() {
+        let count = |name: &str, description: &str, docs: &str| {
+            let text = format!("[package]\nname = {name:?}\ndescription = {description:?}\n");
+            let manifest = Manifest::parse("crates/a/Cargo.toml", &text).expect("it is a manifest");
+            check_internal(&manifest, &[sample("crates/a/src/lib.rs", &format!("//! {docs}\n"))])
+                .len()
+        };
+        let marked = "Internal to kvorum: a log.";
+        assert_eq!(count("kvorum-wal", marked, marked), 0);
+        assert_eq!(count("kvorum-wal", "A log.", marked), 1);
+        assert_eq!(count("kvorum-wal", marked, "A log."), 1);
+        assert_eq!(count("kvorum-client", "A client.", "A client."), 0);
     }
 
     #[test]
