@@ -15,6 +15,64 @@
 //! # }
 //! ```
 //!
+//! Create one [`Client`] for a cluster, and clone it for each task: clones share their connections. It needs a tokio runtime.
+//!
+//! # Revisions and transactions
+//!
+//! Keys and values are bytes. Each write gives the whole store a new **revision**, and a key remembers the revision of its
+//! last change. To change a key only if nobody else has, compare that revision in a transaction:
+//!
+//! ```no_run
+//! # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
+//! use kvorum_client::txn;
+//!
+//! // A key that does not exist is at revision 0.
+//! let revision = client.get("fruit").await?.map_or(0, |kv| kv.mod_revision);
+//! let unchanged = txn::key("fruit").is_at_revision(revision);
+//! let answer = txn::when(unchanged).then(txn::put("fruit", "pear")).commit(&client).await?;
+//! if !answer.succeeded {
+//!     println!("another client wrote first");
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Watches
+//!
+//! A watch delivers changes in the order of their revisions. Read first, and watch from the next revision: then no change
+//! is missed, and none is seen twice.
+//!
+//! ```no_run
+//! # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
+//! use kvorum_client::{WatchOptions, prefix_request};
+//!
+//! let current = client.range(prefix_request("services/")).await?;
+//! let next = current.header.unwrap_or_default().revision + 1;
+//! let mut watch = client.watch("services/", WatchOptions::new().prefix().start_revision(next));
+//! while let Some(update) = watch.next().await {
+//!     println!("{:?}", update?.events);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Leases
+//!
+//! A key that is attached to a lease is deleted when the lease expires. A [`Session`](concurrency::Session) renews its lease
+//! in the background, so this key disappears about ten seconds after the program dies:
+//!
+//! ```no_run
+//! # async fn example(client: kvorum_client::Client) -> Result<(), kvorum_client::Error> {
+//! use kvorum_client::concurrency::{Session, SessionOptions};
+//! use kvorum_client::txn;
+//!
+//! let session = Session::open(&client, SessionOptions::new().ttl(10)).await?;
+//! client.put_with(txn::put("services/web-1", "up").lease(session.lease()).into()).await?;
+//! println!("the lease is lost: {}", session.done().await);
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # Contents
 //!
 //! | task | with |

@@ -14,6 +14,44 @@
 //! # }
 //! ```
 //!
+//! Add the crate to `[dev-dependencies]`, and write such code in a `#[tokio::test]`. Members are numbered from 0.
+//! [`Cluster::client`] reaches all of them, and [`Cluster::client_of`] only one. The program under test can connect to
+//! [`Cluster::client_urls`] with any client for etcd.
+//!
+//! # Cause a fault, and wait for its effect
+//!
+//! A fault begins at once, but the cluster needs time to react. Do not sleep: [`eventually`] repeats a check until it passes.
+//!
+//! ```no_run
+//! # async fn the_majority_takes_writes() {
+//! use kvorum_testkit::{Cluster, eventually};
+//!
+//! let mut cluster = Cluster::of(3).in_memory().dump_on_failure().start().await;
+//! let isolated = cluster.isolate_leader().await;
+//! let majority = cluster.client_of((isolated + 1) % 3);
+//! eventually("a write without the old leader", async || majority.put("a", "1").await).await;
+//! cluster.heal();
+//! # }
+//! ```
+//!
+//! # Skip time
+//!
+//! Leases run on a clock that the test can move forward:
+//!
+//! ```no_run
+//! # async fn a_key_ends_with_its_lease(cluster: kvorum_testkit::Cluster) {
+//! use kvorum_testkit::client::txn;
+//!
+//! let client = cluster.client();
+//! let lease = client.lease_grant(3600, 0).await.unwrap().id;
+//! client.put_with(txn::put("owner", "ada").lease(lease).into()).await.unwrap();
+//! cluster.advance(std::time::Duration::from_secs(3700)).await;
+//! assert_eq!(client.get("owner").await.unwrap(), None);
+//! # }
+//! ```
+//!
+//! # Contents
+//!
 //! | to | there is |
 //! |---|---|
 //! | end members | [`kill`](Cluster::kill), [`stop`](Cluster::stop), [`restart`](Cluster::restart) |
