@@ -176,7 +176,7 @@ mod tests {
     }
 
     fn start(disk: &Arc<FaultyDisk>) -> Opened {
-        open(disk.clone(), Path::new(DIR), mvcc::Options::default(), LogExtent::default())
+        open(disk.clone(), Path::new(DIR), mvcc::Config::default(), LogExtent::default())
             .expect("the disk opens")
     }
 

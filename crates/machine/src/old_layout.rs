@@ -102,7 +102,7 @@ pub fn write_checkpoint(
             .transpose()?
             .and_then(|state| state.applied));
     }
-    let checkpoints = open(disk.clone(), member_dir, mvcc::Options::default(), log)?.checkpoints;
+    let checkpoints = open(disk.clone(), member_dir, mvcc::Config::default(), log)?.checkpoints;
     let Some(info) = checkpoints.latest() else { return Ok(None) };
     let dir = layout.old_checkpoints();
     let path = dir.join(format!("{:020}{OLD_SUFFIX}", info.position.index));

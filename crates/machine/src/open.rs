@@ -133,7 +133,7 @@ enum Candidate {
 pub fn open(
     disk: Arc<dyn Disk>,
     dir: &Path,
-    options: mvcc::Options,
+    options: mvcc::Config,
     log: LogExtent,
 ) -> Result<Opened, OpenError> {
     let checkpoints = Checkpoints::find(disk.clone(), dir, options)?;

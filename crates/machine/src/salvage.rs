@@ -135,7 +135,7 @@ pub fn salvage(
     cluster: ClusterId,
     log: &mut impl ReadableLog,
 ) -> Result<Salvaged, SalvageError> {
-    let scratch = Checkpoints::find(disk.clone(), scratch, mvcc::Options::default())?;
+    let scratch = Checkpoints::find(disk.clone(), scratch, mvcc::Config::default())?;
     let member = Layout { dir: dir.to_owned() };
     let mut salvage = Salvage { disk, member, scratch, rejected: Vec::new() };
     let mut bases = salvage.bases()?;
@@ -234,7 +234,7 @@ impl Salvage {
 
     fn copy_manifest(&mut self, manifest: &Manifest) -> Result<(Loaded, Losses), CheckpointError> {
         let (path, to) = (&manifest.info.path, self.scratch.segments());
-        let options = mvcc::Options::default();
+        let options = mvcc::Config::default();
         let from = mvcc::SegmentDirectory::open(self.disk.clone(), &self.member.state(), options);
         let from = from.map_err(CheckpointError::store(path))?;
         let mut restore = mvcc::Restore::new(to);

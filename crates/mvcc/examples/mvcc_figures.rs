@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_disk::RealDisk;
 use kvorum_mvcc::{
-    Maintainer, Opened, Options, RangeOptions, Read, SealStatus, SegmentDirectory, Store, View,
+    Config, Maintainer, Opened, RangeOptions, Read, SealStatus, SegmentDirectory, Store, View,
     create, open,
 };
 use kvorum_random::Random;
@@ -31,7 +31,7 @@ fn measure(key_count: u64) {
     println!("{key_count} keys of 30 bytes, values of {VALUE_BYTES} bytes");
     let folder = tempfile::tempdir().expect("a temporary directory can be made");
     let disk = Arc::new(RealDisk::without_sync());
-    let directory = SegmentDirectory::open(disk, folder.path(), Options::default());
+    let directory = SegmentDirectory::open(disk, folder.path(), Config::default());
     let directory = directory.expect("the disk works");
     let Opened { mut store, mut maintainer, .. } = create(&directory);
     let keys: Vec<String> = (0..key_count).map(key).collect();

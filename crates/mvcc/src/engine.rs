@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
 
-use crate::options::Options;
+use crate::config::Config;
 use crate::sealed::SealRequest;
 use crate::state::State;
 use crate::writer::Writer;
 
 /// The shared parts of one store. Installing a snapshot replaces the engine.
 pub(crate) struct Engine {
-    pub options: Options,
+    pub config: Config,
     state: ArcSwap<State>,
     /// Held while the state is replaced, which only assembles a few pointers. Readers never take this lock.
     update: Mutex<()>,
@@ -39,10 +39,10 @@ impl fmt::Debug for Engine {
 }
 
 impl Engine {
-    pub fn new(options: Options, state: State, writer: Writer) -> Engine {
+    pub fn new(config: Config, state: State, writer: Writer) -> Engine {
         let swept_revision = AtomicI64::new(state.compact_revision);
         Engine {
-            options,
+            config,
             state: ArcSwap::from_pointee(state),
             update: Mutex::new(()),
             writer: WriterSlot::new(writer),

@@ -33,8 +33,8 @@
 //! it, with [`ReadError::Damaged`], until the caller [mends](StoreReader::mend) it with a copy from elsewhere.
 
 mod change;
+mod config;
 mod error;
-mod options;
 mod record;
 mod varint;
 
@@ -86,8 +86,10 @@ pub use changes::Changes;
 pub use compaction_gain::CompactionGain;
 #[allow(deprecated, reason = "programs written for 0.1.0 and 0.2.0 use them")]
 pub use compat::{
-    Backend, BackendError, BlockKey, Hurry, RelocateError, Relocated, Relocation, StoreSpace,
+    Backend, BackendError, BlockKey, Hurry, Options, RelocateError, Relocated, Relocation,
+    StoreSpace,
 };
+pub use config::Config;
 pub use damage::{DamageCounts, DamageStatus, MissingRecord};
 pub use error::{FileError, ReadError, RestoreError, StoreError};
 pub use follow::Follower;
@@ -98,7 +100,6 @@ pub use maintainer::{
     Defragmentation, DefragmentationStatus, Maintained, Maintainer, UnpausedMaintenance,
 };
 pub use open::{create, open};
-pub use options::Options;
 pub use read::{KeyState, RangeOptions, RangeResult, Read};
 pub use record::Record;
 pub use resolve::Meter;

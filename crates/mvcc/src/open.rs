@@ -47,7 +47,7 @@ fn start(directory: &SegmentDirectory, listing: &Listing, loader: Loader) -> Ope
         dead_bytes: garbage.dead_bytes(),
     };
     let writer = Writer::new(tree, history, revision, compact_revision, next);
-    let engine = Arc::new(Engine::new(directory.options().clone(), state, writer));
+    let engine = Arc::new(Engine::new(directory.config().clone(), state, writer));
     let hub = Arc::new(Hub::new(engine.clone()));
     Opened {
         store: Store::new(hub.clone(), engine.clone()),

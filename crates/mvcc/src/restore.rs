@@ -45,7 +45,7 @@ impl Restore {
     pub fn new(directory: &SegmentDirectory) -> Restore {
         Restore {
             directory: directory.clone(),
-            compressor: Compressor::new(directory.options(), None),
+            compressor: Compressor::new(directory.config(), None),
             listing: Listing::default(),
             files: Vec::new(),
             _base: KeptFiles::default(),
@@ -97,7 +97,7 @@ impl Restore {
         self.batch_bytes += change.record.bytes().len();
         self.batch.push(change.numbered(self.listing.next_change, second));
         self.listing.next_change += 1;
-        if self.batch_bytes >= self.directory.options().batch_bytes {
+        if self.batch_bytes >= self.directory.config().batch_bytes {
             self.write()?;
         }
         Ok(())
@@ -135,7 +135,7 @@ impl Restore {
         writer.append(&self.batch, &mut self.compressor)?;
         self.batch.clear();
         self.batch_bytes = 0;
-        if writer.bytes() >= self.directory.options().segment_bytes() {
+        if writer.bytes() >= self.directory.config().segment_bytes {
             self.seal()?;
         }
         Ok(())

@@ -65,7 +65,7 @@ impl Restore {
     ) -> Result<(), RestoreError> {
         let (mut entries, mut next, decompressors) = (table.entries(), 0, Decompressors::default());
         loop {
-            let batch = up_to_bytes(from.options().batch_bytes);
+            let batch = up_to_bytes(from.config().batch_bytes);
             let slots: Vec<Slot> = segment.slots.starting_at(next).take_while(batch).collect();
             let Some(last) = slots.last() else { return Ok(()) };
             let mut records = Vec::with_capacity(slots.len());

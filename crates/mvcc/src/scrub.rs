@@ -59,7 +59,7 @@ impl Scrub {
         else {
             return Scrubbed { is_done: true, ..done };
         };
-        let batch = up_to_bytes(source.directory.options().batch_bytes);
+        let batch = up_to_bytes(source.directory.config().batch_bytes);
         let slots: Vec<Slot> = segment.slots.starting_at(first.change).take_while(batch).collect();
         let last = slots.last().unwrap_or(&first);
         done.checked_bytes = last.end() - first.offset;

@@ -24,7 +24,7 @@ impl fmt::Debug for Source {
 
 impl Source {
     pub fn new(directory: SegmentDirectory) -> Source {
-        let cache = RecordCache::new(directory.options().block_cache_bytes);
+        let cache = RecordCache::new(directory.config().block_cache_bytes);
         Source { directory, cache, damage: Damage::default(), decompressors: Default::default() }
     }
 

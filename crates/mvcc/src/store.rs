@@ -140,7 +140,7 @@ impl Store {
         writer.reuse_pending(pending);
         let is_wanted = self.engine.writer.put_back(writer);
         let is_due =
-            self.engine.options.is_tail_due(base.content.tail.bytes(), state.content.tail.bytes());
+            self.engine.config.is_tail_due(base.content.tail.bytes(), state.content.tail.bytes());
         drop(base);
         if is_due || was_compacted || is_wanted {
             self.hub.ring();

@@ -104,7 +104,7 @@ impl StoreReader {
     pub fn is_filling_up(&self) -> bool {
         let engine = self.hub.engine.load();
         engine.lacks_room.load(Ordering::Relaxed)
-            && engine.state().content.tail.bytes() >= engine.options.tail_bytes_max as u64 / 2
+            && engine.state().content.tail.bytes() >= engine.config.tail_bytes_max as u64 / 2
     }
 
     /// The logical size of all changes that were published since the start. It never decreases.
@@ -218,7 +218,7 @@ impl StoreReader {
             disk_bytes: segments.file_bytes(),
             key_count: state.tree.live_count(),
             tail_bytes,
-            tail_is_full: tail_bytes >= engine.options.tail_bytes_max as u64,
+            tail_is_full: tail_bytes >= engine.config.tail_bytes_max as u64,
             segment_count,
             block_count: segment_count,
         }

@@ -24,7 +24,7 @@ const KEY_OVERHEAD_BYTES: u64 = 96;
 /// A consistent view of the store, pinned at the revision that was current when it was created.
 ///
 /// A view holds no lock. It keeps the memory and segments that it needs, but replaced segments for at most
-/// [`Options::view_age_max`](crate::Options::view_age_max). Reading one that was freed returns
+/// [`Config::view_age_max`](crate::Config::view_age_max). Reading one that was freed returns
 /// [`ReadError::Compacted`], never an incomplete result. [`View::kept`] removes this time limit.
 #[derive(Clone)]
 pub struct View {

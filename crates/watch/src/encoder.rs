@@ -272,7 +272,7 @@ mod tests {
     use std::sync::Arc;
 
     use kvorum_disk::FaultyDisk;
-    use kvorum_mvcc::{Opened, Options, SegmentDirectory, create};
+    use kvorum_mvcc::{Config, Opened, SegmentDirectory, create};
     use kvorum_proto::api::mvccpb::event::EventType;
     use kvorum_proto::wire::{Event, KeyValue, WatchResponse};
     use kvorum_types::KeyRange;
@@ -283,7 +283,7 @@ mod tests {
 
     fn store() -> Opened {
         let disk = Arc::new(FaultyDisk::new());
-        create(&SegmentDirectory::open(disk, "/".as_ref(), Options::default()).unwrap())
+        create(&SegmentDirectory::open(disk, "/".as_ref(), Config::default()).unwrap())
     }
 
     fn indexes(indexes: impl IntoIterator<Item = u32>) -> ChangeIndexes {

@@ -179,13 +179,13 @@ mod tests {
     use std::sync::Arc;
 
     use kvorum_disk::FaultyDisk;
-    use kvorum_mvcc::{Opened, Options, SegmentDirectory, create};
+    use kvorum_mvcc::{Config, Opened, SegmentDirectory, create};
 
     use super::*;
 
     fn store() -> Opened {
         let disk = Arc::new(FaultyDisk::new());
-        create(&SegmentDirectory::open(disk, "/".as_ref(), Options::default()).unwrap())
+        create(&SegmentDirectory::open(disk, "/".as_ref(), Config::default()).unwrap())
     }
 
     #[test]

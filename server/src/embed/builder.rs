@@ -132,7 +132,7 @@ impl Builder {
 
     /// Batch and cache sizes of the store.
     pub fn store_options(mut self, options: kvorum_mvcc::Options) -> Builder {
-        self.spec.mvcc = options;
+        self.spec.mvcc = options.into();
         self
     }
 

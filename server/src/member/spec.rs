@@ -29,7 +29,7 @@ pub(crate) struct MemberSpec {
     /// True if the data directory is on the machine's disk. The catalog needs that: sled opens its files itself.
     pub(crate) has_real_files: bool,
     pub(crate) wal: kvorum_wal::Options,
-    pub(crate) mvcc: kvorum_mvcc::Options,
+    pub(crate) mvcc: kvorum_mvcc::Config,
     pub(crate) checkpoint_bytes: u64,
     /// Sizes without a setting of their own.
     pub(crate) sizes: Sizes,

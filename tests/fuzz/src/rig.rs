@@ -11,7 +11,7 @@ use kvorum_machine::{
     CheckpointInfo, CheckpointStep, Checkpoints, FatalError, LogExtent, Machine, OpenError, Opened,
     Payload,
 };
-use kvorum_mvcc::{Maintainer, Options};
+use kvorum_mvcc::{Config, Maintainer};
 use kvorum_proto::entry::{Batch, Command, CommandKind, Entry};
 use kvorum_proto::wire::PutRequest;
 use kvorum_types::{ClusterId, Incarnation, MemberId, Position};
@@ -29,8 +29,14 @@ pub fn member_dir() -> PathBuf {
 }
 
 /// Options with small blocks, so that few keys fill several of them.
-pub fn options() -> Options {
-    Options { block_bytes: 256, value_block_bytes: 256, batch_bytes: 512, ..Options::default() }
+pub fn options() -> Config {
+    Config {
+        block_bytes: 256,
+        value_block_bytes: 256,
+        batch_bytes: 512,
+        segment_bytes: 64 << 10,
+        ..Config::default()
+    }
 }
 
 /// A machine with its disk, its store and its checkpoints.

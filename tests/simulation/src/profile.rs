@@ -57,7 +57,7 @@ pub struct Profile {
     /// See `Settings`.
     pub lease_checkpoint_interval: Duration,
     /// The store's options.
-    pub mvcc: kvorum_mvcc::Options,
+    pub mvcc: kvorum_mvcc::Config,
     /// The log's options.
     pub wal: kvorum_wal::Options,
     /// The options of watches.
@@ -173,15 +173,18 @@ impl Profile {
     }
 }
 
-fn mvcc(small: bool, mut random: impl FnMut(u64) -> u64) -> kvorum_mvcc::Options {
-    let options = kvorum_mvcc::Options::default();
+fn mvcc(small: bool, mut random: impl FnMut(u64) -> u64) -> kvorum_mvcc::Config {
+    let options = kvorum_mvcc::Config::default();
     if !small {
         return options;
     }
-    kvorum_mvcc::Options {
-        block_bytes: 256 << random(4),
-        // Segments of 8 to 256 KiB.
-        batch_bytes: 64 << random(6),
+    let block_bytes = 256 << random(4);
+    let batch_bytes = 64 << random(6);
+    kvorum_mvcc::Config {
+        block_bytes,
+        batch_bytes,
+        // From 8 to 256 KiB.
+        segment_bytes: 128 * batch_bytes as u64,
         block_cache_bytes: (4 << 10) * random(3) as usize,
         tombstone_bytes_min: 256,
         compaction_step_changes: 16,

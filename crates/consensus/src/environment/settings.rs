@@ -189,7 +189,7 @@ pub struct Start<T> {
     /// The directory of the write-ahead log.
     pub wal_dir: PathBuf,
     /// The options of the MVCC store.
-    pub mvcc: kvorum_mvcc::Options,
+    pub mvcc: kvorum_mvcc::Config,
     /// The options of the write-ahead log.
     pub wal: kvorum_wal::Options,
     /// The connections to other members.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kvorum_consensus::ProposeError;
 use kvorum_disk::Disk;
-use kvorum_mvcc::Options;
+use kvorum_mvcc::Config;
 
 use crate::harness::files::{checkpoints, entry_bytes_up_to, purged, segment_bytes, segments};
 use crate::harness::{Cluster, Node, PATIENCE, Plan, eventually, noise, simulate, sleep, timeout};
@@ -110,7 +110,13 @@ fn a_disk_full_of_segments_recovers_after_a_deletion_and_a_compaction() {
         const RESERVE_BYTES: u64 = 512 << 10;
         // The reserve has to hold the changes that wait in memory, and the copy of one segment.
         let (batch_bytes, block_bytes, tail_bytes_max) = (2 << 10, 1 << 10, 64 << 10);
-        let mvcc = Options { batch_bytes, block_bytes, tail_bytes_max, ..Options::default() };
+        let mvcc = Config {
+            batch_bytes,
+            segment_bytes: 128 * batch_bytes as u64,
+            block_bytes,
+            tail_bytes_max,
+            ..Config::default()
+        };
         let cluster = Cluster::start(Plan { mvcc, ..Plan::small_log(1) }).await;
         let node = &cluster.nodes[0];
         node.disk.set_capacity(Some(CAPACITY_BYTES));

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use kvorum_consensus::Channel;
 use kvorum_disk::{FaultyDisk, OpKind};
-use kvorum_mvcc::Options;
+use kvorum_mvcc::Config;
 use kvorum_proto::peer::SnapshotHeader;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -57,7 +57,7 @@ fn a_lagging_member_gets_only_what_it_missed_and_never_holds_two_copies() {
     simulate(|| async {
         const VALUE_BYTES: usize = 200 << 10;
         // A segment with one of these values is not small, so it is not joined with others.
-        let mvcc = Options { batch_bytes: 8 << 10, ..Options::default() };
+        let mvcc = Config { batch_bytes: 8 << 10, segment_bytes: 1 << 20, ..Config::default() };
         let mut cluster = Cluster::start(Plan { mvcc, ..Plan::small_log(3) }).await;
         let away = stop_follower(&mut cluster, 15, VALUE_BYTES).await;
         let missed_bytes = write_past_a_checkpoint(&cluster, "new").await * (5 << 10);
@@ -87,7 +87,7 @@ fn a_lagging_member_gets_only_what_it_missed_and_never_holds_two_copies() {
 /// Deletes the follower's keys and compacts while it is away. Returns its revision and the bases of the transfers.
 async fn miss_deletions(are_dropped: bool) -> (i64, Vec<i64>) {
     let tombstone_bytes_min = if are_dropped { 0 } else { u64::MAX };
-    let mvcc = Options { tombstone_bytes_min, ..Options::default() };
+    let mvcc = Config { tombstone_bytes_min, ..Config::default() };
     let mut cluster = Cluster::start(Plan { mvcc, ..Plan::small_log(3) }).await;
     let away = stop_follower(&mut cluster, 20, 100).await;
     let leader = cluster.node(cluster.leader().await);

@@ -25,7 +25,8 @@ async fn put_large(node: &Node, count: usize) {
 
 /// A small log, and a receiver that writes each large value as it arrives. Segments with such a value are not joined.
 fn plan() -> Plan {
-    let mvcc = kvorum_mvcc::Options { batch_bytes: 16 << 10, ..Default::default() };
+    let mvcc =
+        kvorum_mvcc::Config { batch_bytes: 16 << 10, segment_bytes: 2 << 20, ..Default::default() };
     Plan { mvcc, ..Plan::small_log(3) }
 }
 

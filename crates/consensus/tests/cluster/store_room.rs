@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kvorum_consensus::ProposeError;
 use kvorum_disk::{Disk, DiskFile, DiskLock, FaultyDisk, LockError, OpenMode};
-use kvorum_mvcc::Options;
+use kvorum_mvcc::Config;
 use kvorum_types::MemberId;
 
 use crate::harness::files::STATE;
@@ -80,7 +80,7 @@ fn value(number: usize) -> String {
 }
 
 async fn start(disk: &WithQuota) -> Node {
-    let mvcc = Options { tail_bytes_max: 4 << 20, block_cache_bytes: 0, ..Options::default() };
+    let mvcc = Config { tail_bytes_max: 4 << 20, block_cache_bytes: 0, ..Config::default() };
     let plan = Plan { mvcc, ..Plan::members(1) };
     let mounted = Arc::new(disk.clone());
     Node::start_on(&plan, MemberId(1), &Network::default(), disk.rest.clone(), mounted)

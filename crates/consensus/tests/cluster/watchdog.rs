@@ -13,7 +13,7 @@ use crate::harness::{
 };
 
 /// Starts a single member. Its writes to segments hang until the gate is opened.
-async fn start(mvcc: kvorum_mvcc::Options) -> (Node, Gate) {
+async fn start(mvcc: kvorum_mvcc::Config) -> (Node, Gate) {
     let node = Cluster::start(Plan { mvcc, ..Plan::members(1) }).await.take(MemberId(1));
     let gate = Gate::before(&node.disk, |op| is_write_to(op, "segment-"));
     (node, gate)
@@ -30,7 +30,7 @@ async fn fatal(member: &SimMember) -> FatalError {
 #[test]
 fn a_flush_that_hangs_stops_the_member_though_its_thread_never_comes_back() {
     simulate(|| async {
-        let (node, gate) = start(kvorum_mvcc::Options::default()).await;
+        let (node, gate) = start(kvorum_mvcc::Config::default()).await;
         node.put("before", "value").await.expect("a put");
         // Enough for a block, so that the store writes something behind.
         for number in 0..20 {
@@ -59,7 +59,7 @@ fn a_flush_that_hangs_stops_the_member_though_its_thread_never_comes_back() {
 #[test]
 fn a_member_whose_writes_wait_for_the_hanging_store_stops_too() {
     simulate(|| async {
-        let mvcc = kvorum_mvcc::Options { tail_bytes_max: 1 << 20, ..Default::default() };
+        let mvcc = kvorum_mvcc::Config { tail_bytes_max: 1 << 20, ..Default::default() };
         let (node, gate) = start(mvcc).await;
         let mut puts = Vec::new();
         for number in 0..60 {
@@ -156,7 +156,7 @@ fn a_leader_whose_disk_is_needed_keeps_the_lead_while_it_stalls() {
 #[test]
 fn a_step_that_ends_soon_after_a_pause_is_no_hang() {
     simulate(|| async {
-        let (node, gate) = start(kvorum_mvcc::Options::default()).await;
+        let (node, gate) = start(kvorum_mvcc::Config::default()).await;
         for number in 0..20 {
             let key = format!("key{number}");
             node.put(&key, &"x".repeat(20_000)).await.expect("a put");

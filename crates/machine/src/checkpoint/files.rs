@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::{Disk, DiskFile, KnownFiles, RemovedFiles};
 use kvorum_lease::Table;
-use kvorum_mvcc::{KeptFiles, Options, Sealed, SegmentDirectory};
+use kvorum_mvcc::{Config, KeptFiles, Sealed, SegmentDirectory};
 use parking_lot::Mutex;
 
 use super::directory::old_checkpoint_files;
@@ -51,7 +51,7 @@ impl Checkpoints {
     pub fn find(
         disk: Arc<dyn Disk>,
         member_dir: &Path,
-        options: Options,
+        options: Config,
     ) -> Result<Checkpoints, CheckpointError> {
         let layout = Layout { dir: member_dir.to_owned() };
         let dir = layout.state();

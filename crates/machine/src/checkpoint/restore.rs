@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kvorum_auth::Rules;
 use kvorum_disk::Disk;
 use kvorum_lease::Table;
-use kvorum_mvcc::{Options, REVISION_MAX, Restore, Revisions, TimeMark};
+use kvorum_mvcc::{Config, REVISION_MAX, Restore, Revisions, TimeMark};
 use kvorum_proto::entry::CommandKind;
 use kvorum_types::{LeaseId, Position};
 
@@ -112,7 +112,7 @@ pub fn found(
 ) -> Result<CheckpointInfo, CheckpointError> {
     let leases = table_of(&initial.leases());
     let (revisions, contents) = initial_contents(initial, founding, &leases)?;
-    let checkpoints = Checkpoints::find(disk, member_dir, Options::default())?;
+    let checkpoints = Checkpoints::find(disk, member_dir, Config::default())?;
     let write = || {
         let invalid = CheckpointError::restore(initial.path());
         let mut restore = Restore::new(checkpoints.segments());

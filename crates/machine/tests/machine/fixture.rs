@@ -13,7 +13,7 @@ use kvorum_machine::{
     Checkpoints, CommandError, LogExtent, Machine, OpenError, Opened, Origin, Outcome, Payload,
     RejectedState, SnapshotBase,
 };
-use kvorum_mvcc::{Maintainer, Options, View};
+use kvorum_mvcc::{Config, Maintainer, View};
 use kvorum_proto::entry::{
     Batch, Command, CommandKind, Entry, LeaseCheckpoint, LeaseCheckpoints, LeaseExpire, LeaseRef,
 };
@@ -38,26 +38,27 @@ pub fn state_dir() -> PathBuf {
 }
 
 /// Small limits, so that few keys fill several blocks and little is kept for readers.
-pub fn options() -> Options {
-    Options {
+pub fn options() -> Config {
+    Config {
         block_bytes: 256,
         value_block_bytes: 256,
         batch_bytes: 512,
+        segment_bytes: 64 << 10,
         compaction_step_changes: 4,
         held_bytes_max: 2000,
-        ..Options::default()
+        ..Config::default()
     }
 }
 
 /// Limits with which a segment is full at 1 KiB.
-pub fn tiny_options() -> Options {
-    Options { batch_bytes: 8, ..options() }
+pub fn tiny_options() -> Config {
+    Config { batch_bytes: 8, segment_bytes: 1 << 10, ..options() }
 }
 
 /// A machine and everything it needs. The log is held by the test, so it survives every restart.
 pub struct Fixture {
     pub disk: FaultyDisk,
-    pub options: Options,
+    pub options: Config,
     pub machine: Machine,
     pub maintainer: Maintainer,
     pub checkpoints: Checkpoints,
@@ -83,7 +84,7 @@ impl Fixture {
 
     pub fn with_options(
         disk: FaultyDisk,
-        options: Options,
+        options: Config,
         log: Vec<Payload>,
         purged: Option<u64>,
     ) -> Result<Fixture, OpenError> {

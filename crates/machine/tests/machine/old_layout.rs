@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::{LogExtent, OpenError, Origin, old_layout};
-use kvorum_mvcc::{Options, Read};
+use kvorum_mvcc::{Config, Read};
 use kvorum_types::Position;
 
 use crate::checkpoint::{pinned_path, pinned_state, populated};
@@ -246,7 +246,7 @@ fn a_conversion_fits_into_the_space_that_the_check_asks_for() {
 
 /// The snapshot of a member, in blocks of the default size.
 fn old_checkpoint_of(member: &Fixture) -> Vec<u8> {
-    Fixture::with_options(member.disk.fork(), Options::default(), Vec::new(), None)
+    Fixture::with_options(member.disk.fork(), Config::default(), Vec::new(), None)
         .unwrap()
         .snapshot()
 }

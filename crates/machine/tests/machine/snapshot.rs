@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::{CheckpointError, Checkpoints, FatalError, OpenError, Origin, Payload};
-use kvorum_mvcc::{Options, Read};
+use kvorum_mvcc::{Config, Read};
 use kvorum_random::Random;
 
 use crate::checkpoint::{contents, for_each_damage, pinned_path, pinned_state, populated};
@@ -209,7 +209,7 @@ fn random_followers_catch_up_by_increments_or_whole_snapshots() {
     let (mut increment_count, mut whole_count) = (0, 0);
     for seed in 0..20 {
         let mut random = Random::new(seed);
-        let options = Options { tombstone_bytes_min: 300, ..options() };
+        let options = Config { tombstone_bytes_min: 300, ..options() };
         let new = || Fixture::with_options(FaultyDisk::new(), options.clone(), Vec::new(), None);
         let (mut leader, mut follower) = (new().unwrap(), new().unwrap());
         for _ in 0..8 {

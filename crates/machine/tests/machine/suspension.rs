@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::{Applying, BATCH_FORMAT_VERSION, FatalError, Payload};
-use kvorum_mvcc::{Options, Read};
+use kvorum_mvcc::{Config, Read};
 use kvorum_proto::entry::{Batch, Command, CommandKind};
 use kvorum_proto::wire::request_op::Request;
 use kvorum_proto::wire::{LeaseGrantRequest, PutRequest, RequestOp, TxnRequest};
@@ -17,7 +17,7 @@ const REVISIONS: [Revision; 2] = [Revision::new(2, 0), Revision::new(3, 0)];
 
 /// A machine without a cache, with the keys `a` and `b` in a segment.
 fn intact() -> Fixture {
-    let options = Options { block_cache_bytes: 0, ..options() };
+    let options = Config { block_cache_bytes: 0, ..options() };
     let mut fixture = Fixture::with_options(FaultyDisk::new(), options, Vec::new(), None).unwrap();
     fixture.put("a", "value of a").unwrap();
     fixture.put("b", "value of b").unwrap();

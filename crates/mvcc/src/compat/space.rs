@@ -36,7 +36,7 @@ impl StoreSpace {
 
     /// An estimate of the free space that a defragmentation needs: it writes one segment at a time.
     pub fn needed_bytes(&self) -> u64 {
-        self.0.copy_bytes().min(self.directory().options().segment_bytes())
+        self.0.copy_bytes().min(self.directory().config().segment_bytes)
     }
 
     /// The free space of the store's disk.

@@ -39,7 +39,7 @@ impl Core {
                 segment.slots.starting_at(0).filter(is_candidate).map(move |slot| (segment, slot))
             })
         };
-        let mut sample = Sample::new(&self.engine.options);
+        let mut sample = Sample::new(&self.engine.config);
         let lengths = candidates().map(|(_, slot)| slot.record_bytes as usize);
         let stride = sample.stride(lengths);
         for (segment, slot) in candidates().step_by(stride) {

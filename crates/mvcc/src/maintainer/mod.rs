@@ -219,7 +219,7 @@ impl Core {
         Core {
             directory: state.content.source.directory.clone(),
             open: None,
-            compressor: Compressor::new(&engine.options, dictionary),
+            compressor: Compressor::new(&engine.config, dictionary),
             seal_request: None,
             garbage,
             sweep: Sweep::new(&state),
@@ -258,7 +258,7 @@ impl Core {
         self.now = self.now.max(now);
         if let Some(begun) = self.rests_after.take() {
             let took = self.now.saturating_sub(begun);
-            let rest = took.saturating_mul(self.engine.options.maintenance_rest);
+            let rest = took.saturating_mul(self.engine.config.maintenance_rest);
             self.resumes_at = self.now + rest.min(REST_MAX);
         }
         let (state, mut done) = (self.begin_step(), Maintained::default());
@@ -302,7 +302,7 @@ impl Core {
 
     /// The remaining pause before a sweep or a rewrite may go on. None if it may now.
     fn pause(&self) -> Option<Duration> {
-        let pause = self.engine.options.compaction_pause;
+        let pause = self.engine.config.compaction_pause;
         let due = self.swept_at.map_or(Duration::ZERO, |at| at.saturating_add(pause));
         let resumes_at = if self.is_hurried { Duration::ZERO } else { self.resumes_at };
         due.max(resumes_at).checked_sub(self.now).filter(|rest| !rest.is_zero())

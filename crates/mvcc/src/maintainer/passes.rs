@@ -172,7 +172,7 @@ impl Core {
         if pass.revision > self.passes.erased_revision {
             let Pass { last_serial, revision } = pass;
             requested.stale = Some(StaleDictionaries { last_serial, revision, may_grow: false });
-            self.compressor = Compressor::new(&self.engine.options, None);
+            self.compressor = Compressor::new(&self.engine.config, None);
         }
         let end = state.content.change_at(Revision::new(revision, 0));
         let end = end.min(self.sweep.tombstone_end());
@@ -255,7 +255,7 @@ impl Core {
             return;
         }
         let kept_bytes = self.kept_tombstone_bytes(state);
-        let least = self.engine.options.tombstone_bytes_min;
+        let least = self.engine.config.tombstone_bytes_min;
         if kept_bytes > least.max(state.in_use_bytes() / TOMBSTONE_PART) {
             self.passes.cleaning =
                 Some(Cleaning { pass: self.new_pass(state), end, dirty_end: end });

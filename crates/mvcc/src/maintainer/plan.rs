@@ -177,7 +177,7 @@ impl Core {
         // No segment is copied to join much smaller ones to it.
         let is_balanced = |run: &Range<usize>| {
             let sizes = || run.clone().map(kept_bytes);
-            let allowed_bytes = sizes().sum::<u64>() + self.engine.options.block_bytes as u64;
+            let allowed_bytes = sizes().sum::<u64>() + self.engine.config.block_bytes as u64;
             sizes().all(|bytes| 2 * bytes <= allowed_bytes)
         };
         let small = (0..sealed.len()).filter(|at| is_usable[*at] && self.is_small(&sealed[*at]));
@@ -193,7 +193,7 @@ impl Core {
         is_usable: &[bool],
         index: usize,
     ) -> Range<usize> {
-        let options = &self.engine.options;
+        let config = &self.engine.config;
         let kept_bytes = |index: usize| self.garbage.kept_size(&sealed[index]).disk_bytes;
         let dictionary = sealed[index].dictionary();
         let (mut run, mut bytes) = (index..index + 1, kept_bytes(index));
@@ -201,10 +201,10 @@ impl Core {
         loop {
             let takes = |index: &usize| {
                 let (segment, more) = (&sealed[*index], kept_bytes(*index));
-                let is_cheap = self.is_small(segment) && more <= bytes + options.block_bytes as u64;
+                let is_cheap = self.is_small(segment) && more <= bytes + config.block_bytes as u64;
                 let joined_bytes = bytes + more + table_bytes + self.kept_table_bytes(segment);
                 is_usable[*index]
-                    && joined_bytes <= options.segment_bytes()
+                    && joined_bytes <= config.segment_bytes
                     && (is_cheap || self.is_segment_due(segment))
                     && (self.may_grow(segment) || segment.is_readable_with(dictionary))
             };
@@ -222,7 +222,7 @@ impl Core {
     fn admit(&self, state: &State, run: Range<usize>) -> Result<Range<usize>, Refusal> {
         let segments = &state.content.segments;
         let retired_bytes = self.directory.retired_bytes();
-        let segment_bytes = self.engine.options.segment_bytes();
+        let segment_bytes = self.engine.config.segment_bytes;
         if retired_bytes > segment_bytes.max(segments.file_bytes() / RETIRED_PART) {
             return Err(Refusal::HeldBack);
         }
@@ -268,7 +268,7 @@ impl Core {
     }
 
     fn small_bytes(&self) -> u64 {
-        self.engine.options.segment_bytes() / SMALL_PART
+        self.engine.config.segment_bytes / SMALL_PART
     }
 
     fn is_segment_due(&self, segment: &Segment) -> bool {
@@ -282,7 +282,7 @@ impl Core {
     fn is_open_due(&self, open: &Segment) -> bool {
         let dead_bytes = self.garbage.sizes(open).droppable().disk_bytes;
         let is_urgent = open.file.is_damaged() || self.is_needed_by_pass(open);
-        let is_worthwhile = dead_bytes >= self.engine.options.block_bytes as u64;
+        let is_worthwhile = dead_bytes >= self.engine.config.block_bytes as u64;
         is_urgent || (is_worthwhile && self.is_segment_due(open))
     }
 }

@@ -86,7 +86,7 @@ impl Core {
             0 => Vec::new(),
             _ => (segment.slots.starting_at(rewrite.next_change))
                 .filter(|slot| !self.garbage.is_droppable(segment, slot))
-                .take_while(up_to_bytes(self.engine.options.batch_bytes))
+                .take_while(up_to_bytes(self.engine.config.batch_bytes))
                 .collect(),
         };
         let is_copied = segment.is_readable_with(rewrite.inherited.as_ref());

@@ -91,7 +91,7 @@ impl Core {
             self.engine.swept_revision.store(self.sweep.revision, Ordering::Release);
             return Ok(false);
         }
-        let changes = self.engine.options.compaction_step_changes as u64;
+        let changes = self.engine.config.compaction_step_changes as u64;
         let was_busy = self.sweep_replacing(state, changes)?;
         let was_busy = self.sweep_tombstones(state, changes)? || was_busy;
         let dead_bytes = self.garbage.dead_bytes();
@@ -128,7 +128,7 @@ impl Core {
             return Ok(false);
         }
         let mut found = Vec::new();
-        let mut bytes_left = self.engine.options.batch_bytes.max(1) as u64;
+        let mut bytes_left = self.engine.config.batch_bytes.max(1) as u64;
         while next < end && found.len() < KEYS_PRUNED_MAX && bytes_left > 0 {
             if state.history.link(next).is_some_and(|link| link.is_tombstone) {
                 found.push(next);

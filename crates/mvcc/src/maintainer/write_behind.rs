@@ -26,7 +26,7 @@ impl Core {
         let tail = &state.content.tail;
         let end = self.seal_request.as_ref().map_or(tail.end(), |request| request.end);
         assert!((tail.start()..=tail.end()).contains(&end), "a seal at {end} is not in the tail");
-        let segment_bytes = self.engine.options.segment_bytes();
+        let segment_bytes = self.engine.config.segment_bytes;
         if self.open.as_ref().is_some_and(|open| open.bytes() >= segment_bytes) {
             self.seal_open()?;
         } else if tail.start() < end && (is_forced || self.is_due(state)) {
@@ -51,15 +51,15 @@ impl Core {
     }
 
     fn is_due(&self, state: &State) -> bool {
-        let (options, tail) = (&self.engine.options, &state.content.tail);
+        let (config, tail) = (&self.engine.config, &state.content.tail);
         let is_lull = self.now.saturating_sub(self.written_at) >= LULL;
         // A sweep finds changes only in segments.
         let is_compacted =
             tail.change_at(Revision::new(state.compact_revision + 1, 0)) > tail.start();
         self.seal_request.is_some()
             || is_compacted
-            || tail.bytes() >= options.due_bytes()
-            || (is_lull && tail.bytes() >= options.block_bytes as u64)
+            || tail.bytes() >= config.due_bytes()
+            || (is_lull && tail.bytes() >= config.block_bytes as u64)
     }
 
     /// Writes the first changes of the tail, below `end`. Returns their number.
@@ -67,7 +67,7 @@ impl Core {
         self.check_floor("write a segment", 0)?;
         let tail = &state.content.tail;
         let slots = tail.slots_from(tail.start()).take_while(|slot| slot.change < end);
-        let slots = slots.take_while(up_to_bytes(self.engine.options.batch_bytes));
+        let slots = slots.take_while(up_to_bytes(self.engine.config.batch_bytes));
         let changes: Vec<StoredChange> =
             slots.filter_map(|slot| tail.stored(slot.change)).collect();
         let writer = match &mut self.open {

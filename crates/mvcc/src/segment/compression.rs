@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use zstd::zstd_safe::{CCtx, CDict, DCtx, DDict, compress_bound};
 
-use crate::options::Options;
+use crate::config::Config;
 
 /// The fastest level. With a dictionary, higher ones save little more.
 const LEVEL: i32 = 1;
@@ -75,14 +75,14 @@ pub(crate) struct Compressor {
 
 impl Compressor {
     /// Starts with a dictionary of earlier records, if there is one.
-    pub fn new(options: &Options, dictionary: Option<Arc<Dictionary>>) -> Compressor {
+    pub fn new(config: &Config, dictionary: Option<Arc<Dictionary>>) -> Compressor {
         Compressor {
             dictionary,
             context: None,
             output: Vec::new(),
-            record_bytes_min: RECORD_BYTES_MIN.max(options.batch_bytes / BATCH_RECORDS_MAX),
+            record_bytes_min: RECORD_BYTES_MIN.max(config.batch_bytes / BATCH_RECORDS_MAX),
             miss_count: 0,
-            sample: Sample::new(options),
+            sample: Sample::new(config),
             skipped_bytes: 0,
             sample_distance: SAMPLE_DISTANCE_MIN,
         }
@@ -141,8 +141,8 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    pub fn new(options: &Options) -> Sample {
-        let full_bytes = options.batch_bytes.saturating_mul(2).max(SAMPLE_BYTES_MIN);
+    pub fn new(config: &Config) -> Sample {
+        let full_bytes = config.batch_bytes.saturating_mul(2).max(SAMPLE_BYTES_MIN);
         Sample { records: Vec::new(), lengths: Vec::new(), full_bytes }
     }
 
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn small_puts_are_neither_sampled_nor_compressed() {
-        let mut compressor = Compressor::new(&Options::default(), None);
+        let mut compressor = Compressor::new(&Config::default(), None);
         compressor.sample(&[7; 511]);
         assert!(compressor.sample.records.is_empty());
         let dictionary = Dictionary::new(vec![7; 256]).unwrap();

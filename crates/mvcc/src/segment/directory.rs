@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use super::file::SegmentFile;
 use super::listing::Listing;
 use crate::change::NUMBER_MAX;
+use crate::config::Config;
 use crate::error::FileError;
-use crate::options::Options;
 
 const PREFIX: &str = "segment-";
 
@@ -34,7 +34,7 @@ pub struct SegmentDirectory {
 struct Shared {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    options: Options,
+    config: Config,
     next_serial: AtomicU64,
     /// Never locked during a disk operation.
     files: Mutex<BTreeMap<u64, Known>>,
@@ -100,22 +100,22 @@ impl KeptFile {
 }
 
 impl SegmentDirectory {
-    /// Opens an existing directory, and changes nothing in it. Stores in it have these options.
+    /// Opens an existing directory, and changes nothing in it. Stores in it have this config.
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
-        options: Options,
+        config: Config,
     ) -> Result<SegmentDirectory, FileError> {
         let last_serial = serials(&*disk, path)?.into_iter().max().unwrap_or(0);
         let (next_serial, path) = (AtomicU64::new(last_serial + 1), path.to_owned());
         let (files, has_store, removed) = Default::default();
-        let shared = Shared { disk, path, options, next_serial, files, has_store, removed };
+        let shared = Shared { disk, path, config, next_serial, files, has_store, removed };
         Ok(SegmentDirectory { shared: Arc::new(shared) })
     }
 
-    /// The options of the stores in this directory.
-    pub fn options(&self) -> &Options {
-        &self.shared.options
+    /// The config of the stores in this directory.
+    pub fn config(&self) -> &Config {
+        &self.shared.config
     }
 
     /// Keeps the files of a listing, as far as they exist.
@@ -157,7 +157,7 @@ impl SegmentDirectory {
     /// only costs space until the next start.
     pub fn remove_unused(&self, now: Duration) {
         let mut files = self.shared.files.lock();
-        let Options { view_age_max, held_bytes_max, .. } = self.shared.options;
+        let Config { view_age_max, held_bytes_max, .. } = self.shared.config;
         let age = |known: &Known| match known.usage {
             Usage::Retired(since) if !known.file.is_kept() => Some(now.saturating_sub(since)),
             _ => None,

@@ -151,7 +151,7 @@ impl Export {
 
     /// The changes of the block that begins at a change, and its length.
     fn plan_block(&self, change: u64) -> (Run<'_>, usize) {
-        let mut fill = BlockFill::new(PackLimits::of(self.content.source.directory.options()));
+        let mut fill = BlockFill::new(PackLimits::of(self.content.source.directory.config()));
         let run = self.content.run(change, |slot| {
             fill.admit(slot.change, slot.revision.main, slot.record_bytes as usize)
         });

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::block::{ENTRY_BYTES, HEADER_BYTES};
 use super::block_builder::BlockBuilder;
 use crate::change::StoredChange;
-use crate::options::Options;
+use crate::config::Config;
 
 /// The sizes at which a block is full.
 #[derive(Clone, Copy, Debug)]
@@ -17,8 +17,8 @@ pub(super) struct PackLimits {
 }
 
 impl PackLimits {
-    pub fn of(options: &Options) -> PackLimits {
-        let Options { block_bytes, value_block_bytes, .. } = *options;
+    pub fn of(config: &Config) -> PackLimits {
+        let Config { block_bytes, value_block_bytes, .. } = *config;
         PackLimits { block_bytes, value_block_bytes }
     }
 }
@@ -73,7 +73,7 @@ pub(super) struct Packer {
 impl Packer {
     /// Starts a sequence. The span of its first block begins at `span_start`.
     pub fn new(span_start: u64, next_serial: u64) -> Packer {
-        let fill = BlockFill::new(PackLimits::of(&Options::default()));
+        let fill = BlockFill::new(PackLimits::of(&Config::default()));
         Packer {
             fill,
             builder: BlockBuilder::default(),

@@ -4,18 +4,19 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::support::{Random, Rig, blocks, fresh, object, random_value, uncached_options};
-use kvorum_mvcc::{DefragmentationStatus, Opened, Options, Read, Sealed, changes_in};
+use kvorum_mvcc::{Config, DefragmentationStatus, Opened, Read, Sealed, changes_in};
 use kvorum_types::KeyRange;
 
 const KEYS: u64 = 500;
 const RECORD_BYTES: u64 = 140;
 
-fn options() -> Options {
-    Options {
+fn options() -> Config {
+    Config {
         block_bytes: 4096,
         batch_bytes: 32_768,
+        segment_bytes: 4 << 20,
         tombstone_bytes_min: 8192,
-        ..Options::default()
+        ..Config::default()
     }
 }
 
@@ -86,7 +87,7 @@ struct Checkpointed {
 }
 
 impl Checkpointed {
-    fn new(options: Options) -> Checkpointed {
+    fn new(options: Config) -> Checkpointed {
         Checkpointed { rig: Rig::new(options), checkpoints: VecDeque::new(), bytes_max: 0 }
     }
 
@@ -117,7 +118,8 @@ impl Checkpointed {
 fn the_files_stay_below_1_6_times_the_live_data_under_churn_and_defragmentation() {
     const KEY_COUNT: u64 = 3000;
     const HISTORY_COUNT: u64 = 60;
-    let mut store = Checkpointed::new(Options { batch_bytes: 256, ..options() });
+    let mut store =
+        Checkpointed::new(Config { batch_bytes: 256, segment_bytes: 32 << 10, ..options() });
     let mut random = Random::new(1);
     for number in 0..4 * KEY_COUNT {
         let key = if number < KEY_COUNT { number } else { random.below(KEY_COUNT) };
@@ -150,7 +152,7 @@ fn many_small_seals_leave_few_segments_and_copy_each_change_a_few_times() {
     const SEAL_COUNT: usize = 1000;
     // A large first segment must not be copied for the sake of small ones.
     for first_count in [0, 5000] {
-        let mut rig = Rig::new(Options { block_bytes: 100, ..Options::default() });
+        let mut rig = Rig::new(Config { block_bytes: 100, ..Config::default() });
         let mut random = Random::new(1);
         for number in 0..first_count {
             rig.put(&format!("first-{number}"), &random_value(&mut random, 100));
@@ -205,7 +207,7 @@ fn percent_on_disk(value: fn(&mut Random, usize) -> Vec<u8>, rig: &mut Rig, pref
 
 #[test]
 fn compression_pays_on_similar_objects_and_is_off_for_random_values() {
-    let options = Options { batch_bytes: 16 << 10, ..uncached_options(0) };
+    let options = Config { batch_bytes: 16 << 10, segment_bytes: 2 << 20, ..uncached_options(0) };
     let objects = percent_on_disk(object, &mut Rig::new(options.clone()), "object");
     assert!(objects < 30, "{objects} %");
     let mut rig = Rig::new(options);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::{Random, fresh};
 use bytes::Bytes;
-use kvorum_mvcc::{Changes, Opened, Options, RangeOptions, Read, ReadError, StoreReader};
+use kvorum_mvcc::{Changes, Config, Opened, RangeOptions, Read, ReadError, StoreReader};
 use kvorum_types::{KeyRange, Revision};
 
 const KEYS: u64 = 200;
@@ -146,14 +146,15 @@ fn read(reader: &StoreReader, stop: &AtomicBool, answered: &AtomicBool, seed: u6
 
 /// Runs all threads and returns the summed counts of all readers.
 fn run(view_age_max: Duration) -> Counts {
-    let options = Options {
+    let options = Config {
         block_bytes: 2000,
         batch_bytes: 8000,
+        segment_bytes: 1000 << 10,
         block_cache_bytes: 40_000,
         maintenance_rest: 0,
         tombstone_bytes_min: 2000,
         view_age_max,
-        ..Options::default()
+        ..Config::default()
     };
     let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     let (stop, answered) = (AtomicBool::new(false), AtomicBool::new(false));

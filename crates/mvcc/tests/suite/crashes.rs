@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_mvcc::{
-    DefragmentationStatus, KeptFiles, Listing, Options, ReadError, Restore, SealStatus, Sealed,
+    Config, DefragmentationStatus, KeptFiles, Listing, ReadError, Restore, SealStatus, Sealed,
     View, open,
 };
 use kvorum_types::Revision;
@@ -39,8 +39,8 @@ struct Life {
     damaged: Option<Revision>,
 }
 
-fn options() -> Options {
-    Options { tombstone_bytes_min: 50, ..uncached_options(128 * 300) }
+fn options() -> Config {
+    Config { tombstone_bytes_min: 50, ..uncached_options(128 * 300) }
 }
 
 impl Life {

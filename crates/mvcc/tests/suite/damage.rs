@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use kvorum_disk::{Disk, OpKind};
 use kvorum_mvcc::{
-    DamageStatus, Listing, Losses, MissingRecord, Options, Read, ReadError, Restore, Scrub, View,
+    Config, DamageStatus, Listing, Losses, MissingRecord, Read, ReadError, Restore, Scrub, View,
     open,
 };
 use kvorum_types::Revision;
 
 use crate::support::{Files, Random, Rig, contents, object, random_value, uncached_options};
 
-fn options() -> Options {
+fn options() -> Config {
     uncached_options(128 * 400)
 }
 
@@ -275,7 +275,7 @@ fn a_loss_that_overflows_the_list_of_damaged_records_ends_too() {
 
 #[test]
 fn a_repair_brings_no_deleted_key_back() {
-    let mut rig = Rig::new(Options { tombstone_bytes_min: 0, ..options() });
+    let mut rig = Rig::new(Config { tombstone_bytes_min: 0, ..options() });
     let mut peer = Rig::new(options());
     for rig in [&mut rig, &mut peer] {
         rig.put("deleted", b"value");

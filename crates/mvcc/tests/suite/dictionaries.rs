@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_mvcc::{DefragmentationStatus, Options};
+use kvorum_mvcc::{Config, DefragmentationStatus};
 
 use crate::support::{
     Files, Random, Rig, contents, object, random_value, settle, uncached_options,
@@ -16,7 +16,7 @@ const SMALL_COUNT: usize = 120;
 /// The prefixes of [`two_kinds`].
 const ALL: [&str; 3] = ["old", "sampled", "new"];
 
-fn options() -> Options {
+fn options() -> Config {
     uncached_options(1 << 20)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kvorum_disk::OpKind;
-use kvorum_mvcc::{Meter, Options, RangeOptions, Read, ReadError};
+use kvorum_mvcc::{Config, Meter, RangeOptions, Read, ReadError};
 use kvorum_types::KeyRange;
 
 use crate::support::{Random, Rig, random_value};
@@ -12,7 +12,8 @@ const KEY_COUNT: u64 = 500;
 
 /// A store that has just been opened, with keys that were written in random order. Its disk lists operations.
 fn opened(value_bytes: usize) -> Rig {
-    let mut rig = Rig::new(Options { batch_bytes: 8192, ..Options::default() });
+    let mut rig =
+        Rig::new(Config { batch_bytes: 8192, segment_bytes: 1 << 20, ..Config::default() });
     let mut random = Random::new(1);
     for number in 0..KEY_COUNT {
         let key = format!("key{:03}", number * 271 % KEY_COUNT);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use crate::support::{Files, Random, Rig, blocks, object, small_options};
 use bytes::Bytes;
-use kvorum_mvcc::{Listing, Options, Read, Revisions, View};
+use kvorum_mvcc::{Config, Listing, Read, Revisions, View};
 use kvorum_types::{KeyRange, Revision};
 
 const REVISIONS: Revisions = Revisions { revision: 4, compact_revision: 2, deletions_after: -1 };
@@ -29,7 +29,7 @@ fn pin(name: &str, bytes: &[u8]) -> Vec<u8> {
 }
 
 fn open_pinned(segment: &str, listing: &str) -> Rig {
-    let files = Files::new(Options::default());
+    let files = Files::new(Config::default());
     files.disk.set_contents(&Files::path(1), &example(segment)).unwrap();
     let rig = Rig::open(files, &Listing::decode(&example(listing)).unwrap());
     assert_eq!((rig.scrub(), rig.reader().damaged_segment_count()), (0, 0));
@@ -49,7 +49,7 @@ fn check_history(view: &View) {
 
 #[test]
 fn a_block_a_segment_and_a_listing_are_written_as_they_were_pinned() {
-    let mut rig = Rig::new(Options::default());
+    let mut rig = Rig::new(Config::default());
     let mut txn = rig.store.begin();
     txn.put(b"a", b"one", 0);
     txn.put(b"b", b"", 0x7f);
@@ -101,7 +101,7 @@ fn the_pinned_segment_with_a_dictionary_is_a_store() {
 fn the_pinned_block_is_restored_and_refused_with_any_byte_changed_or_cut() {
     let block = example("block_v1.bin");
     let restore = |block: &[u8]| {
-        Files::new(Options::default()).restore(&[Bytes::copy_from_slice(block)], REVISIONS)
+        Files::new(Config::default()).restore(&[Bytes::copy_from_slice(block)], REVISIONS)
     };
     check_history(&restore(&block).unwrap().store.reader().view());
     for offset in 0..block.len() {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::support::{Random, Rig, random_value, seal, settle, small_options};
 use kvorum_disk::RealDisk;
 use kvorum_mvcc::{
-    DefragmentationStatus, Maintainer, Opened, Options, RangeOptions, Read, SealStatus,
+    Config, DefragmentationStatus, Maintainer, Opened, RangeOptions, Read, SealStatus,
     SegmentDirectory, Store, View,
 };
 use kvorum_types::KeyRange;
@@ -85,7 +85,7 @@ fn check(view: &View, count: usize) {
 fn a_store_on_a_full_disk_can_be_read_and_goes_on_when_there_is_room() {
     let Some(filesystem) = Filesystem::mount() else { return };
     let directory = || {
-        let options = Options { block_cache_bytes: 1 << 20, ..Options::default() };
+        let options = Config { block_cache_bytes: 1 << 20, ..Config::default() };
         SegmentDirectory::open(Arc::new(RealDisk::new()), filesystem.folder.path(), options)
             .unwrap()
     };
@@ -119,7 +119,8 @@ fn a_store_on_a_full_disk_can_be_read_and_goes_on_when_there_is_room() {
 
 /// A store of one segment with 20 values, of which one is superfluous.
 fn fragmented() -> Rig {
-    let mut rig = Rig::new(Options { batch_bytes: 100_000, ..small_options() });
+    let mut rig =
+        Rig::new(Config { batch_bytes: 100_000, segment_bytes: 12500 << 10, ..small_options() });
     (0..20).chain([0]).for_each(|number| put(&mut rig.store, number));
     rig.compact();
     rig.seal();

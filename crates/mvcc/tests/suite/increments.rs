@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_mvcc::{Opened, Options, RangeOptions, Read, Splice, Store, View};
+use kvorum_mvcc::{Config, Opened, RangeOptions, Read, Splice, Store, View};
 use kvorum_types::{KeyRange, RangeEnd};
 
 use crate::support::{Files, Random, blocks, fresh, seal, settle, small_options};
@@ -69,7 +69,7 @@ fn write(store: &mut Store, random: &mut Random) {
 /// Returns the number of increments, and of those that were impossible.
 fn run(seed: u64) -> (usize, usize) {
     let mut random = Random::new(seed);
-    let options = Options { tombstone_bytes_min: 300 + random.below(3000), ..small_options() };
+    let options = Config { tombstone_bytes_min: 300 + random.below(3000), ..small_options() };
     let (mut files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     let (mut parts, mut made, mut impossible): (Vec<Part>, _, _) = (Vec::new(), 0, 0);
     for _ in 1..400 {
@@ -128,7 +128,7 @@ fn a_first_export_and_all_increments_are_the_store_they_were_made_of() {
 
 #[test]
 fn an_increment_of_a_large_store_has_only_what_changed() {
-    let (_, Opened { mut store, mut maintainer, .. }) = fresh(Options::default());
+    let (_, Opened { mut store, mut maintainer, .. }) = fresh(Config::default());
     for number in 0..5000 {
         let mut txn = store.begin();
         txn.put(format!("key{number}").as_bytes(), &[7; 1000], 0);
@@ -156,7 +156,7 @@ fn an_increment_of_a_large_store_has_only_what_changed() {
 
 #[test]
 fn changes_in_the_wrong_order_are_refused() {
-    let (_, Opened { mut store, .. }) = fresh(Options::default());
+    let (_, Opened { mut store, .. }) = fresh(Config::default());
     let mut random = Random::new(1);
     (0..20).for_each(|_| write(&mut store, &mut random));
     store.publish();

@@ -8,7 +8,7 @@ use crate::support::{Files, blocks, fresh, seal, small_options};
 use bytes::Bytes;
 use goldenscript::Runner;
 use kvorum_mvcc::{
-    Maintainer, Opened, Options, RangeOptions, RangeResult, Read, ReadError, Sealed, Store, View,
+    Config, Maintainer, Opened, RangeOptions, RangeResult, Read, ReadError, Sealed, Store, View,
     WriteTxn,
 };
 use kvorum_types::{KeyRange, Revision};
@@ -170,8 +170,8 @@ impl Script {
     }
 }
 
-fn options() -> Options {
-    Options { view_age_max: Duration::from_secs(60), block_cache_bytes: 0, ..small_options() }
+fn options() -> Config {
+    Config { view_age_max: Duration::from_secs(60), block_cache_bytes: 0, ..small_options() }
 }
 
 fn range(key: Option<&str>, end: Option<&str>) -> KeyRange {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_mvcc::{DefragmentationStatus, Options};
+use kvorum_mvcc::{Config, DefragmentationStatus};
 
 use crate::support::{Random, Rig, random_value, uncached_options};
 
@@ -16,8 +16,12 @@ struct Busy {
 
 impl Busy {
     fn new() -> Busy {
-        let options =
-            Options { batch_bytes: 100, compaction_step_changes: 1000, ..uncached_options(0) };
+        let options = Config {
+            batch_bytes: 100,
+            segment_bytes: 12_800,
+            compaction_step_changes: 1000,
+            ..uncached_options(0)
+        };
         let mut busy = Busy { rig: Rig::new(options), random: Random::new(1) };
         busy.rig.put("cold", b"a value that is never replaced");
         (0..KEY_COUNT).for_each(|number| busy.put(&format!("key{number}"), 100));

@@ -31,7 +31,7 @@ impl Damaged {
     /// A store with `a` at revision 2, `a`, `b` and `c` at 3, and `c` at 4.
     fn new() -> Damaged {
         let disk = FaultyDisk::new();
-        let options = kvorum_mvcc::Options { block_cache_bytes: 0, ..small_blocks() };
+        let options = kvorum_mvcc::Config { block_cache_bytes: 0, ..small_blocks() };
         let directory = SegmentDirectory::open(Arc::new(disk.clone()), "/".as_ref(), options);
         let Opened { store, maintainer, .. } = create(&directory.unwrap());
         let (hub, reader) = (Hub::new(store.reader(), Options::default()), store.reader());

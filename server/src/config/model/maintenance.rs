@@ -37,7 +37,7 @@ impl Default for MaintenanceConfig {
         MaintenanceConfig {
             auto_compaction: AutoCompaction::Off,
             compact_near_quota: false,
-            compaction_batch_limit: kvorum_mvcc::Options::default().compaction_step_changes,
+            compaction_batch_limit: kvorum_mvcc::Config::default().compaction_step_changes,
             compaction_sleep_interval: Duration::ZERO,
             erase_interval: ERASE_INTERVAL,
             corruption_checks: CorruptionChecks::default(),

@@ -65,8 +65,10 @@ pub(crate) struct Sizes {
     pub(crate) catchup_bytes: u64,
     /// Cache for records of the store.
     pub(crate) block_cache_bytes: usize,
-    /// Changes that are written to the store at once. A segment holds 128 times as much.
+    /// Changes that are written to the store at once.
     pub(crate) store_batch_bytes: usize,
+    /// Length at which a segment of the store is full.
+    pub(crate) store_segment_bytes: u64,
     /// Changes that wait to be written to the store, at most.
     pub(crate) store_tail_bytes: usize,
     /// Replaced segments that are kept on the disk for readers, at most.
@@ -116,21 +118,22 @@ impl Sizes {
     }
 
     /// The options of the store, with the steps of compactions that the configuration has.
-    pub(crate) fn store(&self, config: &MaintenanceConfig) -> kvorum_mvcc::Options {
-        kvorum_mvcc::Options {
+    pub(crate) fn store(&self, config: &MaintenanceConfig) -> kvorum_mvcc::Config {
+        kvorum_mvcc::Config {
             block_cache_bytes: self.block_cache_bytes,
             batch_bytes: self.store_batch_bytes,
+            segment_bytes: self.store_segment_bytes,
             tail_bytes_max: self.store_tail_bytes,
             held_bytes_max: self.held_bytes,
             compaction_step_changes: config.compaction_batch_limit,
             compaction_pause: config.compaction_sleep_interval,
-            ..kvorum_mvcc::Options::default()
+            ..kvorum_mvcc::Config::default()
         }
     }
 }
 
 fn standard(request_bytes_max: usize) -> Sizes {
-    let (wal, mvcc) = (kvorum_wal::Options::default(), kvorum_mvcc::Options::default());
+    let (wal, mvcc) = (kvorum_wal::Options::default(), kvorum_mvcc::Config::default());
     let consensus = kvorum_consensus::Limits::default();
     Sizes {
         segment_bytes: request_bytes_max.saturating_mul(2).max(32 * MIB) as u64,
@@ -141,6 +144,7 @@ fn standard(request_bytes_max: usize) -> Sizes {
         catchup_bytes: 512 * MIB as u64,
         block_cache_bytes: mvcc.block_cache_bytes,
         store_batch_bytes: mvcc.batch_bytes,
+        store_segment_bytes: mvcc.segment_bytes,
         store_tail_bytes: mvcc.tail_bytes_max,
         held_bytes: mvcc.held_bytes_max,
         request_bytes: consensus.bytes,
@@ -161,6 +165,7 @@ fn small(request_bytes_max: usize) -> Sizes {
         catchup_bytes: 32 * MIB as u64,
         block_cache_bytes: 8 * MIB,
         store_batch_bytes: MIB / 16,
+        store_segment_bytes: 8 * MIB as u64,
         store_tail_bytes: 8 * MIB,
         held_bytes: 64 * MIB as u64,
         request_bytes: 8 * MIB,

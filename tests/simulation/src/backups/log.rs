@@ -10,7 +10,7 @@ use kvorum_machine::{
     BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, Checkpoints, Founding, InitialState, LogExtent,
     Machine, MemberSeed, Opened, Payload, Pin,
 };
-use kvorum_mvcc::{Maintainer, Options, RangeOptions, Read, StoreReader};
+use kvorum_mvcc::{Config, Maintainer, RangeOptions, Read, StoreReader};
 use kvorum_proto::entry::{Batch, Command, CommandKind, Entry, MemberAttributes};
 use kvorum_types::{ClusterId, KeyRange, MemberId, Position};
 use prost::Message;
@@ -63,11 +63,12 @@ impl Log {
                 .expect("a verified state can be restored");
         }
         // Small segments, so that a compaction frees something.
-        let options = Options {
+        let options = Config {
             block_bytes: 256,
             value_block_bytes: 256,
             batch_bytes: 32,
-            ..Options::default()
+            segment_bytes: 4 << 10,
+            ..Config::default()
         };
         let extent = LogExtent { purged: restored.map(|_| 0) };
         let Opened { machine, maintainer, checkpoints, .. } =

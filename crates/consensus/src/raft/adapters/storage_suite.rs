@@ -127,7 +127,7 @@ impl Bench {
         let options = kvorum_wal::Options { segment_bytes: 256 << 10, ..Default::default() };
         let Wal { log, writer, reader, .. } =
             kvorum_wal::open(disk.clone(), Path::new(WAL_DIR), CLUSTER, ME, options).unwrap();
-        let options = kvorum_mvcc::Options::default();
+        let options = kvorum_mvcc::Config::default();
         let opened = kvorum_machine::open(disk, Path::new(DIR), options, LogExtent::default());
         let kvorum_machine::Opened { mut machine, maintainer, checkpoints, .. } = opened.unwrap();
 

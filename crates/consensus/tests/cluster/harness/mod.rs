@@ -49,7 +49,7 @@ pub struct Plan {
     pub tail_bytes: usize,
     /// With a reserve, each member watches its disk as in a server.
     pub reserve_bytes: u64,
-    pub mvcc: kvorum_mvcc::Options,
+    pub mvcc: kvorum_mvcc::Config,
     pub adjust: fn(&mut Settings),
 }
 
@@ -62,7 +62,7 @@ impl Plan {
             segment_bytes: 1 << 20,
             tail_bytes: 32 << 20,
             reserve_bytes: 0,
-            mvcc: kvorum_mvcc::Options::default(),
+            mvcc: kvorum_mvcc::Config::default(),
             adjust: |_| {},
         }
     }
@@ -86,12 +86,13 @@ impl Plan {
             segment_bytes: (4 << 20) / scale,
             tail_bytes: bytes(4 << 20),
             reserve_bytes: (16 << 20) / scale,
-            mvcc: kvorum_mvcc::Options {
+            mvcc: kvorum_mvcc::Config {
                 block_bytes: bytes(64 << 10),
                 batch_bytes: bytes(64 << 10),
+                segment_bytes: 128 * bytes(64 << 10) as u64,
                 tail_bytes_max: bytes(8 << 20),
                 tombstone_bytes_min: (1 << 20) / scale,
-                ..kvorum_mvcc::Options::default()
+                ..kvorum_mvcc::Config::default()
             },
             ..Plan::members(member_count)
         }

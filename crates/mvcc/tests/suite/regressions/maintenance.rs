@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use kvorum_mvcc::{Maintainer, Opened, Options, Store};
+use kvorum_mvcc::{Config, Maintainer, Opened, Store};
 
 use super::{compact, put};
 use crate::support::{fresh, settle, small_options};
 
 /// A store with 400 changes of seven keys, all written behind, whose compaction has just been requested.
-fn to_be_swept(options: Options) -> (Store, Maintainer) {
+fn to_be_swept(options: Config) -> (Store, Maintainer) {
     let (_, Opened { mut store, mut maintainer, .. }) = fresh(options);
     let mut last = 0;
     for number in 0..400 {
@@ -64,7 +64,7 @@ fn a_compaction_is_over_though_another_has_begun() {
 }
 
 /// Runs a compaction whose steps take no time. Returns the number of steps and the total length of the pauses.
-fn compaction_of(options: Options) -> (usize, Duration) {
+fn compaction_of(options: Config) -> (usize, Duration) {
     let (store, mut maintainer) = to_be_swept(options);
     let (mut steps, mut now) = (0, Duration::ZERO);
     while !store.reader().is_reclaimed_up_to(store.compact_revision()) {
@@ -79,7 +79,7 @@ fn compaction_of(options: Options) -> (usize, Duration) {
 #[test]
 fn a_compaction_runs_in_steps_of_the_configured_size_with_pauses() {
     let with = |compaction_step_changes, compaction_pause| {
-        compaction_of(Options { compaction_step_changes, compaction_pause, ..small_options() })
+        compaction_of(Config { compaction_step_changes, compaction_pause, ..small_options() })
     };
     let pause = Duration::from_millis(10);
     let (few, at_once) = with(1000, Duration::ZERO);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::support::{Files, blocks, fresh, small_options};
 use bytes::Bytes;
 use kvorum_mvcc::{
-    Meter, Opened, Options, RangeOptions, Read, ReadError, Restore, Revisions, SealStatus, Store,
+    Config, Meter, Opened, RangeOptions, Read, ReadError, Restore, Revisions, SealStatus, Store,
     View,
 };
 use kvorum_types::{KeyRange, RangeEnd, Revision};
@@ -229,7 +229,7 @@ fn a_seal_has_its_whole_publish_and_nothing_later() {
 fn an_old_view_answers_all_or_compacted_and_never_less() {
     // A cache would still answer for the freed segments.
     let options =
-        Options { view_age_max: Duration::from_secs(60), block_cache_bytes: 0, ..small_options() };
+        Config { view_age_max: Duration::from_secs(60), block_cache_bytes: 0, ..small_options() };
     let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     for n in 0..300 {
         put(&mut store, &format!("k{n:03}"), "old");
@@ -289,7 +289,7 @@ fn a_hash_that_nobody_wants_any_more_ends_soon() {
 
 #[test]
 fn too_many_bytes_held_by_views_are_freed_after_a_tenth_of_the_age_limit() {
-    let options = Options { held_bytes_max: 4000, ..small_options() };
+    let options = Config { held_bytes_max: 4000, ..small_options() };
     let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     let mut views = Vec::new();
     for _ in 0..20 {
@@ -313,7 +313,7 @@ fn too_many_bytes_held_by_views_are_freed_after_a_tenth_of_the_age_limit() {
 #[test]
 fn a_view_that_is_kept_is_read_to_its_end_however_much_is_compacted_meanwhile() {
     let options =
-        Options { held_bytes_max: 4000, view_age_max: Duration::from_secs(60), ..small_options() };
+        Config { held_bytes_max: 4000, view_age_max: Duration::from_secs(60), ..small_options() };
     let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     for n in 0..300 {
         put(&mut store, &format!("k{n:03}"), "old");
@@ -384,7 +384,7 @@ fn a_transaction_of_many_batches_is_found_by_its_sub_revisions() {
 
 #[test]
 fn values_larger_than_a_block_are_exported_in_blocks_of_their_own() {
-    let (files, Opened { mut store, mut maintainer, .. }) = fresh(Options::default());
+    let (files, Opened { mut store, mut maintainer, .. }) = fresh(Config::default());
     let large = "x".repeat(1 << 20);
     for n in 0..5 {
         put(&mut store, &format!("small-{n}"), "s");
@@ -504,7 +504,7 @@ fn a_metered_view_asks_before_it_reads_what_is_not_in_memory() {
         }
     }
     // Without a cache, every read has to load its records again.
-    let options = Options { block_cache_bytes: 0, ..small_options() };
+    let options = Config { block_cache_bytes: 0, ..small_options() };
     let (files, Opened { mut store, mut maintainer, .. }) = fresh(options);
     let value = "v".repeat(10_000);
     for n in 0..8 {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::OpKind;
 use kvorum_mvcc::{
-    Defragmentation, DefragmentationStatus, KeptFiles, Listing, Maintainer, Opened, Options,
+    Config, Defragmentation, DefragmentationStatus, KeptFiles, Listing, Maintainer, Opened,
     ReadError, Restore, SealStatus, Sealed, Sealing, Store, View,
 };
 use kvorum_types::{KeyRange, RangeEnd, Revision};
@@ -72,8 +72,12 @@ impl Driver<'_> {
         let mut random = Random::new(seed);
         let batch_bytes = [16, 200, 2400][random.below(3) as usize];
         let block_cache_bytes = [0, 8 * 4096][random.below(2) as usize];
-        let (files, Opened { store, maintainer, sealed, .. }) =
-            fresh(Options { batch_bytes, block_cache_bytes, ..small_options() });
+        let (files, Opened { store, maintainer, sealed, .. }) = fresh(Config {
+            batch_bytes,
+            segment_bytes: 128 * batch_bytes as u64,
+            block_cache_bytes,
+            ..small_options()
+        });
         Driver {
             counts,
             is_tight,
@@ -275,7 +279,7 @@ impl Driver<'_> {
         if self.random.chance(70) {
             disk.power_loss(self.random.number());
         }
-        self.files = Files::on(disk, self.files.directory.options().clone());
+        self.files = Files::on(disk, self.files.directory.config().clone());
         if self.checkpoints.len() == 2 && self.random.chance(30) {
             self.checkpoints.pop_back();
             self.counts.opens_of_older += 1;

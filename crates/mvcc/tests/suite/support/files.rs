@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::{Disk, FaultyDisk, OpenMode};
 use kvorum_mvcc::{
-    Listing, Maintainer, Opened, Options, Restore, RestoreError, Revisions, SegmentDirectory,
-    Store, create, open,
+    Config, Listing, Maintainer, Opened, Restore, RestoreError, Revisions, SegmentDirectory, Store,
+    create, open,
 };
 
 use super::{seal, settle};
@@ -22,21 +22,21 @@ pub struct Files {
 }
 
 /// Creates a store on a new disk.
-pub fn fresh(options: Options) -> (Files, Opened) {
+pub fn fresh(options: Config) -> (Files, Opened) {
     let files = Files::new(options);
     let opened = create(&files.directory);
     (files, opened)
 }
 
 impl Files {
-    pub fn new(options: Options) -> Files {
+    pub fn new(options: Config) -> Files {
         let disk = FaultyDisk::new();
         disk.create_dir_all(Path::new(PATH)).unwrap();
         Files::on(disk, options)
     }
 
     /// Opens the directory on a disk that has one, as a start does.
-    pub fn on(disk: FaultyDisk, options: Options) -> Files {
+    pub fn on(disk: FaultyDisk, options: Config) -> Files {
         let directory = SegmentDirectory::open(Arc::new(disk.clone()), Path::new(PATH), options);
         Files { disk, directory: directory.unwrap() }
     }
@@ -45,7 +45,7 @@ impl Files {
     pub fn after_power_loss(&self) -> Files {
         let disk = self.disk.fork();
         disk.power_loss_taking_all();
-        Files::on(disk, self.directory.options().clone())
+        Files::on(disk, self.directory.config().clone())
     }
 
     /// Seals the published state, and opens it from a copy of the files after a power loss.
@@ -103,7 +103,7 @@ impl Files {
     /// Flips a bit of these bytes, in the newest file that has them.
     pub fn damage(&self, bytes: &[u8]) {
         // A copy has no planned faults.
-        let copy = Files::on(self.disk.fork(), Options::default());
+        let copy = Files::on(self.disk.fork(), Config::default());
         let find = |path: PathBuf| {
             let content = copy.disk.contents(&path).unwrap();
             Some((path, content.windows(bytes.len()).position(|window| window == bytes)?))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_mvcc::{Export, Maintainer, Options, SealStatus, Sealed, Store};
+use kvorum_mvcc::{Config, Export, Maintainer, SealStatus, Sealed, Store};
 
 pub use files::{Files, fresh};
 pub use kvorum_random::Random;
@@ -18,21 +18,24 @@ pub use reads::contents;
 pub use rig::Rig;
 
 /// Small limits for blocks, batches and steps, so that short histories reach every code path.
-pub fn small_options() -> Options {
-    Options {
+pub fn small_options() -> Config {
+    Config {
         block_bytes: 600,
         value_block_bytes: 600,
         block_cache_bytes: 8 * 4096,
         batch_bytes: 2400,
+        segment_bytes: 300 << 10,
         compaction_step_changes: 16,
         tombstone_bytes_min: 300,
-        ..Options::default()
+        ..Config::default()
     }
 }
 
 /// Small limits without a cache, and with segments of this size.
-pub fn uncached_options(segment_bytes: usize) -> Options {
-    Options { batch_bytes: segment_bytes / 128, block_cache_bytes: 0, ..small_options() }
+pub fn uncached_options(segment_bytes: usize) -> Config {
+    let batch_bytes = segment_bytes / 128;
+    let segment_bytes = 128 * batch_bytes as u64;
+    Config { batch_bytes, segment_bytes, block_cache_bytes: 0, ..small_options() }
 }
 
 /// Runs the maintainer until it has nothing left to do. Deletes no file.

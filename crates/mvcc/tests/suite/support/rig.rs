@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kvorum_mvcc::{
-    Listing, Maintainer, MissingRecord, Opened, Options, Scrub, Sealed, Store, StoreReader, View,
+    Config, Listing, Maintainer, MissingRecord, Opened, Scrub, Sealed, Store, StoreReader, View,
 };
 use kvorum_types::{KeyRange, Revision};
 
@@ -16,7 +16,7 @@ pub struct Rig {
 }
 
 impl Rig {
-    pub fn new(options: Options) -> Rig {
+    pub fn new(options: Config) -> Rig {
         let (files, Opened { store, maintainer, .. }) = fresh(options);
         Rig { files, store, maintainer }
     }

@@ -143,15 +143,16 @@ impl Client {
 }
 
 /// Options with small limits, so that few changes are enough to write, rewrite and free segments.
-pub fn small_blocks() -> kvorum_mvcc::Options {
-    kvorum_mvcc::Options {
+pub fn small_blocks() -> kvorum_mvcc::Config {
+    kvorum_mvcc::Config {
         block_bytes: 600,
         value_block_bytes: 600,
         block_cache_bytes: 8 * 4096,
         batch_bytes: 2400,
+        segment_bytes: 300 << 10,
         compaction_step_changes: 16,
         tombstone_bytes_min: 300,
-        ..kvorum_mvcc::Options::default()
+        ..kvorum_mvcc::Config::default()
     }
 }
 

@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
-/// The number of batches that fill a segment.
-const SEGMENT_BATCHES: u64 = 128;
-
 /// The limits and intervals of a store. The defaults are meant for production; tests use smaller values.
-#[derive(Clone, Debug)]
-pub struct Options {
+///
+/// It can gain fields, because programs that embed a member never see it: they pass [`Options`](crate::Options).
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Config {
     /// The size in bytes at which a block of an export is full. Fewer bytes of changes wait in memory for more.
     pub block_bytes: usize,
     /// The size in bytes above which a record gets its own block of an export.
     pub value_block_bytes: usize,
     /// The size in bytes of the cache for records read from segments.
     pub block_cache_bytes: usize,
-    /// The most bytes of records written in one step. A segment is full after 128 times as much.
+    /// The most bytes of records written in one step.
     pub batch_bytes: usize,
+    /// The size in bytes at which a segment is full.
+    pub segment_bytes: u64,
     /// The most bytes of changes that may wait in memory to be written behind. Beyond it [`Sizes::tail_is_full`] tells
     /// the caller to stop applying entries.
     ///
@@ -39,13 +40,14 @@ pub struct Options {
     pub maintenance_rest: u32,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for Config {
+    fn default() -> Config {
+        Config {
             block_bytes: 64 << 10,
             value_block_bytes: 64 << 10,
             block_cache_bytes: 32 << 20,
             batch_bytes: 512 << 10,
+            segment_bytes: 64 << 20,
             tail_bytes_max: 64 << 20,
             view_age_max: Duration::from_secs(300),
             held_bytes_max: 1 << 30,
@@ -57,12 +59,7 @@ impl Default for Options {
     }
 }
 
-impl Options {
-    /// The size in bytes at which a segment is full.
-    pub fn segment_bytes(&self) -> u64 {
-        (self.batch_bytes as u64).saturating_mul(SEGMENT_BATCHES)
-    }
-
+impl Config {
     /// The size of the tail at which write-behind does not wait for more.
     pub(crate) fn due_bytes(&self) -> u64 {
         self.batch_bytes.min(self.tail_bytes_max) as u64
@@ -81,11 +78,11 @@ mod tests {
 
     #[test]
     fn the_maintainer_is_woken_for_the_first_block_and_for_a_batch() {
-        let options = Options { block_bytes: 10, batch_bytes: 50, ..Options::default() };
-        let due = |options: &Options| -> Vec<u64> {
-            (1..=8).map(|n| 7 * n).filter(|after| options.is_tail_due(after - 7, *after)).collect()
+        let config = Config { block_bytes: 10, batch_bytes: 50, ..Config::default() };
+        let due = |config: &Config| -> Vec<u64> {
+            (1..=8).map(|n| 7 * n).filter(|after| config.is_tail_due(after - 7, *after)).collect()
         };
-        assert_eq!(due(&options), [14, 56]);
-        assert_eq!(due(&Options { tail_bytes_max: 40, ..options }), [14, 42, 49, 56]);
+        assert_eq!(due(&config), [14, 56]);
+        assert_eq!(due(&Config { tail_bytes_max: 40, ..config }), [14, 42, 49, 56]);
     }
 }
