@@ -70,25 +70,11 @@ impl CallMetrics {
             &["type", "client_api_version"],
             CLIENT_VERSIONS_MAX,
         );
+        let mut by_method = |name, help| registry.counters(name, help, LABELS, methods_max);
         CallMetrics {
-            started: registry.counters(
-                "grpc_server_started_total",
-                "Calls begun",
-                LABELS,
-                methods_max,
-            ),
-            received: registry.counters(
-                "grpc_server_msg_received_total",
-                "Messages received",
-                LABELS,
-                methods_max,
-            ),
-            sent: registry.counters(
-                "grpc_server_msg_sent_total",
-                "Messages sent",
-                LABELS,
-                methods_max,
-            ),
+            started: by_method("grpc_server_started_total", "Calls begun"),
+            received: by_method("grpc_server_msg_received_total", "Messages received"),
+            sent: by_method("grpc_server_msg_sent_total", "Messages sent"),
             handled: registry.counters(
                 "grpc_server_handled_total",
                 "Calls ended, by code",
@@ -215,7 +201,7 @@ impl Handles {
     /// The counter of the calls that end with `code`.
     fn ended_with(&self, code: Code) -> Option<&Counter> {
         let [kind, service, method] = self.labels;
-        let resolve = || self.handled.with(&[kind, service, method, code_name(code)]);
+        let resolve = || self.handled.with(&[kind, service, method, &code_name(code)]);
         Some(self.handled_with.get(code as usize)?.get_or_init(resolve))
     }
 }
@@ -257,6 +243,11 @@ impl OpenCall {
 
     /// Counts a call that failed before its first message.
     pub(crate) fn failed(mut self, code: Code) {
+        self.end(code);
+    }
+
+    /// Counts the end of the call, unless that is done already.
+    fn end(&mut self, code: Code) {
         if let Some(method) = self.method.take() {
             method.count_handled(code, self.since);
         }
@@ -274,12 +265,8 @@ impl OpenCall {
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
-        if let Some(method) = self.method.take() {
-            // The panic of a handler unwinds through this drop.
-            let is_panic = std::thread::panicking();
-            let code = if is_panic { Code::Internal } else { Code::Cancelled };
-            method.count_handled(code, self.since);
-        }
+        // The panic of a handler unwinds through this drop.
+        self.end(if std::thread::panicking() { Code::Internal } else { Code::Cancelled });
     }
 }
 
@@ -311,19 +298,11 @@ where
             }
             Some(Err(error)) => {
                 let code = (self.code_of)(error);
-                self.end(code);
+                self.call.end(code);
             }
-            None => self.end(Code::Ok),
+            None => self.call.end(Code::Ok),
         }
         polled
-    }
-}
-
-impl<S, E> CountedMessages<S, E> {
-    fn end(&mut self, code: Code) {
-        if let Some(method) = self.call.method.take() {
-            method.count_handled(code, self.call.since);
-        }
     }
 }
 
@@ -339,25 +318,11 @@ fn count_frames(missing_bytes: usize, framed: &[u8]) -> (u64, usize) {
 }
 
 /// Names of status codes, as in Go's library for gRPC metrics.
-fn code_name(code: Code) -> &'static str {
+fn code_name(code: Code) -> String {
     match code {
-        Code::Ok => "OK",
-        Code::Cancelled => "Canceled",
-        Code::Unknown => "Unknown",
-        Code::InvalidArgument => "InvalidArgument",
-        Code::DeadlineExceeded => "DeadlineExceeded",
-        Code::NotFound => "NotFound",
-        Code::AlreadyExists => "AlreadyExists",
-        Code::PermissionDenied => "PermissionDenied",
-        Code::ResourceExhausted => "ResourceExhausted",
-        Code::FailedPrecondition => "FailedPrecondition",
-        Code::Aborted => "Aborted",
-        Code::OutOfRange => "OutOfRange",
-        Code::Unimplemented => "Unimplemented",
-        Code::Internal => "Internal",
-        Code::Unavailable => "Unavailable",
-        Code::DataLoss => "DataLoss",
-        Code::Unauthenticated => "Unauthenticated",
+        Code::Ok => "OK".into(),
+        Code::Cancelled => "Canceled".into(),
+        other => format!("{other:?}"),
     }
 }
 

@@ -32,6 +32,7 @@ mod peers;
 mod process;
 mod requests;
 mod resources;
+mod sampled;
 mod samples;
 mod thread;
 

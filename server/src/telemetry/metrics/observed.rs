@@ -110,14 +110,14 @@ impl Observed {
             }
             Observation::HeartbeatFailed { .. } => self.heartbeats_failed.increment(),
             Observation::Disconnected { peer } => {
-                self.disconnected.with(&[&id(own), &id(peer)]).increment();
+                self.disconnected.with(&[&own.to_string(), &peer.to_string()]).increment();
             }
             Observation::Decided(decision) => self.decisions.with(&[label(decision)]).increment(),
             Observation::SnapshotBegun { peer, direction } => {
-                self.snapshots(direction).in_flight.with(&[&id(peer)]).add(1);
+                self.snapshots(direction).in_flight.with(&[&peer.to_string()]).add(1);
             }
             Observation::SnapshotEnded { peer, direction, took } => {
-                self.snapshots(direction).record_end(&id(peer), took);
+                self.snapshots(direction).record_end(&peer.to_string(), took);
             }
         }
     }
@@ -128,7 +128,7 @@ impl Observed {
     }
 
     pub(crate) fn round_trips(&self, peer: MemberId) -> Histogram {
-        self.round_trips.with(&[&id(peer)])
+        self.round_trips.with(&[&peer.to_string()])
     }
 
     fn record_applied(&self, kind: CommandKind, is_ok: bool, took: Duration) {
@@ -232,10 +232,6 @@ impl Snapshots {
             None => self.failed.with(&[peer]).increment(),
         }
     }
-}
-
-fn id(member: MemberId) -> String {
-    format!("{:x}", member.0)
 }
 
 fn label(decision: Decision) -> &'static str {

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::Metrics;
+use super::sampled::Sampled;
 use super::samples::{Samples, Sources};
 
 /// Maximum age of a page. Requests within this time share one page.
@@ -74,7 +75,7 @@ impl ScrapeCounts {
 pub(crate) struct Renderer {
     asked: mpsc::Receiver<PageRequest>,
     metrics: Arc<Metrics>,
-    registry: Registry,
+    sampled: Sampled,
     samples: Samples,
     sources: Sources,
     last: Option<(Instant, Page)>,
@@ -84,15 +85,16 @@ impl Pages {
     /// Creates the handle, and the task to run.
     pub(crate) fn new(
         metrics: Arc<Metrics>,
-        mut registry: Registry,
+        registry: Registry,
         sources: Sources,
     ) -> (Pages, Renderer) {
         let (asking, asked) = mpsc::channel(WAITING_MAX);
-        let samples = Samples::new(&mut registry, &sources);
+        let sampled = Sampled::new(registry);
+        let samples = Samples::default();
         let observer = metrics.clone();
         sources.member.observe_saves(move |saved| observer.observed.record_save(saved));
         let pages = Pages { asking, metrics: metrics.clone() };
-        (pages, Renderer { asked, metrics, registry, samples, sources, last: None })
+        (pages, Renderer { asked, metrics, sampled, samples, sources, last: None })
     }
 
     /// The metrics page, at most [`PAGE_AGE_MAX`] old.
@@ -133,10 +135,10 @@ impl Renderer {
             return page.clone();
         }
         self.metrics.scrapes.rendered.increment();
-        self.samples.update(&self.sources, &self.metrics);
+        self.samples.update(&mut self.sampled, &self.sources, &self.metrics);
         let capacity = self.last.take().map_or(16 << 10, |(_, page)| page.open.len() + 1024);
         let mut text = String::with_capacity(capacity);
-        self.registry.render(&mut text);
+        self.sampled.registry.render(&mut text);
         let plain = Bytes::from(Registry::plain_text(&text));
         let page = Page { open: Bytes::from(text), plain };
         self.last = Some((Instant::now(), page.clone()));

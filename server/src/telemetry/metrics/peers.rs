@@ -1,55 +1,37 @@
 //! Metrics of the other members, as far as this one knows them.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use kvorum_metrics::{Family, Gauge, Registry};
 use kvorum_peer::{CoreMember, PEERS_MAX};
 use kvorum_types::MemberId;
-use parking_lot::Mutex;
 
-/// Gauges for known, reachable and full members.
-pub(super) struct Peers {
-    known: Family<Gauge>,
-    active: Family<Gauge>,
-    /// Both gauges of every peer ever shown: those of a removed peer stay at 0.
-    shown: Mutex<BTreeMap<MemberId, [Gauge; 2]>>,
-    full_disks: Family<Gauge>,
-}
+use super::sampled::Sampled;
 
-impl Peers {
-    pub(super) fn new(registry: &mut Registry) -> Peers {
-        let mut gauges = |name, help| registry.gauges(name, help, &["Local", "Remote"], PEERS_MAX);
-        Peers {
-            known: gauges("etcd_network_known_peers", "1 if the peer is a member of the cluster"),
-            active: gauges("etcd_network_active_peers", "1 if the peer answers this member"),
-            shown: Mutex::default(),
-            full_disks: registry.gauges(
-                "kvorum_disk_full",
-                "1 if a disk of the member is full, as far as this one knows",
-                &["member"],
-                PEERS_MAX,
-            ),
-        }
+/// `seen` has the peers of earlier pages: the gauges of a removed peer stay, at 0.
+pub(super) fn sample(page: &mut Sampled, member: &CoreMember, seen: &mut BTreeSet<MemberId>) {
+    let local = member.status().id;
+    let members = member.reader().members();
+    let peers: Vec<_> = members.iter().map(|peer| peer.id).filter(|id| *id != local).collect();
+    seen.extend(&peers);
+
+    let mut gauges = |name, help| page.gauges(name, help, &["Local", "Remote"], PEERS_MAX);
+    let known = gauges("etcd_network_known_peers", "1 if the peer is a member of the cluster");
+    let active = gauges("etcd_network_active_peers", "1 if the peer answers this member");
+    let reachable = member.reachable();
+    for id in seen.iter() {
+        let labels = [&*local.to_string(), &id.to_string()];
+        known.with(&labels).set(peers.contains(id));
+        active.with(&labels).set(peers.contains(id) && reachable.contains(id));
     }
 
-    pub(super) fn update(&self, member: &CoreMember) {
-        let (local, reachable) = (member.status().id, member.reachable());
-        let members = member.reader().members();
-        let others: Vec<MemberId> =
-            members.iter().map(|member| member.id).filter(|id| *id != local).collect();
-        let mut shown = self.shown.lock();
-        for id in &others {
-            let values = [&*format!("{:x}", local.0), &format!("{:x}", id.0)];
-            let resolve = || [self.known.with(&values), self.active.with(&values)];
-            shown.entry(*id).or_insert_with(resolve);
-        }
-        let full = member.full_disks();
-        for id in shown.keys().chain([&local]) {
-            self.full_disks.with(&[&format!("{:x}", id.0)]).set(full.contains(id));
-        }
-        for (id, [known, active]) in &*shown {
-            known.set(others.contains(id));
-            active.set(others.contains(id) && reachable.contains(id));
-        }
+    let is_full = page.gauges(
+        "kvorum_disk_full",
+        "1 if a disk of the member is full, as far as this one knows",
+        &["member"],
+        PEERS_MAX,
+    );
+    let full_disks = member.full_disks();
+    for id in seen.iter().chain([&local]) {
+        is_full.with(&[&id.to_string()]).set(full_disks.contains(id));
     }
 }
