@@ -28,6 +28,7 @@ mod faulty;
 mod known_files;
 mod real;
 mod removed_files;
+mod wrapped;
 
 pub use atomic::write_atomically;
 pub use ballast::BallastDisk;
@@ -36,3 +37,4 @@ pub use faulty::{FaultyDisk, Op, OpCounts, OpKind, SECTOR_BYTES};
 pub use known_files::{KnownFiles, remove_if_empty};
 pub use real::RealDisk;
 pub use removed_files::RemovedFiles;
+pub use wrapped::wrap_files;

@@ -1,13 +1,12 @@
 //! A layer between a member and its disk, through which a test slows the disk down and makes it fail.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use kvorum_disk::{Disk, DiskFile, DiskLock, LockError, OpenMode};
+use kvorum_disk::{Disk, DiskFile, wrap_files};
 
 use crate::gate::Gate;
 
@@ -27,7 +26,11 @@ struct Faults {
 impl DiskFaults {
     /// The disk with these faults.
     pub(crate) fn of(&self, disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
-        Arc::new(TestedDisk { disk, faults: self.clone() })
+        let faults = self.clone();
+        wrap_files(disk, move |path, file| {
+            let is_log = path.extension().is_some_and(|extension| extension == "wal");
+            Box::new(TestedFile { file, is_log, faults: faults.clone() })
+        })
     }
 
     /// Makes each sync take this much longer.
@@ -54,59 +57,6 @@ impl DiskFaults {
             return Err(io::Error::other("the test made this sync fail"));
         }
         Ok(())
-    }
-}
-
-struct TestedDisk {
-    disk: Arc<dyn Disk>,
-    faults: DiskFaults,
-}
-
-impl Disk for TestedDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.disk.open(path, mode)?;
-        let is_log = path.extension().is_some_and(|extension| extension == "wal");
-        Ok(Box::new(TestedFile { file, is_log, faults: self.faults.clone() }))
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.create_dir_all(path)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove_dir_all(path)
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
-    }
-
-    fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.disk.exists(path)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_dir(dir)
-    }
-
-    fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.disk.available_bytes(dir)
-    }
-
-    fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.disk.total_bytes(dir)
-    }
-
-    fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError> {
-        self.disk.lock(path)
     }
 }
 
@@ -162,7 +112,9 @@ impl DiskFile for TestedFile {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_disk::FaultyDisk;
+    use std::path::Path;
+
+    use kvorum_disk::{FaultyDisk, OpenMode};
 
     use super::*;
 

@@ -99,12 +99,7 @@ impl Endpoint {
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<pb::PutResponse, Status> {
-        let request = pb::PutRequest {
-            key: key.as_ref().to_vec().into(),
-            value: value.as_ref().to_vec().into(),
-            ..Default::default()
-        };
-        bounded(self.kv().put(request)).await
+        self.put_leased(key, value, 0).await
     }
 
     /// Puts one key that is attached to a lease.

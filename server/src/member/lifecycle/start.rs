@@ -39,7 +39,7 @@ use crate::net::sockets::{BoundUrls, Sockets, advertised, listen};
 use crate::tasks::corruption::ChecksDone;
 use crate::tasks::{attributes, auto_compaction, corruption, near_quota, observer};
 use crate::telemetry::metrics::{
-    Metrics, MetricsThread, ObservedDisk, Pages, Sources, follow_leaders,
+    Metrics, MetricsThread, Pages, Sources, follow_leaders, observe_disk,
 };
 #[cfg(feature = "traces")]
 use crate::telemetry::traces::Exporter;
@@ -61,7 +61,7 @@ impl Running {
         let (dirs, progress) = (Dirs::of(&spec.config), spec.progress.clone());
         let descriptors = Descriptors::of_process();
         let disk = spec.open_counted_disk(&descriptors);
-        let disk = ObservedDisk::observe(disk, &dirs.wal, metrics.clone(), progress.clone());
+        let disk = observe_disk(disk, &dirs.wal, metrics.clone(), progress.clone());
         etcd_data::refuse_unfinished(&*disk, &dirs.data).map_err(etcd_data_error(&dirs))?;
         // The data of an etcd is refused before anything is written beside it, and before the ports are opened, which that
         // etcd may still use. A conversion takes long, so clients wait for it at the ports.

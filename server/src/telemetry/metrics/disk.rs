@@ -1,85 +1,33 @@
 //! A disk wrapper that measures writes and syncs of the log, syncs of manifests, and the progress of a start or a shutdown.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use kvorum_disk::{Disk, DiskFile, DiskLock, LockError, OpenMode};
+use kvorum_disk::{Disk, DiskFile, wrap_files};
 use kvorum_machine::Layout;
 
 use super::Metrics;
 use crate::telemetry::start_progress::StartProgress;
 
-/// Forwards all calls, and measures those to files below `wal`. While the member starts, the bytes of all files count as
-/// its progress.
-pub(crate) struct ObservedDisk {
+/// Returns a disk that times the log in the directory `wal` and the syncs of manifests, and counts the bytes of a start.
+pub(crate) fn observe_disk(
     disk: Arc<dyn Disk>,
-    wal: PathBuf,
+    wal: &Path,
     metrics: Arc<Metrics>,
     progress: Arc<StartProgress>,
-}
-
-impl ObservedDisk {
-    /// Wraps `disk`, and measures files below `wal`.
-    pub(crate) fn observe(
-        disk: Arc<dyn Disk>,
-        wal: &Path,
-        metrics: Arc<Metrics>,
-        progress: Arc<StartProgress>,
-    ) -> Arc<dyn Disk> {
-        Arc::new(ObservedDisk { disk, wal: wal.to_owned(), metrics, progress })
-    }
-}
-
-impl Disk for ObservedDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.disk.open(path, mode)?;
-        let is_log = path.starts_with(&self.wal);
-        let is_manifest = Layout::is_new_manifest(path);
-        let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
-        Ok(Box::new(ObservedFile { file, is_log, is_manifest, metrics, progress }))
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.create_dir_all(path)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove_dir_all(path)
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
-    }
-
-    fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.disk.exists(path)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_dir(dir)
-    }
-
-    fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.disk.available_bytes(dir)
-    }
-
-    fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.disk.total_bytes(dir)
-    }
-
-    fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, LockError> {
-        self.disk.lock(path)
-    }
+) -> Arc<dyn Disk> {
+    let wal = wal.to_owned();
+    wrap_files(disk, move |path, file| {
+        Box::new(ObservedFile {
+            file,
+            is_log: path.starts_with(&wal),
+            is_manifest: Layout::is_new_manifest(path),
+            metrics: metrics.clone(),
+            progress: progress.clone(),
+        })
+    })
 }
 
 struct ObservedFile {

@@ -37,7 +37,7 @@ mod samples;
 mod thread;
 
 pub(crate) use calls::{CallMetrics, MethodMetrics, OpenCall};
-pub(crate) use disk::ObservedDisk;
+pub(crate) use disk::observe_disk;
 pub(crate) use events::{Events, follow_leaders};
 pub use page::MetricsError;
 pub(crate) use page::Pages;
