@@ -24,18 +24,24 @@ use crate::retry::Class;
 impl Client {
     /// Returns the states that can be restored, their age, and the last error of the uploads.
     pub async fn backup_status(&self) -> Result<BackupStatusResponse, Error> {
-        self.call(Class::Repeatable, BackupStatusRequest {}, |channel, request| async move {
-            LocationClient::new(channel).status(request).await
-        })
+        self.unary(
+            Class::Repeatable,
+            LocationClient::new,
+            LocationClient::status,
+            BackupStatusRequest {},
+        )
         .await
     }
 
     /// Has the leader upload a full backup and read it back. The backup has every write that was acknowledged before this
     /// call. A large store needs a [longer timeout](Client::with_timeout). The call is safe to repeat.
     pub async fn save_backup(&self) -> Result<SaveBackupResponse, Error> {
-        self.call(Class::Repeatable, SaveBackupRequest {}, |channel, request| async move {
-            LocationClient::new(channel).save(request).await
-        })
+        self.unary(
+            Class::Repeatable,
+            LocationClient::new,
+            LocationClient::save,
+            SaveBackupRequest {},
+        )
         .await
     }
 }

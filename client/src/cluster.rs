@@ -33,10 +33,7 @@ impl Client {
     /// to date.
     pub async fn member_list(&self, linearizable: bool) -> Result<MemberListResponse, Error> {
         let request = MemberListRequest { linearizable };
-        self.call(Class::Repeatable, request, |channel, request| async move {
-            ClusterClient::new(channel).member_list(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, ClusterClient::new, ClusterClient::member_list, request).await
     }
 
     /// Adds a member with these peer URLs, as a voter or, with `is_learner`, as a learner without a vote. Start the new
@@ -48,17 +45,17 @@ impl Client {
     ) -> Result<MemberAddResponse, Error> {
         peer_url::check(&peer_urls)?;
         let request = MemberAddRequest { peer_ur_ls: peer_urls, is_learner };
-        self.call(Class::Once, request, |channel, request| async move {
-            ClusterClient::new(channel).member_add(request).await
-        })
-        .await
+        self.unary(Class::Once, ClusterClient::new, ClusterClient::member_add, request).await
     }
 
     /// Removes a member permanently: it stops, and its id is never used again.
     pub async fn member_remove(&self, id: u64) -> Result<MemberRemoveResponse, Error> {
-        self.call(Class::Once, MemberRemoveRequest { id }, |channel, request| async move {
-            ClusterClient::new(channel).member_remove(request).await
-        })
+        self.unary(
+            Class::Once,
+            ClusterClient::new,
+            ClusterClient::member_remove,
+            MemberRemoveRequest { id },
+        )
         .await
     }
 
@@ -70,17 +67,17 @@ impl Client {
     ) -> Result<MemberUpdateResponse, Error> {
         peer_url::check(&peer_urls)?;
         let request = MemberUpdateRequest { id, peer_ur_ls: peer_urls };
-        self.call(Class::Once, request, |channel, request| async move {
-            ClusterClient::new(channel).member_update(request).await
-        })
-        .await
+        self.unary(Class::Once, ClusterClient::new, ClusterClient::member_update, request).await
     }
 
     /// Promotes a learner that has caught up to a voter.
     pub async fn member_promote(&self, id: u64) -> Result<MemberPromoteResponse, Error> {
-        self.call(Class::Once, MemberPromoteRequest { id }, |channel, request| async move {
-            ClusterClient::new(channel).member_promote(request).await
-        })
+        self.unary(
+            Class::Once,
+            ClusterClient::new,
+            ClusterClient::member_promote,
+            MemberPromoteRequest { id },
+        )
         .await
     }
 }

@@ -16,6 +16,7 @@ use tonic::codegen::Service;
 
 use crate::channel::Channel;
 use crate::config::Target;
+use crate::error::causes;
 use crate::greeting::greeted;
 
 /// Backoff after the first failure to connect to an endpoint. It doubles with each further failure.
@@ -249,11 +250,7 @@ where
 
 /// The error at the end of a chain of sources. The errors before it only say that the connection failed.
 fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause
+    causes(error).last().unwrap_or(error)
 }
 
 impl State {

@@ -27,10 +27,7 @@ use crate::retry::Class;
 impl Client {
     /// Compares the data of all members. Members that differ from most others get the alarm CORRUPT.
     pub async fn compare_members(&self) -> Result<CompareResponse, Error> {
-        self.call(Class::Repeatable, CompareRequest {}, |channel, request| async move {
-            DataClient::new(channel).compare(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, DataClient::new, DataClient::compare, CompareRequest {}).await
     }
 
     /// Has the answering member verify all its files and mend damaged records, unless it does so already. Returns at once:
@@ -45,17 +42,17 @@ impl Client {
     }
 
     async fn check_disk(&self, request: CheckDiskRequest) -> Result<CheckDiskResponse, Error> {
-        self.call(Class::Repeatable, request, |channel, request| async move {
-            DiskClient::new(channel).check(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, DiskClient::new, DiskClient::check, request).await
     }
 
     /// Returns the progress of the answering member's defragmentation.
     pub async fn defragmentation(&self) -> Result<DefragmentationResponse, Error> {
-        self.call(Class::Repeatable, DefragmentationRequest {}, |channel, request| async move {
-            DataClient::new(channel).defragmentation(request).await
-        })
+        self.unary(
+            Class::Repeatable,
+            DataClient::new,
+            DataClient::defragmentation,
+            DefragmentationRequest {},
+        )
         .await
     }
 }

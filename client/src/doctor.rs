@@ -20,9 +20,7 @@ use crate::retry::Class;
 impl Client {
     /// Has the answering member examine all members. It needs the role `root`, and no leader.
     pub async fn diagnose(&self) -> Result<DiagnoseResponse, Error> {
-        self.call(Class::Repeatable, DiagnoseRequest {}, |channel, request| async move {
-            DoctorClient::new(channel).diagnose(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, DoctorClient::new, DoctorClient::diagnose, DiagnoseRequest {})
+            .await
     }
 }

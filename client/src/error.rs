@@ -1,5 +1,7 @@
 //! Errors of the client, distinguished by what the caller can do next.
 
+use std::error::Error as StdError;
+
 use kvorum_proto::errors::EtcdError;
 use thiserror::Error as ThisError;
 use tonic::{Code, ConnectError, Status};
@@ -238,7 +240,7 @@ impl From<Status> for Error {
 
 /// True if the request certainly never left the client, because no connection could be made.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
-    status.code() == Code::Unavailable && has_source::<ConnectError>(status)
+    status.code() == Code::Unavailable && causes(status).any(|it| it.is::<ConnectError>())
 }
 
 /// Finds an error of etcd's API in a text that may be a whole gRPC status as Go prints it.
@@ -249,13 +251,7 @@ fn named_in(text: &str) -> Option<EtcdError> {
 
 /// The message of a status. Where a connection failed, the cause follows: the message alone would be `transport error`.
 fn description(status: &Status) -> String {
-    let mut cause: Option<&dyn std::error::Error> = None;
-    let mut next = std::error::Error::source(status);
-    while let Some(error) = next {
-        cause = Some(error);
-        next = error.source();
-    }
-    match cause.map(ToString::to_string) {
+    match causes(status).last().map(ToString::to_string) {
         Some(cause) if !status.message().contains(&cause) => {
             format!("{}: {cause}", status.message())
         }
@@ -263,15 +259,9 @@ fn description(status: &Status) -> String {
     }
 }
 
-fn has_source<T: std::error::Error + 'static>(status: &Status) -> bool {
-    let mut source = std::error::Error::source(status);
-    while let Some(error) = source {
-        if error.is::<T>() {
-            return true;
-        }
-        source = error.source();
-    }
-    false
+/// The source of an error, the source of that, and so on.
+pub(crate) fn causes(error: &dyn StdError) -> impl Iterator<Item = &(dyn StdError + 'static)> {
+    std::iter::successors(error.source(), |&error| error.source())
 }
 
 /// Spells a code as Go's gRPC does.

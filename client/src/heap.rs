@@ -18,18 +18,14 @@ const PROFILE_BYTES_MAX: usize = 256 << 20;
 impl Client {
     /// Returns statistics of the answering member's allocator; with `arenas`, also those of each arena.
     pub async fn heap_stats(&self, arenas: bool) -> Result<StatsResponse, Error> {
-        self.call(Class::Repeatable, StatsRequest { arenas }, |channel, request| async move {
-            HeapClient::new(channel).stats(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, HeapClient::new, HeapClient::stats, StatsRequest { arenas })
+            .await
     }
 
     /// Returns the memory settings of the answering member: those in force, and those that survive a restart.
     pub async fn heap_policy(&self) -> Result<PolicyResponse, Error> {
-        self.call(Class::Repeatable, GetPolicyRequest {}, |channel, request| async move {
-            HeapClient::new(channel).get_policy(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, HeapClient::new, HeapClient::get_policy, GetPolicyRequest {})
+            .await
     }
 
     /// Applies a memory policy to the answering member. With `persist` it survives a restart.
@@ -39,26 +35,17 @@ impl Client {
         persist: bool,
     ) -> Result<PolicyResponse, Error> {
         let request = SetPolicyRequest { policy: policy.into(), persist };
-        self.call(Class::Once, request, |channel, request| async move {
-            HeapClient::new(channel).set_policy(request).await
-        })
-        .await
+        self.unary(Class::Once, HeapClient::new, HeapClient::set_policy, request).await
     }
 
     /// Changes the given memory settings of the answering member, all of them or none.
     pub async fn heap_set(&self, request: SetRequest) -> Result<PolicyResponse, Error> {
-        self.call(Class::Once, request, |channel, request| async move {
-            HeapClient::new(channel).set(request).await
-        })
-        .await
+        self.unary(Class::Once, HeapClient::new, HeapClient::set, request).await
     }
 
     /// Makes the answering member return freed memory to the operating system, from one arena or from all.
     pub async fn heap_purge(&self, arena: Option<u32>) -> Result<PurgeResponse, Error> {
-        self.call(Class::Once, PurgeRequest { arena }, |channel, request| async move {
-            HeapClient::new(channel).purge(request).await
-        })
-        .await
+        self.unary(Class::Once, HeapClient::new, HeapClient::purge, PurgeRequest { arena }).await
     }
 
     /// Returns a heap profile of the answering member as a pprof file: which code holds how much memory.

@@ -70,9 +70,8 @@ impl Client {
 
     /// Returns the revision that was current at a time, with all options of the request.
     pub async fn revision_at_with(&self, request: RevisionAtRequest) -> Result<i64, Error> {
-        let answer = self.call(Class::Repeatable, request, |channel, request| async move {
-            HistoryClient::new(channel).revision_at(request).await
-        });
+        let answer =
+            self.unary(Class::Repeatable, HistoryClient::new, HistoryClient::revision_at, request);
         Ok(answer.await.map_err(explained)?.revision)
     }
 

@@ -76,23 +76,13 @@ impl Client {
     /// Reads a range of keys, with all options of the request.
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let request = self.namespace.read(request)?;
-        let send = |request: RangeRequest| {
-            self.call(Class::Repeatable, request, |channel, request| {
-                let mut client = self.kv(channel);
-                async move { client.range(request).await }
-            })
-        };
+        let send = |request| self.unary(Class::Repeatable, self.kv(), KvClient::range, request);
         let mut answer = match &self.seen {
             None => send(request).await?,
             Some(seen) => {
-                let (count, deadline) = (self.connections.endpoint_count(), self.deadline());
-                let answer = seen.read(
-                    count,
-                    deadline,
-                    || send(request.clone()),
-                    |one: &RangeResponse| one.header,
-                );
-                answer.await?
+                let count = self.connections.endpoint_count();
+                seen.read(count, self.deadline(), || send(request.clone()), |one| one.header)
+                    .await?
             }
         };
         self.namespace.strip(&mut answer.kvs);
@@ -110,7 +100,7 @@ impl Client {
             .call(Class::Once, request, |channel, mut request| {
                 // The server would end the stream at the deadline, however much there is still to read.
                 request.metadata_mut().remove("grpc-timeout");
-                let mut client = self.kv(channel);
+                let mut client = self.kv()(channel);
                 async move { client.range_stream(request).await }
             })
             .await?;
@@ -120,12 +110,7 @@ impl Client {
     /// Writes one key, with all options of the request.
     pub async fn put_with(&self, request: PutRequest) -> Result<PutResponse, Error> {
         let request = PutRequest { key: self.namespace.key(request.key)?, ..request };
-        let mut answer: PutResponse = self
-            .call(Class::Once, request, |channel, request| {
-                let mut client = self.kv(channel);
-                async move { client.put(request).await }
-            })
-            .await?;
+        let mut answer = self.unary(Class::Once, self.kv(), KvClient::put, request).await?;
         self.record_revision(answer.header);
         self.namespace.strip(&mut answer.prev_kv);
         Ok(answer)
@@ -138,12 +123,8 @@ impl Client {
     ) -> Result<DeleteRangeResponse, Error> {
         let (key, range_end) = self.namespace.range(request.key, request.range_end)?;
         let request = DeleteRangeRequest { key, range_end, ..request };
-        let mut answer: DeleteRangeResponse = self
-            .call(Class::Once, request, |channel, request| {
-                let mut client = self.kv(channel);
-                async move { client.delete_range(request).await }
-            })
-            .await?;
+        let mut answer =
+            self.unary(Class::Once, self.kv(), KvClient::delete_range, request).await?;
         self.record_revision(answer.header);
         self.namespace.strip(&mut answer.prev_kvs);
         Ok(answer)
@@ -162,23 +143,13 @@ impl Client {
 
     async fn transact(&self, class: Class, request: TxnRequest) -> Result<TxnResponse, Error> {
         let request = self.namespace.transaction(request)?;
-        let send = |request: TxnRequest| {
-            self.call(class, request, |channel, request| {
-                let mut client = self.kv(channel);
-                async move { client.txn(request).await }
-            })
-        };
+        let send = |request| self.unary(class, self.kv(), KvClient::txn, request);
         let mut answer = match &self.seen {
             // Only reads may be sent again. Others go through the log, and cannot be answered from an old state.
             Some(seen) if only_reads(&request) => {
-                let (count, deadline) = (self.connections.endpoint_count(), self.deadline());
-                let answer = seen.read(
-                    count,
-                    deadline,
-                    || send(request.clone()),
-                    |one: &TxnResponse| one.header,
-                );
-                answer.await?
+                let count = self.connections.endpoint_count();
+                seen.read(count, self.deadline(), || send(request.clone()), |one| one.header)
+                    .await?
             }
             _ => send(request).await?,
         };
@@ -200,15 +171,13 @@ impl Client {
 
     /// Compacts the history: drops values that were overwritten or deleted before the given revision.
     pub async fn compact(&self, request: CompactionRequest) -> Result<CompactionResponse, Error> {
-        self.call(Class::Once, request, |channel, request| {
-            let mut client = self.kv(channel);
-            async move { client.compact(request).await }
-        })
-        .await
+        self.unary(Class::Once, self.kv(), KvClient::compact, request).await
     }
 
-    fn kv(&self, channel: Channel) -> KvClient<Channel> {
-        KvClient::new(channel).max_decoding_message_size(self.config().response_bytes_max)
+    /// Returns the constructor of the generated client, with the configured limit for responses.
+    fn kv(&self) -> impl Fn(Channel) -> KvClient<Channel> + Copy + use<> {
+        let bytes_max = self.config().response_bytes_max;
+        move |channel| KvClient::new(channel).max_decoding_message_size(bytes_max)
     }
 }
 

@@ -48,9 +48,12 @@ const VERSION_HEADER: &str = "kvorum-version";
 impl Client {
     /// Returns the status of the answering member.
     pub async fn status(&self) -> Result<StatusResponse, Error> {
-        self.call(Class::Repeatable, StatusRequest {}, |channel, request| async move {
-            MaintenanceClient::new(channel).status(request).await
-        })
+        self.unary(
+            Class::Repeatable,
+            MaintenanceClient::new,
+            MaintenanceClient::status,
+            StatusRequest {},
+        )
         .await
     }
 
@@ -70,10 +73,8 @@ impl Client {
     /// revision.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKvResponse, Error> {
         let request = HashKvRequest { revision };
-        self.call(Class::Repeatable, request, |channel, request| async move {
-            MaintenanceClient::new(channel).hash_kv(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, MaintenanceClient::new, MaintenanceClient::hash_kv, request)
+            .await
     }
 
     /// Lists the active alarms of all members.
@@ -115,26 +116,30 @@ impl Client {
     async fn alarm(&self, action: AlarmAction, alarm: AlarmMember) -> Result<AlarmResponse, Error> {
         let AlarmMember { member_id, alarm } = alarm;
         let request = AlarmRequest { action: action.into(), member_id, alarm };
-        self.call(Class::Repeatable, request, |channel, request| async move {
-            MaintenanceClient::new(channel).alarm(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, MaintenanceClient::new, MaintenanceClient::alarm, request)
+            .await
     }
 
     /// Transfers the leadership to another member. Only the leader accepts this call.
     pub async fn move_leader(&self, target: u64) -> Result<MoveLeaderResponse, Error> {
         let request = MoveLeaderRequest { target_id: target };
-        self.call(Class::Repeatable, request, |channel, request| async move {
-            MaintenanceClient::new(channel).move_leader(request).await
-        })
+        self.unary(
+            Class::Repeatable,
+            MaintenanceClient::new,
+            MaintenanceClient::move_leader,
+            request,
+        )
         .await
     }
 
     /// Defragments the store of the answering member, which returns unused disk space to the file system.
     pub async fn defragment(&self) -> Result<DefragmentResponse, Error> {
-        self.call(Class::Once, DefragmentRequest {}, |channel, request| async move {
-            MaintenanceClient::new(channel).defragment(request).await
-        })
+        self.unary(
+            Class::Once,
+            MaintenanceClient::new,
+            MaintenanceClient::defragment,
+            DefragmentRequest {},
+        )
         .await
     }
 
@@ -145,9 +150,6 @@ impl Client {
         version: impl Into<String>,
     ) -> Result<DowngradeResponse, Error> {
         let request = DowngradeRequest { action: action.into(), version: version.into() };
-        self.call(Class::Once, request, |channel, request| async move {
-            MaintenanceClient::new(channel).downgrade(request).await
-        })
-        .await
+        self.unary(Class::Once, MaintenanceClient::new, MaintenanceClient::downgrade, request).await
     }
 }

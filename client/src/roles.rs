@@ -21,10 +21,7 @@ impl Client {
     /// Adds a role without permissions.
     pub async fn role_add(&self, name: impl Into<String>) -> Result<AuthRoleAddResponse, Error> {
         let request = AuthRoleAddRequest { name: name.into() };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).role_add(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::role_add, request).await
     }
 
     /// Deletes a role, and revokes it from all users.
@@ -33,26 +30,23 @@ impl Client {
         role: impl Into<String>,
     ) -> Result<AuthRoleDeleteResponse, Error> {
         let request = AuthRoleDeleteRequest { role: role.into() };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).role_delete(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::role_delete, request).await
     }
 
     /// Returns the permissions of a role. Convert each with `Permission::from`.
     pub async fn role_get(&self, role: impl Into<String>) -> Result<AuthRoleGetResponse, Error> {
         let request = AuthRoleGetRequest { role: role.into() };
-        self.call(Class::Repeatable, request, |channel, request| async move {
-            AuthClient::new(channel).role_get(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, AuthClient::new, AuthClient::role_get, request).await
     }
 
     /// Lists the names of all roles.
     pub async fn role_list(&self) -> Result<AuthRoleListResponse, Error> {
-        self.call(Class::Repeatable, AuthRoleListRequest {}, |channel, request| async move {
-            AuthClient::new(channel).role_list(request).await
-        })
+        self.unary(
+            Class::Repeatable,
+            AuthClient::new,
+            AuthClient::role_list,
+            AuthRoleListRequest {},
+        )
         .await
     }
 
@@ -64,10 +58,7 @@ impl Client {
     ) -> Result<AuthRoleGrantPermissionResponse, Error> {
         let request =
             AuthRoleGrantPermissionRequest { name: role.into(), perm: Some(permission.into()) };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).role_grant_permission(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::role_grant_permission, request).await
     }
 
     /// Takes a permission from a role. `key` and `range_end` must be those of the permission, as [`Client::role_get`]
@@ -80,9 +71,6 @@ impl Client {
     ) -> Result<AuthRoleRevokePermissionResponse, Error> {
         let (role, key, range_end) = (role.into(), key.into(), range_end.into());
         let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).role_revoke_permission(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::role_revoke_permission, request).await
     }
 }

@@ -44,10 +44,11 @@ impl Client {
     /// Sets the quota of a prefix, in place of any that it has. Returns the usage of the prefix.
     pub async fn set_quota(&self, quota: Quota) -> Result<Usage, Error> {
         let quota = Some(Quota { prefix: self.namespace.join(&quota.prefix), ..quota });
-        let answer = self.call(
+        let answer = self.unary(
             Class::Repeatable,
+            SpaceClient::new,
+            SpaceClient::set_quota,
             SetQuotaRequest { quota },
-            |channel, request| async move { SpaceClient::new(channel).set_quota(request).await },
         );
         Ok(answer.await?.usage.unwrap_or_default())
     }
@@ -55,9 +56,7 @@ impl Client {
     /// Deletes the quota of a prefix. Fails with the code `NotFound` if there is none.
     pub async fn delete_quota(&self, prefix: impl Into<Bytes>) -> Result<(), Error> {
         let request = DeleteQuotaRequest { prefix: self.namespace.join(&prefix.into()) };
-        let answer = self.call(Class::Once, request, |channel, request| async move {
-            SpaceClient::new(channel).delete_quota(request).await
-        });
+        let answer = self.unary(Class::Once, SpaceClient::new, SpaceClient::delete_quota, request);
         answer.await.map(drop)
     }
 
@@ -84,9 +83,7 @@ impl Client {
         &self,
         request: CountLeasesRequest,
     ) -> Result<Vec<UserLeases>, Error> {
-        let answer = self.call(Class::Repeatable, request, |channel, request| async move {
-            LeasesClient::new(channel).count(request).await
-        });
+        let answer = self.unary(Class::Repeatable, LeasesClient::new, LeasesClient::count, request);
         Ok(answer.await?.users)
     }
 }

@@ -129,7 +129,7 @@ impl Subject {
         self.compare(CompareResult::Equal, TargetUnion::Lease(lease))
     }
 
-    fn compare(self, result: CompareResult, than: TargetUnion) -> Compare {
+    pub(crate) fn compare(self, result: CompareResult, than: TargetUnion) -> Compare {
         let target = match &than {
             TargetUnion::Version(_) => CompareTarget::Version,
             TargetUnion::CreateRevision(_) => CompareTarget::Create,

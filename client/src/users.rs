@@ -47,26 +47,20 @@ impl Client {
     /// Enables authentication: from now on servers answer only users, within their permissions. There must be a user
     /// `root` with the role `root`.
     pub async fn auth_enable(&self) -> Result<AuthEnableResponse, Error> {
-        self.call(Class::Once, AuthEnableRequest {}, |channel, request| async move {
-            AuthClient::new(channel).auth_enable(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::auth_enable, AuthEnableRequest {})
+            .await
     }
 
     /// Disables authentication: servers answer everybody. Users, roles and permissions are kept.
     pub async fn auth_disable(&self) -> Result<AuthDisableResponse, Error> {
-        self.call(Class::Once, AuthDisableRequest {}, |channel, request| async move {
-            AuthClient::new(channel).auth_disable(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::auth_disable, AuthDisableRequest {})
+            .await
     }
 
     /// Returns whether authentication is enabled, and the revision of users, roles and permissions.
     pub async fn auth_status(&self) -> Result<AuthStatusResponse, Error> {
-        self.call(Class::Once, AuthStatusRequest {}, |channel, request| async move {
-            AuthClient::new(channel).auth_status(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::auth_status, AuthStatusRequest {})
+            .await
     }
 
     /// Adds a user with a password, and without any role.
@@ -94,10 +88,7 @@ impl Client {
     ) -> Result<AuthUserAddResponse, Error> {
         let options = Some(UserAddOptions { no_password });
         let request = AuthUserAddRequest { name, password, options, ..Default::default() };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).user_add(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::user_add, request).await
     }
 
     /// Deletes a user. Its tokens are invalid from now on.
@@ -106,26 +97,23 @@ impl Client {
         name: impl Into<String>,
     ) -> Result<AuthUserDeleteResponse, Error> {
         let request = AuthUserDeleteRequest { name: name.into() };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).user_delete(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::user_delete, request).await
     }
 
     /// Returns the roles of a user.
     pub async fn user_get(&self, name: impl Into<String>) -> Result<AuthUserGetResponse, Error> {
         let request = AuthUserGetRequest { name: name.into() };
-        self.call(Class::Repeatable, request, |channel, request| async move {
-            AuthClient::new(channel).user_get(request).await
-        })
-        .await
+        self.unary(Class::Repeatable, AuthClient::new, AuthClient::user_get, request).await
     }
 
     /// Lists the names of all users.
     pub async fn user_list(&self) -> Result<AuthUserListResponse, Error> {
-        self.call(Class::Repeatable, AuthUserListRequest {}, |channel, request| async move {
-            AuthClient::new(channel).user_list(request).await
-        })
+        self.unary(
+            Class::Repeatable,
+            AuthClient::new,
+            AuthClient::user_list,
+            AuthUserListRequest {},
+        )
         .await
     }
 
@@ -138,10 +126,7 @@ impl Client {
     ) -> Result<AuthUserChangePasswordResponse, Error> {
         let (name, password) = (name.into(), password.into());
         let request = AuthUserChangePasswordRequest { name, password, ..Default::default() };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).user_change_password(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::user_change_password, request).await
     }
 
     /// Grants a role to a user.
@@ -151,10 +136,7 @@ impl Client {
         role: impl Into<String>,
     ) -> Result<AuthUserGrantRoleResponse, Error> {
         let request = AuthUserGrantRoleRequest { user: user.into(), role: role.into() };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).user_grant_role(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::user_grant_role, request).await
     }
 
     /// Revokes a role from a user.
@@ -164,9 +146,6 @@ impl Client {
         role: impl Into<String>,
     ) -> Result<AuthUserRevokeRoleResponse, Error> {
         let request = AuthUserRevokeRoleRequest { name: user.into(), role: role.into() };
-        self.call(Class::Once, request, |channel, request| async move {
-            AuthClient::new(channel).user_revoke_role(request).await
-        })
-        .await
+        self.unary(Class::Once, AuthClient::new, AuthClient::user_revoke_role, request).await
     }
 }

@@ -14,6 +14,19 @@ use crate::error::Error;
 use crate::retry::{Attempts, Class, Decision};
 
 impl Client {
+    /// Calls a method of a generated gRPC client, with the retries of [`Client::call`]. `service` creates that client.
+    pub(crate) async fn unary<Service, Req: Message + Clone, Reply>(
+        &self,
+        class: Class,
+        service: impl Fn(Channel) -> Service + Copy,
+        method: impl AsyncFn(&mut Service, Request<Req>) -> Result<Response<Reply>, Status> + Copy,
+        message: Req,
+    ) -> Result<Reply, Error> {
+        let send =
+            move |channel, request| async move { method(&mut service(channel), request).await };
+        self.call(class, message, send).await
+    }
+
     /// Sends one request, and retries it as [`retry`](crate::retry) allows, until it is answered, refused, or past its
     /// deadline. `send` makes the call on a connection.
     pub(crate) async fn call<Req, Reply, F, Fut>(

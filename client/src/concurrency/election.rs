@@ -3,16 +3,16 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use kvorum_proto::api::etcdserverpb::request_op::Request;
-use kvorum_proto::api::etcdserverpb::{Compare, PutRequest, ResponseHeader, TxnRequest};
+use kvorum_proto::api::etcdserverpb::{Compare, ResponseHeader};
 use kvorum_proto::api::mvccpb::KeyValue;
 use kvorum_proto::api::mvccpb::event::EventType;
 
 use super::queue::{First, Place, prefix, read_with_retries, release};
-use super::requests::{created_at, first_request, operation};
+use super::requests::{created_at, first_request};
 use super::session::Session;
 use crate::client::Client;
 use crate::error::Error;
+use crate::txn;
 use crate::watch::{Watch, WatchOptions};
 
 /// An election, identified by its name.
@@ -143,23 +143,9 @@ impl Leadership {
 
     /// Changes the value that others see. Fails with [`Error::NotElected`] if the session is no longer the leader.
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<ResponseHeader, Error> {
-        let put = PutRequest {
-            key: self.key.clone(),
-            value: value.into(),
-            lease: self.session.lease(),
-            ..Default::default()
-        };
-        let request = TxnRequest {
-            compare: vec![self.is_leader()],
-            success: vec![operation(Request::RequestPut(put))],
-            failure: Vec::new(),
-        };
-        let answer = self.session.client().txn(request).await?;
-        if answer.succeeded {
-            Ok(answer.header.unwrap_or_default())
-        } else {
-            Err(Error::NotElected)
-        }
+        let put = txn::put(self.key.clone(), value).lease(self.session.lease());
+        let answer = txn::when(self.is_leader()).then(put).commit(self.session.client()).await?;
+        if answer.succeeded { Ok(answer.header) } else { Err(Error::NotElected) }
     }
 
     /// Resigns, so that the next candidate is elected. Fails with [`Error::NotElected`] if the session is no longer the

@@ -12,11 +12,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_proto::api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use kvorum_proto::api::etcdserverpb::range_request::SortOrder;
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::api::etcdserverpb::response_op::Response;
 use kvorum_proto::api::etcdserverpb::{
-    PutRequest, RangeRequest, RangeResponse, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
+    RangeRequest, RangeResponse, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
 };
 use kvorum_proto::api::mvccpb::KeyValue;
 use kvorum_proto::errors::EtcdError;
@@ -30,8 +30,8 @@ use super::requests::{
 use super::session::Session;
 use crate::client::Client;
 use crate::error::Error;
-use crate::range::prefix_end;
 use crate::streaming::is_permanent;
+use crate::txn;
 use crate::watch::WatchOptions;
 
 /// Pause between two reads while the servers are unavailable.
@@ -101,14 +101,8 @@ impl Place {
     async fn put(&mut self) -> Result<(), Error> {
         let session = self.attempt.session().clone();
         let key = self.attempt.key();
-        let put = PutRequest {
-            key: key.clone(),
-            value: self.value.clone(),
-            lease: session.lease(),
-            ..Default::default()
-        };
-        let put = || operation(Request::RequestPut(put.clone()));
-        let own = operation(Request::RequestRange(own_request(key)));
+        let put = || txn::put(key.clone(), self.value.clone()).lease(session.lease()).into();
+        let own = txn::get(key.clone()).into();
         let first = || operation(Request::RequestRange(first_request(&self.prefix)));
         let request = TxnRequest {
             compare: vec![created_at(key, 0)],
@@ -210,13 +204,9 @@ impl Place {
     /// Returns the key directly before this one, and the revision at which it was read.
     async fn before(&self) -> Result<Option<(Bytes, i64)>, Error> {
         let request = RangeRequest {
-            key: self.prefix.clone(),
-            range_end: prefix_end(&self.prefix),
-            limit: 1,
             sort_order: SortOrder::Descend.into(),
-            sort_target: SortTarget::Create.into(),
             max_create_revision: self.revision - 1,
-            ..Default::default()
+            ..first_request(&self.prefix)
         };
         let mut answer = read_with_retries(self.attempt.session().client(), request).await?;
         let revision = answer.header.unwrap_or_default().revision;

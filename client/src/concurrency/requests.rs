@@ -1,12 +1,10 @@
 //! Requests about the keys of a queue.
 
 use bytes::Bytes;
-use kvorum_proto::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use kvorum_proto::api::etcdserverpb::compare::{CompareResult, TargetUnion};
 use kvorum_proto::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use kvorum_proto::api::etcdserverpb::request_op::Request;
-use kvorum_proto::api::etcdserverpb::{
-    Compare, DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
-};
+use kvorum_proto::api::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnResponse};
 use kvorum_proto::api::mvccpb::KeyValue;
 
 use super::claims::KeyRevisions;
@@ -31,13 +29,7 @@ pub(super) async fn delete_if(
     key: &Bytes,
     compare: Compare,
 ) -> Result<TxnResponse, Error> {
-    let delete = DeleteRangeRequest { key: key.clone(), ..Default::default() };
-    let request = TxnRequest {
-        compare: vec![compare],
-        success: vec![operation(Request::RequestDeleteRange(delete))],
-        failure: Vec::new(),
-    };
-    session.client().txn(request).await
+    session.client().txn(txn::when(compare).then(txn::delete(key.clone())).into()).await
 }
 
 /// Reads the revisions of the session's key; `None` if it does not exist.
@@ -55,13 +47,7 @@ pub(super) fn own_request(key: &Bytes) -> RangeRequest {
 
 /// A comparison that holds if the key was created at `revision`; 0 means that the key does not exist.
 pub(super) fn created_at(key: &Bytes, revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Create.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-        ..Default::default()
-    }
+    txn::key(key.clone()).compare(CompareResult::Equal, TargetUnion::CreateRevision(revision))
 }
 
 /// A request for the key that was created first under the prefix.

@@ -9,12 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_proto::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvorum_proto::api::etcdserverpb::request_op::Request;
 use kvorum_proto::api::etcdserverpb::response_op::Response;
 use kvorum_proto::api::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
-    TxnResponse,
+    Compare, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
 };
 use kvorum_proto::api::mvccpb::KeyValue;
 use kvorum_proto::errors::EtcdError;
@@ -23,6 +21,7 @@ use tokio::time::sleep;
 use super::requests::operation;
 use crate::client::Client;
 use crate::error::Error;
+use crate::txn;
 
 /// Default limit of attempts.
 const ATTEMPTS_MAX: u32 = 256;
@@ -392,13 +391,13 @@ impl Attempt {
         let unchanged = reads
             .found
             .iter()
-            .map(|(key, found)| compare(key, CompareResult::Equal, mod_revision(found.as_ref())));
+            .map(|(key, found)| txn::key(key.clone()).is_at_revision(mod_revision(found.as_ref())));
         let base = reads.base.filter(|_| self.isolation == Isolation::SerializableSnapshot);
         let untouched = base.into_iter().flat_map(|base| {
             // A key that was read is compared already: if it is unchanged since the read, it is also unchanged since
             // the base.
             let only_written = writes.keys().filter(|key| !reads.found.contains_key(*key));
-            only_written.map(move |key| compare(key, CompareResult::Less, base + 1))
+            only_written.map(move |key| txn::key(key.clone()).is_unchanged_since(base))
         });
         unchanged.chain(untouched).collect()
     }
@@ -436,25 +435,11 @@ impl Write {
     }
 
     fn request(&self, key: &Bytes) -> Result<RequestOp, Error> {
-        let request = match self {
-            Write::Put(request) => Request::RequestPut(request.clone()),
-            Write::Delete => Request::RequestDeleteRange(DeleteRangeRequest {
-                key: key.clone(),
-                ..Default::default()
-            }),
-            Write::Nothing => return Err(Error::Etcd(EtcdError::KeyNotFound)),
-        };
-        Ok(operation(request))
-    }
-}
-
-fn compare(key: &Bytes, result: CompareResult, revision: i64) -> Compare {
-    Compare {
-        result: result.into(),
-        target: CompareTarget::Mod.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::ModRevision(revision)),
-        ..Default::default()
+        match self {
+            Write::Put(request) => Ok(operation(Request::RequestPut(request.clone()))),
+            Write::Delete => Ok(txn::delete(key.clone()).into()),
+            Write::Nothing => Err(Error::Etcd(EtcdError::KeyNotFound)),
+        }
     }
 }
 

@@ -25,21 +25,13 @@ impl Client {
     /// that no client knows of; it expires after its TTL.
     pub async fn lease_grant(&self, ttl: i64, id: i64) -> Result<LeaseGrantResponse, Error> {
         let request = LeaseGrantRequest { ttl, id };
-        self.call(Class::Repeatable, request, |channel, request| {
-            let mut client = self.lease(channel);
-            async move { client.lease_grant(request).await }
-        })
-        .await
+        self.unary(Class::Repeatable, self.lease(), LeaseClient::lease_grant, request).await
     }
 
     /// Revokes a lease and deletes its keys, in one revision.
     pub async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse, Error> {
         let request = LeaseRevokeRequest { id };
-        self.call(Class::Repeatable, request, |channel, request| {
-            let mut client = self.lease(channel);
-            async move { client.lease_revoke(request).await }
-        })
-        .await
+        self.unary(Class::Repeatable, self.lease(), LeaseClient::lease_revoke, request).await
     }
 
     /// Returns the remaining time of a lease and, with `keys`, the keys attached to it. A TTL of -1 means that the
@@ -50,11 +42,8 @@ impl Client {
         keys: bool,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
         let request = LeaseTimeToLiveRequest { id, keys };
-        let response: LeaseTimeToLiveResponse = self
-            .call(Class::Repeatable, request, |channel, request| {
-                let mut client = self.lease(channel);
-                async move { client.lease_time_to_live(request).await }
-            })
+        let response = self
+            .unary(Class::Repeatable, self.lease(), LeaseClient::lease_time_to_live, request)
             .await?;
         let keys = response.keys.iter().filter_map(|key| self.namespace.stripped(key)).collect();
         Ok(LeaseTimeToLiveResponse { keys, ..response })
@@ -62,10 +51,12 @@ impl Client {
 
     /// Lists all leases that the answering member knows.
     pub async fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
-        self.call(Class::Repeatable, LeaseLeasesRequest {}, |channel, request| {
-            let mut client = self.lease(channel);
-            async move { client.lease_leases(request).await }
-        })
+        self.unary(
+            Class::Repeatable,
+            self.lease(),
+            LeaseClient::lease_leases,
+            LeaseLeasesRequest {},
+        )
         .await
     }
 
@@ -74,7 +65,7 @@ impl Client {
         let request = LeaseKeepAliveRequest { id };
         let response = self
             .call(Class::Repeatable, request, |channel, request| {
-                let mut client = self.lease(channel);
+                let mut client = self.lease()(channel);
                 async move {
                     // Keep the request stream open until the answer arrives: a server may treat its end as the end of
                     // the call.
@@ -90,7 +81,9 @@ impl Client {
         if response.ttl <= 0 { Err(Error::Etcd(EtcdError::LeaseNotFound)) } else { Ok(response) }
     }
 
-    fn lease(&self, channel: Channel) -> LeaseClient<Channel> {
-        LeaseClient::new(channel).max_decoding_message_size(self.config().response_bytes_max)
+    /// Returns the constructor of the generated client, with the configured limit for responses.
+    fn lease(&self) -> impl Fn(Channel) -> LeaseClient<Channel> + Copy + use<> {
+        let bytes_max = self.config().response_bytes_max;
+        move |channel| LeaseClient::new(channel).max_decoding_message_size(bytes_max)
     }
 }
