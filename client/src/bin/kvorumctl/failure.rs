@@ -21,6 +21,9 @@ pub const INTERRUPTED: u8 = 5;
 /// Arguments are missing or incompatible.
 pub const BAD_ARGUMENTS: u8 = 128;
 
+/// The result of a command, or of a step of one.
+pub type Result<T = (), E = Failure> = std::result::Result<T, E>;
+
 /// The reason why a command failed, with its exit code.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Failure {
@@ -34,6 +37,21 @@ impl Failure {
     /// A failure with a message.
     pub fn new(code: u8, message: impl Into<String>) -> Failure {
         Failure { code, message: Some(message.into()) }
+    }
+
+    /// A failure with the general exit code.
+    pub fn error(message: impl ToString) -> Failure {
+        Failure::new(ERROR, message.to_string())
+    }
+
+    /// A mistake on the command line.
+    pub fn usage(message: impl ToString) -> Failure {
+        Failure::new(BAD_ARGUMENTS, message.to_string())
+    }
+
+    /// A failure to reach a server, or to sign in.
+    pub fn connection(message: impl ToString) -> Failure {
+        Failure::new(BAD_CONNECTION, message.to_string())
     }
 
     /// Creates a failure that the user has been told of already.

@@ -6,10 +6,10 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use kvorum_types::parse_size;
 
-use crate::failure::{BAD_FEATURE, Failure};
+use crate::failure::{BAD_FEATURE, Failure, Result};
 use crate::go::duration;
 use crate::go::number::{Base, parse_bool, parse_int};
 use crate::go::quote::quoted;
@@ -59,6 +59,29 @@ pub fn arguments() -> Arg {
     Arg::new("arguments").num_args(0..).value_parser(value_parser!(OsString)).hide(true)
 }
 
+/// A command that checks its [`arguments`] itself.
+pub fn command(name: &'static str, about: &'static str) -> Command {
+    Command::new(name).about(about).arg(arguments())
+}
+
+/// A command that only holds subcommands. As in etcdctl, the first letters of one are enough.
+pub fn group(name: &'static str, about: &'static str) -> Command {
+    Command::new(name).about(about).infer_subcommands(true).disable_help_subcommand(true)
+}
+
+/// The flag `--cluster`.
+pub fn cluster() -> Arg {
+    switch("cluster", "use all endpoints from the cluster member list")
+}
+
+/// The flag `--consistency`, for [`is_serializable`].
+pub fn consistency() -> Arg {
+    text(
+        "consistency",
+        "l for linearizable, s for serializable, which is faster and may be stale [default: l]",
+    )
+}
+
 /// A flag that collects all its values when it is repeated.
 pub fn list(name: &'static str, help: &'static str) -> Arg {
     repeatable(name, help).action(ArgAction::Append).value_parser(value_parser!(String))
@@ -73,7 +96,7 @@ fn repeatable(name: &'static str, help: &'static str) -> Arg {
 }
 
 /// True if the flag --consistency asks for reads that may be stale.
-pub fn is_serializable(consistency: &str) -> Result<bool, Failure> {
+pub fn is_serializable(consistency: &str) -> Result<bool> {
     match consistency {
         "s" => Ok(true),
         "l" | "" => Ok(false),
@@ -96,6 +119,17 @@ pub trait Flags {
     fn is_on(&self, name: &str) -> bool;
     /// Returns the arguments that are not flags.
     fn arguments(&self) -> Vec<OsString>;
+
+    /// The one argument. Fails with `message` if there are more or fewer.
+    fn only_argument(&self, message: &str) -> Result<OsString> {
+        let [argument] = self.arguments().try_into().map_err(|_| Failure::usage(message))?;
+        Ok(argument)
+    }
+
+    /// The [one argument](Flags::only_argument) as text.
+    fn only_text(&self, message: &str) -> Result<String> {
+        Ok(self.only_argument(message)?.to_string_lossy().into_owned())
+    }
 }
 
 impl Flags for ArgMatches {

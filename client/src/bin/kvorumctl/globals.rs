@@ -11,7 +11,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 use kvorum_client::{Config, Credentials, TlsConfig};
 
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags;
 use crate::go::quote::quoted;
 use crate::go::{duration, number};
@@ -188,7 +188,7 @@ impl Globals {
     pub fn read(
         matches: &ArgMatches,
         variables: impl Iterator<Item = (OsString, OsString)>,
-    ) -> Result<Globals, Failure> {
+    ) -> Result<Globals> {
         let mut given: Vec<Option<String>> =
             GLOBAL_FLAGS.iter().map(|(name, _, _)| from_command_line(matches, name)).collect();
         let mut variables: Vec<(String, String)> = variables
@@ -202,10 +202,7 @@ impl Globals {
                 Some(flag) if !value.is_empty() => {
                     GLOBAL_FLAGS[flag].1.check(&value).map_err(|error| {
                         let value = quoted(value.as_bytes());
-                        Failure::new(
-                            ERROR,
-                            format!("invalid value {value} for {variable}: {error}"),
-                        )
+                        Failure::error(format!("invalid value {value} for {variable}: {error}"))
                     })?;
                     given[flag] = Some(value);
                 }
@@ -220,7 +217,7 @@ impl Globals {
         Ok(globals)
     }
 
-    fn refuse_unsupported(&self) -> Result<(), Failure> {
+    fn refuse_unsupported(&self) -> Result {
         for ((name, kind, _), given) in GLOBAL_FLAGS.iter().zip(&self.given) {
             let (Kind::Unsupported { harmless }, Some(value)) = (kind, given) else { continue };
             let same = match number::parse_bool(harmless) {
@@ -228,18 +225,17 @@ impl Globals {
                 Err(_) => value == harmless,
             };
             if !same {
-                return Err(Failure::new(BAD_ARGUMENTS, format!("--{name} is not supported yet")));
+                return Err(Failure::usage(format!("--{name} is not supported yet")));
             }
         }
         Ok(())
     }
 
     /// Refuses empty paths, and a certificate without its key or the reverse, in etcdctl's words.
-    fn check_files(&self) -> Result<(), Failure> {
+    fn check_files(&self) -> Result {
         for (name, _, _) in GLOBAL_FLAGS.iter().filter(|(_, kind, _)| *kind == Kind::File) {
             if self.text(name) == Some("") {
-                let message = format!("empty string is passed to --{name} option");
-                return Err(Failure::new(BAD_ARGUMENTS, message));
+                return Err(Failure::usage(format!("empty string is passed to --{name} option")));
             }
         }
         match (self.text("key"), self.text("cert")) {
@@ -248,7 +244,7 @@ impl Globals {
                 let (key, cert) = (key.unwrap_or_default(), cert.unwrap_or_default());
                 let message =
                     format!("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]");
-                Err(Failure::new(BAD_ARGUMENTS, message))
+                Err(Failure::usage(message))
             }
         }
     }
@@ -384,13 +380,10 @@ fn variable_name(flag: &str) -> String {
 }
 
 fn conflict(variable: &str) -> Failure {
-    Failure::new(
-        ERROR,
-        format!(
-            "conflicting environment variable {variable} is shadowed by corresponding command-line flag \
+    Failure::error(format!(
+        "conflicting environment variable {variable} is shadowed by corresponding command-line flag \
              (either unset environment variable or disable flag)"
-        ),
-    )
+    ))
 }
 
 fn lossy(text: &OsString) -> String {

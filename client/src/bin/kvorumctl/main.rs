@@ -24,8 +24,10 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use commands::cli::{self, Parsed};
-use failure::{ERROR, Failure};
+use failure::Failure;
 use program::Program;
+
+use crate::failure::Result;
 
 fn main() -> ExitCode {
     match start() {
@@ -34,10 +36,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn start() -> Result<(), Failure> {
+fn start() -> Result {
     if Program::of_process() == Program::Etcdutl {
         let arguments = std::env::args_os().skip(1);
-        return program::become_server("etcdutl", arguments).map(|never| match never {});
+        return program::become_server("etcdutl", arguments);
     }
     match cli::parse(std::env::args_os())? {
         Parsed::Print(text) => {
@@ -48,7 +50,7 @@ fn start() -> Result<(), Failure> {
         Parsed::Run(matches) => tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .map_err(|error| Failure::new(ERROR, error.to_string()))?
+            .map_err(Failure::error)?
             .block_on(commands::run(&matches)),
     }
 }

@@ -11,7 +11,7 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::Failure;
 use crate::signals::restore_before_end;
 
 /// Longest password that is read, in bytes. Servers accept 72.
@@ -63,14 +63,14 @@ fn show_input() {
 pub fn ask_new(user: &str) -> std::result::Result<String, Failure> {
     let ask = |prompt: String| {
         let failed = |error| format!("failed to ask password: {error}");
-        ask(&prompt).map_err(|error| Failure::new(BAD_ARGUMENTS, failed(error)))
+        ask(&prompt).map_err(|error| Failure::usage(failed(error)))
     };
     let password = ask(format!("Password of {user}: "))?;
     if password.is_empty() {
-        return Err(Failure::new(BAD_ARGUMENTS, "empty password"));
+        return Err(Failure::usage("empty password"));
     }
     if ask(format!("Type password of {user} again for confirmation: "))? != password {
-        return Err(Failure::new(BAD_ARGUMENTS, "given passwords are different"));
+        return Err(Failure::usage("given passwords are different"));
     }
     Ok(password)
 }

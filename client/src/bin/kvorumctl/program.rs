@@ -1,13 +1,12 @@
 //! The name that the program was called by, and the program `kvorum` beside it, which works on files.
 
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::go::errno;
 
 /// The program that stands beside this one.
@@ -46,10 +45,7 @@ impl Program {
 }
 
 /// Replaces this process by `kvorum`, which then is called `name`. Returns only if that fails.
-pub fn become_server(
-    name: &str,
-    arguments: impl IntoIterator<Item = OsString>,
-) -> Result<Infallible, Failure> {
+pub fn become_server(name: &str, arguments: impl IntoIterator<Item = OsString>) -> Result {
     Err(not_started(&server().arg0(name).args(arguments).exec()))
 }
 
@@ -74,7 +70,7 @@ pub fn not_started(error: &std::io::Error) -> Failure {
         ),
         _ => format!("cannot run the program {}: {}", path.display(), errno::text(error)),
     };
-    Failure::new(ERROR, text)
+    Failure::error(text)
 }
 
 #[cfg(test)]

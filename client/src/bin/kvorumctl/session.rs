@@ -7,7 +7,7 @@ use kvorum_client::{Client, Credentials, Error};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use crate::failure::{BAD_ARGUMENTS, BAD_CONNECTION, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::globals::Globals;
 use crate::output::Printer;
 use crate::{password, paths};
@@ -29,21 +29,20 @@ pub struct Session {
 
 impl Session {
     /// Reads the global flags, creates the client, and signs the user in if there is one.
-    pub async fn open(matches: &ArgMatches) -> Result<Session, Failure> {
+    pub async fn open(matches: &ArgMatches) -> Result<Session> {
         let session = Session::prepare(matches)?;
-        let signed_in = session.client.sign_in().await;
-        signed_in.map_err(|error| Failure::new(BAD_CONNECTION, error.to_string()))?;
+        session.client.sign_in().await.map_err(Failure::connection)?;
         Ok(session)
     }
 
     /// Like [`Session::open`], for a command that disaster recovery needs. If signing in finds no quorum, each member checks
     /// the password itself.
-    pub async fn open_without_quorum(matches: &ArgMatches) -> Result<Session, Failure> {
+    pub async fn open_without_quorum(matches: &ArgMatches) -> Result<Session> {
         let session = Session::prepare(matches)?;
         let Err(error) = session.client.sign_in().await else { return Ok(session) };
         let is_connected = session.client.unreachable_endpoints().len() < session.endpoints.len();
         if !is_connected || !matches!(error.code(), Code::DeadlineExceeded | Code::Unavailable) {
-            return Err(Failure::new(BAD_CONNECTION, error.to_string()));
+            return Err(Failure::connection(error));
         }
         errln!(
             "Warning: cannot sign in ({error}): asking without a quorum, so the answer may lack the latest writes"
@@ -52,7 +51,7 @@ impl Session {
     }
 
     /// Reads the global flags and creates the client, but does not connect.
-    pub fn prepare(matches: &ArgMatches) -> Result<Session, Failure> {
+    pub fn prepare(matches: &ArgMatches) -> Result<Session> {
         let globals = Globals::read(matches, std::env::vars_os())?;
         if globals.debug() {
             for setting in globals.shown() {
@@ -62,8 +61,7 @@ impl Session {
         let printer = Printer::new(globals.write_out(), globals.hex())?;
         let tls = globals.tls();
         if let Some(tls) = &tls {
-            let checked = paths::check_certificates(tls, "--");
-            checked.map_err(|error| Failure::new(BAD_ARGUMENTS, error))?;
+            paths::check_certificates(tls, "--").map_err(Failure::usage)?;
         }
         let config = globals.config(credentials(&globals)?);
         let client = match tls {
@@ -71,8 +69,8 @@ impl Session {
             None => Client::new(config),
         };
         let client = client.map_err(|error| match error {
-            Error::NoEndpoints => Failure::new(BAD_CONNECTION, error.to_string()),
-            _ => Failure::new(BAD_ARGUMENTS, error.to_string()),
+            Error::NoEndpoints => Failure::connection(error),
+            _ => Failure::usage(error),
         })?;
         let client = match globals.token() {
             Some(token) => client.with_token(token)?,
@@ -84,15 +82,14 @@ impl Session {
     }
 
     /// Returns a client for one endpoint, and warns if that cannot be reached.
-    pub fn client_at(&self, endpoint: &str) -> Result<Client, Failure> {
-        let client = self.client.at(endpoint);
-        let client = client.map_err(|error| Failure::new(BAD_ARGUMENTS, error.to_string()))?;
+    pub fn client_at(&self, endpoint: &str) -> Result<Client> {
+        let client = self.client.at(endpoint).map_err(Failure::usage)?;
         drop(tokio::spawn(warn_if_unreachable(client.clone())));
         Ok(client)
     }
 
     /// Returns a client for each of these endpoints, in their order.
-    pub fn clients_at(&self, endpoints: &[String]) -> Result<Vec<Client>, Failure> {
+    pub fn clients_at(&self, endpoints: &[String]) -> Result<Vec<Client>> {
         endpoints.iter().map(|endpoint| self.client_at(endpoint)).collect()
     }
 }
@@ -130,15 +127,13 @@ pub fn advice(error: &str) -> &'static str {
 }
 
 /// Returns user and password. As with etcdctl, one that is empty means that there is no user, and so does a token.
-fn credentials(globals: &Globals) -> Result<Option<Credentials>, Failure> {
+fn credentials(globals: &Globals) -> Result<Option<Credentials>> {
     let Some((user, password)) = globals.user().filter(|_| globals.token().is_none()) else {
         return Ok(None);
     };
     let password = match password {
         Some(password) => password.to_owned(),
-        None => {
-            password::ask("Password: ").map_err(|error| Failure::new(ERROR, error.to_string()))?
-        }
+        None => password::ask("Password: ").map_err(Failure::error)?,
     };
     let is_complete = !user.is_empty() && !password.is_empty();
     Ok(is_complete.then(|| Credentials { user: user.to_owned(), password }))

@@ -19,7 +19,7 @@ use std::thread;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 
 /// True once a command reacts to SIGINT and SIGTERM itself.
 static ARE_CAUGHT: AtomicBool = AtomicBool::new(false);
@@ -37,8 +37,8 @@ pub struct Signals {
 }
 
 impl Signals {
-    pub fn catch() -> Result<Signals, Failure> {
-        let catch = |kind| signal(kind).map_err(|error| Failure::new(ERROR, error.to_string()));
+    pub fn catch() -> Result<Signals> {
+        let catch = |kind| signal(kind).map_err(Failure::error);
         let signals = Signals {
             interrupt: catch(SignalKind::interrupt())?,
             terminate: catch(SignalKind::terminate())?,

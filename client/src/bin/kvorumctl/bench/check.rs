@@ -13,8 +13,8 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use clap::{ArgMatches, Command};
-use kvorum_client::api::etcdserverpb::{CompactionRequest, DeleteRangeRequest, RangeRequest};
-use kvorum_client::{Client, prefix_request};
+use kvorum_client::api::etcdserverpb::{CompactionRequest, RangeRequest};
+use kvorum_client::{Client, prefix_request, txn};
 use tokio::task::LocalSet;
 
 use super::keys::{KeySpace, Values};
@@ -23,7 +23,7 @@ use super::pace::Pace;
 use super::recorder::Recorder;
 use super::work::Work;
 use super::{connect, report, run_phase};
-use crate::failure::{BAD_ARGUMENTS, BAD_FEATURE, ERROR, Failure, INVALID_INPUT};
+use crate::failure::{BAD_FEATURE, ERROR, Failure, INVALID_INPUT, Result};
 use crate::flags::{self, Flags};
 use crate::go::quote::quoted;
 use crate::output::terminal;
@@ -62,9 +62,7 @@ const DATASCALE: [Size; 4] =
 
 pub fn command() -> Command {
     let check = |name: &'static str, about: &'static str, prefix: &'static str, loads| {
-        Command::new(name)
-            .about(about)
-            .arg(flags::arguments())
+        flags::command(name, about)
             .arg(flags::text("load", loads).default_value("s"))
             .arg(flags::text("prefix", "prefix of the keys to write").default_value(prefix))
             .arg(flags::switch("auto-compact", "compact the history after the check"))
@@ -82,16 +80,13 @@ pub fn command() -> Command {
         DATASCALE_PREFIX,
         "keys to put, of 1 KiB: s for 10000, m for 100000, l for 1000000, xl for 3000000",
     );
-    Command::new("check")
-        .about("Checks how much load the cluster bears, or the files of its members")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+    flags::group("check", "Checks how much load the cluster bears, or the files of its members")
         // In etcdctl this letter is enough.
         .subcommands([datascale.alias("d"), perf])
 }
 
 /// Runs the check of this name.
-pub async fn run(name: &str, matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(name: &str, matches: &ArgMatches) -> Result {
     if name == "perf" {
         let check = Check::open(matches, &PERF).await?;
         return LocalSet::new().run_until(check.perf()).await;
@@ -101,7 +96,7 @@ pub async fn run(name: &str, matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Returns the size for a load's name.
-fn size_of(load: &str, sizes: &[Size; 4]) -> Result<Size, Failure> {
+fn size_of(load: &str, sizes: &[Size; 4]) -> Result<Size> {
     let [small, medium, large, largest] = *sizes;
     match load {
         "s" | "small" => Ok(small),
@@ -122,12 +117,12 @@ struct Check {
 }
 
 impl Check {
-    async fn open(matches: &ArgMatches, sizes: &[Size; 4]) -> Result<Check, Failure> {
+    async fn open(matches: &ArgMatches, sizes: &[Size; 4]) -> Result<Check> {
         let size = size_of(matches.text("load"), sizes)?;
         let prefix = matches.text("prefix").to_owned();
         if prefix.is_empty() {
             let text = "--prefix must not be empty: the check deletes all keys with the prefix";
-            return Err(Failure::new(BAD_ARGUMENTS, text));
+            return Err(Failure::usage(text));
         }
         let session = Session::open(matches).await?;
         let request = RangeRequest { limit: 1, ..prefix_request(prefix.clone()) };
@@ -142,7 +137,7 @@ impl Check {
         Ok(Check { session, size, prefix, compacts, defragments })
     }
 
-    async fn perf(self) -> Result<(), Failure> {
+    async fn perf(self) -> Result {
         let pace = || Pace::lasting(PERF_TIME, Some(self.size.puts));
         let (recorder, elapsed) = self.put(pace, 256, 1024).await?;
         self.clean_up().await?;
@@ -153,7 +148,7 @@ impl Check {
         end(&text, has_passed)
     }
 
-    async fn datascale(self) -> Result<(), Failure> {
+    async fn datascale(self) -> Result {
         let before = self.memory("before").await?;
         let Size { clients, puts } = self.size;
         writeln!(
@@ -178,10 +173,10 @@ impl Check {
         pace: impl FnOnce() -> Pace,
         key_bytes: usize,
         value_bytes: usize,
-    ) -> Result<(Recorder, Duration), Failure> {
+    ) -> Result<(Recorder, Duration)> {
         let key_bytes = self.prefix.len() + key_bytes;
         let keys = KeySpace::new(&self.prefix, key_bytes, u64::MAX, false);
-        let keys = keys.map_err(|error| Failure::new(ERROR, error))?;
+        let keys = keys.map_err(Failure::error)?;
         let seed = rand::random();
         let lanes = connect(self.size.clients, &self.session).await?;
         let load = Load {
@@ -192,11 +187,11 @@ impl Check {
         };
         let started = Instant::now();
         let recorder = run_phase(load, pace(), "check", report::Format::Text).await;
-        Ok((recorder.borrow().clone(), started.elapsed()))
+        Ok((recorder, started.elapsed()))
     }
 
     /// Resident memory of the first endpoint's server.
-    async fn memory(&self, time: &str) -> Result<f64, Failure> {
+    async fn memory(&self, time: &str) -> Result<f64> {
         const NAME: &str = "process_resident_memory_bytes";
         let Some(endpoint) = self.session.endpoints.first() else { return Ok(0.0) };
         let page = fetch(&self.session.client, endpoint).await;
@@ -206,15 +201,13 @@ impl Check {
             Err(error) => error,
         };
         writeln!(terminal::standard(), "FAIL: Could not read {NAME} {time} the put operations.")?;
-        Err(Failure::new(ERROR, format!("{endpoint}: {error}")))
+        Err(Failure::error(format!("{endpoint}: {error}")))
     }
 
     /// Removes the keys, and then their history and the space they took, if the flags say so.
-    async fn clean_up(&self) -> Result<(), Failure> {
+    async fn clean_up(&self) -> Result {
         let client: Client = self.session.client.with_timeout(CLEAN_UP_MAX);
-        let RangeRequest { key, range_end, .. } = prefix_request(self.prefix.clone());
-        let all = DeleteRangeRequest { key, range_end, ..Default::default() };
-        let deleted = client.delete_range(all).await?;
+        let deleted = client.delete_range(txn::delete(self.prefix.clone()).prefix().into()).await?;
         let revision = deleted.header.unwrap_or_default().revision;
         if self.compacts {
             writeln!(terminal::standard(), "Compacting with revision {revision}")?;
@@ -233,7 +226,7 @@ impl Check {
     }
 }
 
-fn end(text: &str, has_passed: bool) -> Result<(), Failure> {
+fn end(text: &str, has_passed: bool) -> Result {
     terminal::standard().write_all(text.as_bytes())?;
     if has_passed { Ok(()) } else { Err(Failure::silent(ERROR)) }
 }

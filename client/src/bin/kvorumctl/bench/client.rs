@@ -63,12 +63,9 @@ impl Client {
                 Some(sender)
             }
             Ok(Err(error)) => {
-                self.recorder.borrow_mut().failure(error.to_string());
-                if error.is_broken() {
-                    self.lane.broken(&sender).await;
-                    return None;
-                }
-                Some(sender)
+                let text = self.lane.failed(&sender, &error).await;
+                self.recorder.borrow_mut().failure(text);
+                (!error.is_broken()).then_some(sender)
             }
             Err(_) => {
                 self.recorder.borrow_mut().failure("context deadline exceeded".into());

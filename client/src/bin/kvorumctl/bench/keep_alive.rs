@@ -83,10 +83,8 @@ impl Renewer {
     }
 
     async fn failed(&self, sender: &Sender, error: CallError) {
-        self.client.recorder.borrow_mut().failure(error.to_string());
-        if error.is_broken() {
-            self.client.lane.broken(sender).await;
-        }
+        let text = self.client.lane.failed(sender, &error).await;
+        self.client.recorder.borrow_mut().failure(text);
     }
 }
 
@@ -96,8 +94,7 @@ impl Stream {
         self.requests.send_data(call.frame, false)?;
         let message = self.answers.next().await?;
         let bytes = message.len() as u64;
-        let answer = LeaseKeepAliveResponse::decode(message)
-            .map_err(|error| CallError::Refused(error.to_string()))?;
+        let answer = LeaseKeepAliveResponse::decode(message)?;
         Ok((bytes, answer))
     }
 }

@@ -17,8 +17,6 @@ pub struct Ledger {
     puts: Vec<Put>,
     /// Number of puts that were answered or seen.
     done: u64,
-    /// Number of puts that were answered.
-    answered: u64,
 }
 
 #[derive(Debug)]
@@ -39,7 +37,6 @@ impl Ledger {
     pub fn answered(&mut self, number: PutNumber) {
         if let Some(put) = at(&mut self.puts, number) {
             self.done += u64::from(!put.answered && !put.seen);
-            self.answered += u64::from(!put.answered);
             put.answered = true;
         }
     }

@@ -44,15 +44,13 @@ mod transport;
 mod watch;
 mod work;
 
-use std::io::Write;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use clap::{ArgMatches, Command};
 use tokio::task::LocalSet;
 
-use crate::failure::{BAD_CONNECTION, ERROR, Failure};
-use crate::output::terminal;
+use crate::failure::{Failure, Result};
 use crate::session::Session;
 use load::Load;
 use pace::Pace;
@@ -69,25 +67,21 @@ pub fn command() -> Command {
 }
 
 /// Runs a benchmark of this kind and prints its report.
-pub async fn run(kind: &str, matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(kind: &str, matches: &ArgMatches) -> Result {
     if kind == kubernetes::NAME {
         return kubernetes::run(matches).await;
     }
     let plan = Plan::read(kind, matches)?;
     let session = Session::open(matches).await?;
     let format = report::Format::of(&session.printer)?;
-    let meter = Meter::of(&plan.pids).map_err(|error| Failure::new(ERROR, error))?;
+    let meter = Meter::of(&plan.pids).map_err(Failure::error)?;
     if plan.kind == Kind::Watch {
         return LocalSet::new().run_until(watch::run(&plan, &session, meter, format)).await;
     }
     let report = LocalSet::new().run_until(measure(&plan, &session, meter, format)).await?;
-    let text = match format {
-        report::Format::Text => report.text(),
-        report::Format::Json => report.json() + "\n",
-    };
-    terminal::standard().write_all(text.as_bytes())?;
+    format.print(&report.text(), &report.json())?;
     if report.succeeded() == 0 {
-        return Err(Failure::new(ERROR, "no operation succeeded"));
+        return Err(Failure::error("no operation succeeded"));
     }
     Ok(())
 }
@@ -98,11 +92,11 @@ async fn measure(
     session: &Session,
     mut meter: Meter,
     format: report::Format,
-) -> Result<Report, Failure> {
+) -> Result<Report> {
     let lanes = connect(plan.connections, session).await?;
     let timeout = session.client.config().request_timeout;
     if plan.fill {
-        fill(plan, timeout, &lanes, format).await?;
+        prepare(plan.filling(), "fill", plan, timeout, &lanes, format).await?;
     }
     if plan.kind == Kind::KeepAlive {
         prepare(plan.granting(), "grant", plan, timeout, &lanes, format).await?;
@@ -112,12 +106,11 @@ async fn measure(
     if !plan.warm_up.is_zero() {
         run_phase(load(), Pace::lasting(plan.warm_up, plan.rate), "warm up", format).await;
     }
-    meter.start().map_err(|error| Failure::new(ERROR, error))?;
+    meter.start().map_err(Failure::error)?;
     let started = Instant::now();
     let recorder = run_phase(load(), Pace::of(plan), plan.kind.name(), format).await;
     let elapsed = started.elapsed();
     let usage = meter.stop();
-    let recorder = Rc::into_inner(recorder).expect("every client has ended").into_inner();
     Ok(Report {
         plan: plan.clone(),
         endpoints: session.endpoints.clone(),
@@ -125,16 +118,6 @@ async fn measure(
         recorder,
         usage,
     })
-}
-
-/// Writes every key once.
-async fn fill(
-    plan: &Plan,
-    timeout: Duration,
-    lanes: &[Rc<Lane>],
-    format: report::Format,
-) -> Result<(), Failure> {
-    prepare(plan.filling(), "fill", plan, timeout, lanes, format).await
 }
 
 /// Runs a fixed amount of work that must be complete before the measurement.
@@ -145,21 +128,21 @@ async fn prepare(
     timeout: Duration,
     lanes: &[Rc<Lane>],
     format: report::Format,
-) -> Result<(), Failure> {
+) -> Result {
     let load = Load { work, clients: plan.clients, timeout, lanes };
     let recorder = run_phase(load, Pace::counting(operations), name, format).await;
-    match recorder.borrow().any_error() {
-        Some(error) => Err(Failure::new(ERROR, format!("{name} before the run failed: {error}"))),
+    match recorder.any_error() {
+        Some(error) => Err(Failure::error(format!("{name} before the run failed: {error}"))),
         None => Ok(()),
     }
 }
 
-async fn connect(connections: usize, session: &Session) -> Result<Vec<Rc<Lane>>, Failure> {
-    let bad = |error: String| Failure::new(BAD_CONNECTION, error);
+async fn connect(connections: usize, session: &Session) -> Result<Vec<Rc<Lane>>> {
     let mut lanes = Vec::new();
     for index in 0..connections {
-        let lane = Lane::new(&session.client, &session.endpoints, index).map_err(bad)?;
-        lane.sender().await.map_err(bad)?;
+        let lane =
+            Lane::new(&session.client, &session.endpoints, index).map_err(Failure::connection)?;
+        lane.sender().await.map_err(Failure::connection)?;
         lanes.push(Rc::new(lane));
     }
     Ok(lanes)
@@ -171,7 +154,7 @@ async fn run_phase(
     pace: Pace,
     name: &'static str,
     format: report::Format,
-) -> Rc<std::cell::RefCell<Recorder>> {
+) -> Recorder {
     let recorder = Rc::new(std::cell::RefCell::new(Recorder::new()));
     let pace = Rc::new(pace);
     let bar = report::progress(name, &pace, format);
@@ -187,5 +170,5 @@ async fn run_phase(
     ticker.abort();
     let _ = ticker.await;
     bar.finish_and_clear();
-    recorder
+    Rc::into_inner(recorder).expect("every client has ended").into_inner()
 }

@@ -7,7 +7,7 @@ use clap::{Arg, ArgMatches, Command};
 use super::keys::{KeySpace, Values};
 use super::ledger::MARK_BYTES;
 use super::work::{ListOptions, Work};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 
 const CLIENTS: u64 = 1;
@@ -146,28 +146,22 @@ pub struct WatchPlan {
 
 /// The command `bench` and its subcommands for a single kind of request.
 pub fn command() -> Command {
-    let consistency = || {
-        flags::text(
-            "consistency",
-            "l for linearizable, s for serializable, which is faster and may be stale [default: l]",
-        )
-    };
     let kinds = [
         Command::new("put").about("Writes keys"),
         Command::new("txn")
             .about("Writes keys in transactions, each with one comparison")
             .arg(flags::integer("txn-ops", "keys written in a transaction [default: 1]")),
-        Command::new("range").about("Reads single keys").arg(consistency()),
+        Command::new("range").about("Reads single keys").arg(flags::consistency()),
         Command::new("list")
             .about("Reads the whole key space at once")
-            .arg(consistency())
+            .arg(flags::consistency())
             .arg(flags::integer("limit", "limit of keys, 0 for no limit [default: 0]"))
             .arg(flags::switch("keys-only", "return keys without their values"))
             .arg(flags::switch("count-only", "return only the number of keys"))
             .arg(flags::switch("stream", "stream the answer in parts (servers from 3.7)")),
         Command::new("mixed")
             .about("Reads and writes single keys")
-            .arg(consistency())
+            .arg(flags::consistency())
             .arg(flags::integer("read-percent", "percentage of reads [default: 50]")),
         Command::new("watch")
             .about("Writes keys, and measures how fast and how reliably watchers get the events")
@@ -189,10 +183,7 @@ pub fn command() -> Command {
             .arg(flags::integer("leases", "with --keep-alive: leases to renew [default: 10000]"))
             .arg(flags::integer("keys", "with --keep-alive: keys put for each of these leases [default: 0]")),
     ];
-    Command::new("bench")
-        .about("Measures latency, throughput and resource usage of servers")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+    flags::group("bench", "Measures latency, throughput and resource usage of servers")
         .subcommands(kinds.map(|kind| kind.args(common_flags())))
 }
 
@@ -223,7 +214,7 @@ fn common_flags() -> [Arg; 14] {
 
 impl Plan {
     /// Reads the flags of the subcommand called `kind`.
-    pub fn read(kind: &str, matches: &ArgMatches) -> Result<Plan, Failure> {
+    pub fn read(kind: &str, matches: &ArgMatches) -> Result<Plan> {
         let given = Given { matches };
         let kind = match Kind::of(kind) {
             Kind::Grant if given.is_on("keep-alive") => Kind::KeepAlive,
@@ -232,11 +223,11 @@ impl Plan {
         let clients = given.positive("clients", CLIENTS)?.min(CLIENTS_MAX);
         let read_percent = given.number("read-percent", READ_PERCENT)?;
         if read_percent > 100 {
-            return Err(bad("--read-percent must not be above 100".into()));
+            return Err(Failure::usage("--read-percent must not be above 100"));
         }
         let value_bytes = size("val-size", given.number("val-size", VALUE_BYTES)?)?;
         if kind == Kind::Watch && value_bytes < MARK_BYTES {
-            return Err(bad(format!("--val-size must be at least {MARK_BYTES}")));
+            return Err(Failure::usage(format!("--val-size must be at least {MARK_BYTES}")));
         }
         Ok(Plan {
             kind,
@@ -332,19 +323,19 @@ impl Given<'_> {
         if self.has(name) { self.matches.integer(name) } else { None }
     }
 
-    fn number(&self, name: &str, default: u64) -> Result<u64, Failure> {
+    fn number(&self, name: &str, default: u64) -> Result<u64> {
         let Some(number) = self.integer(name) else { return Ok(default) };
-        u64::try_from(number).map_err(|_| bad(format!("--{name} must not be negative")))
+        u64::try_from(number).map_err(|_| Failure::usage(format!("--{name} must not be negative")))
     }
 
-    fn positive(&self, name: &str, default: u64) -> Result<u64, Failure> {
+    fn positive(&self, name: &str, default: u64) -> Result<u64> {
         match self.number(name, default)? {
-            0 => Err(bad(format!("--{name} must be at least 1"))),
+            0 => Err(Failure::usage(format!("--{name} must be at least 1"))),
             number => Ok(number),
         }
     }
 
-    fn watch(&self) -> Result<WatchPlan, Failure> {
+    fn watch(&self) -> Result<WatchPlan> {
         let watchers = self.number("watchers", WATCHERS)?.min(CLIENTS_MAX);
         let idle_watchers = self.number("idle-watchers", 0)?.min(CLIENTS_MAX);
         let all = (watchers + idle_watchers).max(1);
@@ -360,10 +351,10 @@ impl Given<'_> {
         })
     }
 
-    fn leases(&self) -> Result<LeasePlan, Failure> {
+    fn leases(&self) -> Result<LeasePlan> {
         let ttl = self.positive("ttl", LEASE_TTL)?;
         Ok(LeasePlan {
-            ttl: i64::try_from(ttl).map_err(|_| bad("--ttl is too large".into()))?,
+            ttl: i64::try_from(ttl).map_err(|_| Failure::usage("--ttl is too large"))?,
             count: self.positive("leases", LEASES)?.min(CLIENTS_MAX),
             keys_each: self.number("keys", 0)?.min(CLIENTS_MAX),
             first_id: i64::from(rand::random::<u32>() >> 1) << 32,
@@ -379,29 +370,28 @@ impl Given<'_> {
         Some(self.text("put-prefix")).filter(|text| !text.is_empty()).unwrap_or(self.prefix())
     }
 
-    fn keys(&self) -> Result<KeySpace, Failure> {
+    fn keys(&self) -> Result<KeySpace> {
         let prefix = self.put_prefix();
         let key_bytes = size("key-size", self.number("key-size", KEY_BYTES)?)?;
         let count = self.positive("key-space-size", KEY_COUNT)?;
-        KeySpace::new(prefix, key_bytes, count, self.is_on("sequential-keys")).map_err(bad)
+        KeySpace::new(prefix, key_bytes, count, self.is_on("sequential-keys"))
+            .map_err(Failure::usage)
     }
 }
 
 /// Reads process ids, separated by commas.
-pub fn pids(text: &str) -> Result<Vec<u32>, Failure> {
+pub fn pids(text: &str) -> Result<Vec<u32>> {
     text.split(',')
         .map(str::trim)
         .filter(|pid| !pid.is_empty())
-        .map(|pid| pid.parse().map_err(|_| bad(format!("--pids: {pid:?} is not a process id"))))
+        .map(|pid| {
+            pid.parse().map_err(|_| Failure::usage(format!("--pids: {pid:?} is not a process id")))
+        })
         .collect()
 }
 
-fn size(name: &str, number: u64) -> Result<usize, Failure> {
-    usize::try_from(number).map_err(|_| bad(format!("--{name} is too large")))
-}
-
-fn bad(message: String) -> Failure {
-    Failure::new(BAD_ARGUMENTS, message)
+fn size(name: &str, number: u64) -> Result<usize> {
+    usize::try_from(number).map_err(|_| Failure::usage(format!("--{name} is too large")))
 }
 
 #[cfg(test)]

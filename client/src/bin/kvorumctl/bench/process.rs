@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::go::json::Object;
 use crate::go::size;
 
 /// Clock ticks per second in `/proc/PID/stat`. The kernel converts its own units to these, which are 100 per second on
@@ -86,6 +87,27 @@ impl Usage {
             format!("\n{:9}pid {}: {cpu}, {resident}", "", server.pid)
         };
         self.servers.iter().map(line).collect()
+    }
+
+    /// The usage of all servers and of each, if any was measured. `cost` gives the fields for a processor time.
+    pub fn servers_json(
+        &self,
+        resident_bytes_before: Option<u64>,
+        cost: impl Fn(Duration) -> Object,
+    ) -> Option<Object> {
+        let processes = self.servers.iter().map(|server| {
+            cost(server.cpu.unwrap_or_default())
+                .always("pid", server.pid)
+                .always("ended", server.cpu.is_none())
+                .always("resident_bytes", server.resident_bytes)
+                .always("resident_bytes_max", server.resident_bytes_max)
+                .finish()
+        });
+        let all = cost(self.server_cpu())
+            .always("resident_bytes", self.server_resident_bytes())
+            .optional("resident_bytes_before", resident_bytes_before)
+            .list("processes", processes);
+        (!self.servers.is_empty()).then_some(all)
     }
 
     /// Processor time of all measured processes.

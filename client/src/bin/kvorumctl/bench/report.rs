@@ -1,7 +1,7 @@
 //! Report of a benchmark run.
 
 use std::fmt::Write;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write as _};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -10,10 +10,10 @@ use super::pace::Pace;
 use super::plan::{Kind, Plan};
 use super::process::Usage;
 use super::recorder::{Latency, Recorder};
-use crate::failure::{BAD_FEATURE, Failure};
-use crate::go::json::{Object, array, string};
+use crate::failure::{BAD_FEATURE, Failure, Result};
+use crate::go::json::{Object, string};
 use crate::go::{duration, size};
-use crate::output::Printer;
+use crate::output::{Printer, terminal};
 
 /// Output format of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Format {
 
 impl Format {
     /// Returns the format chosen by --write-out.
-    pub fn of(printer: &Printer) -> Result<Format, Failure> {
+    pub fn of(printer: &Printer) -> Result<Format> {
         if printer.is_json() {
             return Ok(Format::Json);
         }
@@ -34,6 +34,14 @@ impl Format {
             return Ok(Format::Text);
         }
         Err(Failure::new(BAD_FEATURE, "bench writes simple or json only"))
+    }
+
+    /// Prints the form of a report that this format asks for.
+    pub fn print(self, text: &str, json: &str) -> std::io::Result<()> {
+        match self {
+            Format::Text => write!(terminal::standard(), "{text}"),
+            Format::Json => writeln!(terminal::standard(), "{json}"),
+        }
     }
 }
 
@@ -136,81 +144,63 @@ impl Report {
     /// Formats the report as one JSON object.
     pub fn json(&self) -> String {
         let (plan, recorder) = (&self.plan, &self.recorder);
-        let by_method =
-            recorder.latency_by_method().fold(Object::new(), |object, (name, latency)| {
-                object.object(name, Some(latency_json(latency)))
-            });
-        let errors = recorder
-            .errors()
-            .iter()
-            .fold(Object::new(), |object, (error, count)| object.number(error, *count));
+
         Object::new()
             .text("work", plan.kind.name())
             .list("endpoints", self.endpoints.iter().map(|endpoint| string(endpoint)))
-            .always("clients", &plan.clients.to_string())
-            .always("connections", &plan.connections.to_string())
-            .always("key_bytes", &plan.keys.key_bytes().to_string())
-            .always("value_bytes", &plan.value_bytes.to_string())
-            .always("key_count", &plan.keys.count().to_string())
+            .always("clients", plan.clients)
+            .always("connections", plan.connections)
+            .always("key_bytes", plan.keys.key_bytes())
+            .always("value_bytes", plan.value_bytes)
+            .always("key_count", plan.keys.count())
             .object("leases", self.leases_json())
-            .always("seconds", &format!("{:.6}", self.elapsed.as_secs_f64()))
-            .always("operations", &self.succeeded().to_string())
-            .always("rate", &format!("{:.1}", self.rate()))
+            .always("seconds", format!("{:.6}", self.elapsed.as_secs_f64()))
+            .always("operations", self.succeeded())
+            .always("rate", format!("{:.1}", self.rate()))
             .object("latency_us", Some(latency_json(recorder.latency())))
-            .object("latency_us_by_operation", Some(by_method))
+            .object("latency_us_by_operation", Some(latencies_json(recorder)))
             .always(
                 "longest_pause_ms",
-                &format!("{:.3}", recorder.longest_pause().as_secs_f64() * 1e3),
+                format!("{:.3}", recorder.longest_pause().as_secs_f64() * 1e3),
             )
-            .always("bytes_received", &recorder.bytes_received().to_string())
-            .always("error_count", &recorder.failed().to_string())
-            .object("errors", Some(errors))
+            .always("bytes_received", recorder.bytes_received())
+            .always("error_count", recorder.failed())
+            .object("errors", Some(errors_json(recorder.errors())))
             .object("client", Some(cpu_json(self.micros_each(self.usage.own), self.usage.own)))
-            .object("servers", self.servers_json())
+            .object(
+                "servers",
+                self.usage.servers_json(None, |cpu| cpu_json(self.micros_each(cpu), cpu)),
+            )
             .finish()
     }
 
     fn leases_json(&self) -> Option<Object> {
         let Plan { kind, leases, .. } = &self.plan;
-        let ttl = || Object::new().always("ttl", &leases.ttl.to_string());
+        let ttl = || Object::new().always("ttl", leases.ttl);
         match kind {
             Kind::Grant => Some(ttl()),
-            Kind::KeepAlive => Some(
-                ttl()
-                    .always("count", &leases.count.to_string())
-                    .always("keys_each", &leases.keys_each.to_string()),
-            ),
+            Kind::KeepAlive => {
+                Some(ttl().always("count", leases.count).always("keys_each", leases.keys_each))
+            }
             _ => None,
         }
     }
-
-    fn servers_json(&self) -> Option<Object> {
-        let usage = &self.usage;
-        if usage.servers.is_empty() {
-            return None;
-        }
-        let processes = usage.servers.iter().map(|server| {
-            let cpu = server.cpu.unwrap_or_default();
-            cpu_json(self.micros_each(cpu), cpu)
-                .always("pid", &server.pid.to_string())
-                .always("ended", &server.cpu.is_none().to_string())
-                .always("resident_bytes", &server.resident_bytes.to_string())
-                .always("resident_bytes_max", &server.resident_bytes_max.to_string())
-                .finish()
-        });
-        let total = usage.server_cpu();
-        Some(
-            cpu_json(self.micros_each(total), total)
-                .always("resident_bytes", &usage.server_resident_bytes().to_string())
-                .always("processes", &array(processes)),
-        )
-    }
 }
 
-fn cpu_json(micros_each: f64, cpu: Duration) -> Object {
+pub(super) fn cpu_json(micros_each: f64, cpu: Duration) -> Object {
     Object::new()
-        .always("cpu_us_per_operation", &format!("{micros_each:.2}"))
-        .always("cpu_seconds", &format!("{:.2}", cpu.as_secs_f64()))
+        .always("cpu_us_per_operation", format!("{micros_each:.2}"))
+        .always("cpu_seconds", format!("{:.2}", cpu.as_secs_f64()))
+}
+
+pub(super) fn errors_json<'a>(errors: impl IntoIterator<Item = (&'a String, &'a u64)>) -> Object {
+    errors.into_iter().fold(Object::new(), |object, (error, count)| object.number(error, *count))
+}
+
+pub(super) fn latencies_json(recorder: &Recorder) -> Object {
+    let methods = recorder.latency_by_method();
+    methods
+        .fold(Object::new(), |all, (name, latency)| all.object(name, Some(latency_json(latency))))
 }
 
 pub(super) fn latency_text(latency: Latency) -> String {
@@ -228,12 +218,12 @@ pub(super) fn latency_text(latency: Latency) -> String {
 pub(super) fn latency_json(latency: Latency) -> Object {
     let micros = |duration: Duration| format!("{:.1}", duration.as_secs_f64() * 1e6);
     Object::new()
-        .always("mean", &micros(latency.mean))
-        .always("p50", &micros(latency.p50))
-        .always("p90", &micros(latency.p90))
-        .always("p99", &micros(latency.p99))
-        .always("p99.9", &micros(latency.p99_9))
-        .always("max", &micros(latency.max))
+        .always("mean", micros(latency.mean))
+        .always("p50", micros(latency.p50))
+        .always("p90", micros(latency.p90))
+        .always("p99", micros(latency.p99))
+        .always("p99.9", micros(latency.p99_9))
+        .always("max", micros(latency.max))
 }
 
 pub(super) fn millis(duration: Duration) -> String {

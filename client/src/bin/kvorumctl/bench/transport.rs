@@ -101,12 +101,15 @@ impl Lane {
         Ok(Sender { sender, generation: state.generation, target })
     }
 
-    /// Drops the connection that `sender` belongs to.
-    pub async fn broken(&self, sender: &Sender) {
-        let mut state = self.state.lock().await;
-        if state.generation == sender.generation {
-            state.sender = None;
+    /// Drops the connection of `sender` if the error has broken it, and it was not replaced yet. Returns the error's text.
+    pub async fn failed(&self, sender: &Sender, error: &CallError) -> String {
+        if error.is_broken() {
+            let mut state = self.state.lock().await;
+            if state.generation == sender.generation {
+                state.sender = None;
+            }
         }
+        error.to_string()
     }
 
     /// Sends a request and reads the whole answer. Returns its size in bytes.
@@ -131,9 +134,7 @@ impl Lane {
         call: Call,
         mut take: impl FnMut(Bytes),
     ) -> Result<(), CallError> {
-        poll_fn(|cx| sender.sender.poll_ready(cx)).await?;
-        let request = self.request(sender.target, call.method);
-        let (answer, mut body) = sender.sender.send_request(request, false)?;
+        let (mut body, answer) = self.open(sender, call.method).await?;
         body.send_data(call.frame, true)?;
         let (head, mut body) = answer.await?.into_parts();
         while let Some(chunk) = body.data().await {
@@ -242,33 +243,23 @@ where
 }
 
 /// The reason why a call failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The server answered with an error.
+    #[error("{0}")]
     Refused(String),
     /// The connection broke.
-    Broken(h2::Error),
-}
-
-impl From<h2::Error> for CallError {
-    fn from(error: h2::Error) -> CallError {
-        CallError::Broken(error)
-    }
+    #[error("connection: {0}")]
+    Broken(#[from] h2::Error),
+    /// The answer cannot be decoded.
+    #[error(transparent)]
+    Malformed(#[from] prost::DecodeError),
 }
 
 impl CallError {
     /// True if the connection cannot be used any more.
     pub fn is_broken(&self) -> bool {
         matches!(self, CallError::Broken(_))
-    }
-}
-
-impl std::fmt::Display for CallError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            CallError::Refused(text) => f.write_str(text),
-            CallError::Broken(error) => write!(f, "connection: {error}"),
-        }
     }
 }
 

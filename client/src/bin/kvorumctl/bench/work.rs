@@ -6,12 +6,10 @@ use std::time::Instant;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_client::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use kvorum_client::api::etcdserverpb::request_op::Request;
 use kvorum_client::api::etcdserverpb::{
-    Compare, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, RequestOp,
-    TxnRequest,
+    Compare, LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest, RangeRequest, TxnRequest,
 };
-use kvorum_client::prefix_end;
+use kvorum_client::{prefix_end, txn};
 use prost::Message;
 
 use super::keys::{Chooser, KeySpace, Values};
@@ -225,12 +223,9 @@ impl Work {
                 Call::new(Method::Grant, &LeaseGrantRequest { ttl: *ttl, id })
             }
             Work::Attach { prefix, values, first_id, keys_each, sent } => {
-                let request = PutRequest {
-                    key: format!("{prefix}{sent:010}").into(),
-                    value: values.next(),
-                    lease: nth(*first_id, *sent / (*keys_each).max(1)),
-                    ..Default::default()
-                };
+                let lease = nth(*first_id, *sent / (*keys_each).max(1));
+                let put = txn::put(format!("{prefix}{sent:010}"), values.next());
+                let request = PutRequest::from(put.lease(lease));
                 *sent += 1;
                 Call::new(Method::Put, &request)
             }
@@ -275,10 +270,7 @@ fn txn(keys: &mut Chooser, values: &mut Values, operations: usize) -> Call {
         target_union: Some(TargetUnion::Version(-1)),
         ..Default::default()
     };
-    let puts = chosen.into_iter().map(|key| {
-        let put = PutRequest { key, value: values.next(), ..Default::default() };
-        RequestOp { request: Some(Request::RequestPut(put)) }
-    });
+    let puts = chosen.into_iter().map(|key| txn::put(key, values.next()).into());
     let request =
         TxnRequest { compare: vec![compare], success: puts.collect(), failure: Vec::new() };
     Call::new(Method::Txn, &request)

@@ -3,30 +3,26 @@
 use clap::{ArgMatches, Command};
 
 use super::{help, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    let disarm = Command::new("disarm").about("Disarms all alarms").arg(flags::arguments());
-    let list = Command::new("list").about("Lists all alarms").arg(flags::arguments());
-    Command::new("alarm")
-        .about("Lists and disarms alarms")
+    let disarm = flags::command("disarm", "Disarms all alarms");
+    let list = flags::command("list", "Lists all alarms");
+    flags::group("alarm", "Lists and disarms alarms")
         .long_about(
             "Lists or disarms the alarms of the cluster.\n\n\
              NOSPACE: a member has reached its quota, so no new data is accepted. Delete keys, compact, and disarm it.\n\
              CORRUPT: a member has other data than the rest, so no write is accepted. Replace that member, and disarm it.",
         )
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
         .subcommands([disarm, list])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let Some((name, matches)) = matches.subcommand() else { return help(&["alarm"]) };
     if !matches.arguments().is_empty() {
-        let text = format!("alarm {name} command accepts no arguments");
-        return Err(Failure::new(BAD_ARGUMENTS, text));
+        return Err(Failure::usage(format!("alarm {name} command accepts no arguments")));
     }
     let session = Session::open(matches).await?;
     let answer = match name {

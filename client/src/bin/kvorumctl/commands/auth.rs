@@ -6,7 +6,7 @@ use clap::{ArgMatches, Command};
 use kvorum_client::{Client, Error, EtcdError};
 
 use super::{help, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
@@ -14,35 +14,25 @@ use crate::session::Session;
 const ROOT: &str = "root";
 
 pub fn command() -> Command {
-    let enable = Command::new("enable")
-        .about("Enables authentication")
+    let enable = flags::command("enable", "Enables authentication")
         .long_about(
             "Enables authentication: from now on servers answer only users, within their permissions.\n\n\
              Add the user root first. It gets the role root, if it does not have it.",
-        )
-        .arg(flags::arguments());
-    let disable = Command::new("disable")
-        .about("Disables authentication")
-        .long_about("Disables authentication: servers answer everybody. Users and roles are kept.")
-        .arg(flags::arguments());
-    let status = Command::new("status")
-        .about("Returns authentication status")
+        );
+    let disable = flags::command("disable", "Disables authentication")
+        .long_about("Disables authentication: servers answer everybody. Users and roles are kept.");
+    let status = flags::command("status", "Returns authentication status")
         .long_about(
             "Prints whether authentication is enabled, and the revision of users, roles and permissions.",
-        )
-        .arg(flags::arguments());
-    Command::new("auth")
-        .about("Enables or disables authentication")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+        );
+    flags::group("auth", "Enables or disables authentication")
         .subcommands([disable, enable, status])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let Some((name, matches)) = matches.subcommand() else { return help(&["auth"]) };
     if !matches.arguments().is_empty() {
-        let text = format!("auth {name} command does not accept any arguments");
-        return Err(Failure::new(BAD_ARGUMENTS, text));
+        return Err(Failure::usage(format!("auth {name} command does not accept any arguments")));
     }
     let session = Session::open(matches).await?;
     match name {

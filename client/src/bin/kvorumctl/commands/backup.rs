@@ -7,7 +7,7 @@ use kvorum_client::Error;
 use tonic::Code;
 
 use super::{help, output};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{ERROR, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
@@ -15,32 +15,25 @@ use crate::session::Session;
 const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub fn command() -> Command {
-    let status = Command::new("status")
-        .about("Shows what can be restored from the backup location")
+    let status = flags::command("status", "Shows what can be restored from the backup location")
         .long_about(
             "Shows the location, the member that uploads, the states that can be restored, and the last error.\n\n\
              Exits with 1 if nothing can be restored, or if the uploads are five minutes late.",
-        )
-        .arg(flags::arguments());
-    let now = Command::new("now")
-        .about("Uploads a full backup, and waits until it is verified")
+        );
+    let now = flags::command("now", "Uploads a full backup, and waits until it is verified")
         .long_about(
             "Has the leader upload a full backup and read it back. The backup has every write that was acknowledged \
              before.\n\n\
              There is no time limit unless --command-timeout sets one.",
-        )
-        .arg(flags::arguments());
-    Command::new("backup")
-        .about("Shows and makes the backups of a cluster with --backup-url")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+        );
+    flags::group("backup", "Shows and makes the backups of a cluster with --backup-url")
         .subcommands([status, now])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some((name, matches)) if !matches.arguments().is_empty() => {
-            Err(Failure::new(BAD_ARGUMENTS, format!("backup {name} takes no arguments")))
+            Err(Failure::usage(format!("backup {name} takes no arguments")))
         }
         Some(("now", matches)) => now(matches).await,
         Some((_, matches)) => status(matches).await,
@@ -48,7 +41,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn status(matches: &ArgMatches) -> Result<(), Failure> {
+async fn status(matches: &ArgMatches) -> Result {
     let session = Session::open(matches).await?;
     let answer = session.client.backup_status().await.map_err(explained)?;
     session.printer.backup_status(&mut output(), &answer)?;
@@ -59,7 +52,7 @@ async fn status(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn now(matches: &ArgMatches) -> Result<(), Failure> {
+async fn now(matches: &ArgMatches) -> Result {
     let session = Session::open(matches).await?;
     // This call has the usual time limit, so a cluster that cannot be reached is not waited for all day.
     session.client.status().await?;
@@ -71,7 +64,7 @@ async fn now(matches: &ArgMatches) -> Result<(), Failure> {
 fn explained(error: Error) -> Failure {
     match error {
         Error::Status(status) if status.code() == Code::Unimplemented => {
-            Failure::new(ERROR, "the server is an etcd, or a kvorum of 0.3.0 or older")
+            Failure::error("the server is an etcd, or a kvorum of 0.3.0 or older")
         }
         other => other.into(),
     }

@@ -12,29 +12,28 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::{endpoint, output, snapshot};
-use crate::failure::{BAD_FEATURE, ERROR, Failure};
+use crate::failure::{BAD_FEATURE, ERROR, Failure, Result};
 use crate::flags;
 use crate::go::json::Object;
 use crate::go::quote::quoted;
 use crate::go::size;
+use crate::output::grid::counted;
 use crate::session::Session;
 
 /// Interval of requests for a member's progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 pub fn command() -> Command {
-    Command::new("disk")
-        .about("Verifies the files of the members with given endpoints, and mends damaged records")
+    flags::command("disk", "Verifies the files of the members with given endpoints, and mends damaged records")
         .long_about(
             "Has each member read all its keys and history from the disk, one member after the other. A member serves \
              its clients meanwhile, and fetches damaged records from its peers.\n\n\
              Exits with 0 only if all members were checked and no damaged record is left.",
         )
-        .arg(flags::arguments())
-        .arg(flags::switch("cluster", "use all endpoints from the cluster member list"))
+        .arg(flags::cluster())
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let session = Session::open(matches).await?;
     let is_json = session.printer.is_json();
     if !is_json && !session.printer.is_simple() {
@@ -79,7 +78,7 @@ fn explained(error: Error) -> String {
 /// One member's result as a JSON object.
 fn json(endpoint: &str, checked: &Result<CheckDiskResponse, String>) -> String {
     let has_passed = checked.as_ref().is_ok_and(|report| report.unmended_count == 0);
-    let object = Object::new().text("endpoint", endpoint).always("passed", &has_passed.to_string());
+    let object = Object::new().text("endpoint", endpoint).always("passed", has_passed);
     let unmended = |record: &UnmendedRecord| {
         let object = Object::new().bytes("key", &record.key).number("revision", record.revision);
         object.flag("is_lost", record.is_lost).finish()
@@ -134,10 +133,6 @@ fn unmended_line(record: &UnmendedRecord) -> String {
         false => "a member that may have a copy does not answer",
     };
     format!("key {key} at revision {}: {state}", record.revision)
-}
-
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

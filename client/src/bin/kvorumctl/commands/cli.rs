@@ -8,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command};
 
 use super::page::{self, with_pages};
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::globals;
 use crate::go::quote::quoted;
 use crate::order::names_first;
@@ -35,7 +35,7 @@ pub enum Parsed {
 }
 
 /// Reads the command line.
-pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Failure> {
+pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed> {
     let command = command();
     let arguments = names_first(&command, arguments.into_iter().collect());
     match with_pages(command).try_get_matches_from(arguments) {
@@ -43,7 +43,7 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Fa
         Err(error) if !error.use_stderr() => {
             Ok(Parsed::Print(page::finished(&error.render().to_string())))
         }
-        Err(error) => Err(Failure::new(ERROR, explain(&error, Program::of_process().name()))),
+        Err(error) => Err(Failure::error(explain(&error, Program::of_process().name()))),
     }
 }
 

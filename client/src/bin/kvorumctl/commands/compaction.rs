@@ -6,20 +6,21 @@ use clap::{ArgMatches, Command};
 use kvorum_client::api::etcdserverpb::CompactionRequest;
 
 use super::output;
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::number::{Base, parse_int};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("compaction")
-        .about("Compacts the event history: revisions before the given one can no longer be read")
-        .override_usage("kvorumctl compaction [OPTIONS] <revision>")
-        .arg(flags::arguments())
-        .arg(flags::switch("physical", "wait until the old revisions are gone from the store"))
+    flags::command(
+        "compaction",
+        "Compacts the event history: revisions before the given one can no longer be read",
+    )
+    .override_usage("kvorumctl compaction [OPTIONS] <revision>")
+    .arg(flags::switch("physical", "wait until the old revisions are gone from the store"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let request = request(matches)?;
     let revision = request.revision;
     let session = Session::open(matches).await?;
@@ -28,13 +29,9 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn request(matches: &ArgMatches) -> Result<CompactionRequest, Failure> {
-    let arguments = matches.arguments();
-    let [revision] = arguments.as_slice() else {
-        return Err(Failure::new(BAD_ARGUMENTS, "compaction command needs 1 argument"));
-    };
-    let revision = parse_int(&revision.to_string_lossy(), Base::Decimal)
-        .map_err(|error| Failure::new(ERROR, error))?;
+fn request(matches: &ArgMatches) -> Result<CompactionRequest> {
+    let revision = matches.only_text("compaction command needs 1 argument")?;
+    let revision = parse_int(&revision, Base::Decimal).map_err(Failure::error)?;
     Ok(CompactionRequest { revision, physical: matches.is_on("physical") })
 }
 

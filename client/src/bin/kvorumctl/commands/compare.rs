@@ -4,29 +4,27 @@ use clap::{ArgMatches, Command};
 use kvorum_client::admin::{CompareResponse, MemberData};
 
 use super::output;
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags;
 use crate::output::heap::{Row, Value};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("compare")
-        .about("Compares the data of all members, and raises an alarm if it differs")
+    flags::command("compare", "Compares the data of all members, and raises an alarm if it differs")
         .long_about(
             "Compares the data of all members at the newest revision. Members that differ from most others get the \
              alarm CORRUPT. Exits with 0 only if all members answered and hold the same data.",
         )
-        .arg(flags::arguments())
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let session = Session::open(matches).await?;
     let answer = session.client.compare_members().await?;
     session.printer.heap(&mut output(), &rows(&answer), &answer)?;
     judge(&answer.members)
 }
 
-fn judge(members: &[MemberData]) -> Result<(), Failure> {
+fn judge(members: &[MemberData]) -> Result {
     let text = if members.iter().any(|member| member.is_corrupt) {
         "members hold different data"
     } else if members.iter().any(|member| member.is_missing) {
@@ -34,7 +32,7 @@ fn judge(members: &[MemberData]) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::new(ERROR, text))
+    Err(Failure::error(text))
 }
 
 /// Returns a row with the revision, and one for each member with its own rows.

@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use clap_complete::{Shell, generate};
 
 use super::{cli, output};
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::program::Program;
 
 pub fn command() -> Command {
@@ -19,7 +19,7 @@ pub fn command() -> Command {
         .arg(Arg::new("shell").help("the shell").required(true).value_parser(value_parser!(Shell)))
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub fn run(matches: &ArgMatches) -> Result {
     let shell: Shell = *matches.get_one("shell").expect("clap requires it");
     // `generate` panics if it cannot write, for example into a pipe that `head` has closed.
     let mut script = Vec::new();

@@ -13,7 +13,7 @@ use kvorum_client::{Client, Error};
 use tokio::time::sleep;
 
 use super::{endpoint, output, snapshot};
-use crate::failure::{ERROR, Failure};
+use crate::failure::{ERROR, Failure, Result};
 use crate::flags;
 use crate::go::duration;
 use crate::program;
@@ -27,22 +27,20 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub fn command() -> Command {
-    Command::new("defrag")
-        .about("Defragments the storage of the members with given endpoints")
+    flags::command("defrag", "Defragments the storage of the members with given endpoints")
         .long_about(
             "Returns free space in the stores of the members to their disks, one member after the other.\n\n\
              A member of kvorum serves its clients meanwhile, one of etcd does not. `compaction` makes the space free.",
         )
-        .arg(flags::arguments())
-        .arg(flags::switch("cluster", "use all endpoints from the cluster member list"))
+        .arg(flags::cluster())
         // A flag of etcdctl up to 3.5.
         .arg(flags::text("data-dir", "a member's directory, while it does not run").hide(true))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     if let Some(dir) = matches.get_one::<String>("data-dir") {
         let words = ["defrag", "--data-dir", dir].map(OsString::from);
-        return program::become_server("etcdutl", words).map(|never| match never {});
+        return program::become_server("etcdutl", words);
     }
     let session = Session::open(matches).await?;
     let endpoints = endpoint::endpoints(&session, matches).await?;

@@ -4,26 +4,24 @@ use clap::{ArgMatches, Command};
 use kvorum_client::api::etcdserverpb::DeleteRangeRequest;
 
 use super::{get, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("del")
-        .about("Removes the specified key or range of keys [key, range_end)")
+    flags::command("del", "Removes the specified key or range of keys [key, range_end)")
         .long_about(
             "Deletes a key or a range of keys, and prints how many there were.\n\n\
              With range_end, these are the keys from the first one up to range_end, without range_end itself.",
         )
         .override_usage("kvorumctl del [OPTIONS] <key> [range_end]")
-        .arg(flags::arguments())
         .arg(flags::switch("from-key", "delete the key and every key after it"))
         .arg(flags::switch("prefix", "delete the keys that begin with the key"))
         .arg(flags::switch("prev-kv", "print the deleted keys and values"))
         .arg(flags::switch("range", "no effect; etcdctl 3.6 requires it with a range_end"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let request = request(matches)?;
     let session = Session::open(matches).await?;
     let answer = session.client.delete_range(request).await?;
@@ -31,11 +29,11 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Returns the request that the flags describe, for `del` and for the operation of a transaction.
-pub fn request(matches: &ArgMatches) -> Result<DeleteRangeRequest, Failure> {
+pub fn request(matches: &ArgMatches) -> Result<DeleteRangeRequest> {
     let arguments = matches.arguments();
     if arguments.is_empty() || arguments.len() > 2 {
         let text = "del command needs one argument as key and an optional argument as range_end";
-        return Err(Failure::new(BAD_ARGUMENTS, text));
+        return Err(Failure::usage(text));
     }
     let (key, range_end) = get::range(matches, arguments)?;
     Ok(DeleteRangeRequest { key, range_end, prev_kv: matches.is_on("prev-kv") })

@@ -4,34 +4,26 @@ use clap::{ArgMatches, Command};
 use kvorum_client::api::etcdserverpb::downgrade_request::DowngradeAction;
 
 use super::{help, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    let validate = Command::new("validate")
-        .about("Checks whether the cluster can be downgraded to a version")
-        .override_usage("kvorumctl downgrade validate [OPTIONS] <version>")
-        .arg(flags::arguments());
-    let enable = Command::new("enable")
-        .about("Starts a downgrade of the cluster to a version")
-        .override_usage("kvorumctl downgrade enable [OPTIONS] <version>")
-        .arg(flags::arguments());
-    let cancel = Command::new("cancel")
-        .about("Cancels the downgrade of the cluster")
-        .arg(flags::arguments());
-    Command::new("downgrade")
-        .about("Prepares the cluster for an earlier version")
+    let validate =
+        flags::command("validate", "Checks whether the cluster can be downgraded to a version")
+            .override_usage("kvorumctl downgrade validate [OPTIONS] <version>");
+    let enable = flags::command("enable", "Starts a downgrade of the cluster to a version")
+        .override_usage("kvorumctl downgrade enable [OPTIONS] <version>");
+    let cancel = flags::command("cancel", "Cancels the downgrade of the cluster");
+    flags::group("downgrade", "Prepares the cluster for an earlier version")
         .long_about(
             "Prepares the data of a cluster for an earlier version, such as 3.6.\n\n\
              This is for clusters of etcd. Those of kvorum accept it, but their data does not depend on the version.",
         )
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
         .subcommands([cancel, enable, validate])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let Some((name, matches)) = matches.subcommand() else { return help(&["downgrade"]) };
     let (action, version) = match name {
         "validate" => (DowngradeAction::Validate, version(matches)?),
@@ -43,7 +35,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.downgrade(&mut output(), name, &answer)
 }
 
-fn version(matches: &ArgMatches) -> Result<String, Failure> {
+fn version(matches: &ArgMatches) -> Result<String> {
     let arguments = matches.arguments();
     let reason = match arguments.as_slice() {
         [] => "TARGET_VERSION not provided",
@@ -51,5 +43,5 @@ fn version(matches: &ArgMatches) -> Result<String, Failure> {
         [version] => return Ok(version.to_string_lossy().into_owned()),
         _ => "too many arguments",
     };
-    Err(Failure::new(BAD_ARGUMENTS, reason))
+    Err(Failure::usage(reason))
 }

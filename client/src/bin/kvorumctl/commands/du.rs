@@ -10,7 +10,7 @@ use kvorum_types::{BadDuration, NamedUsage, Usage, UsageCounter, parse_duration}
 use tonic::Code;
 
 use super::{bytes, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
@@ -25,8 +25,7 @@ const ROWS_MAX: u32 = 10_000;
 const PAGE_KEYS: usize = 500;
 
 pub fn command() -> Command {
-    Command::new("du")
-        .about("Shows the folders and keys that take the most space")
+    flags::command("du", "Shows the folders and keys that take the most space")
         .long_about(
             "Shows keys, live bytes and bytes of history by folder, the largest first, and the largest keys. A folder is a \
              prefix that ends with a slash, and counts everything below it. Bytes are the lengths of keys and values. History \
@@ -35,7 +34,6 @@ pub fn command() -> Command {
              kvorum answers from its index. From an etcd all values are read, and history is not known.",
         )
         .override_usage("kvorumctl du [OPTIONS] [prefix]")
-        .arg(flags::arguments())
         .arg(flags::integer("depth", "levels of folders below the prefix [default: 2]"))
         .arg(flags::integer("limit", "number of folders to show [default: 20]"))
         .arg(flags::integer("keys", "number of keys to show [default: 5]"))
@@ -43,7 +41,7 @@ pub fn command() -> Command {
         .arg(flags::text("consistency", "l for linearizable, s for serializable, which needs no leader [default: l]"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let request = request(matches)?;
     let session = Session::open(matches).await?;
     let (answer, has_history) = match session.client.measure(request.clone()).await {
@@ -72,17 +70,16 @@ async fn count_leases(client: &Client, serializable: bool) -> Result<Vec<UserLea
     }
 }
 
-fn request(matches: &ArgMatches) -> Result<MeasureRequest, Failure> {
-    let refused = |text: String| Failure::new(BAD_ARGUMENTS, text);
+fn request(matches: &ArgMatches) -> Result<MeasureRequest> {
     let mut arguments = matches.arguments();
     if arguments.len() > 1 {
-        return Err(refused("du takes at most one prefix".to_owned()));
+        return Err(Failure::usage("du takes at most one prefix"));
     }
     let count = |name: &str, default: u32| {
         let count = matches.integer(name).map_or(Ok(default), u32::try_from).ok();
         count
             .filter(|it| *it <= ROWS_MAX)
-            .ok_or_else(|| refused(format!("--{name} must be from 0 to {ROWS_MAX}")))
+            .ok_or_else(|| Failure::usage(format!("--{name} must be from 0 to {ROWS_MAX}")))
     };
     let since_unix_seconds = match matches.text("since") {
         "" => 0,
@@ -90,7 +87,7 @@ fn request(matches: &ArgMatches) -> Result<MeasureRequest, Failure> {
             let age_seconds = match parse_duration(text) {
                 Ok(age) => age.as_secs(),
                 Err(BadDuration::TooLong) => u64::MAX,
-                Err(error) => return Err(refused(format!("--since: {error} {text:?}"))),
+                Err(error) => return Err(Failure::usage(format!("--since: {error} {text:?}"))),
             };
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             now.saturating_sub(age_seconds).max(1)

@@ -1,26 +1,23 @@
 //! `elect`: takes part in a leader election, or observes one.
 
-use std::io::Write;
-
 use bytes::Bytes;
 use clap::{ArgMatches, Command};
-use kvorum_client::Error;
 use kvorum_client::api::etcdserverpb::RangeResponse;
 use kvorum_client::concurrency::{
     Elected, Election, Leadership, Session as Tenure, SessionOptions,
 };
+use kvorum_client::{Error, txn};
 
 use super::bytes;
 use super::lock::{canceled, show};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::output::terminal;
 use crate::session::Session;
 use crate::signals::Signals;
 
 pub fn command() -> Command {
-    Command::new("elect")
-        .about("Observes and participates in leader election")
+    flags::command("elect", "Observes and participates in leader election")
         .long_about(
             "Waits until it is elected with the proposal, prints its key and the proposal, and stays elected until it is \
              stopped by SIGINT or SIGTERM.\n\n\
@@ -30,12 +27,11 @@ pub fn command() -> Command {
             "kvorumctl elect [OPTIONS] <election-name> <proposal>\n       \
              kvorumctl elect [OPTIONS] --listen <election-name>",
         )
-        .arg(flags::arguments())
         .arg(flags::switch("listen", "only observe the election").short('l'))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let bad = |text: &str| Err(Failure::new(BAD_ARGUMENTS, text));
+pub async fn run(matches: &ArgMatches) -> Result {
+    let bad = |text: &str| Err(Failure::usage(text));
     let listen = matches.is_on("listen");
     let mut arguments = matches.arguments().into_iter().map(bytes);
     match (arguments.next(), arguments.next(), arguments.next()) {
@@ -47,7 +43,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn observe(matches: &ArgMatches, name: Bytes) -> Result<(), Failure> {
+async fn observe(matches: &ArgMatches, name: Bytes) -> Result {
     let session = Session::open(matches).await?;
     let mut signals = Signals::catch()?;
     let mut observer = Election::new(&session.client, name).observe();
@@ -58,22 +54,18 @@ async fn observe(matches: &ArgMatches, name: Bytes) -> Result<(), Failure> {
         };
         match elected {
             Some(Ok(elected)) => print(&session, elected)?,
-            _ => return Err(Failure::new(ERROR, "elect: observer lost")),
+            _ => return Err(Failure::error("elect: observer lost")),
         }
     }
 }
 
-fn print(session: &Session, elected: Elected) -> Result<(), Failure> {
+fn print(session: &Session, elected: Elected) -> Result {
     let answer =
         RangeResponse { header: Some(elected.header), kvs: vec![elected.kv], ..Default::default() };
-    let mut text = Vec::new();
-    session.printer.range(&mut text, &answer)?;
-    let mut out = terminal::stream();
-    out.write_all(&text)?;
-    Ok(out.flush()?)
+    show(session, terminal::stream(), &answer)
 }
 
-async fn campaign(matches: &ArgMatches, name: Bytes, proposal: Bytes) -> Result<(), Failure> {
+async fn campaign(matches: &ArgMatches, name: Bytes, proposal: Bytes) -> Result {
     let session = Session::open(matches).await?;
     let tenure = Tenure::open(&session.client, SessionOptions::new()).await?;
     let mut signals = Signals::catch()?;
@@ -92,17 +84,14 @@ async fn campaign(matches: &ArgMatches, name: Bytes, proposal: Bytes) -> Result<
 }
 
 /// Shows the leadership, and keeps it until a signal arrives or it is lost.
-async fn lead(
-    session: &Session,
-    leadership: &Leadership,
-    mut signals: Signals,
-) -> Result<(), Failure> {
-    show(session, &session.client, leadership.key().clone(), "").await?;
+async fn lead(session: &Session, leadership: &Leadership, mut signals: Signals) -> Result {
+    let answer = session.client.range(txn::get(leadership.key().clone()).into()).await?;
+    show(session, terminal::standard(), &answer)?;
     tokio::select! {
         () = signals.caught() => match leadership.resign().await {
             Ok(_) | Err(Error::NotElected) => Ok(()),
             Err(error) => Err(error.into()),
         },
-        _ = leadership.session().done() => Err(Failure::new(ERROR, "elect: session expired")),
+        _ = leadership.session().done() => Err(Failure::error("elect: session expired")),
     }
 }

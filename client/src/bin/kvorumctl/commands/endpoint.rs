@@ -1,6 +1,5 @@
 //! `endpoint`: status, health and hash of single members.
 
-use std::future::Future;
 use std::time::Instant;
 
 use clap::{ArgMatches, Command};
@@ -10,7 +9,7 @@ use kvorum_client::{Client, Error, EtcdError};
 use tokio::task::JoinSet;
 
 use super::{help, output};
-use crate::failure::{ERROR, Failure};
+use crate::failure::{ERROR, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::duration;
 use crate::output::terminal;
@@ -18,32 +17,26 @@ use crate::output::{At, Health};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    let hashkv = Command::new("hashkv")
-        .about("Prints the KV history hash for each endpoint")
+    let hashkv = flags::command("hashkv", "Prints the KV history hash for each endpoint")
         .long_about(
             "Prints a hash of the keys and their history for each endpoint. Members with the same data have the same hash at \
              the same revision.",
         )
         .arg(flags::integer("rev", "hash the history up to this revision, 0 for all [default: 0]"));
-    let health = Command::new("health").about("Checks whether endpoints are healthy").long_about(
+    let health = flags::command("health", "Checks whether endpoints are healthy").long_about(
         "Reads a key through each endpoint, and checks the alarms. Exits with 0 only if all endpoints are healthy.",
     );
-    let status = Command::new("status").about("Prints out the status of endpoints").long_about(
+    let status = flags::command("status", "Prints out the status of endpoints").long_about(
         "Prints out the status of endpoints.\n\n\
          The simple format prints endpoint, ID, version, db size, is leader, is learner, raft term, raft index, \
          raft applied index and errors.",
     );
-    Command::new("endpoint")
-        .about("Shows the status, health and hashes of endpoints")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
-        .arg(
-            flags::switch("cluster", "use all endpoints from the cluster member list").global(true),
-        )
-        .subcommands([hashkv, health, status].map(|command| command.arg(flags::arguments())))
+    flags::group("endpoint", "Shows the status, health and hashes of endpoints")
+        .arg(flags::cluster().global(true))
+        .subcommands([hashkv, health, status])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some(("health", matches)) => health(matches).await,
         Some(("status", matches)) => status(matches).await,
@@ -52,44 +45,33 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn status(matches: &ArgMatches) -> Result<(), Failure> {
+async fn status(matches: &ArgMatches) -> Result {
     let session = Session::open_without_quorum(matches).await?;
-    let asked =
-        ask(
-            &session,
-            matches,
-            "status",
-            |client| async move { client.status_with_version().await },
-        );
-    let (answers, error) = asked.await?;
+    let (answers, error) = ask(&session, matches, "status", Client::status_with_version).await?;
     session.printer.status(&mut output(), answers)?;
     error.map_or(Ok(()), |_| Err(Failure::silent(ERROR)))
 }
 
-async fn hashkv(matches: &ArgMatches) -> Result<(), Failure> {
+async fn hashkv(matches: &ArgMatches) -> Result {
     let session = Session::open(matches).await?;
     let revision = matches.integer("rev").unwrap_or(0);
-    let asked =
-        ask(&session, matches, "hash", |client| async move { client.hash_kv(revision).await });
-    let (answers, error) = asked.await?;
+    let hash = async |client: &Client| client.hash_kv(revision).await;
+    let (answers, error) = ask(&session, matches, "hash", hash).await?;
     session.printer.hashes(&mut output(), &answers)?;
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Sends a request to all endpoints at once, so that the dead ones cost one timeout together. Prints the failures, and
 /// returns the other answers with the last error, all in the order of the endpoints.
-async fn ask<Answer, Asked>(
+async fn ask<Answer>(
     session: &Session,
     matches: &ArgMatches,
     what: &str,
-    question: impl Fn(Client) -> Asked,
-) -> Result<(Vec<At<Answer>>, Option<Error>), Failure>
-where
-    Asked: Future<Output = Result<Answer, Error>>,
-{
+    question: impl AsyncFn(&Client) -> Result<Answer, Error>,
+) -> Result<(Vec<At<Answer>>, Option<Error>)> {
     let endpoints = endpoints(session, matches).await?;
     let clients = session.clients_at(&endpoints)?;
-    let answered = join_all(clients.into_iter().map(question)).await;
+    let answered = join_all(clients.iter().map(|client| question(client))).await;
     let mut answers = Vec::new();
     let mut failed = None;
     for (endpoint, answer) in endpoints.into_iter().zip(answered) {
@@ -105,19 +87,19 @@ where
 }
 
 /// Returns the endpoints that were given, or with --cluster those that the members advertise.
-pub async fn endpoints(session: &Session, matches: &ArgMatches) -> Result<Vec<String>, Failure> {
+pub async fn endpoints(session: &Session, matches: &ArgMatches) -> Result<Vec<String>> {
     if !matches.is_on("cluster") {
         return Ok(session.endpoints.clone());
     }
     let answer = session.client.member_list(true).await.map_err(|error| {
         let text = format!("failed to fetch endpoints from etcd cluster member list: {error}");
-        Failure::new(ERROR, text)
+        Failure::error(text)
     })?;
     Ok(answer.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
 }
 
 /// Checks all endpoints in parallel. The first one to answer is printed first.
-async fn health(matches: &ArgMatches) -> Result<(), Failure> {
+async fn health(matches: &ArgMatches) -> Result {
     let session = Session::prepare(matches)?;
     let mut checks = JoinSet::new();
     for endpoint in endpoints(&session, matches).await? {
@@ -126,11 +108,11 @@ async fn health(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let mut endpoints = Vec::new();
     while let Some(checked) = checks.join_next().await {
-        endpoints.push(checked.map_err(|error| Failure::new(ERROR, error.to_string()))?);
+        endpoints.push(checked.map_err(Failure::error)?);
     }
     session.printer.health(&mut output(), &mut terminal::standard_error(), &endpoints)?;
     if endpoints.iter().any(|endpoint| !endpoint.error.is_empty()) {
-        return Err(Failure::new(ERROR, "unhealthy cluster"));
+        return Err(Failure::error("unhealthy cluster"));
     }
     Ok(())
 }

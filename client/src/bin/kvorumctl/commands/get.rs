@@ -12,22 +12,20 @@ use kvorum_client::times;
 use kvorum_client::{EVERY_KEY_AFTER, prefix_end};
 
 use super::{bytes, output};
-use crate::failure::{BAD_ARGUMENTS, BAD_FEATURE, ERROR, Failure};
+use crate::failure::{BAD_FEATURE, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("get")
-        .about("Gets the key or a range of keys")
+    flags::command("get", "Gets the key or a range of keys")
         .long_about(
             "Prints a key or a range of keys, each on a line, with its value on the next line.\n\n\
              With range_end, these are the keys from the first one up to range_end, without range_end itself. \
              --write-out=json and --write-out=fields also print revisions, versions and leases.",
         )
         .override_usage("kvorumctl get [OPTIONS] <key> [range_end]")
-        .arg(flags::arguments())
         .arg(flags::text("at", "read as of this time: 10:05, \"10m ago\", \"2026-12-26 10:05\" or RFC 3339 (kvorum's servers only)").value_name("TIME"))
-        .arg(flags::text("consistency", "l for linearizable, s for serializable, which is faster and may be stale [default: l]"))
+        .arg(flags::consistency())
         .arg(flags::switch("count-only", "get only the count (with --write-out=fields)"))
         .arg(flags::switch("from-key", "get the key and every key after it"))
         .arg(flags::switch("keys-only", "get keys without their values"))
@@ -44,7 +42,7 @@ pub fn command() -> Command {
         .arg(flags::switch("stream", "stream the answer in parts (servers from 3.7)"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let (mut request, time) = (request_by_revision(matches)?, time_of(matches)?);
     let session = Session::open(matches).await?;
     if let Some(time) = time {
@@ -57,11 +55,11 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     };
     let mut printer = session.printer;
     if matches.is_on("count-only") && !printer.is_fields() {
-        return Err(bad("--count-only is only for `--write-out=fields`"));
+        return Err(Failure::usage("--count-only is only for `--write-out=fields`"));
     }
     if matches.is_on("print-value-only") {
         if !printer.is_simple() {
-            return Err(bad("print-value-only is only for `--write-out=simple`"));
+            return Err(Failure::usage("print-value-only is only for `--write-out=simple`"));
         }
         printer = printer.values_only();
     }
@@ -69,26 +67,24 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Returns the time of `--at`, if it is given.
-fn time_of(matches: &ArgMatches) -> Result<Option<DateTime<Local>>, Failure> {
+fn time_of(matches: &ArgMatches) -> Result<Option<DateTime<Local>>> {
     if !matches.contains_id("at") {
         return Ok(None);
     }
     if matches.integer("rev").is_some_and(|revision| revision > 0) {
-        return Err(bad("`--at` and `--rev` cannot be set at the same time, choose one"));
+        return Err(Failure::usage(
+            "`--at` and `--rev` cannot be set at the same time, choose one",
+        ));
     }
     let time = times::parse(matches.text("at"), &Local::now());
-    time.map(Some).map_err(|reason| bad(&format!("bad `--at`: {reason}")))
+    time.map(Some).map_err(|reason| Failure::usage(format!("bad `--at`: {reason}")))
 }
 
 /// Asks for the revision of a time, and shows both on standard error, so that the output stays that of any `get`.
-async fn revision_at(
-    session: &Session,
-    time: &DateTime<Local>,
-    serializable: bool,
-) -> Result<i64, Failure> {
+async fn revision_at(session: &Session, time: &DateTime<Local>, serializable: bool) -> Result<i64> {
     let (unix_seconds, shown) = (time.timestamp().max(0).unsigned_abs(), times::format(time));
     let found = session.client.revision_at_with(RevisionAtRequest { unix_seconds, serializable });
-    let failed = |reason: &str| Failure::new(ERROR, format!("cannot read at {shown}: {reason}"));
+    let failed = |reason: &str| Failure::error(format!("cannot read at {shown}: {reason}"));
     let revision = found.await.map_err(|error| failed(&error.to_string()))?;
     times::check_revision(revision).map_err(failed)?;
     errln!("At {shown}: revision {revision}");
@@ -96,23 +92,23 @@ async fn revision_at(
 }
 
 /// Returns the request that the flags describe, for the operation of a transaction.
-pub fn request(matches: &ArgMatches) -> Result<RangeRequest, Failure> {
+pub fn request(matches: &ArgMatches) -> Result<RangeRequest> {
     if matches.contains_id("at") {
-        return Err(bad("`--at` cannot be used in a transaction, use `--rev`"));
+        return Err(Failure::usage("`--at` cannot be used in a transaction, use `--rev`"));
     }
     request_by_revision(matches)
 }
 
 /// Returns the request that all flags but `--at` describe.
-fn request_by_revision(matches: &ArgMatches) -> Result<RangeRequest, Failure> {
+fn request_by_revision(matches: &ArgMatches) -> Result<RangeRequest> {
     let arguments = matches.arguments();
     if arguments.is_empty() {
-        return Err(bad(
+        return Err(Failure::usage(
             "get command needs one argument as key and an optional argument as range_end",
         ));
     }
     if matches.is_on("keys-only") && matches.is_on("count-only") {
-        return Err(bad(
+        return Err(Failure::usage(
             "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
         ));
     }
@@ -144,16 +140,18 @@ fn request_by_revision(matches: &ArgMatches) -> Result<RangeRequest, Failure> {
 }
 
 /// Returns key and range_end from the arguments and the flags --prefix and --from-key.
-pub fn range(matches: &ArgMatches, arguments: Vec<OsString>) -> Result<(Bytes, Bytes), Failure> {
+pub fn range(matches: &ArgMatches, arguments: Vec<OsString>) -> Result<(Bytes, Bytes)> {
     let (prefix, from_key) = (matches.is_on("prefix"), matches.is_on("from-key"));
     if prefix && from_key {
-        return Err(bad("`--prefix` and `--from-key` cannot be set at the same time, choose one"));
+        return Err(Failure::usage(
+            "`--prefix` and `--from-key` cannot be set at the same time, choose one",
+        ));
     }
     let mut arguments = arguments.into_iter().map(bytes);
     let key = arguments.next().unwrap_or_default();
     let range_end = arguments.next();
     if (prefix || from_key) && range_end.is_some() {
-        return Err(bad(
+        return Err(Failure::usage(
             "too many arguments, only accept one argument when `--prefix` or `--from-key` is set",
         ));
     }
@@ -171,7 +169,7 @@ pub fn range(matches: &ArgMatches, arguments: Vec<OsString>) -> Result<(Bytes, B
     })
 }
 
-fn sort(order: &str, target: &str) -> Result<(SortOrder, SortTarget), Failure> {
+fn sort(order: &str, target: &str) -> Result<(SortOrder, SortTarget)> {
     let sort_order = match order.to_uppercase().as_str() {
         "" => SortOrder::None,
         "ASCEND" => SortOrder::Ascend,
@@ -191,10 +189,6 @@ fn sort(order: &str, target: &str) -> Result<(SortOrder, SortTarget), Failure> {
         return Ok((SortOrder::None, sort_target));
     }
     Ok((sort_order, sort_target))
-}
-
-fn bad(message: &str) -> Failure {
-    Failure::new(BAD_ARGUMENTS, message)
 }
 
 #[cfg(test)]

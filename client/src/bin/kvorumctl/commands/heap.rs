@@ -9,7 +9,7 @@ use kvorum_client::Client;
 use kvorum_client::admin::{Arena, PolicyResponse, SetRequest, Settings, StatsResponse};
 
 use super::{endpoint, help, output};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::errno;
 use crate::go::json::Object;
@@ -20,40 +20,35 @@ use crate::session::Session;
 const PERSIST: &str = "keep the setting when the member restarts";
 
 pub fn command() -> Command {
-    let cluster = || flags::switch("cluster", "use all endpoints from the cluster member list");
     let persist = || flags::switch("persist", PERSIST);
     let arena = || flags::integer("arena", "only the arena with this index");
-    let stats = Command::new("stats")
-        .about("Prints statistics of the allocator, of refused requests and of purges")
-        .arg(flags::arguments())
-        .arg(cluster())
-        .arg(flags::switch("arenas", "include the statistics of each arena"));
-    let policy = Command::new("policy")
-        .about("Prints the policy and all settings, or applies the policy balanced, latency or compact")
-        .override_usage("kvorumctl heap policy [OPTIONS] [balanced|latency|compact]")
-        .arg(flags::arguments())
-        .arg(cluster())
-        .arg(persist());
-    let set = Command::new("set")
-        .about("Changes the given settings, all of them or none")
-        .arg(flags::arguments())
-        .arg(cluster())
+    let stats = flags::command(
+        "stats",
+        "Prints statistics of the allocator, of refused requests and of purges",
+    )
+    .arg(flags::cluster())
+    .arg(flags::switch("arenas", "include the statistics of each arena"));
+    let policy = flags::command(
+        "policy",
+        "Prints the policy and all settings, or applies the policy balanced, latency or compact",
+    )
+    .override_usage("kvorumctl heap policy [OPTIONS] [balanced|latency|compact]")
+    .arg(flags::cluster())
+    .arg(persist());
+    let set = flags::command("set", "Changes the given settings, all of them or none")
+        .arg(flags::cluster())
         .arg(arena())
         .arg(persist())
         .args(settings_flags());
-    let purge = Command::new("purge")
-        .about("Returns freed memory to the operating system")
-        .arg(flags::arguments())
-        .arg(cluster())
+    let purge = flags::command("purge", "Returns freed memory to the operating system")
+        .arg(flags::cluster())
         .arg(arena());
-    let profile = Command::new("profile")
-        .about("Saves a heap profile to a file for pprof; `set --profiling` enables the sampling")
-        .override_usage("kvorumctl heap profile [OPTIONS] <filename>")
-        .arg(flags::arguments());
-    Command::new("heap")
-        .about("Memory of members: the allocator, limits, purges (kvorum only)")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+    let profile = flags::command(
+        "profile",
+        "Saves a heap profile to a file for pprof; `set --profiling` enables the sampling",
+    )
+    .override_usage("kvorumctl heap profile [OPTIONS] <filename>");
+    flags::group("heap", "Memory of members: the allocator, limits, purges (kvorum only)")
         .subcommands([policy, profile, purge, set, stats])
 }
 
@@ -86,7 +81,7 @@ fn settings_flags() -> [clap::Arg; 9] {
     ]
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let Some((name, matches)) = matches.subcommand() else { return help(&["heap"]) };
     if name == "profile" {
         return profile(matches).await;
@@ -116,7 +111,7 @@ enum Action {
 }
 
 impl Action {
-    fn read(name: &str, matches: &ArgMatches) -> Result<Action, Failure> {
+    fn read(name: &str, matches: &ArgMatches) -> Result<Action> {
         let policy = policy_argument(name, matches)?;
         Ok(match name {
             "stats" => Action::Stats,
@@ -126,12 +121,7 @@ impl Action {
         })
     }
 
-    async fn run(
-        &self,
-        session: &Session,
-        client: &Client,
-        matches: &ArgMatches,
-    ) -> Result<(), Failure> {
+    async fn run(&self, session: &Session, client: &Client, matches: &ArgMatches) -> Result {
         let answer = match self {
             Action::Stats => {
                 let answer = client.heap_stats(matches.is_on("arenas")).await?;
@@ -148,21 +138,19 @@ impl Action {
     }
 }
 
-fn policy_argument(name: &str, matches: &ArgMatches) -> Result<Option<String>, Failure> {
+fn policy_argument(name: &str, matches: &ArgMatches) -> Result<Option<String>> {
     match (name, matches.arguments().as_slice()) {
         ("policy", [policy]) => Ok(Some(policy.to_string_lossy().into_owned())),
         ("policy", []) if matches.is_on("persist") => {
-            Err(Failure::new(BAD_ARGUMENTS, "heap policy --persist needs a policy to keep"))
+            Err(Failure::usage("heap policy --persist needs a policy to keep"))
         }
         (_, []) => Ok(None),
-        ("policy", _) => {
-            Err(Failure::new(BAD_ARGUMENTS, "heap policy command takes one policy at most"))
-        }
-        _ => Err(Failure::new(BAD_ARGUMENTS, format!("heap {name} command takes no arguments"))),
+        ("policy", _) => Err(Failure::usage("heap policy command takes one policy at most")),
+        _ => Err(Failure::usage(format!("heap {name} command takes no arguments"))),
     }
 }
 
-fn set_request(matches: &ArgMatches) -> Result<SetRequest, Failure> {
+fn set_request(matches: &ArgMatches) -> Result<SetRequest> {
     let switch = |name: &str| matches.get_one::<bool>(name).copied();
     let settings = Settings {
         policy: None,
@@ -177,25 +165,23 @@ fn set_request(matches: &ArgMatches) -> Result<SetRequest, Failure> {
         hard_limit_bytes: unsigned(matches, "hard-limit-bytes")?,
     };
     if settings == Settings::default() {
-        return Err(Failure::new(BAD_ARGUMENTS, "heap set command needs something to set"));
+        return Err(Failure::usage("heap set command needs something to set"));
     }
     let (arena, persist) = (small(matches, "arena")?, matches.is_on("persist"));
     Ok(SetRequest { settings: Some(settings), arena, persist })
 }
 
-fn unsigned(matches: &ArgMatches, name: &str) -> Result<Option<u64>, Failure> {
+fn unsigned(matches: &ArgMatches, name: &str) -> Result<Option<u64>> {
     let number = matches.integer(name).map(u64::try_from).transpose();
-    number.map_err(|_| Failure::new(BAD_ARGUMENTS, format!("--{name} must be 0 or more")))
+    number.map_err(|_| Failure::usage(format!("--{name} must be 0 or more")))
 }
 
-fn small(matches: &ArgMatches, name: &str) -> Result<Option<u32>, Failure> {
+fn small(matches: &ArgMatches, name: &str) -> Result<Option<u32>> {
     let number = matches.integer(name).map(u32::try_from).transpose();
-    number.map_err(|_| {
-        Failure::new(BAD_ARGUMENTS, format!("--{name} must be from 0 to {}", u32::MAX))
-    })
+    number.map_err(|_| Failure::usage(format!("--{name} must be from 0 to {}", u32::MAX)))
 }
 
-async fn purge(session: &Session, client: &Client, matches: &ArgMatches) -> Result<(), Failure> {
+async fn purge(session: &Session, client: &Client, matches: &ArgMatches) -> Result {
     let answer = client.heap_purge(small(matches, "arena")?).await?;
     let rows = [
         number("resident_bytes_before", answer.resident_bytes_before),
@@ -204,19 +190,17 @@ async fn purge(session: &Session, client: &Client, matches: &ArgMatches) -> Resu
     session.printer.heap(&mut output(), &rows, &answer)
 }
 
-async fn profile(matches: &ArgMatches) -> Result<(), Failure> {
-    let [file] = <[_; 1]>::try_from(matches.arguments()).map_err(|_| {
-        Failure::new(BAD_ARGUMENTS, "heap profile command needs a FILE to save it in")
-    })?;
-    let file = PathBuf::from(file);
-    let checked = paths::check_writable(&file, "heap profile needs the name of a file");
-    checked.map_err(|error| Failure::new(ERROR, error))?;
+async fn profile(matches: &ArgMatches) -> Result {
+    let file =
+        PathBuf::from(matches.only_argument("heap profile command needs a FILE to save it in")?);
+    paths::check_writable(&file, "heap profile needs the name of a file")
+        .map_err(Failure::error)?;
     let session = Session::open(matches).await?;
     let answer = session.client.heap_profile().await?;
     let saved = fs::write(&file, &answer.pprof);
     saved.map_err(|error| {
         let why = errno::text(&error);
-        Failure::new(ERROR, format!("cannot write {}: {why}", file.display()))
+        Failure::error(format!("cannot write {}: {why}", file.display()))
     })?;
     if session.printer.is_json() {
         writeln!(output(), "{}", Object::new().text("path", &file.to_string_lossy()).finish())?;
@@ -226,7 +210,7 @@ async fn profile(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn print(session: &Session, answer: &PolicyResponse) -> Result<(), Failure> {
+fn print(session: &Session, answer: &PolicyResponse) -> Result {
     let mut rows = settings_rows(&answer.in_force.clone().unwrap_or_default());
     let persisted = settings_rows(&answer.persisted.clone().unwrap_or_default());
     rows.push(("persisted".to_owned(), Value::Rows(persisted)));

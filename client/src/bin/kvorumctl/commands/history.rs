@@ -4,13 +4,12 @@ use clap::{ArgMatches, Command};
 use kvorum_client::admin::{ChangesRequest, ChangesResponse};
 
 use super::{bytes, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::Result;
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("history")
-        .about("Lists the changes of a key, with their times")
+    flags::command("history", "Lists the changes of a key, with their times")
         .long_about(
             "Prints the changes of a key since the last compaction, the newest first: time, revision, kind of change, \
              and value.\n\n\
@@ -18,16 +17,13 @@ pub fn command() -> Command {
              of them.",
         )
         .override_usage("kvorumctl history [OPTIONS] <key>")
-        .arg(flags::arguments())
-        .arg(flags::text("consistency", "l for linearizable, s for serializable, which is faster and may be stale [default: l]"))
+        .arg(flags::consistency())
         .arg(flags::integer("limit", "limit of changes, 0 for no limit [default: 0]"))
         .arg(flags::integer("rev", "only changes at this revision or before, 0 for all [default: 0]"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let Ok([key]) = <[_; 1]>::try_from(matches.arguments()) else {
-        return Err(Failure::new(BAD_ARGUMENTS, "history command needs one argument as key"));
-    };
+pub async fn run(matches: &ArgMatches) -> Result {
+    let key = matches.only_argument("history command needs one argument as key")?;
     let (key, serializable) = (bytes(key), flags::is_serializable(matches.text("consistency"))?);
     let limit = matches.integer("limit").filter(|limit| *limit > 0);
     let mut left_count = limit.map_or(u64::MAX, i64::unsigned_abs);

@@ -3,53 +3,46 @@
 use std::io::Write;
 
 use clap::{ArgMatches, Command};
-use kvorum_client::api::etcdserverpb::LeaseKeepAliveResponse;
 
 use super::{help, output};
-use crate::failure::{BAD_ARGUMENTS, BAD_CONNECTION, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::number::{Base, lease_id, parse_int};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    let grant = Command::new("grant")
-        .about("Creates leases")
+    let grant = flags::command("grant", "Creates leases")
         .long_about(
             "Creates a lease with a TTL in seconds, and prints its id.\n\n\
              Servers raise a TTL that is shorter than an election takes. Put -- before a TTL that begins with a dash.",
         )
-        .override_usage("kvorumctl lease grant [OPTIONS] <ttl>")
-        .arg(flags::arguments());
-    let revoke = Command::new("revoke")
-        .about("Revokes leases")
+        .override_usage("kvorumctl lease grant [OPTIONS] <ttl>");
+    let revoke = flags::command("revoke", "Revokes leases")
         .long_about("Revokes a lease and deletes its keys.")
-        .override_usage("kvorumctl lease revoke [OPTIONS] <leaseID>")
-        .arg(flags::arguments());
-    let time_to_live = Command::new("timetolive")
-        .about("Gets lease information")
+        .override_usage("kvorumctl lease revoke [OPTIONS] <leaseID>");
+    let time_to_live = flags::command("timetolive", "Gets lease information")
         .long_about("Prints the granted and the remaining TTL of a lease.")
         .override_usage("kvorumctl lease timetolive [OPTIONS] <leaseID>")
-        .arg(flags::arguments())
         .arg(flags::switch("keys", "print the lease's keys too"));
-    let list = Command::new("list").about("Lists all active leases").arg(flags::arguments());
-    let keep_alive = Command::new("keep-alive")
-        .about("Keeps leases alive (renew)")
+    let list = flags::command("list", "Lists all active leases");
+    let keep_alive = flags::command("keep-alive", "Keeps leases alive (renew)")
         .long_about(
             "Keeps a lease alive until it is stopped, printing each renewal.\n\n\
              The command ends when the lease is revoked or cannot be renewed in time. If the connection or the member is \
              lost, it continues at the next endpoint.",
         )
         .override_usage("kvorumctl lease keep-alive [OPTIONS] <leaseID>")
-        .arg(flags::arguments())
         .arg(flags::switch("once", "renew the lease once and exit"));
-    Command::new("lease")
-        .about("Grants, renews, lists and revokes leases")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
-        .subcommands([grant, revoke, time_to_live, list, keep_alive])
+    flags::group("lease", "Grants, renews, lists and revokes leases").subcommands([
+        grant,
+        revoke,
+        time_to_live,
+        list,
+        keep_alive,
+    ])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some(("grant", matches)) => grant(matches).await,
         Some(("revoke", matches)) => revoke(matches).await,
@@ -60,54 +53,54 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn grant(matches: &ArgMatches) -> Result<(), Failure> {
-    let text = only_argument(matches, "lease grant command needs TTL argument")?;
+async fn grant(matches: &ArgMatches) -> Result {
+    let text = matches.only_text("lease grant command needs TTL argument")?;
     let ttl = parse_int(&text, Base::Decimal)
-        .map_err(|error| Failure::new(BAD_ARGUMENTS, format!("bad TTL ({error})")))?;
+        .map_err(|error| Failure::usage(format!("bad TTL ({error})")))?;
     let session = Session::open(matches).await?;
     let answer = session
         .client
         .lease_grant(ttl, 0)
         .await
-        .map_err(|error| Failure::new(ERROR, format!("failed to grant lease ({error})")))?;
+        .map_err(|error| Failure::error(format!("failed to grant lease ({error})")))?;
     session.printer.lease_grant(&mut output(), &answer)
 }
 
-async fn revoke(matches: &ArgMatches) -> Result<(), Failure> {
+async fn revoke(matches: &ArgMatches) -> Result {
     let id = lease(matches, "lease revoke command needs 1 argument")?;
     let session = Session::open(matches).await?;
     let answer = session
         .client
         .lease_revoke(id)
         .await
-        .map_err(|error| Failure::new(ERROR, format!("failed to revoke lease ({error})")))?;
+        .map_err(|error| Failure::error(format!("failed to revoke lease ({error})")))?;
     session.printer.lease_revoke(&mut output(), id, &answer)
 }
 
-async fn time_to_live(matches: &ArgMatches) -> Result<(), Failure> {
+async fn time_to_live(matches: &ArgMatches) -> Result {
     let id = lease(matches, "lease timetolive command needs lease ID as argument")?;
     let keys = matches.is_on("keys");
     let session = Session::open(matches).await?;
-    let answer = session.client.lease_time_to_live(id, keys).await.map_err(bad_connection)?;
+    let answer = session.client.lease_time_to_live(id, keys).await.map_err(Failure::connection)?;
     session.printer.lease_time_to_live(&mut output(), keys, &answer)
 }
 
-async fn list(matches: &ArgMatches) -> Result<(), Failure> {
+async fn list(matches: &ArgMatches) -> Result {
     let session = Session::open(matches).await?;
-    let answer = session.client.leases().await.map_err(bad_connection)?;
+    let answer = session.client.leases().await.map_err(Failure::connection)?;
     session.printer.leases(&mut output(), &answer)
 }
 
-async fn keep_alive(matches: &ArgMatches) -> Result<(), Failure> {
+async fn keep_alive(matches: &ArgMatches) -> Result {
     let id = lease(matches, "lease keep-alive command needs lease ID as argument")?;
     let session = Session::open(matches).await?;
     if matches.is_on("once") {
-        let answer = session.client.keep_alive_once(id).await.map_err(bad_connection)?;
-        return print(&session, &answer);
+        let answer = session.client.keep_alive_once(id).await.map_err(Failure::connection)?;
+        return session.printer.lease_keep_alive(&mut output(), &answer);
     }
     let mut kept = session.client.keep_alive(id);
     while let Some(Ok(answer)) = kept.next().await {
-        print(&session, &answer)?;
+        session.printer.lease_keep_alive(&mut output(), &answer)?;
     }
     if session.printer.is_simple() {
         writeln!(output(), "lease {} expired or revoked.", lease_id(id))?;
@@ -115,25 +108,8 @@ async fn keep_alive(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn print(session: &Session, answer: &LeaseKeepAliveResponse) -> Result<(), Failure> {
-    session.printer.lease_keep_alive(&mut output(), answer)
-}
-
-fn bad_connection(error: kvorum_client::Error) -> Failure {
-    Failure::new(BAD_CONNECTION, error.to_string())
-}
-
-/// Returns the only argument. Fails with the message `missing` unless there is exactly one.
-fn only_argument(matches: &ArgMatches, missing: &str) -> Result<String, Failure> {
-    match matches.arguments().as_slice() {
-        [argument] => Ok(argument.to_string_lossy().into_owned()),
-        _ => Err(Failure::new(BAD_ARGUMENTS, missing)),
-    }
-}
-
-fn lease(matches: &ArgMatches, missing: &str) -> Result<i64, Failure> {
-    let text = only_argument(matches, missing)?;
-    parse_int(&text, Base::Hexadecimal).map_err(|error| {
-        Failure::new(BAD_ARGUMENTS, format!("bad lease ID arg ({error}), expecting ID in Hex"))
-    })
+fn lease(matches: &ArgMatches, missing: &str) -> Result<i64> {
+    let text = matches.only_text(missing)?;
+    parse_int(&text, Base::Hexadecimal)
+        .map_err(|error| Failure::usage(format!("bad lease ID arg ({error}), expecting ID in Hex")))
 }

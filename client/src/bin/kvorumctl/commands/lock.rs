@@ -6,13 +6,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::process::{Command as Child, ExitStatus, Stdio};
 
 use clap::{ArgMatches, Command};
-use kvorum_client::api::etcdserverpb::RangeRequest;
+use kvorum_client::api::etcdserverpb::RangeResponse;
 use kvorum_client::concurrency::{Lock, Mutex, Session as Tenure, SessionOptions};
-use kvorum_client::{Client, Error};
+use kvorum_client::{Error, txn};
 
 use super::child::{how, why_not};
 use super::{bytes, output};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -21,8 +21,7 @@ use crate::signals::Signals;
 const TTL: i64 = 10;
 
 pub fn command() -> Command {
-    Command::new("lock")
-        .about("Acquires a named lock")
+    flags::command("lock", "Acquires a named lock")
         .long_about(
             "Waits for the lock with this name, and holds it.\n\n\
              With a command, runs it while the lock is held, with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment, and ends \
@@ -32,15 +31,14 @@ pub fn command() -> Command {
              critical writes with a transaction that compares the create revision of ETCD_LOCK_KEY.",
         )
         .override_usage("kvorumctl lock [OPTIONS] <lockname> [--] [exec-command [argument]...]")
-        .arg(flags::arguments())
         .arg(flags::integer("ttl", "seconds after which the lock is lost when the servers cannot be reached [default: 10]"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let mut arguments = matches.arguments().into_iter();
     let name = arguments.next().ok_or_else(|| {
         let text = "lock takes a lock name argument and an optional command to execute";
-        Failure::new(BAD_ARGUMENTS, text)
+        Failure::usage(text)
     })?;
     let command: Vec<OsString> = arguments.collect();
     let session = Session::open(matches).await?;
@@ -65,38 +63,32 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// The error that etcdctl reports when it is stopped while it waits.
 pub fn canceled() -> Failure {
-    Failure::new(ERROR, "context canceled")
+    Failure::error("context canceled")
 }
 
 /// Shows the lock, and holds it until a signal arrives or it is lost.
-async fn hold(session: &Session, lock: &Lock, mut signals: Signals) -> Result<(), Failure> {
-    show(session, &session.client, lock.key().clone(), "lock lost on init").await?;
+async fn hold(session: &Session, lock: &Lock, mut signals: Signals) -> Result {
+    let answer = session.client.range(txn::get(lock.key().clone()).into()).await?;
+    if answer.kvs.is_empty() {
+        return Err(Failure::error("lock lost on init"));
+    }
+    show(session, output(), &answer)?;
     tokio::select! {
         () = signals.caught() => released(lock.unlock().await),
         _ = lock.session().done() => Err(expired()),
     }
 }
 
-/// Prints a key that was just written.
-pub async fn show(
-    session: &Session,
-    client: &Client,
-    key: bytes::Bytes,
-    missing: &str,
-) -> Result<(), Failure> {
-    let answer = client.range(RangeRequest { key, ..Default::default() }).await?;
-    if answer.kvs.is_empty() && !missing.is_empty() {
-        return Err(Failure::new(ERROR, missing));
-    }
+/// Prints keys in one write, and flushes them: another program may wait for them.
+pub fn show(session: &Session, mut out: impl Write, answer: &RangeResponse) -> Result {
     let mut text = Vec::new();
-    session.printer.range(&mut text, &answer)?;
-    let mut out = output();
+    session.printer.range(&mut text, answer)?;
     out.write_all(&text)?;
     Ok(out.flush()?)
 }
 
 /// Treats a lock as released if its key was already gone.
-fn released(unlocked: Result<(), Error>) -> Result<(), Failure> {
+fn released(unlocked: Result<(), Error>) -> Result<()> {
     match unlocked {
         Ok(()) | Err(Error::LockReleased) => Ok(()),
         Err(error) => Err(error.into()),
@@ -104,7 +96,7 @@ fn released(unlocked: Result<(), Error>) -> Result<(), Failure> {
 }
 
 /// Runs the command while the lock is held. If the command fails, the program ends with its exit code.
-async fn run_with(lock: &Lock, command: &[OsString]) -> Result<(), Failure> {
+async fn run_with(lock: &Lock, command: &[OsString]) -> Result {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     let mut child = Child::new(program);
     child
@@ -126,12 +118,12 @@ async fn run_with(lock: &Lock, command: &[OsString]) -> Result<(), Failure> {
     match ended.map_err(std::io::Error::other).and_then(|ended| ended) {
         Ok(status) if !status.success() => Err(Failure::new(exit_code(status), how(status))),
         Ok(_) => unlocked,
-        Err(error) => Err(Failure::new(ERROR, why_not(program, &error))),
+        Err(error) => Err(Failure::error(why_not(program, &error))),
     }
 }
 
 /// Releases the lock. Fails if its lease has ended since the last renewal. The command itself may delete the key.
-async fn unlock_after_command(lock: &Lock) -> Result<(), Failure> {
+async fn unlock_after_command(lock: &Lock) -> Result {
     let (unlocked, session) = (lock.unlock().await, lock.session());
     if matches!(unlocked, Err(Error::LockReleased))
         && session.client().lease_time_to_live(session.lease(), false).await?.ttl < 0
@@ -147,7 +139,7 @@ fn warn_lost() {
 }
 
 fn expired() -> Failure {
-    Failure::new(ERROR, "session expired")
+    Failure::error("session expired")
 }
 
 /// Returns the exit code for a command that failed. A command that was ended by a signal has Go's code -1.

@@ -11,7 +11,7 @@ use kvorum_client::{Client, Credentials, Error, TlsConfig};
 use tokio::time::sleep;
 
 use super::output;
-use crate::failure::{BAD_ARGUMENTS, BAD_CONNECTION, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::number::{Base, parse_int};
 use crate::go::quote::quoted;
@@ -22,8 +22,7 @@ use crate::{password, paths};
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub fn command() -> Command {
-    Command::new("make-mirror")
-        .about("Makes a mirror at the destination cluster")
+    flags::command("make-mirror", "Makes a mirror at the destination cluster")
         .long_about(
             "Copies all keys with a prefix to another cluster, and then every change, until it is stopped.\n\n\
              Every 30 seconds, the number of keys written and deleted so far is printed, and how far the mirror is behind goes \
@@ -33,7 +32,6 @@ pub fn command() -> Command {
              --keep-deleted are not in etcdctl.",
         )
         .override_usage("kvorumctl make-mirror [OPTIONS] <destination>")
-        .arg(flags::arguments())
         .arg(flags::text("prefix", "prefix of the keys to mirror [default: all keys]"))
         .arg(flags::integer("rev", "repeat only the changes from this revision on, without a copy first [default: 0]"))
         .arg(
@@ -57,17 +55,12 @@ pub fn command() -> Command {
         .arg(flags::time("keep-deleted", "time for which --two-way remembers deletions [default: 168h]"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let arguments = matches.arguments();
-    let [destination] = &arguments[..] else {
-        return Err(refused("make-mirror takes one destination argument"));
-    };
+pub async fn run(matches: &ArgMatches) -> Result {
+    let endpoint = matches.only_text("make-mirror takes one destination argument")?;
     let plan = Plan::read(matches)?;
     let session = Session::open(matches).await?;
-    let endpoint = destination.to_string_lossy();
     let destination = client_of(matches, session.client.config().clone(), &endpoint)?;
-    let signed_in = destination.sign_in().await;
-    signed_in.map_err(|error| Failure::new(BAD_CONNECTION, error.to_string()))?;
+    destination.sign_in().await.map_err(Failure::connection)?;
     let source = &session.client;
     match plan {
         Plan::OneWay(settings) => {
@@ -104,19 +97,19 @@ struct Settings {
 }
 
 impl Plan {
-    fn read(matches: &ArgMatches) -> Result<Plan, Failure> {
+    fn read(matches: &ArgMatches) -> Result<Plan> {
         let text = |name| Some(matches.text(name).to_owned()).filter(|text| !text.is_empty());
         let (to_prefix, without_prefix) = (text("dest-prefix"), matches.is_on("no-dest-prefix"));
         if to_prefix.is_some() && without_prefix {
             let text =
                 "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one";
-            return Err(refused(text));
+            return Err(Failure::usage(text));
         }
         let (prefix, keep_deleted) =
             (matches.text("prefix").to_owned(), matches.time("keep-deleted"));
         if !matches.is_on("two-way") {
             if text("conflicts").is_some() || keep_deleted.is_some() {
-                return Err(refused("--conflicts and --keep-deleted need --two-way"));
+                return Err(Failure::usage("--conflicts and --keep-deleted need --two-way"));
             }
             let operations = matches.integer("max-txn-ops");
             return Ok(Plan::OneWay(Settings {
@@ -129,13 +122,17 @@ impl Plan {
         }
         let one_way = ["rev", "max-txn-ops", "dest-prefix", "no-dest-prefix", "resume"];
         if let Some(flag) = one_way.into_iter().find(|flag| matches.contains_id(flag)) {
-            return Err(refused(&format!("--{flag} cannot be used with --two-way")));
+            return Err(Failure::usage(format!("--{flag} cannot be used with --two-way")));
         }
         let policy = match matches.text("conflicts") {
             "source" => Policy::First,
             "destination" => Policy::Second,
             "greater" => Policy::Greater,
-            _ => return Err(refused("--two-way needs --conflicts source, destination or greater")),
+            _ => {
+                return Err(Failure::usage(
+                    "--two-way needs --conflicts source, destination or greater",
+                ));
+            }
         };
         Ok(Plan::TwoWay { prefix, policy, keep_deleted })
     }
@@ -157,10 +154,6 @@ impl Settings {
     }
 }
 
-fn refused(text: &str) -> Failure {
-    Failure::new(BAD_ARGUMENTS, text)
-}
-
 fn parse_unsigned(text: &str) -> Result<i64, String> {
     match parse_int(text, Base::Any) {
         Ok(number) if number < 0 => {
@@ -176,10 +169,10 @@ fn client_of(
     matches: &ArgMatches,
     config: kvorum_client::Config,
     endpoint: &str,
-) -> Result<Client, Failure> {
+) -> Result<Client> {
     let tls = tls(matches)?;
     if let Some(tls) = &tls {
-        paths::check_certificates(tls, "--dest-").map_err(|error| refused(&error))?;
+        paths::check_certificates(tls, "--dest-").map_err(Failure::usage)?;
     }
     let credentials = credentials(matches)?;
     let config =
@@ -188,33 +181,29 @@ fn client_of(
         Some(tls) => Client::with_tls(config, tls),
         None => Client::new(config),
     };
-    client.map_err(|error| refused(&error.to_string()))
+    client.map_err(Failure::usage)
 }
 
-fn credentials(matches: &ArgMatches) -> Result<Option<Credentials>, Failure> {
+fn credentials(matches: &ArgMatches) -> Result<Option<Credentials>> {
     let (user, password) = (matches.text("dest-user"), matches.text("dest-password"));
     let (user, password) = match user.split_once(':') {
         _ if user.is_empty() => return Ok(None),
         _ if !password.is_empty() => (user, password.to_owned()),
         Some((user, password)) => (user, password.to_owned()),
-        None => (
-            user,
-            password::ask("Destination Password: ")
-                .map_err(|error| Failure::new(ERROR, error.to_string()))?,
-        ),
+        None => (user, password::ask("Destination Password: ").map_err(Failure::error)?),
     };
     Ok(Some(Credentials { user: user.to_owned(), password }))
 }
 
 /// The certificates for the destination, if a flag concerns TLS. The flags mean what the global ones mean for the source.
-fn tls(matches: &ArgMatches) -> Result<Option<TlsConfig>, Failure> {
+fn tls(matches: &ArgMatches) -> Result<Option<TlsConfig>> {
     let path = |name| Some(PathBuf::from(matches.text(name))).filter(|path| path.as_os_str() != "");
     let (certificate, key) = (path("dest-cert"), path("dest-key"));
     if certificate.is_some() != key.is_some() {
         let (key, certificate) = (matches.text("dest-key"), matches.text("dest-cert"));
         let text =
             format!("KeyFile and CertFile must both be present[key: {key}, cert: {certificate}]");
-        return Err(refused(&text));
+        return Err(Failure::usage(text));
     }
     let tls = TlsConfig {
         ca_file: path("dest-cacert"),
@@ -230,7 +219,7 @@ fn tls(matches: &ArgMatches) -> Result<Option<TlsConfig>, Failure> {
 async fn follow(
     mirror: impl Future<Output = Result<Infallible, Error>>,
     progress: impl Fn() -> Progress,
-) -> Result<(), Failure> {
+) -> Result {
     let reports = async {
         loop {
             sleep(REPORT_INTERVAL).await;

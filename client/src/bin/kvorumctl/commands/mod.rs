@@ -48,7 +48,7 @@ use bytes::Bytes;
 use clap::{ArgMatches, Command};
 
 use crate::bench;
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::Flags;
 use crate::go::quote::quoted;
 use crate::output::terminal::{self, IgnoreClosed, Output};
@@ -95,7 +95,7 @@ pub fn all() -> Vec<Command> {
 }
 
 /// Runs the command that was chosen on the command line.
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let Some((name, matches)) = matches.subcommand() else { return help(&[]) };
     match name {
         "get" => get::run(matches).await,
@@ -141,7 +141,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Prints the help of the command at the end of `path`.
-fn help(path: &[&str]) -> Result<(), Failure> {
+fn help(path: &[&str]) -> Result {
     let mut root = page::with_pages(cli::command());
     root.build();
     let mut command = &mut root;
@@ -163,20 +163,16 @@ fn bytes(argument: OsString) -> Bytes {
 }
 
 /// Returns an argument that names a user or a role.
-fn name(argument: OsString) -> Result<String, Failure> {
+fn name(argument: OsString) -> Result<String> {
     argument.into_string().map_err(|argument| {
-        let text = format!("the name {} is not UTF-8", quoted(argument.as_bytes()));
-        Failure::new(BAD_ARGUMENTS, text)
+        Failure::usage(format!("the name {} is not UTF-8", quoted(argument.as_bytes())))
     })
 }
 
 /// Returns the arguments, which name users or roles. Fails with the message `missing` if there are more or fewer.
-fn names<const COUNT: usize>(
-    matches: &ArgMatches,
-    missing: &str,
-) -> Result<[String; COUNT], Failure> {
+fn names<const COUNT: usize>(matches: &ArgMatches, missing: &str) -> Result<[String; COUNT]> {
     let arguments = <[OsString; COUNT]>::try_from(matches.arguments());
-    let arguments = arguments.map_err(|_| Failure::new(BAD_ARGUMENTS, missing))?;
-    let names = arguments.into_iter().map(name).collect::<Result<Vec<String>, Failure>>()?;
-    names.try_into().map_err(|_| Failure::new(BAD_ARGUMENTS, missing))
+    let arguments = arguments.map_err(|_| Failure::usage(missing))?;
+    let names = arguments.into_iter().map(name).collect::<Result<Vec<String>>>()?;
+    names.try_into().map_err(|_| Failure::usage(missing))
 }

@@ -4,28 +4,22 @@ use clap::{ArgMatches, Command};
 use kvorum_client::Client;
 
 use super::output;
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::number::parse_id;
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("move-leader")
-        .about("Transfers leadership to another cluster member")
+    flags::command("move-leader", "Transfers leadership to another cluster member")
         .long_about(
             "Transfers leadership to another cluster member. The leader must be among the endpoints.",
         )
         .override_usage("kvorumctl move-leader [OPTIONS] <transferee-member-id>")
-        .arg(flags::arguments())
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let arguments = matches.arguments();
-    let [target] = arguments.as_slice() else {
-        return Err(Failure::new(BAD_ARGUMENTS, "move-leader command needs 1 argument"));
-    };
-    let target =
-        parse_id(&target.to_string_lossy()).map_err(|error| Failure::new(BAD_ARGUMENTS, error))?;
+pub async fn run(matches: &ArgMatches) -> Result {
+    let target = matches.only_text("move-leader command needs 1 argument")?;
+    let target = parse_id(&target).map_err(Failure::usage)?;
     let session = Session::open(matches).await?;
     let (client, leader) = leader(&session).await?;
     let answer = client.move_leader(target).await?;
@@ -33,7 +27,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Returns a client for the leader's endpoint, and the leader's id.
-async fn leader(session: &Session) -> Result<(Client, u64), Failure> {
+async fn leader(session: &Session) -> Result<(Client, u64)> {
     for endpoint in &session.endpoints {
         let client = session.client_at(endpoint)?;
         let status = client.status().await?;
@@ -42,5 +36,5 @@ async fn leader(session: &Session) -> Result<(Client, u64), Failure> {
         }
     }
     let text = format!("no leader endpoint given at [{}]", session.endpoints.join(" "));
-    Err(Failure::new(BAD_ARGUMENTS, text))
+    Err(Failure::usage(text))
 }

@@ -5,14 +5,14 @@ use std::io::Write;
 use clap::Command;
 
 use super::{output, page};
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::{flags, globals};
 
 pub fn command() -> Command {
-    Command::new("options").about("Shows the global command-line flags").arg(flags::arguments())
+    flags::command("options", "Shows the global command-line flags")
 }
 
-pub fn run() -> Result<(), Failure> {
+pub fn run() -> Result {
     let mut flags = Command::new("options")
         .disable_help_flag(true)
         .max_term_width(100)

@@ -7,14 +7,13 @@ use clap::{ArgMatches, Command};
 use kvorum_client::api::etcdserverpb::PutRequest;
 
 use super::{bytes, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::number::{Base, parse_int};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("put")
-        .about("Puts the given key into the store")
+    flags::command("put", "Puts the given key into the store")
         .long_about(
             "Puts the given key into the store.\n\n\
              Without a value (and without --ignore-value) the value is read from standard input.\n\
@@ -23,7 +22,6 @@ pub fn command() -> Command {
         .override_usage(
             "kvorumctl put [OPTIONS] <key> <value>\n       kvorumctl put [OPTIONS] <key> < value",
         )
-        .arg(flags::arguments())
         .arg(flags::switch("ignore-lease", "keep the key's current lease"))
         .arg(flags::switch("ignore-value", "keep the key's current value"))
         .arg(flags::text(
@@ -33,7 +31,7 @@ pub fn command() -> Command {
         .arg(flags::switch("prev-kv", "print the key's previous value"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let request = request(matches, &mut std::io::stdin())?;
     let session = Session::open(matches).await?;
     let answer = session.client.put_with(request).await?;
@@ -41,12 +39,11 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Returns the request that the flags describe. If the value is not an argument, it is read from `input`.
-pub fn request(matches: &ArgMatches, input: &mut dyn Read) -> Result<PutRequest, Failure> {
+pub fn request(matches: &ArgMatches, input: &mut dyn Read) -> Result<PutRequest> {
     let arguments = matches.arguments();
     let ignore_value = matches.is_on("ignore-value");
     if ignore_value && arguments.len() > 1 {
-        let text = "put command needs only 1 argument when 'ignore-value' is set";
-        return Err(Failure::new(BAD_ARGUMENTS, text));
+        return Err(Failure::usage("put command needs only 1 argument when 'ignore-value' is set"));
     }
     let mut arguments = arguments.into_iter().map(bytes);
     let key = arguments.next().ok_or_else(missing)?;
@@ -66,7 +63,7 @@ pub fn request(matches: &ArgMatches, input: &mut dyn Read) -> Result<PutRequest,
 }
 
 /// Reads all of `input`, which must not be empty.
-fn read_value(input: &mut dyn Read) -> Result<Bytes, Failure> {
+fn read_value(input: &mut dyn Read) -> Result<Bytes> {
     let mut value = Vec::new();
     match input.read_to_end(&mut value) {
         Ok(bytes) if bytes > 0 => Ok(value.into()),
@@ -74,18 +71,16 @@ fn read_value(input: &mut dyn Read) -> Result<Bytes, Failure> {
     }
 }
 
-fn lease(text: &str) -> Result<i64, Failure> {
+fn lease(text: &str) -> Result<i64> {
     if text.is_empty() {
         return Ok(0);
     }
-    parse_int(text, Base::Hexadecimal).map_err(|error| {
-        Failure::new(BAD_ARGUMENTS, format!("bad lease ID ({error}), expecting ID in Hex"))
-    })
+    parse_int(text, Base::Hexadecimal)
+        .map_err(|error| Failure::usage(format!("bad lease ID ({error}), expecting ID in Hex")))
 }
 
 fn missing() -> Failure {
-    let text = "put command needs 1 argument and input from stdin or 2 arguments";
-    Failure::new(BAD_ARGUMENTS, text)
+    Failure::usage("put command needs 1 argument and input from stdin or 2 arguments")
 }
 
 #[cfg(test)]

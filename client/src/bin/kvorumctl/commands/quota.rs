@@ -8,7 +8,7 @@ use kvorum_client::admin::{Quota, QuotaUsage};
 use kvorum_types::parse_size;
 
 use super::{bytes, help, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
@@ -17,10 +17,8 @@ const LIMITS: [&str; 3] = ["keys", "bytes", "history-bytes"];
 
 pub fn command() -> Command {
     let size = |name, help| flags::text(name, help).value_name("SIZE").value_parser(parse_size);
-    let set = Command::new("set")
-        .about("Sets the quota of a prefix, in place of any that it has")
+    let set = flags::command("set", "Sets the quota of a prefix, in place of any that it has")
         .override_usage("kvorumctl quota set [OPTIONS] <prefix>")
-        .arg(flags::arguments())
         .arg(size("bytes", "limit on the lengths of live keys and values, such as 1GiB"))
         .arg(Arg::value_parser(
             flags::integer("keys", "limit on the number of keys"),
@@ -30,38 +28,29 @@ pub fn command() -> Command {
             "history-bytes",
             "limit on the lengths of all changes since the last compaction",
         ));
-    let list =
-        Command::new("list").about("Lists the quotas, with their use").arg(flags::arguments());
-    let delete = Command::new("delete")
-        .about("Deletes the quota of a prefix, and no key")
-        .override_usage("kvorumctl quota delete <prefix>")
-        .arg(flags::arguments());
-    Command::new("quota")
-        .about("Limits the keys and bytes of prefixes")
+    let list = flags::command("list", "Lists the quotas, with their use");
+    let delete = flags::command("delete", "Deletes the quota of a prefix, and no key")
+        .override_usage("kvorumctl quota delete <prefix>");
+    flags::group("quota", "Limits the keys and bytes of prefixes")
         .long_about(
             "Sets, lists and deletes quotas. A write beyond the quota of any of its key's prefixes fails, and other \
              prefixes go on. Deletes always pass.\n\n\
              All members must run kvorum 0.3.0 or newer. After the first quota, older ones cannot join.",
         )
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
         .subcommands([set, list, delete])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some(("set", matches)) => set(matches).await,
         Some(("delete", matches)) => {
             let (prefix, session) = (prefix(matches)?, Session::open(matches).await?);
             session.client.delete_quota(prefix).await.map_err(Failure::of_own_call)?;
-            Ok(writeln!(
-                output(),
-                "{}",
-                if session.printer.is_json() { "{}" } else { "Quota deleted" }
-            )?)
+            let done = if session.printer.is_json() { "{}" } else { "Quota deleted" };
+            Ok(writeln!(output(), "{done}")?)
         }
         Some((_, matches)) if !matches.arguments().is_empty() => {
-            Err(Failure::new(BAD_ARGUMENTS, "quota list takes no arguments"))
+            Err(Failure::usage("quota list takes no arguments"))
         }
         Some((_, matches)) => {
             let session = Session::open(matches).await?;
@@ -72,14 +61,11 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn set(matches: &ArgMatches) -> Result<(), Failure> {
+async fn set(matches: &ArgMatches) -> Result {
     let limits = LIMITS.map(|name| matches.get_one::<u64>(name).copied());
     let ([key_count_max, live_bytes_max, history_bytes_max], prefix) = (limits, prefix(matches)?);
     if limits == [None; 3] {
-        return Err(Failure::new(
-            BAD_ARGUMENTS,
-            "quota set needs --bytes, --keys or --history-bytes",
-        ));
+        return Err(Failure::usage("quota set needs --bytes, --keys or --history-bytes"));
     }
     let quota = Quota { prefix, key_count_max, live_bytes_max, history_bytes_max };
     let session = Session::open(matches).await?;
@@ -112,11 +98,6 @@ fn warn_of_dropped(old: &Quota, matches: &ArgMatches) {
     }
 }
 
-fn prefix(matches: &ArgMatches) -> Result<Bytes, Failure> {
-    match <[_; 1]>::try_from(matches.arguments()) {
-        Ok([prefix]) => Ok(bytes(prefix)),
-        Err(_) => {
-            Err(Failure::new(BAD_ARGUMENTS, "one prefix is needed; \"\" stands for all keys"))
-        }
-    }
+fn prefix(matches: &ArgMatches) -> Result<Bytes> {
+    matches.only_argument("one prefix is needed; \"\" stands for all keys").map(bytes)
 }

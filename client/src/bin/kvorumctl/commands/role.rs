@@ -5,31 +5,24 @@ use clap::{ArgMatches, Command};
 use kvorum_client::{Access, Permission};
 
 use super::{bytes, help, name, names, output};
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::output::auth::interval;
 use crate::session::Session;
 
 pub fn command() -> Command {
-    let add = Command::new("add")
-        .about("Adds a new role")
+    let add = flags::command("add", "Adds a new role")
         .long_about("Adds a new role, without permissions.")
-        .override_usage("kvorumctl role add [OPTIONS] <role name>")
-        .arg(flags::arguments());
-    let delete = Command::new("delete")
-        .about("Deletes a role")
+        .override_usage("kvorumctl role add [OPTIONS] <role name>");
+    let delete = flags::command("delete", "Deletes a role")
         .long_about("Deletes a role, and revokes it from all users.")
-        .override_usage("kvorumctl role delete [OPTIONS] <role name>")
-        .arg(flags::arguments());
-    let get = Command::new("get")
-        .about("Gets detailed information of a role")
+        .override_usage("kvorumctl role delete [OPTIONS] <role name>");
+    let get = flags::command("get", "Gets detailed information of a role")
         .long_about("Prints the keys that a role may read, and those that it may write.")
-        .override_usage("kvorumctl role get [OPTIONS] <role name>")
-        .arg(flags::arguments());
-    let list = Command::new("list").about("Lists all roles").arg(flags::arguments());
+        .override_usage("kvorumctl role get [OPTIONS] <role name>");
+    let list = flags::command("list", "Lists all roles");
     let from_key = "all keys from the given one on";
-    let grant = Command::new("grant-permission")
-        .about("Grants a key to a role")
+    let grant = flags::command("grant-permission", "Grants a key to a role")
         .long_about(
             "Allows a role to read, to write or both: a key, the keys from the first to the second without it, or those \
              that a flag selects.\n\nThe permission type is read, write or readwrite.",
@@ -37,24 +30,18 @@ pub fn command() -> Command {
         .override_usage(
             "kvorumctl role grant-permission [OPTIONS] <role name> <permission type> <key> [endkey]",
         )
-        .arg(flags::arguments())
         .arg(flags::switch("prefix", "grant all keys with the given prefix"))
         .arg(flags::switch("from-key", from_key));
-    let revoke = Command::new("revoke-permission")
-        .about("Revokes a key from a role")
+    let revoke = flags::command("revoke-permission", "Revokes a key from a role")
         .long_about("Revokes a permission. Name its keys as they were granted.")
         .override_usage("kvorumctl role revoke-permission [OPTIONS] <role name> <key> [endkey]")
-        .arg(flags::arguments())
         .arg(flags::switch("prefix", "revoke all keys with the given prefix"))
         .arg(flags::switch("from-key", from_key));
-    Command::new("role")
-        .about("Adds, changes, lists and deletes roles")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+    flags::group("role", "Adds, changes, lists and deletes roles")
         .subcommands([add, delete, get, list, grant, revoke])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some(("add", matches)) => add(matches).await,
         Some(("delete", matches)) => delete(matches).await,
@@ -66,7 +53,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn add(matches: &ArgMatches) -> Result<(), Failure> {
+async fn add(matches: &ArgMatches) -> Result {
     let [role] = names(matches, "role add command requires role name as its argument")?;
     let session = Session::open(matches).await?;
     let answer = session.client.role_add(&role).await?;
@@ -74,7 +61,7 @@ async fn add(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.auth_change(&mut output(), line.as_bytes(), answer.header, &answer)
 }
 
-async fn delete(matches: &ArgMatches) -> Result<(), Failure> {
+async fn delete(matches: &ArgMatches) -> Result {
     let [role] = names(matches, "role delete command requires role name as its argument")?;
     let session = Session::open(matches).await?;
     let answer = session.client.role_delete(&role).await?;
@@ -82,27 +69,27 @@ async fn delete(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.auth_change(&mut output(), line.as_bytes(), answer.header, &answer)
 }
 
-async fn get(matches: &ArgMatches) -> Result<(), Failure> {
+async fn get(matches: &ArgMatches) -> Result {
     let [role] = names(matches, "role get command requires role name as its argument")?;
     let session = Session::open(matches).await?;
     let answer = session.client.role_get(&role).await?;
     session.printer.role(&mut output(), &role, &answer)
 }
 
-async fn list(matches: &ArgMatches) -> Result<(), Failure> {
+async fn list(matches: &ArgMatches) -> Result {
     let [] = names(matches, "role list command requires no arguments")?;
     let session = Session::open(matches).await?;
     let answer = session.client.role_list().await?;
     session.printer.roles(&mut output(), &answer)
 }
 
-async fn grant(matches: &ArgMatches) -> Result<(), Failure> {
+async fn grant(matches: &ArgMatches) -> Result {
     let mut arguments = matches.arguments().into_iter();
     let (Some(role), Some(access), Some(key)) =
         (arguments.next(), arguments.next(), arguments.next())
     else {
         let text = "role grant command requires role name, permission type, and key [endkey] as its argument";
-        return Err(Failure::new(BAD_ARGUMENTS, text));
+        return Err(Failure::usage(text));
     };
     let (role, access) = (name(role)?, access_named(&access.to_string_lossy())?);
     let permission = permission(matches, access, bytes(key), arguments.next().map(bytes))?;
@@ -112,12 +99,12 @@ async fn grant(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.auth_change(&mut output(), line.as_bytes(), answer.header, &answer)
 }
 
-async fn revoke(matches: &ArgMatches) -> Result<(), Failure> {
+async fn revoke(matches: &ArgMatches) -> Result {
     let mut arguments = matches.arguments().into_iter();
     let (Some(role), Some(given)) = (arguments.next(), arguments.next()) else {
         let text =
             "role revoke-permission command requires role name and key [endkey] as its argument";
-        return Err(Failure::new(BAD_ARGUMENTS, text));
+        return Err(Failure::usage(text));
     };
     let (role, given) = (name(role)?, bytes(given));
     // The kind of access does not matter: servers look for the range alone.
@@ -133,12 +120,12 @@ async fn revoke(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.auth_change(&mut output(), &line.concat(), answer.header, &answer)
 }
 
-fn access_named(text: &str) -> Result<Access, Failure> {
+fn access_named(text: &str) -> Result<Access> {
     match text.to_uppercase().as_str() {
         "READ" => Ok(Access::Read),
         "WRITE" => Ok(Access::Write),
         "READWRITE" => Ok(Access::ReadWrite),
-        _ => Err(Failure::new(BAD_ARGUMENTS, format!("invalid permission type: {text}"))),
+        _ => Err(Failure::usage(format!("invalid permission type: {text}"))),
     }
 }
 
@@ -148,8 +135,8 @@ fn permission(
     access: Access,
     key: Bytes,
     end: Option<Bytes>,
-) -> Result<Permission, Failure> {
-    let refused = |text: &str| Err(Failure::new(BAD_ARGUMENTS, text));
+) -> Result<Permission> {
+    let refused = |text: &str| Err(Failure::usage(text));
     match (matches.is_on("prefix"), matches.is_on("from-key"), end) {
         (true, _, Some(_)) if !key.is_empty() => {
             refused("unexpected endkey argument with --prefix flag")

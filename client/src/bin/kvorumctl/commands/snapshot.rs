@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::{help, output};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure, INTERRUPTED};
+use crate::failure::{Failure, INTERRUPTED, Result};
 use crate::flags::{self, Flags};
 use crate::globals::Globals;
 use crate::go::errno;
@@ -44,10 +44,9 @@ pub fn command() -> Command {
         Program::Etcdctl => "etcd",
         _ => "kvorum",
     };
-    let save = Command::new("save")
+    let save = flags::command("save", "Saves a backup of one member's state to a file")
         // A letter that was enough before there was `status`.
         .alias("s")
-        .about("Saves a backup of one member's state to a file")
         .long_about(
             "Stores a backup of one member's state in a file.\n\n\
              The file gets its name once it is complete, verified and synced. Restore it with `kvorum snapshot restore`, \
@@ -59,12 +58,8 @@ pub fn command() -> Command {
         )
         .override_usage("kvorumctl snapshot save [OPTIONS] <filename>")
         .arg(flags::text("format", "format of the backup: kvorum or etcd").default_value(format))
-        .arg(flags::text("since", "store only what has changed since this backup (kvorum only)").value_name("FILE"))
-        .arg(flags::arguments());
-    Command::new("snapshot")
-        .about("Saves, checks and restores backups")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+        .arg(flags::text("since", "store only what has changed since this backup (kvorum only)").value_name("FILE"));
+    flags::group("snapshot", "Saves, checks and restores backups")
         .subcommand(save)
         .subcommands(of_server())
 }
@@ -94,7 +89,7 @@ fn of_server() -> [Command; 2] {
     [status, restore].map(|command| command.arg(arguments()))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some(("save", matches)) => save(matches).await,
         Some((name, matches)) => run_by_server(name, matches),
@@ -102,7 +97,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-fn run_by_server(command: &str, matches: &ArgMatches) -> Result<(), Failure> {
+fn run_by_server(command: &str, matches: &ArgMatches) -> Result {
     let mut words: Vec<OsString> = vec!["snapshot".into(), command.into()];
     // The format is a flag of every command, so it may stand in front of the arguments.
     let format = Globals::read(matches, std::env::vars_os())?.write_out().to_owned();
@@ -113,22 +108,18 @@ fn run_by_server(command: &str, matches: &ArgMatches) -> Result<(), Failure> {
     // `kvorum` reads the flags. The words before the first one are files.
     for file in arguments.iter().take_while(|word| !word.as_bytes().starts_with(b"-")) {
         let wanted = format!("snapshot {command} needs a backup file");
-        let checked = paths::check_readable(Path::new(file), &wanted);
-        checked.map_err(|error| Failure::new(ERROR, error))?;
+        paths::check_readable(Path::new(file), &wanted).map_err(Failure::error)?;
     }
     words.extend(arguments);
     let name = match Program::of_process() {
         Program::Kvorumctl => "kvorum",
         _ => "etcdutl",
     };
-    program::become_server(name, words).map(|never| match never {})
+    program::become_server(name, words)
 }
 
-async fn save(matches: &ArgMatches) -> Result<(), Failure> {
-    let [path] = &matches.arguments()[..] else {
-        return Err(Failure::new(BAD_ARGUMENTS, "snapshot save expects one argument"));
-    };
-    let path = PathBuf::from(path);
+async fn save(matches: &ArgMatches) -> Result {
+    let path = PathBuf::from(matches.only_argument("snapshot save expects one argument")?);
     let is_given = matches.value_source("format") != Some(ValueSource::DefaultValue);
     let format = match matches.text("format") {
         // Only this format has increments.
@@ -136,8 +127,7 @@ async fn save(matches: &ArgMatches) -> Result<(), Failure> {
         "kvorum" => SnapshotFormat::Kvorum,
         "etcd" => SnapshotFormat::Etcd,
         other => {
-            let text = format!("--format must be kvorum or etcd, not {other:?}");
-            return Err(Failure::new(BAD_ARGUMENTS, text));
+            return Err(Failure::usage(format!("--format must be kvorum or etcd, not {other:?}")));
         }
     };
     check_target(&path).map_err(|error| Failure::new(INTERRUPTED, error))?;
@@ -190,24 +180,25 @@ fn since(
     matches: &ArgMatches,
     path: &Path,
     format: SnapshotFormat,
-) -> Result<Option<SnapshotBase>, Failure> {
+) -> Result<Option<SnapshotBase>> {
     let Some(earlier) = matches.get_one::<String>("since").map(Path::new) else { return Ok(None) };
-    let refused = |text: String| Failure::new(BAD_ARGUMENTS, text);
     if format == SnapshotFormat::Etcd {
-        return Err(refused(
-            "--since needs --format kvorum: etcd's format has no increments".into(),
+        return Err(Failure::usage(
+            "--since needs --format kvorum: etcd's format has no increments",
         ));
     }
-    let mut file = paths::open(earlier, "--since must name an earlier backup").map_err(refused)?;
-    let base = SnapshotBase::read(&mut file)
-        .map_err(|error| refused(format!("cannot save since {}: {error}", earlier.display())))?;
+    let mut file =
+        paths::open(earlier, "--since must name an earlier backup").map_err(Failure::usage)?;
+    let base = SnapshotBase::read(&mut file).map_err(|error| {
+        Failure::usage(format!("cannot save since {}: {error}", earlier.display()))
+    })?;
     // It may be FILE itself, or one before it: a restore needs them all.
     if !is_standard_output(path) && is_backup(path) {
         let path = path.display();
         let text = format!(
             "{path} is a backup already, which a restore of this one may need: give another name"
         );
-        return Err(refused(text));
+        return Err(Failure::usage(text));
     }
     Ok(Some(base))
 }
@@ -223,7 +214,7 @@ async fn open(
     session: &Session,
     format: SnapshotFormat,
     since: Option<&SnapshotBase>,
-) -> Result<Snapshot, Failure> {
+) -> Result<Snapshot> {
     let Some(base) = since else {
         return session.client.snapshot_in(format).await.map_err(not_saved);
     };
@@ -243,7 +234,7 @@ async fn save_to(
     path: &Path,
     format: SnapshotFormat,
     since: Option<&SnapshotBase>,
-) -> Result<String, Failure> {
+) -> Result<String> {
     if is_standard_output(path) {
         let write = |bytes: &[u8]| Ok(stdout().write_all(bytes)?);
         let version = receive(session, format, since, write).await?;
@@ -262,8 +253,8 @@ async fn receive(
     session: &Session,
     format: SnapshotFormat,
     since: Option<&SnapshotBase>,
-    mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<String, Failure> {
+    mut write: impl FnMut(&[u8]) -> Result,
+) -> Result<String> {
     let mut snapshot = open(session, format, since).await?;
     if session.endpoints.len() > 1 {
         errln!("Saving the state of the member at {}", snapshot.endpoint());
@@ -300,7 +291,7 @@ struct Part {
 }
 
 impl Part {
-    fn create(path: &Path) -> Result<Part, Failure> {
+    fn create(path: &Path) -> Result<Part> {
         let mut name = OsString::from(path);
         name.push(".part");
         let path = PathBuf::from(name);
@@ -330,7 +321,7 @@ impl Part {
     }
 
     /// Renames the file to its final name. File and name are durable on return.
-    fn keep(mut self, path: &Path) -> Result<(), Failure> {
+    fn keep(mut self, path: &Path) -> Result {
         let kept =
             self.file.sync_all().and_then(|()| fs::rename(&self.path, path)).and_then(|()| {
                 self.is_kept = true;

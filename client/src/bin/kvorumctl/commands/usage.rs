@@ -6,18 +6,16 @@ use clap::{ArgMatches, Command};
 
 use super::cli::{self, Parsed};
 use super::output;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::flags::{self, Flags};
 use crate::program::Program;
 
 pub fn command() -> Command {
-    Command::new("help")
-        .about("Prints the help of a command")
+    flags::command("help", "Prints the help of a command")
         .override_usage("kvorumctl help [command]...")
-        .arg(flags::arguments())
 }
 
-pub fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub fn run(matches: &ArgMatches) -> Result {
     let names = matches.arguments().into_iter();
     let line =
         std::iter::once(Program::of_process().name().into()).chain(names).chain(["--help".into()]);

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::{ArgMatches, Command};
 
 use super::{help, names, output};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::password;
 use crate::session::Session;
@@ -17,53 +17,38 @@ pub fn command() -> Command {
             "ask for the password; if false, read it from standard input [default: true]",
         )
     };
-    let add = Command::new("add")
-        .about("Adds a new user")
+    let add = flags::command("add", "Adds a new user")
         .long_about(
             "Adds a new user, without any role.\n\n\
              The password is asked for, unless it follows the name or a flag. Others can see passwords on a command line: \
              in scripts, use --interactive=false and a pipe.",
         )
         .override_usage("kvorumctl user add [OPTIONS] <user name or user:password>")
-        .arg(flags::arguments())
         .arg(interactive())
         .arg(flags::text("new-user-password", "password of the new user"))
         .arg(flags::switch(
             "no-password",
             "create a user without a password, known only by the common name of a certificate",
         ));
-    let delete = Command::new("delete")
-        .about("Deletes a user")
-        .override_usage("kvorumctl user delete [OPTIONS] <user name>")
-        .arg(flags::arguments());
-    let get = Command::new("get")
-        .about("Gets detailed information of a user")
+    let delete = flags::command("delete", "Deletes a user")
+        .override_usage("kvorumctl user delete [OPTIONS] <user name>");
+    let get = flags::command("get", "Gets detailed information of a user")
         .override_usage("kvorumctl user get [OPTIONS] <user name>")
-        .arg(flags::arguments())
         .arg(flags::switch("detail", "print the permissions of the user's roles"));
-    let list = Command::new("list").about("Lists all users").arg(flags::arguments());
-    let passwd = Command::new("passwd")
-        .about("Changes password of user")
+    let list = flags::command("list", "Lists all users");
+    let passwd = flags::command("passwd", "Changes password of user")
         .long_about("Changes the password of a user. It has to sign in again everywhere.")
         .override_usage("kvorumctl user passwd [OPTIONS] <user name>")
-        .arg(flags::arguments())
         .arg(interactive());
-    let grant = Command::new("grant-role")
-        .about("Grants a role to a user")
-        .override_usage("kvorumctl user grant-role [OPTIONS] <user name> <role name>")
-        .arg(flags::arguments());
-    let revoke = Command::new("revoke-role")
-        .about("Revokes a role from a user")
-        .override_usage("kvorumctl user revoke-role [OPTIONS] <user name> <role name>")
-        .arg(flags::arguments());
-    Command::new("user")
-        .about("Adds, changes, lists and deletes users")
-        .infer_subcommands(true)
-        .disable_help_subcommand(true)
+    let grant = flags::command("grant-role", "Grants a role to a user")
+        .override_usage("kvorumctl user grant-role [OPTIONS] <user name> <role name>");
+    let revoke = flags::command("revoke-role", "Revokes a role from a user")
+        .override_usage("kvorumctl user revoke-role [OPTIONS] <user name> <role name>");
+    flags::group("user", "Adds, changes, lists and deletes users")
         .subcommands([add, delete, get, list, passwd, grant, revoke])
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some(("add", matches)) => add(matches).await,
         Some(("delete", matches)) => delete(matches).await,
@@ -76,12 +61,12 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-async fn add(matches: &ArgMatches) -> Result<(), Failure> {
+async fn add(matches: &ArgMatches) -> Result {
     let [given] = names(matches, "user add command requires user name as its argument")?;
     let (name, password) = match (matches.text("new-user-password"), given.split_once(':')) {
         _ if matches.is_on("no-password") => (given.as_str(), None),
         ("", Some(("", _))) => {
-            return Err(Failure::new(BAD_ARGUMENTS, "empty user name is not allowed"));
+            return Err(Failure::usage("empty user name is not allowed"));
         }
         ("", Some((name, password))) => (name, Some(password.to_owned())),
         ("", None) => (given.as_str(), Some(new_password(matches, &given)?)),
@@ -97,14 +82,14 @@ async fn add(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Asks for a new password, or reads it from standard input if the user wants that.
-fn new_password(matches: &ArgMatches, user: &str) -> Result<String, Failure> {
+fn new_password(matches: &ArgMatches, user: &str) -> Result<String> {
     if matches.get_one("interactive").copied().unwrap_or(true) {
         return password::ask_new(user);
     }
-    password::read().map_err(|error| Failure::new(ERROR, error.to_string()))
+    password::read().map_err(Failure::error)
 }
 
-async fn delete(matches: &ArgMatches) -> Result<(), Failure> {
+async fn delete(matches: &ArgMatches) -> Result {
     let [name] = names(matches, "user delete command requires user name as its argument")?;
     let session = Session::open(matches).await?;
     let answer = session.client.user_delete(&name).await?;
@@ -112,7 +97,7 @@ async fn delete(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.auth_change(&mut output(), line.as_bytes(), answer.header, &answer)
 }
 
-async fn get(matches: &ArgMatches) -> Result<(), Failure> {
+async fn get(matches: &ArgMatches) -> Result {
     let [name] = names(matches, "user get command requires user name as its argument")?;
     let session = Session::open(matches).await?;
     let answer = session.client.user_get(&name).await?;
@@ -128,14 +113,14 @@ async fn get(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn list(matches: &ArgMatches) -> Result<(), Failure> {
+async fn list(matches: &ArgMatches) -> Result {
     let [] = names(matches, "user list command requires no arguments")?;
     let session = Session::open(matches).await?;
     let answer = session.client.user_list().await?;
     session.printer.users(&mut output(), &answer)
 }
 
-async fn passwd(matches: &ArgMatches) -> Result<(), Failure> {
+async fn passwd(matches: &ArgMatches) -> Result {
     let [name] = names(matches, "user passwd command requires user name as its argument")?;
     let password = new_password(matches, &name)?;
     let session = Session::open(matches).await?;
@@ -143,7 +128,7 @@ async fn passwd(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.auth_change(&mut output(), b"Password updated", answer.header, &answer)
 }
 
-async fn grant_role(matches: &ArgMatches) -> Result<(), Failure> {
+async fn grant_role(matches: &ArgMatches) -> Result {
     let missing = "user grant command requires user name and role name as its argument";
     let [user, role] = names(matches, missing)?;
     let session = Session::open(matches).await?;
@@ -152,7 +137,7 @@ async fn grant_role(matches: &ArgMatches) -> Result<(), Failure> {
     session.printer.auth_change(&mut output(), line.as_bytes(), answer.header, &answer)
 }
 
-async fn revoke_role(matches: &ArgMatches) -> Result<(), Failure> {
+async fn revoke_role(matches: &ArgMatches) -> Result {
     let missing = "user revoke-role requires user name and role name as its argument";
     let [user, role] = names(matches, missing)?;
     let session = Session::open(matches).await?;

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Command;
 
 use super::output;
-use crate::failure::Failure;
+use crate::failure::Result;
 use crate::flags;
 use crate::program::Program;
 
@@ -15,10 +15,10 @@ const ETCD_VERSION: &str = "3.7.4";
 const API_VERSION: &str = "3.7";
 
 pub fn command() -> Command {
-    Command::new("version").about("Prints the version of kvorumctl").arg(flags::arguments())
+    flags::command("version", "Prints the version of kvorumctl")
 }
 
-pub fn run() -> Result<(), Failure> {
+pub fn run() -> Result {
     let mut out = output();
     let own = env!("CARGO_PKG_VERSION");
     match Program::of_process() {

@@ -21,25 +21,25 @@ impl Object {
 
     /// Adds a number.
     pub fn number<N: Display + Default + PartialEq>(self, name: &str, number: N) -> Object {
-        if number == N::default() { self } else { self.raw(name, &number.to_string()) }
+        if number == N::default() { self } else { self.always(name, number) }
     }
 
     /// Adds a number if there is one, even if it is zero.
     pub fn optional(self, name: &str, number: Option<impl Display>) -> Object {
         match number {
-            Some(number) => self.raw(name, &number.to_string()),
+            Some(number) => self.always(name, number),
             None => self,
         }
     }
 
     /// Adds a bool.
     pub fn flag(self, name: &str, flag: bool) -> Object {
-        if flag { self.raw(name, "true") } else { self }
+        if flag { self.always(name, "true") } else { self }
     }
 
     /// Adds a string.
     pub fn text(self, name: &str, text: &str) -> Object {
-        if text.is_empty() { self } else { self.raw(name, &string(text)) }
+        if text.is_empty() { self } else { self.always(name, string(text)) }
     }
 
     /// Adds bytes.
@@ -47,14 +47,14 @@ impl Object {
         if bytes.is_empty() {
             self
         } else {
-            self.raw(name, &format!("\"{}\"", STANDARD.encode(bytes)))
+            self.always(name, format!("\"{}\"", STANDARD.encode(bytes)))
         }
     }
 
     /// Adds an object, if there is one.
     pub fn object(self, name: &str, object: Option<Object>) -> Object {
         match object {
-            Some(object) => self.raw(name, &object.finish()),
+            Some(object) => self.always(name, object.finish()),
             None => self,
         }
     }
@@ -62,28 +62,24 @@ impl Object {
     /// Adds a list of values that are already JSON.
     pub fn list(self, name: &str, items: impl IntoIterator<Item = String>) -> Object {
         let items: Vec<String> = items.into_iter().collect();
-        if items.is_empty() { self } else { self.raw(name, &array(items)) }
+        if items.is_empty() { self } else { self.always(name, array(items)) }
     }
 
     /// Adds a value that is already JSON, even if it is zero or empty.
-    pub fn always(self, name: &str, json: &str) -> Object {
-        self.raw(name, json)
+    pub fn always(mut self, name: &str, json: impl Display) -> Object {
+        if self.out.len() > 1 {
+            self.out.push(',');
+        }
+        self.out.push_str(&string(name));
+        self.out.push(':');
+        self.out.push_str(&json.to_string());
+        self
     }
 
     /// Returns the object as text.
     pub fn finish(mut self) -> String {
         self.out.push('}');
         self.out
-    }
-
-    fn raw(mut self, name: &str, json: &str) -> Object {
-        if self.out.len() > 1 {
-            self.out.push(',');
-        }
-        self.out.push_str(&string(name));
-        self.out.push(':');
-        self.out.push_str(json);
-        self
     }
 }
 

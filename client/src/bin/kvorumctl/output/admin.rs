@@ -11,8 +11,9 @@ use kvorum_client::api::etcdserverpb::{
 };
 use prost::Message;
 
-use super::{Format, Printer, fields, json, protobuf};
-use crate::failure::Failure;
+use super::printer::{Format, Printer};
+use super::{fields, json};
+use crate::failure::Result;
 use crate::go::json::Object;
 use crate::go::quote::quoted;
 
@@ -24,7 +25,7 @@ impl Printer {
         name: &str,
         peer_urls: &str,
         answer: &MemberAddResponse,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let added = answer.member.clone().unwrap_or_default();
         let what = if added.is_learner { "added as learner to" } else { "added to" };
         let line = told(added.id, what, answer.header);
@@ -45,7 +46,7 @@ impl Printer {
         out: &mut dyn Write,
         id: u64,
         answer: &MemberRemoveResponse,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let line = told(id, "removed from", answer.header);
         self.change(out, &line, members(answer.header, &answer.members), answer)
     }
@@ -56,7 +57,7 @@ impl Printer {
         out: &mut dyn Write,
         id: u64,
         answer: &MemberUpdateResponse,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let line = told(id, "updated in", answer.header);
         self.change(out, &line, members(answer.header, &answer.members), answer)
     }
@@ -67,7 +68,7 @@ impl Printer {
         out: &mut dyn Write,
         id: u64,
         answer: &MemberPromoteResponse,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let line = told(id, "promoted in", answer.header);
         self.change(out, &line, members(answer.header, &answer.members), answer)
     }
@@ -79,25 +80,20 @@ impl Printer {
         from: u64,
         to: u64,
         answer: &MoveLeaderResponse,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         let line = format!("Leadership transferred from {from:x} to {to:x}");
         self.change(out, &line, json::with_header(answer.header), answer)
     }
 
     /// Prints the result of a downgrade command; `what` is the command's name.
-    pub fn downgrade(
-        &self,
-        out: &mut dyn Write,
-        what: &str,
-        answer: &DowngradeResponse,
-    ) -> Result<(), Failure> {
+    pub fn downgrade(&self, out: &mut dyn Write, what: &str, answer: &DowngradeResponse) -> Result {
         let line = format!("Downgrade {what} success, cluster version {}", answer.version);
         let object = json::with_header(answer.header).text("version", &answer.version);
         self.change(out, &line, object, answer)
     }
 
     /// Prints the active alarms, or those that were disarmed.
-    pub fn alarms(&self, out: &mut dyn Write, answer: &AlarmResponse) -> Result<(), Failure> {
+    pub fn alarms(&self, out: &mut dyn Write, answer: &AlarmResponse) -> Result {
         match self.format {
             Format::Simple => {
                 for alarm in &answer.alarms {
@@ -121,7 +117,7 @@ impl Printer {
                 });
                 json::line(out, json::with_header(answer.header).list("alarms", alarms))?;
             }
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Table => return Err(self.unsupported()),
         }
         Ok(())
@@ -134,11 +130,11 @@ impl Printer {
         line: &str,
         object: Object,
         answer: &impl Message,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         match self.format {
             Format::Simple => writeln!(out, "{line}")?,
             Format::Json => json::line(out, object)?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())

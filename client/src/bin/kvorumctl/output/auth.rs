@@ -14,8 +14,9 @@ use kvorum_client::api::etcdserverpb::{
 use kvorum_client::{Access, EVERY_KEY_AFTER, Permission, prefix_end};
 use prost::Message;
 
-use super::{Format, Printer, fields, json, protobuf};
-use crate::failure::Failure;
+use super::printer::{Format, Printer};
+use super::{fields, json};
+use crate::failure::Result;
 use crate::go::json::{Object, string};
 use crate::go::quote::quoted;
 
@@ -30,23 +31,19 @@ impl Printer {
         line: &[u8],
         header: Option<ResponseHeader>,
         answer: &impl Message,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         match self.format {
             Format::Simple => out.write_all(&[line, b"\n"].concat())?,
             Format::Fields => fields::header(out, header)?,
             Format::Json => json::line(out, json::with_header(header))?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Table => return Err(self.unsupported()),
         }
         Ok(())
     }
 
     /// Prints the status of authentication.
-    pub fn auth_status(
-        &self,
-        out: &mut dyn Write,
-        answer: &AuthStatusResponse,
-    ) -> Result<(), Failure> {
+    pub fn auth_status(&self, out: &mut dyn Write, answer: &AuthStatusResponse) -> Result {
         match self.format {
             Format::Simple => {
                 writeln!(out, "Authentication Status: {}", answer.enabled)?;
@@ -56,19 +53,14 @@ impl Printer {
                 let object = json::with_header(answer.header).flag("enabled", answer.enabled);
                 json::line(out, object.number("authRevision", answer.auth_revision))?;
             }
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())
     }
 
     /// Prints the roles of a user.
-    pub fn user(
-        &self,
-        out: &mut dyn Write,
-        name: &str,
-        answer: &AuthUserGetResponse,
-    ) -> Result<(), Failure> {
+    pub fn user(&self, out: &mut dyn Write, name: &str, answer: &AuthUserGetResponse) -> Result {
         match self.format {
             Format::Simple => {
                 writeln!(out, "User: {name}")?;
@@ -76,30 +68,25 @@ impl Printer {
                 writeln!(out, "Roles:{}", roles.collect::<String>())?;
             }
             Format::Json => json::line(out, names("roles", answer.header, &answer.roles))?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())
     }
 
     /// Prints the names of all users.
-    pub fn users(&self, out: &mut dyn Write, answer: &AuthUserListResponse) -> Result<(), Failure> {
+    pub fn users(&self, out: &mut dyn Write, answer: &AuthUserListResponse) -> Result {
         match self.format {
             Format::Simple => lines(out, &answer.users)?,
             Format::Json => json::line(out, names("users", answer.header, &answer.users))?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())
     }
 
     /// Prints the permissions of a role.
-    pub fn role(
-        &self,
-        out: &mut dyn Write,
-        name: &str,
-        answer: &AuthRoleGetResponse,
-    ) -> Result<(), Failure> {
+    pub fn role(&self, out: &mut dyn Write, name: &str, answer: &AuthRoleGetResponse) -> Result {
         match self.format {
             Format::Simple => simple_role(out, name, &answer.perm)?,
             Format::Fields => {
@@ -120,14 +107,14 @@ impl Printer {
                 });
                 json::line(out, json::with_header(answer.header).list("perm", permissions))?;
             }
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Table => return Err(self.unsupported()),
         }
         Ok(())
     }
 
     /// Prints the names of all roles.
-    pub fn roles(&self, out: &mut dyn Write, answer: &AuthRoleListResponse) -> Result<(), Failure> {
+    pub fn roles(&self, out: &mut dyn Write, answer: &AuthRoleListResponse) -> Result {
         match self.format {
             Format::Simple => lines(out, &answer.roles)?,
             Format::Fields => {
@@ -136,7 +123,7 @@ impl Printer {
                 writeln!(out, "\"Roles\" :{}", roles.collect::<String>())?;
             }
             Format::Json => json::line(out, names("roles", answer.header, &answer.roles))?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Table => return Err(self.unsupported()),
         }
         Ok(())

@@ -7,9 +7,12 @@ use chrono::{Local, TimeZone};
 use indicatif::DecimalBytes;
 use kvorum_client::admin::{BackupSpan, BackupStatusResponse, SaveBackupResponse};
 use kvorum_client::times;
+use prost::Message;
 
-use super::{Format, Printer, json, protobuf};
-use crate::failure::Failure;
+use super::grid::counted;
+use super::json;
+use super::printer::{Format, Printer};
+use crate::failure::Result;
 use crate::go::json::{Object, array, string};
 use crate::go::quote::printable;
 
@@ -19,26 +22,18 @@ const DAY: u64 = 24 * HOUR;
 
 impl Printer {
     /// Prints the state of the backups, with times in the local zone.
-    pub fn backup_status(
-        &self,
-        out: &mut dyn Write,
-        answer: &BackupStatusResponse,
-    ) -> Result<(), Failure> {
+    pub fn backup_status(&self, out: &mut dyn Write, answer: &BackupStatusResponse) -> Result {
         match self.format {
             Format::Simple => write!(out, "{}", lines(answer, &Local))?,
             Format::Json => json::line(out, object(answer))?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())
     }
 
     /// Prints the revision and the size of a backup that was made on demand.
-    pub fn backup_saved(
-        &self,
-        out: &mut dyn Write,
-        answer: &SaveBackupResponse,
-    ) -> Result<(), Failure> {
+    pub fn backup_saved(&self, out: &mut dyn Write, answer: &SaveBackupResponse) -> Result {
         let SaveBackupResponse { revision, bytes } = *answer;
         match self.format {
             Format::Simple => {
@@ -48,7 +43,7 @@ impl Printer {
             Format::Json => {
                 json::line(out, Object::new().number("revision", revision).number("bytes", bytes))?
             }
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())
@@ -113,19 +108,15 @@ fn age(seconds: u64) -> String {
     }
 }
 
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// The fields that a monitor compares are there even if they are zero or empty.
 fn object(answer: &BackupStatusResponse) -> Object {
     Object::new()
-        .always("url", &string(&answer.url))
-        .always("folder", &string(&answer.folder))
-        .always("uploader", &string(&answer.uploader))
-        .always("restorable_revision", &answer.restorable_revision.to_string())
-        .always("age_seconds", &answer.age_seconds.to_string())
-        .always("spans", &array(answer.spans.iter().map(span_object)))
+        .always("url", string(&answer.url))
+        .always("folder", string(&answer.folder))
+        .always("uploader", string(&answer.uploader))
+        .always("restorable_revision", answer.restorable_revision)
+        .always("age_seconds", answer.age_seconds)
+        .always("spans", array(answer.spans.iter().map(span_object)))
         .text("last_error", &answer.last_error)
         .number("last_error_age_seconds", answer.last_error_age_seconds)
         .number("damaged_count", answer.damaged_count)
@@ -135,11 +126,11 @@ fn object(answer: &BackupStatusResponse) -> Object {
 
 fn span_object(span: &BackupSpan) -> String {
     Object::new()
-        .always("from_revision", &span.from_revision.to_string())
-        .always("to_revision", &span.to_revision.to_string())
-        .always("from_unix_seconds", &span.from_unix_seconds.to_string())
-        .always("to_unix_seconds", &span.to_unix_seconds.to_string())
-        .always("bytes", &span.bytes.to_string())
+        .always("from_revision", span.from_revision)
+        .always("to_revision", span.to_revision)
+        .always("from_unix_seconds", span.from_unix_seconds)
+        .always("to_unix_seconds", span.to_unix_seconds)
+        .always("bytes", span.bytes)
         .finish()
 }
 

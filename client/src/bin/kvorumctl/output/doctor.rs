@@ -4,9 +4,12 @@ use std::io::Write;
 
 use kvorum_client::admin::{DiagnoseResponse, Finding, Severity};
 use kvorum_policy::doctor::{Diagnosis, Member, Step, Writes};
+use prost::Message;
 
-use super::{Format, Printer, json, protobuf};
-use crate::failure::Failure;
+use super::grid::counted;
+use super::json;
+use super::printer::{Format, Printer};
+use crate::failure::Result;
 use crate::go::json::{Object, array, string};
 use crate::go::quote::printable;
 
@@ -17,11 +20,11 @@ impl Printer {
         out: &mut dyn Write,
         answer: &DiagnoseResponse,
         diagnosis: Option<&Diagnosis>,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         match self.format {
             Format::Simple => write!(out, "{}", lines(answer))?,
             Format::Json => json::line(out, to_json(answer, diagnosis))?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields | Format::Table => return Err(self.unsupported()),
         }
         Ok(())
@@ -34,7 +37,7 @@ pub fn to_json(answer: &DiagnoseResponse, diagnosis: Option<&Diagnosis>) -> Obje
     let findings = answer.findings.iter().enumerate().map(|(index, it)| object(it, steps(index)));
     let object = Object::new()
         .text("status", &status(answer.findings.first()).to_lowercase())
-        .always("findings", &array(findings))
+        .always("findings", array(findings))
         .number("member_count", answer.member_count)
         .text("backups", &answer.backups);
     let Some(Diagnosis { writes, members, .. }) = diagnosis else { return object };
@@ -54,14 +57,13 @@ fn lines(answer: &DiagnoseResponse) -> String {
         let severity = status(Some(finding));
         format!("{severity} {}{place}: {}\n  mend: {}\n", text(kind), text(evidence), text(remedy))
     });
-    let counted =
-        |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+
     format!(
         "{}{}: {}, {}; backups: {}\n",
         findings.collect::<String>(),
         status(answer.findings.first()),
-        counted(answer.findings.len(), "finding"),
-        counted(answer.member_count as usize, "member"),
+        counted(answer.findings.len() as u64, "finding"),
+        counted(answer.member_count.into(), "member"),
         text(&answer.backups),
     )
 }
@@ -70,7 +72,7 @@ fn object(finding: &Finding, steps: &[Step]) -> String {
     Object::new()
         .text("severity", &status(Some(finding)).to_lowercase())
         .text("kind", &finding.kind)
-        .always("member", &string(&finding.member))
+        .always("member", string(&finding.member))
         .text("evidence", &finding.evidence)
         .text("remedy", &finding.remedy)
         .list("steps", steps.iter().map(step))
@@ -104,7 +106,7 @@ fn member(member: &Member, all: &[Member]) -> String {
             .number("term", raft.term)
             .number("last_term", raft.last_term)
             .number("last_index", raft.last_index)
-            .always("hears", &array(heard.map(|other| string(&other.name()))));
+            .always("hears", array(heard.map(|other| string(&other.name()))));
     }
     object.finish()
 }

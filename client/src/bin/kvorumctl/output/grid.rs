@@ -36,3 +36,8 @@ pub fn text(found: &str) -> String {
     let quoted = quoted(found.as_bytes());
     quoted.get(1..quoted.len() - 1).unwrap_or_default().to_owned()
 }
+
+/// Formats a count with its noun: `1 day`, `2 days`.
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

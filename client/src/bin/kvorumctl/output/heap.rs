@@ -4,8 +4,9 @@ use std::io::Write;
 
 use prost::Message;
 
-use super::{Format, Printer, json, protobuf};
-use crate::failure::Failure;
+use super::json;
+use super::printer::{Format, Printer};
+use crate::failure::Result;
 use crate::go::json::{Object, string};
 
 /// The value of a row.
@@ -34,17 +35,12 @@ impl Value {
 
 impl Printer {
     /// Prints an answer whose fields are `rows`.
-    pub fn heap(
-        &self,
-        out: &mut dyn Write,
-        rows: &[Row],
-        answer: &impl Message,
-    ) -> Result<(), Failure> {
+    pub fn heap(&self, out: &mut dyn Write, rows: &[Row], answer: &impl Message) -> Result {
         match self.format {
             Format::Simple => lines(out, rows, |name, value| format!("{name}: {value}"))?,
             Format::Fields => lines(out, rows, |name, value| format!("\"{name}\" : {value}"))?,
             Format::Json => json::line(out, object(rows))?,
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Table => return Err(self.unsupported()),
         }
         Ok(())
@@ -52,7 +48,7 @@ impl Printer {
 }
 
 fn object(rows: &[Row]) -> Object {
-    rows.iter().fold(Object::new(), |object, (name, value)| object.always(name, &value.json()))
+    rows.iter().fold(Object::new(), |object, (name, value)| object.always(name, value.json()))
 }
 
 /// Prints one line for each value. A nested row has its parent's name as a prefix.

@@ -5,9 +5,11 @@ use std::io::Write;
 use chrono::{Local, TimeZone};
 use kvorum_client::admin::{ChangesResponse, KeyChange};
 use kvorum_client::times;
+use prost::Message;
 
-use super::{Format, Printer, json, protobuf, simple, table};
-use crate::failure::Failure;
+use super::printer::{Format, Printer};
+use super::{json, simple, table};
+use crate::failure::Result;
 use crate::go::json::{Object, array};
 use crate::go::quote::quoted;
 
@@ -15,7 +17,7 @@ const TITLES: [&str; 4] = ["TIME", "REVISION", "CHANGE", "VALUE"];
 
 impl Printer {
     /// Prints the changes of a key, with times in the local zone.
-    pub fn history(&self, out: &mut dyn Write, answer: &ChangesResponse) -> Result<(), Failure> {
+    pub fn history(&self, out: &mut dyn Write, answer: &ChangesResponse) -> Result {
         let changes = answer.changes.iter();
         let rows = || Vec::from_iter(changes.clone().map(|change| row(change, &Local, self.hex)));
         match self.format {
@@ -27,10 +29,10 @@ impl Printer {
             }
             Format::Json => {
                 let changes = array(changes.map(|change| object(change, &Local).finish()));
-                let object = Object::new().always("changes", &changes);
+                let object = Object::new().always("changes", changes);
                 json::line(out, object.number("next_revision", answer.next_revision))?;
             }
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields => return Err(self.unsupported()),
         }
         Ok(())

@@ -4,12 +4,11 @@ use std::io::{Result, Write};
 
 use kvorum_client::api::etcdserverpb::response_op::Response;
 use kvorum_client::api::etcdserverpb::{
-    DeleteRangeResponse, DowngradeInfo, HashKvResponse, Member, MemberListResponse, PutResponse,
-    RangeResponse, ResponseHeader, ResponseOp, StatusResponse, TxnResponse, WatchResponse,
+    DeleteRangeResponse, Member, MemberListResponse, PutResponse, RangeResponse, ResponseHeader,
+    ResponseOp, TxnResponse, WatchResponse,
 };
 use kvorum_client::api::mvccpb::{Event, KeyValue};
 
-use super::{At, Health};
 use crate::go::json::{Object, array, string};
 
 /// Writes an object and ends the line.
@@ -60,10 +59,10 @@ pub fn watch(answer: &WatchResponse) -> Object {
     };
     Object::new()
         .object("Header", Some(header(answer.header.unwrap_or_default())))
-        .always("Events", &events)
-        .always("CompactRevision", &answer.compact_revision.to_string())
-        .always("Canceled", &answer.canceled.to_string())
-        .always("Created", &answer.created.to_string())
+        .always("Events", events)
+        .always("CompactRevision", answer.compact_revision)
+        .always("Canceled", answer.canceled)
+        .always("Created", answer.created)
 }
 
 fn event(event: &Event) -> String {
@@ -98,18 +97,18 @@ pub fn member_object(member: &Member) -> Object {
 pub fn members_hex(answer: &MemberListResponse) -> Object {
     let header = answer.header.unwrap_or_default();
     let header = Object::new()
-        .always("cluster_id", &hexadecimal(header.cluster_id))
-        .always("member_id", &hexadecimal(header.member_id))
+        .always("cluster_id", hexadecimal(header.cluster_id))
+        .always("member_id", hexadecimal(header.member_id))
         .number("revision", header.revision)
-        .always("raft_term", &header.raft_term.to_string());
+        .always("raft_term", header.raft_term);
     let urls = |urls: &[String]| array(urls.iter().map(|url| string(url)));
     let member = |member: &Member| {
         Object::new()
-            .always("ID", &hexadecimal(member.id))
-            .always("name", &string(&member.name))
-            .always("peerURLs", &urls(&member.peer_ur_ls))
-            .always("clientURLs", &urls(&member.client_ur_ls))
-            .always("clientURLS", &urls(&member.client_ur_ls))
+            .always("ID", hexadecimal(member.id))
+            .always("name", string(&member.name))
+            .always("peerURLs", urls(&member.peer_ur_ls))
+            .always("clientURLs", urls(&member.client_ur_ls))
+            .always("clientURLS", urls(&member.client_ur_ls))
             .flag("isLearner", member.is_learner)
             .finish()
     };
@@ -118,59 +117,6 @@ pub fn members_hex(answer: &MemberListResponse) -> Object {
 
 fn hexadecimal(id: u64) -> String {
     format!("\"{id:x}\"")
-}
-
-pub fn health(endpoints: &[Health]) -> String {
-    array(endpoints.iter().map(|Health { endpoint, healthy, took, error }| {
-        Object::new()
-            .always("endpoint", &string(endpoint))
-            .always("health", &healthy.to_string())
-            .always("took", &string(took))
-            .text("error", error)
-            .finish()
-    }))
-}
-
-pub fn status(endpoints: &[At<(StatusResponse, Option<String>)>]) -> String {
-    at("Status", endpoints, |(status, kvorum_version)| {
-        with_header(status.header)
-            .text("version", &status.version)
-            .number("dbSize", status.db_size)
-            .number("leader", status.leader)
-            .number("raftIndex", status.raft_index)
-            .number("raftTerm", status.raft_term)
-            .number("raftAppliedIndex", status.raft_applied_index)
-            .list("errors", status.errors.iter().map(|error| string(error)))
-            .number("dbSizeInUse", status.db_size_in_use)
-            .flag("isLearner", status.is_learner)
-            .text("storageVersion", &status.storage_version)
-            .number("dbSizeQuota", status.db_size_quota)
-            .object("downgradeInfo", status.downgrade_info.as_ref().map(downgrade))
-            .text("kvorumVersion", kvorum_version.as_deref().unwrap_or_default())
-    })
-}
-
-fn downgrade(info: &DowngradeInfo) -> Object {
-    Object::new().flag("enabled", info.enabled).text("targetVersion", &info.target_version)
-}
-
-pub fn hashes(endpoints: &[At<HashKvResponse>]) -> String {
-    at("HashKV", endpoints, |answer| {
-        with_header(answer.header)
-            .number("hash", answer.hash)
-            .number("compact_revision", answer.compact_revision)
-            .number("hash_revision", answer.hash_revision)
-    })
-}
-
-/// Encodes a list of endpoints, each with its answer under `name`.
-fn at<Answer>(name: &str, endpoints: &[At<Answer>], object: impl Fn(&Answer) -> Object) -> String {
-    array(endpoints.iter().map(|(endpoint, answer)| {
-        Object::new()
-            .always("Endpoint", &string(endpoint))
-            .object(name, Some(object(answer)))
-            .finish()
-    }))
 }
 
 pub fn with_header(answered: Option<ResponseHeader>) -> Object {

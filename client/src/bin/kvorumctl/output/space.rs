@@ -7,10 +7,12 @@ use kvorum_client::admin::{
     ListQuotasResponse, MeasureResponse, NamedUsage, QuotaUsage, Usage, UserLeases,
 };
 use kvorum_client::times;
+use prost::Message;
 
 use super::grid::{grid, text};
-use super::{Format, Printer, json, protobuf, simple};
-use crate::failure::Failure;
+use super::printer::{Format, Printer};
+use super::{json, simple};
+use crate::failure::Result;
 use crate::go::json::{Object, array, string};
 use crate::go::quote::quoted;
 use crate::go::size;
@@ -26,7 +28,7 @@ impl Printer {
         answer: &MeasureResponse,
         leases: &[UserLeases],
         has_history: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result {
         match self.format {
             Format::Simple | Format::Table => {
                 write!(out, "{}{}", self.usage_text(answer, has_history), leases_text(leases))?
@@ -41,20 +43,20 @@ impl Printer {
                 let object = Object::new()
                     .number("revision", answer.revision)
                     .number("earlier_unix_seconds", answer.earlier_unix_seconds)
-                    .always("total", &named(&answer.total.clone().unwrap_or_default()))
-                    .always("folder_count", &answer.folder_count.to_string())
-                    .always("folders", &array(answer.folders.iter().map(named)));
-                let object = object.always("keys", &array(answer.keys.iter().map(named)));
+                    .always("total", named(&answer.total.clone().unwrap_or_default()))
+                    .always("folder_count", answer.folder_count)
+                    .always("folders", array(answer.folders.iter().map(named)));
+                let object = object.always("keys", array(answer.keys.iter().map(named)));
                 json::line(out, object.list("leases", leases.iter().map(leases_object)))?;
             }
-            Format::Protobuf => protobuf::write(out, answer)?,
+            Format::Protobuf => out.write_all(&answer.encode_to_vec())?,
             Format::Fields => return Err(self.unsupported()),
         }
         Ok(())
     }
 
     /// Prints quotas with their usage.
-    pub fn quotas(&self, out: &mut dyn Write, quotas: Vec<QuotaUsage>) -> Result<(), Failure> {
+    pub fn quotas(&self, out: &mut dyn Write, quotas: Vec<QuotaUsage>) -> Result {
         match self.format {
             Format::Simple | Format::Table => {
                 let rows: Vec<_> = quotas.iter().map(|quota| self.quota_row(quota)).collect();
@@ -66,9 +68,9 @@ impl Printer {
             }
             Format::Json => json::line(
                 out,
-                Object::new().always("quotas", &array(quotas.iter().map(quota_object))),
+                Object::new().always("quotas", array(quotas.iter().map(quota_object))),
             )?,
-            Format::Protobuf => protobuf::write(out, &ListQuotasResponse { quotas })?,
+            Format::Protobuf => out.write_all(&ListQuotasResponse { quotas }.encode_to_vec())?,
             Format::Fields => return Err(self.unsupported()),
         }
         Ok(())
@@ -157,15 +159,13 @@ fn signed(before: u64, now: u64, format: fn(u64) -> String) -> String {
 
 /// An object with a key in base64, as in all other output, and as text for people.
 fn with_name(field: &str, name: &[u8]) -> Object {
-    Object::new().bytes(field, name).always("text", &string(&String::from_utf8_lossy(name)))
+    Object::new().bytes(field, name).always("text", string(&String::from_utf8_lossy(name)))
 }
 
 fn with_usage(object: Object, usage: Option<Usage>, has_history: bool) -> Object {
     let Usage { key_count, live_bytes, history_bytes } = usage.unwrap_or_default();
-    let object = object
-        .always("key_count", &key_count.to_string())
-        .always("live_bytes", &live_bytes.to_string());
-    if has_history { object.always("history_bytes", &history_bytes.to_string()) } else { object }
+    let object = object.always("key_count", key_count).always("live_bytes", live_bytes);
+    if has_history { object.always("history_bytes", history_bytes) } else { object }
 }
 
 /// The table of the leases, after an empty line. Nothing if there are none.
@@ -197,5 +197,5 @@ fn quota_object(listed: &QuotaUsage) -> String {
     ];
     let limits = limits.into_iter().filter_map(|(name, limit)| Some((name, limit?.to_string())));
     let object = with_usage(with_name("prefix", &quota.prefix), listed.usage, true);
-    limits.fold(object, |object, (name, limit)| object.always(name, &limit)).finish()
+    limits.fold(object, |object, (name, limit)| object.always(name, limit)).finish()
 }

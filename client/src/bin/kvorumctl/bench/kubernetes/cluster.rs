@@ -170,12 +170,7 @@ impl Cluster {
         let mut sender = lane.sender().await?;
         match timeout(self.timeout, lane.ask(&mut sender, call)).await {
             Ok(Ok(message)) => Answer::decode(message).map_err(|error| error.to_string()),
-            Ok(Err(error)) => {
-                if error.is_broken() {
-                    lane.broken(&sender).await;
-                }
-                Err(error.to_string())
-            }
+            Ok(Err(error)) => Err(lane.failed(&sender, &error).await),
             Err(_) => Err("context deadline exceeded".into()),
         }
     }

@@ -65,10 +65,7 @@ impl Follower {
     async fn follow(&mut self, watching: &Semaphore) -> Result<Infallible, String> {
         let mut sender = self.lane.sender().await?;
         let Err(error) = self.read(&mut sender, watching).await;
-        if error.is_broken() {
-            self.lane.broken(&sender).await;
-        }
-        Err(error.to_string())
+        Err(self.lane.failed(&sender, &error).await)
     }
 
     /// Opens the stream, and reads it to its end.
@@ -81,8 +78,7 @@ impl Follower {
         requests.send_data(frame(&self.request()), false)?;
         let mut messages = Messages::of(answer);
         loop {
-            let response = WatchResponse::decode(messages.next().await?)
-                .map_err(|error| CallError::Refused(error.to_string()))?;
+            let response = WatchResponse::decode(messages.next().await?)?;
             let now = Instant::now();
             if response.canceled {
                 let reason = format!("canceled: {}", response.cancel_reason);

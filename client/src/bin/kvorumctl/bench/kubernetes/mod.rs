@@ -46,7 +46,7 @@ use tokio::task::LocalSet;
 use super::connect;
 use super::process::Meter;
 use super::report::Format;
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::output::terminal;
 use crate::session::Session;
 use objects::Objects;
@@ -59,21 +59,16 @@ use trial::{Trial, Trials};
 pub use plan::{NAME, command};
 
 /// Runs the benchmark and prints its report.
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let plan = Plan::read(matches)?;
     let session = Session::open(matches).await?;
     let format = Format::of(&session.printer)?;
-    let meter = Meter::of(&plan.pids).map_err(|error| Failure::new(ERROR, error))?;
+    let meter = Meter::of(&plan.pids).map_err(Failure::error)?;
     LocalSet::new().run_until(measure(&plan, &session, meter, format)).await
 }
 
 /// Measures, and removes all objects again.
-async fn measure(
-    plan: &Plan,
-    session: &Session,
-    meter: Meter,
-    format: Format,
-) -> Result<(), Failure> {
+async fn measure(plan: &Plan, session: &Session, meter: Meter, format: Format) -> Result {
     let (lease_bytes, pod_bytes) = (plan.lease_bytes, plan.pod_bytes);
     let objects = Rc::new(Objects::new(&plan.prefix, lease_bytes, pod_bytes, plan.seed));
     let registry = Registry::open(&session.client, objects.clone(), lease_bytes).await?;
@@ -96,27 +91,19 @@ async fn measure(
     measured.and(removed)
 }
 
-async fn measure_once(
-    trials: &mut Trials<'_>,
-    session: &Session,
-    format: Format,
-) -> Result<(), Failure> {
+async fn measure_once(trials: &mut Trials<'_>, session: &Session, format: Format) -> Result {
     let plan = trials.plan;
     let trial = trials.run(plan.nodes).await?;
     let report = Report { plan, endpoints: &session.endpoints, trial: &trial };
-    let text = match format {
-        Format::Text => report.text(),
-        Format::Json => report.json(None) + "\n",
-    };
-    terminal::standard().write_all(text.as_bytes())?;
+    format.print(&report.text(), &report.json(None))?;
     if trial.outcome.changes().succeeded() == 0 {
-        return Err(Failure::new(ERROR, "no transaction succeeded"));
+        return Err(Failure::error("no transaction succeeded"));
     }
     Ok(())
 }
 
 /// Searches for the largest number of nodes, and reports the trial with that number.
-async fn find(trials: &mut Trials<'_>, session: &Session, format: Format) -> Result<(), Failure> {
+async fn find(trials: &mut Trials<'_>, session: &Session, format: Format) -> Result {
     let plan = trials.plan;
     let started = Instant::now();
     let time_max = plan.search.unwrap_or_default();
@@ -142,13 +129,9 @@ async fn find(trials: &mut Trials<'_>, session: &Session, format: Format) -> Res
     }
     let trial = best.expect("one trial is always run");
     let report = Report { plan, endpoints: &session.endpoints, trial: &trial };
-    let text = match format {
-        Format::Text => report.text(),
-        Format::Json => report.json(Some((&search, &attempts))) + "\n",
-    };
-    terminal::standard().write_all(text.as_bytes())?;
+    format.print(&report.text(), &report.json(Some((&search, &attempts))))?;
     if search.carried() == 0 {
-        return Err(Failure::new(ERROR, "the servers carried none of these numbers of nodes"));
+        return Err(Failure::error("the servers carried none of these numbers of nodes"));
     }
     Ok(())
 }

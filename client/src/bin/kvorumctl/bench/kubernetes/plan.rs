@@ -7,7 +7,7 @@ use clap::{ArgMatches, Command};
 
 use super::objects::STAMP_BYTES;
 use crate::bench::plan::pids;
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 
 /// The name of the subcommand.
@@ -84,11 +84,11 @@ pub fn command() -> Command {
 
 impl Plan {
     /// Reads the flags.
-    pub fn read(matches: &ArgMatches) -> Result<Plan, Failure> {
+    pub fn read(matches: &ArgMatches) -> Result<Plan> {
         let is_search = matches.is_on("search");
         let search_time = time(matches, "search-time", SEARCH_TIME)?;
         if matches.time("search-time").is_some() && !is_search {
-            return Err(bad("--search-time needs --search".into()));
+            return Err(Failure::usage("--search-time needs --search"));
         }
         let object_bytes = STAMP_BYTES as u64..=OBJECT_BYTES_MAX;
         let size = |name, default| {
@@ -96,7 +96,7 @@ impl Plan {
         };
         let warm_up = matches.time("warmup").unwrap_or(WARM_UP);
         if warm_up > TIME_MAX {
-            return Err(bad("--warmup must not be above 24h".into()));
+            return Err(Failure::usage("--warmup must not be above 24h"));
         }
         Ok(Plan {
             nodes: number(matches, "nodes", NODES, 1..=NODES_MAX)?,
@@ -131,25 +131,21 @@ fn number(
     name: &str,
     default: u64,
     allowed: RangeInclusive<u64>,
-) -> Result<u64, Failure> {
+) -> Result<u64> {
     let Some(number) = matches.integer(name) else { return Ok(default) };
     let number = u64::try_from(number).ok().filter(|number| allowed.contains(number));
     number.ok_or_else(|| match *allowed.end() {
-        u64::MAX => bad(format!("--{name} must not be negative")),
-        end => bad(format!("--{name} must be from {} to {end}", allowed.start())),
+        u64::MAX => Failure::usage(format!("--{name} must not be negative")),
+        end => Failure::usage(format!("--{name} must be from {} to {end}", allowed.start())),
     })
 }
 
-fn time(matches: &ArgMatches, name: &str, default: Duration) -> Result<Duration, Failure> {
+fn time(matches: &ArgMatches, name: &str, default: Duration) -> Result<Duration> {
     let time = matches.time(name).unwrap_or(default);
     if time.is_zero() || time > TIME_MAX {
-        return Err(bad(format!("--{name} must be above 0s, and 24h at most")));
+        return Err(Failure::usage(format!("--{name} must be above 0s, and 24h at most")));
     }
     Ok(time)
-}
-
-fn bad(message: String) -> Failure {
-    Failure::new(BAD_ARGUMENTS, message)
 }
 
 #[cfg(test)]

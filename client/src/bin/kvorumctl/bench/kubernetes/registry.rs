@@ -4,15 +4,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use kvorum_client::api::etcdserverpb::request_op::Request;
-use kvorum_client::api::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-};
-use kvorum_client::{Client, Error, prefix_request};
+use kvorum_client::api::etcdserverpb::{CompactionRequest, RangeRequest, TxnRequest};
+use kvorum_client::{Client, Error, prefix_request, txn};
 use tokio::task::JoinSet;
 
 use super::objects::{Change, Objects};
-use crate::failure::{ERROR, Failure, INVALID_INPUT};
+use crate::failure::{Failure, INVALID_INPUT, Result};
 use crate::go::quote::quoted;
 
 /// Leases written in one transaction: below the limit of every server.
@@ -44,7 +41,7 @@ impl Registry {
         client: &Client,
         objects: Rc<Objects>,
         lease_bytes: usize,
-    ) -> Result<Registry, Failure> {
+    ) -> Result<Registry> {
         for prefix in [objects.lease_prefix(), objects.pod_prefix()] {
             let request = RangeRequest { limit: 1, ..prefix_request(prefix.to_owned()) };
             if !client.range(request).await?.kvs.is_empty() {
@@ -87,7 +84,7 @@ impl Registry {
     }
 
     /// Writes the leases that `nodes` nodes need and do not have yet.
-    pub async fn create_leases(&self, nodes: usize) -> Result<(), Failure> {
+    pub async fn create_leases(&self, nodes: usize) -> Result {
         let first = self.leases.borrow().len();
         self.leases.borrow_mut().resize(nodes.max(first), 0);
         let each = (TRANSACTION_BYTES / self.lease_bytes).clamp(1, LEASES_PER_TRANSACTION);
@@ -115,14 +112,13 @@ impl Registry {
         let puts = nodes.map(|node| {
             let key = self.objects.lease_key(node as u64);
             let value = self.objects.value(Change::RenewLease, Instant::now());
-            let put = PutRequest { key, value, ..Default::default() };
-            RequestOp { request: Some(Request::RequestPut(put)) }
+            txn::put(key, value).into()
         });
         TxnRequest { success: puts.collect(), ..Default::default() }
     }
 
     /// Deletes the pods that a measurement has left, and drops the history, as an API server does from time to time.
-    pub async fn tidy(&mut self) -> Result<(), Failure> {
+    pub async fn tidy(&mut self) -> Result {
         let revision = self.delete(self.objects.pod_prefix()).await?;
         self.tidied_at = revision;
         self.client.compact(CompactionRequest { revision, physical: true }).await?;
@@ -130,23 +126,22 @@ impl Registry {
     }
 
     /// Deletes all objects.
-    pub async fn remove(&self) -> Result<(), Failure> {
+    pub async fn remove(&self) -> Result {
         self.delete(self.objects.pod_prefix()).await?;
         self.delete(self.objects.lease_prefix()).await?;
         Ok(())
     }
 
     /// Deletes all keys with a prefix, and returns the revision.
-    async fn delete(&self, prefix: &str) -> Result<i64, Failure> {
-        let RangeRequest { key, range_end, .. } = prefix_request(prefix.to_owned());
-        let request = DeleteRangeRequest { key, range_end, ..Default::default() };
+    async fn delete(&self, prefix: &str) -> Result<i64> {
+        let request = txn::delete(prefix.to_owned()).prefix().into();
         Ok(self.client.delete_range(request).await?.header.unwrap_or_default().revision)
     }
 }
 
 /// Waits until a writer has ended, and returns its error.
-async fn joined(writers: &mut JoinSet<Result<(), Error>>) -> Result<(), Failure> {
+async fn joined(writers: &mut JoinSet<Result<(), Error>>) -> Result<()> {
     let Some(ended) = writers.join_next().await else { return Ok(()) };
     let written = ended.expect("no writer panics");
-    written.map_err(|error| Failure::new(ERROR, format!("cannot create the leases: {error}")))
+    written.map_err(|error| Failure::error(format!("cannot create the leases: {error}")))
 }

@@ -7,7 +7,7 @@ use super::plan::Plan;
 use super::search::Search;
 use super::trial::Trial;
 use crate::bench::recorder::Recorder;
-use crate::bench::report::{latency_json, latency_text, millis, rounded};
+use crate::bench::report::{cpu_json, errors_json, latencies_json, latency_text, millis, rounded};
 use crate::go::json::{Object, string};
 use crate::go::{duration, size};
 
@@ -92,43 +92,30 @@ impl Report<'_> {
     pub fn json(&self, search: Option<(&Search, &[Attempt])>) -> String {
         let (plan, Trial { nodes, elapsed, outcome, usage }) = (self.plan, self.trial);
         let (changes, events) = (outcome.changes(), outcome.events());
-        let latencies = |recorder: &Recorder| {
-            recorder.latency_by_method().fold(Object::new(), |object, (name, latency)| {
-                object.object(name, Some(latency_json(latency)))
-            })
-        };
-        let errors = changes.errors().iter().chain(events.errors());
-        let errors =
-            errors.fold(Object::new(), |object, (error, count)| object.number(error, *count));
-        let cpu = |cpu: Duration| {
-            Object::new()
-                .always("cpu_us_per_operation", &format!("{:.2}", self.micros_each(cpu)))
-                .always("cpu_seconds", &format!("{:.2}", cpu.as_secs_f64()))
-        };
-        let servers = || {
-            let resident = usage.server_resident_bytes().to_string();
-            cpu(usage.server_cpu()).always("resident_bytes", &resident)
-        };
+        let errors = errors_json(changes.errors().iter().chain(events.errors()));
+        let cpu = |cpu| cpu_json(self.micros_each(cpu), cpu);
+        let servers =
+            || cpu(usage.server_cpu()).always("resident_bytes", usage.server_resident_bytes());
         Object::new()
             .text("work", "kubernetes")
             .list("endpoints", self.endpoints.iter().map(|endpoint| string(endpoint)))
-            .always("nodes", &nodes.to_string())
-            .always("carried", &outcome.is_carried().to_string())
+            .always("nodes", nodes)
+            .always("carried", outcome.is_carried())
             .list("slow", outcome.slow().into_iter().map(string))
-            .always("p99_max_ms", &format!("{:.3}", plan.p99_max.as_secs_f64() * 1e3))
-            .always("connections", &plan.connections.to_string())
-            .always("lease_bytes", &plan.lease_bytes.to_string())
-            .always("pod_bytes", &plan.pod_bytes.to_string())
-            .always("seconds", &format!("{:.6}", elapsed.as_secs_f64()))
-            .always("operations", &changes.succeeded().to_string())
-            .always("rate", &format!("{:.1}", self.rate(changes)))
-            .object("latency_us_by_operation", Some(latencies(changes)))
-            .always("events", &events.succeeded().to_string())
-            .object("delivery_us", Some(latencies(events)))
-            .always("missed", &outcome.missed().to_string())
-            .always("out_of_order", &outcome.out_of_order().to_string())
-            .always("conflicts", &outcome.conflicts().to_string())
-            .always("error_count", &(changes.failed() + events.failed()).to_string())
+            .always("p99_max_ms", format!("{:.3}", plan.p99_max.as_secs_f64() * 1e3))
+            .always("connections", plan.connections)
+            .always("lease_bytes", plan.lease_bytes)
+            .always("pod_bytes", plan.pod_bytes)
+            .always("seconds", format!("{:.6}", elapsed.as_secs_f64()))
+            .always("operations", changes.succeeded())
+            .always("rate", format!("{:.1}", self.rate(changes)))
+            .object("latency_us_by_operation", Some(latencies_json(changes)))
+            .always("events", events.succeeded())
+            .object("delivery_us", Some(latencies_json(events)))
+            .always("missed", outcome.missed())
+            .always("out_of_order", outcome.out_of_order())
+            .always("conflicts", outcome.conflicts())
+            .always("error_count", changes.failed() + events.failed())
             .object("errors", Some(errors))
             .object("client", Some(cpu(usage.own)))
             .object("servers", (!usage.servers.is_empty()).then(servers))
@@ -174,16 +161,16 @@ fn search_json(search: &Search, attempts: &[Attempt]) -> Object {
     let trials = attempts.iter().map(|attempt| {
         let (name, p99) = attempt.slowest.unwrap_or_default();
         Object::new()
-            .always("nodes", &attempt.nodes.to_string())
-            .always("carried", &attempt.is_carried.to_string())
+            .always("nodes", attempt.nodes)
+            .always("carried", attempt.is_carried)
             .text("slowest", name)
-            .always("p99_us", &format!("{:.1}", p99.as_secs_f64() * 1e6))
+            .always("p99_us", format!("{:.1}", p99.as_secs_f64() * 1e6))
             .finish()
     });
     Object::new()
-        .always("nodes", &search.carried().to_string())
-        .always("too_many", &search.too_many().map_or("null".into(), |nodes| nodes.to_string()))
-        .always("is_complete", &search.next().is_none().to_string())
+        .always("nodes", search.carried())
+        .always("too_many", search.too_many().map_or("null".into(), |nodes| nodes.to_string()))
+        .always("is_complete", search.next().is_none())
         .list("trials", trials)
 }
 

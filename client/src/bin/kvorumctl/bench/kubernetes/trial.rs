@@ -17,7 +17,7 @@ use super::registry::Registry;
 use super::schedule::Schedule;
 use crate::bench::process::{Meter, Usage};
 use crate::bench::transport::Lane;
-use crate::failure::{BAD_CONNECTION, ERROR, Failure};
+use crate::failure::{Failure, Result};
 
 /// After this time without an event, the missing events count as missed.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ pub struct Trials<'a> {
 
 impl Trials<'_> {
     /// Measures the load of so many nodes. In a search, the load ends as soon as the servers have failed.
-    pub async fn run(&mut self, nodes: u64) -> Result<Trial, Failure> {
+    pub async fn run(&mut self, nodes: u64) -> Result<Trial> {
         let count = usize::try_from(nodes).expect("the plan limits the nodes");
         self.registry.create_leases(count).await?;
         let (warm_up, duration) = (self.plan.warm_up, self.plan.duration);
@@ -75,7 +75,7 @@ impl Trials<'_> {
             sleep(schedule.measured_from().saturating_duration_since(Instant::now())).await;
             self.meter.start()
         });
-        started.map_err(|error| Failure::new(ERROR, error))?;
+        started.map_err(Failure::error)?;
         let elapsed = schedule.measured_from().elapsed();
         self.registry.add_pods(pods);
         wait_until_told(&outcome).await;
@@ -86,7 +86,7 @@ impl Trials<'_> {
     }
 
     /// Starts the watchers, and waits until they watch.
-    async fn watch(&self, outcome: &Rc<RefCell<Outcome>>) -> Result<JoinSet<()>, Failure> {
+    async fn watch(&self, outcome: &Rc<RefCell<Outcome>>) -> Result<JoinSet<()>> {
         let mut followers = JoinSet::new();
         let watching = Rc::new(Semaphore::new(0));
         let revision = self.registry.revision();
@@ -100,7 +100,7 @@ impl Trials<'_> {
         if timeout(self.timeout, watching.acquire_many(2)).await.is_err() {
             let outcome = outcome.borrow();
             let error = outcome.events().any_error().unwrap_or("the server does not answer");
-            return Err(Failure::new(BAD_CONNECTION, format!("cannot watch: {error}")));
+            return Err(Failure::connection(format!("cannot watch: {error}")));
         }
         Ok(followers)
     }

@@ -7,8 +7,8 @@ use super::watcher::Faults;
 use crate::bench::plan::Plan;
 use crate::bench::process::Usage;
 use crate::bench::recorder::Recorder;
-use crate::bench::report::{latency_json, latency_text, millis, rounded};
-use crate::go::json::{Object, array, string};
+use crate::bench::report::{errors_json, latency_json, latency_text, millis, rounded};
+use crate::go::json::{Object, string};
 use crate::go::{duration, size};
 
 /// A run and its results.
@@ -132,67 +132,45 @@ impl Figures {
     /// Formats the report as one JSON object.
     pub fn json(&self) -> String {
         let (plan, watch) = (&self.plan, &self.plan.watch);
-        let errors = self
-            .errors()
-            .fold(Object::new(), |object, (error, count)| object.number(error, *count));
+        let servers =
+            self.usage.servers_json(Some(self.resident_bytes_before), |cpu| self.cost_json(cpu));
         let seconds = |duration: Duration| format!("{:.6}", duration.as_secs_f64());
         Object::new()
             .text("work", plan.kind.name())
             .list("endpoints", self.endpoints.iter().map(|endpoint| string(endpoint)))
-            .always("watchers", &watch.watchers.to_string())
-            .always("idle_watchers", &watch.idle_watchers.to_string())
-            .always("streams", &watch.streams.to_string())
-            .always("watch_connections", &watch.connections.to_string())
-            .always("clients", &plan.clients.to_string())
-            .always("connections", &plan.connections.to_string())
-            .always("value_bytes", &plan.value_bytes.to_string())
-            .always("seconds", &seconds(self.told_for))
-            .always("events", &self.events().to_string())
-            .always("rate", &format!("{:.1}", per_second(self.events(), self.told_for)))
+            .always("watchers", watch.watchers)
+            .always("idle_watchers", watch.idle_watchers)
+            .always("streams", watch.streams)
+            .always("watch_connections", watch.connections)
+            .always("clients", plan.clients)
+            .always("connections", plan.connections)
+            .always("value_bytes", plan.value_bytes)
+            .always("seconds", seconds(self.told_for))
+            .always("events", self.events())
+            .always("rate", format!("{:.1}", per_second(self.events(), self.told_for)))
             .object("delivery_us", Some(latency_json(self.deliveries.latency())))
-            .always("missed", &self.faults.missed.to_string())
-            .always("duplicated", &self.faults.duplicated.to_string())
-            .always("out_of_order", &self.faults.out_of_order.to_string())
-            .always("put_seconds", &seconds(self.put_for))
-            .always("puts", &self.puts.succeeded().to_string())
-            .always("put_rate", &format!("{:.1}", per_second(self.puts.succeeded(), self.put_for)))
+            .always("missed", self.faults.missed)
+            .always("duplicated", self.faults.duplicated)
+            .always("out_of_order", self.faults.out_of_order)
+            .always("put_seconds", seconds(self.put_for))
+            .always("puts", self.puts.succeeded())
+            .always("put_rate", format!("{:.1}", per_second(self.puts.succeeded(), self.put_for)))
             .object("put_latency_us", Some(latency_json(self.puts.latency())))
-            .always("opened_ms", &format!("{:.3}", self.opened_in.as_secs_f64() * 1e3))
-            .always("bytes_received", &self.deliveries.bytes_received().to_string())
-            .always("error_count", &self.error_count().to_string())
-            .object("errors", Some(errors))
+            .always("opened_ms", format!("{:.3}", self.opened_in.as_secs_f64() * 1e3))
+            .always("bytes_received", self.deliveries.bytes_received())
+            .always("error_count", self.error_count())
+            .object("errors", Some(errors_json(self.errors())))
             .object("client", Some(self.cost_json(self.usage.own)))
-            .object("servers", self.servers_json())
+            .object("servers", servers)
             .finish()
     }
 
     fn cost_json(&self, cpu: Duration) -> Object {
         let each = |count| format!("{:.3}", micros_each(cpu, count));
         Object::new()
-            .always("cpu_us_per_event", &each(self.events()))
-            .always("cpu_us_per_put", &each(self.puts.succeeded()))
-            .always("cpu_seconds", &format!("{:.2}", cpu.as_secs_f64()))
-    }
-
-    fn servers_json(&self) -> Option<Object> {
-        let usage = &self.usage;
-        if usage.servers.is_empty() {
-            return None;
-        }
-        let processes = usage.servers.iter().map(|server| {
-            self.cost_json(server.cpu.unwrap_or_default())
-                .always("pid", &server.pid.to_string())
-                .always("ended", &server.cpu.is_none().to_string())
-                .always("resident_bytes", &server.resident_bytes.to_string())
-                .always("resident_bytes_max", &server.resident_bytes_max.to_string())
-                .finish()
-        });
-        Some(
-            self.cost_json(usage.server_cpu())
-                .always("resident_bytes", &usage.server_resident_bytes().to_string())
-                .always("resident_bytes_before", &self.resident_bytes_before.to_string())
-                .always("processes", &array(processes)),
-        )
+            .always("cpu_us_per_event", each(self.events()))
+            .always("cpu_us_per_put", each(self.puts.succeeded()))
+            .always("cpu_seconds", format!("{:.2}", cpu.as_secs_f64()))
     }
 }
 

@@ -15,7 +15,6 @@ mod stream;
 mod watcher;
 
 use std::cell::RefCell;
-use std::io::Write;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -30,9 +29,8 @@ use super::plan::Plan;
 use super::process::Meter;
 use super::report::Format;
 use super::work::Work;
-use super::{connect, fill, run_phase};
-use crate::failure::{BAD_CONNECTION, ERROR, Failure};
-use crate::output::terminal;
+use super::{connect, prepare, run_phase};
+use crate::failure::{Failure, Result};
 use crate::session::Session;
 use figures::Figures;
 use stream::Stream;
@@ -44,23 +42,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the benchmark and prints its report.
-pub async fn run(
-    plan: &Plan,
-    session: &Session,
-    meter: Meter,
-    format: Format,
-) -> Result<(), Failure> {
+pub async fn run(plan: &Plan, session: &Session, meter: Meter, format: Format) -> Result {
     let figures = measure(plan, session, meter, format).await?;
-    let text = match format {
-        Format::Text => figures.text(),
-        Format::Json => figures.json() + "\n",
-    };
-    terminal::standard().write_all(text.as_bytes())?;
+    format.print(&figures.text(), &figures.json())?;
     if figures.puts.succeeded() == 0 {
-        return Err(Failure::new(ERROR, "no put succeeded"));
+        return Err(Failure::error("no put succeeded"));
     }
     if !figures.is_faultless() {
-        return Err(Failure::new(ERROR, "some watchers did not get every event once and in order"));
+        return Err(Failure::error("some watchers did not get every event once and in order"));
     }
     Ok(())
 }
@@ -71,11 +60,11 @@ async fn measure(
     session: &Session,
     mut meter: Meter,
     format: Format,
-) -> Result<Figures, Failure> {
+) -> Result<Figures> {
     let timeout = session.client.config().request_timeout;
     let lanes = connect(plan.connections, session).await?;
     if plan.fill {
-        fill(plan, timeout, &lanes, format).await?;
+        prepare(plan.filling(), "fill", plan, timeout, &lanes, format).await?;
     }
     let resident_bytes_before = meter.stop().server_resident_bytes();
     let ledger: Rc<RefCell<Ledger>> = Rc::default();
@@ -93,7 +82,7 @@ async fn measure(
         wait_until_told(plan, &event_counts).await;
     }
     event_counts.borrow_mut().begin();
-    meter.start().map_err(|error| Failure::new(ERROR, error))?;
+    meter.start().map_err(Failure::error)?;
     let started = Instant::now();
     let puts = run_phase(load(), Pace::of(plan), plan.kind.name(), format).await;
     let put_for = started.elapsed();
@@ -108,7 +97,7 @@ async fn measure(
         put_for,
         told_for: event_counts.last_told().map_or(put_for, |last| last.duration_since(started)),
         faults: event_counts.faults(plan.watch.puts_are_watched),
-        puts: Rc::into_inner(puts).expect("every client has ended").into_inner(),
+        puts,
         deliveries: event_counts.deliveries().clone(),
         usage,
         resident_bytes_before,
@@ -120,7 +109,7 @@ async fn open(
     plan: &Plan,
     session: &Session,
     event_counts: &Rc<RefCell<EventCounts>>,
-) -> Result<JoinSet<()>, Failure> {
+) -> Result<JoinSet<()>> {
     let mut streams = JoinSet::new();
     if plan.watch.watchers + plan.watch.idle_watchers == 0 {
         return Ok(streams);
@@ -140,7 +129,7 @@ async fn open(
             let event_counts = event_counts.borrow();
             let error =
                 event_counts.deliveries().any_error().unwrap_or("the server does not answer");
-            Err(Failure::new(BAD_CONNECTION, format!("cannot watch: {error}")))
+            Err(Failure::connection(format!("cannot watch: {error}")))
         }
     }
 }

@@ -79,12 +79,7 @@ impl Stream {
         let mut sender = self.lane.sender().await?;
         match self.watch_on(&mut sender, served).await {
             Ok(status) => Ok(status),
-            Err(error) => {
-                if error.is_broken() {
-                    self.lane.broken(&sender).await;
-                }
-                Err(error.to_string())
-            }
+            Err(error) => Err(self.lane.failed(&sender, &error).await),
         }
     }
 
@@ -107,8 +102,7 @@ impl Stream {
             received.extend_from_slice(&chunk);
             let now = Instant::now();
             while let Some(message) = next_message(&mut received) {
-                let response = WatchResponse::decode(message)
-                    .map_err(|error| CallError::Refused(error.to_string()))?;
+                let response = WatchResponse::decode(message)?;
                 self.take(response, &mut creating, served, now)?;
             }
         }

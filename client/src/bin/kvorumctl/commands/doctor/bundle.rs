@@ -10,14 +10,14 @@ use kvorum_client::admin::DetailsResponse;
 use kvorum_policy::doctor::{Answer, Reply};
 
 use super::survey::Survey;
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::go::errno;
 use crate::go::json::{Object, array, string};
 use crate::output::doctor::to_json;
 
-pub async fn save(survey: &Survey, path: &Path) -> Result<(), Failure> {
+pub async fn save(survey: &Survey, path: &Path) -> Result {
     if survey.diagnose().is_none() {
-        return Err(Failure::new(ERROR, "--bundle needs a member of kvorum 0.4.0 or newer"));
+        return Err(Failure::error("--bundle needs a member of kvorum 0.4.0 or newer"));
     }
     let diagnosis = kvorum_policy::doctor::diagnose(&anonymize(survey.answers.clone()));
     let endpoints = join_all(survey.answers.iter().map(|answer| details(survey, answer))).await;
@@ -25,7 +25,7 @@ pub async fn save(survey: &Survey, path: &Path) -> Result<(), Failure> {
         .text("kvorumctl", env!("CARGO_PKG_VERSION"))
         .list("endpoints", endpoints);
     fs::write(path, bundle.finish() + "\n").map_err(|error| {
-        Failure::new(ERROR, format!("cannot write {}: {}", path.display(), errno::text(&error)))
+        Failure::error(format!("cannot write {}: {}", path.display(), errno::text(&error)))
     })?;
     errln!("Bundle saved at {}", path.display());
     Ok(())
@@ -49,7 +49,7 @@ async fn details(survey: &Survey, answer: &Answer) -> String {
     let object = match survey.details(&answer.endpoint).await {
         Ok(DetailsResponse { metrics, settings, warnings }) => object
             .list("settings", settings.iter().map(|line| string(line)))
-            .always("warnings", &array(warnings.iter().map(|line| string(line))))
+            .always("warnings", array(warnings.iter().map(|line| string(line))))
             .text("metrics", &metrics),
         Err(error) => object.text("error", &error.to_string()),
     };

@@ -10,7 +10,7 @@ use kvorum_client::admin::{Finding, Severity};
 
 use self::survey::Survey;
 use super::output;
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::paths;
 use crate::session::Session;
@@ -21,18 +21,16 @@ const CRITICAL: u8 = 2;
 const UNKNOWN: u8 = 3;
 
 pub fn command() -> Command {
-    Command::new("doctor")
-        .about("Examines the cluster, and says how to mend what is wrong")
+    flags::command("doctor", "Examines the cluster, and says how to mend what is wrong")
         .long_about(
             "Asks all members that it can reach. Prints the findings, the worst first, each with its evidence and the \
              step that mends it. It changes nothing, and works without a leader.\n\n\
              Exits with 0 without a finding, 1 with warnings, 2 with a critical finding, and 3 if nothing could be examined.",
         )
         .arg(flags::text("bundle", "also save what a bug report needs, without keys, values or credentials").value_name("FILE"))
-        .arg(flags::arguments())
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     match examine(matches).await.map_err(|failure| Failure::new(UNKNOWN, failure.message()))? {
         None => Ok(()),
         Some(Severity::Critical) => Err(Failure::silent(CRITICAL)),
@@ -41,14 +39,13 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Prints the findings, and returns the worst severity.
-async fn examine(matches: &ArgMatches) -> Result<Option<Severity>, Failure> {
+async fn examine(matches: &ArgMatches) -> Result<Option<Severity>> {
     if !matches.arguments().is_empty() {
-        return Err(Failure::new(BAD_ARGUMENTS, "doctor takes no arguments"));
+        return Err(Failure::usage("doctor takes no arguments"));
     }
     let bundle = matches.get_one::<String>("bundle").map(Path::new);
     if let Some(path) = bundle {
-        let checked = paths::check_writable(path, "--bundle needs a file");
-        checked.map_err(|error| Failure::new(BAD_ARGUMENTS, error))?;
+        paths::check_writable(path, "--bundle needs a file").map_err(Failure::usage)?;
     }
     let session = Session::prepare(matches)?;
     let survey = Survey::take(&session, bundle.is_some()).await;

@@ -13,7 +13,7 @@ use kvorum_proto::peer::MemberView;
 use prost::Message;
 use tonic::{Code, Status};
 
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::session::{Session, advice};
 
 const VIEW: &str = "/kvorum.admin.v1.Examination/View";
@@ -64,7 +64,7 @@ impl Survey {
     }
 
     /// The findings of a server of version 0.3.0, which judges by itself. One with a leader knows more than one without.
-    pub async fn ask_older_servers(&self) -> Result<DiagnoseResponse, Failure> {
+    pub async fn ask_older_servers(&self) -> Result<DiagnoseResponse> {
         let ask = async |endpoint: &String| self.client.at(endpoint)?.diagnose().await;
         let answers = join_all(self.older.iter().map(ask)).await;
         let has_leader =
@@ -132,7 +132,7 @@ impl Survey {
         });
         let mut errors: Vec<&str> = errors.collect();
         errors.dedup();
-        Failure::new(ERROR, errors.join("; "))
+        Failure::error(errors.join("; "))
     }
 }
 

@@ -11,11 +11,11 @@ pub fn render(before: &Sample, now: &Sample, changes: &Changes) -> String {
     let frame = Object::new()
         .list("members", now.answers.iter().map(|answers| member(before, now, answers)))
         .text("backups", &backups(now).unwrap_or_default())
-        .always("prefixes", &prefixes(changes))
+        .always("prefixes", prefixes(changes))
         .text("watch_error", &changes.error.as_ref().map(ToString::to_string).unwrap_or_default())
-        .always("calls", &busy(&methods(before, now)))
-        .always("clients", &busy(&addresses(before, now)))
-        .always("client_api_versions", &busy(&clients(before, now)));
+        .always("calls", busy(&methods(before, now)))
+        .always("clients", busy(&addresses(before, now)))
+        .always("client_api_versions", busy(&clients(before, now)));
     frame.finish() + "\n"
 }
 

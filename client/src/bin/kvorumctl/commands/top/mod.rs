@@ -26,7 +26,7 @@ use self::changes::Changes;
 use self::sample::{Sample, Target};
 use self::screen::Screen;
 use super::{endpoint, output};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -41,18 +41,16 @@ const DEPTH: i64 = 2;
 const DEPTH_MAX: i64 = 100;
 
 pub fn command() -> Command {
-    Command::new("top")
-        .about("Shows members, rates, latencies, and the busiest keys and clients, live")
+    flags::command("top", "Shows members, rates, latencies, and the busiest keys and clients, live")
         .long_about(
             "Shows members, rates, latencies, and the busiest keys and clients, live, until it is stopped.\n\n\
              With one endpoint it shows all members. Figures come from the status and the metrics of each. The busiest prefixes come from a watch, which takes \
              at most 10000 changes from one endpoint for each frame. Without a terminal, or with -w json, one frame is \
              printed, and the exit code is 1 if no member answers.",
         )
-        .arg(flags::arguments())
         .arg(flags::switch("once", "print one frame, and exit"))
         .arg(flags::time("interval", "time between frames, over which rates are measured [default: 2s]"))
-        .arg(flags::switch("cluster", "use all endpoints from the cluster member list"))
+        .arg(flags::cluster())
         .arg(flags::text("prefix", "watch only the changes of keys with this prefix [default: all keys]"))
         .arg(flags::integer("depth", "number of a key's parts, each up to a /, that count as its prefix [default: 2]"))
 }
@@ -66,8 +64,8 @@ struct Options {
 }
 
 impl Options {
-    fn read(matches: &ArgMatches) -> Result<Options, Failure> {
-        let refused = |text: String| Err(Failure::new(BAD_ARGUMENTS, text));
+    fn read(matches: &ArgMatches) -> Result<Options> {
+        let refused = |text: String| Err(Failure::usage(text));
         if !matches.arguments().is_empty() {
             return refused("top takes no arguments".into());
         }
@@ -85,7 +83,7 @@ impl Options {
     }
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let options = Options::read(matches)?;
     let session = Session::open(matches).await?;
     let mut endpoints = endpoint::endpoints(&session, matches).await?;
@@ -104,7 +102,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
         };
         output().write_all(frame.as_bytes())?;
         if sample.statuses().next().is_none() {
-            return Err(Failure::new(ERROR, "no member answers"));
+            return Err(Failure::error("no member answers"));
         }
         return Ok(());
     }
@@ -131,7 +129,7 @@ async fn other_members(client: &Client) -> Vec<String> {
     urls.filter(|url| client.at(url).is_ok()).collect()
 }
 
-fn targets(session: &Session, endpoints: Vec<String>) -> Result<Vec<Target>, Failure> {
+fn targets(session: &Session, endpoints: Vec<String>) -> Result<Vec<Target>> {
     let mut targets = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
         let client = session.client_at(&endpoint)?;

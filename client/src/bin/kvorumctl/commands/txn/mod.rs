@@ -23,13 +23,12 @@ use clap::{ArgMatches, Command};
 use kvorum_client::api::etcdserverpb::TxnRequest;
 
 use super::output;
-use crate::failure::{BAD_ARGUMENTS, Failure, INVALID_INPUT};
+use crate::failure::{Failure, INVALID_INPUT, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 
 pub fn command() -> Command {
-    Command::new("txn")
-        .about("Processes all the requests in one transaction")
+    flags::command("txn", "Processes all the requests in one transaction")
         .long_about(
             "Reads a transaction from standard input, and runs it in one revision or not at all.\n\n\
              The input is three groups of lines, each ended by an empty line: comparisons such as\n\
@@ -40,13 +39,12 @@ pub fn command() -> Command {
              A lease is compared with an id as `lease grant` prints it. An id without letters is decimal, unless it \
              begins with 0x.",
         )
-        .arg(flags::arguments())
         .arg(flags::switch("interactive", "print a prompt before each group").short('i'))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     if !matches.arguments().is_empty() {
-        return Err(Failure::new(BAD_ARGUMENTS, "txn command does not accept argument"));
+        return Err(Failure::usage("txn command does not accept argument"));
     }
     let session = Session::open(matches).await?;
     let prompt = |text: &str| {
@@ -61,7 +59,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Reads the three groups, and calls `prompt` before each.
-fn read(input: &mut dyn BufRead, prompt: impl Fn(&str)) -> Result<TxnRequest, Failure> {
+fn read(input: &mut dyn BufRead, prompt: impl Fn(&str)) -> Result<TxnRequest> {
     prompt("compares:");
     let compare = read_group(input, |line| compare::parse(line).map_err(invalid))?;
     prompt("success requests (get, put, del):");
@@ -72,10 +70,7 @@ fn read(input: &mut dyn BufRead, prompt: impl Fn(&str)) -> Result<TxnRequest, Fa
 }
 
 /// Reads lines up to an empty one. Input that ends before it is an error, even if its last line is complete.
-fn read_group<T>(
-    input: &mut dyn BufRead,
-    parse: impl Fn(&[u8]) -> Result<T, Failure>,
-) -> Result<Vec<T>, Failure> {
+fn read_group<T>(input: &mut dyn BufRead, parse: impl Fn(&[u8]) -> Result<T>) -> Result<Vec<T>> {
     let mut items = Vec::new();
     loop {
         let mut line = Vec::new();

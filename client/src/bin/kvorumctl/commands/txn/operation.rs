@@ -10,10 +10,10 @@ use kvorum_client::api::etcdserverpb::request_op::Request;
 
 use super::invalid;
 use crate::commands::{del, get, put, words};
-use crate::failure::Failure;
+use crate::failure::Result;
 
 /// Reads one operation.
-pub fn parse(line: &[u8]) -> Result<RequestOp, Failure> {
+pub fn parse(line: &[u8]) -> Result<RequestOp> {
     let shown = String::from_utf8_lossy(line);
     let words = words::split(line).map_err(invalid)?;
     if words.len() < 2 {

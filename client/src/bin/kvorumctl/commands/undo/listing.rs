@@ -15,7 +15,7 @@ use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::api::mvccpb::KeyValue;
 use kvorum_client::{Client, Error, EtcdError, Pages, prefix_request, times};
 
-use crate::failure::{ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::Flags;
 use crate::program;
 
@@ -57,23 +57,19 @@ impl Listing {
         client: &Client,
         prefix: Bytes,
         advice: &'static str,
-    ) -> Result<Listing, Failure> {
+    ) -> Result<Listing> {
         let counting = RangeRequest { count_only: true, ..prefix_request(prefix.clone()) };
         let revision = client.range(counting).await?.header.unwrap_or_default().revision;
         Ok(Listing::of_revision(client, prefix, revision, advice))
     }
 
-    pub async fn of_history(
-        client: &Client,
-        prefix: Bytes,
-        when: When,
-    ) -> Result<Listing, Failure> {
+    pub async fn of_history(client: &Client, prefix: Bytes, when: When) -> Result<Listing> {
         let revision = match when {
             When::Revision(revision) => revision,
             When::Time(time) => {
                 let found = client.revision_at(time.into()).await;
                 let revision = found.map_err(|error| explained(error, USE_BACKUP))?;
-                times::check_revision(revision).map_err(|reason| Failure::new(ERROR, reason))?
+                times::check_revision(revision).map_err(Failure::error)?
             }
         };
         let mut listing = Listing::of_revision(client, prefix, revision, USE_BACKUP);
@@ -94,7 +90,7 @@ impl Listing {
         prefix: &OsStr,
         when: When,
         matches: &ArgMatches,
-    ) -> Result<Listing, Failure> {
+    ) -> Result<Listing> {
         let mut command = program::server();
         command.args(["snapshot", "dump", source, "--prefix"]).arg(prefix).stdout(Stdio::piped());
         match when {
@@ -120,7 +116,7 @@ impl Listing {
         Ok(Listing { revision, ready: VecDeque::new(), rest: Some(Rest::Dump(dump)) })
     }
 
-    async fn peek(&mut self) -> Result<Option<&Bytes>, Failure> {
+    async fn peek(&mut self) -> Result<Option<&Bytes>> {
         while let Some(rest) = self.rest.as_mut().filter(|_| self.ready.is_empty()) {
             let more = match rest {
                 Rest::Pages { pages, advice } => {
@@ -146,7 +142,7 @@ impl Listing {
 pub async fn next_pair(
     one: &mut Listing,
     other: &mut Listing,
-) -> Result<Option<(Option<KeyValue>, Option<KeyValue>)>, Failure> {
+) -> Result<Option<(Option<KeyValue>, Option<KeyValue>)>> {
     let order = match (one.peek().await?, other.peek().await?) {
         (None, None) => return Ok(None),
         (Some(one), Some(other)) => one.cmp(other),
@@ -161,7 +157,7 @@ pub async fn next_pair(
 
 impl Dump {
     /// The end counts only after a success: otherwise the missing keys would look newer.
-    fn line(&mut self) -> Result<Option<String>, Failure> {
+    fn line(&mut self) -> Result<Option<String>> {
         match self.lines.next() {
             Some(line) => line.map(Some).map_err(|_| unreadable()),
             None if self.child.wait().is_ok_and(|status| status.success()) => Ok(None),
@@ -189,13 +185,13 @@ fn parse(line: &str) -> Option<KeyValue> {
 }
 
 fn unreadable() -> Failure {
-    Failure::new(ERROR, "cannot read the keys of the backup")
+    Failure::error("cannot read the keys of the backup")
 }
 
 /// Converts an error, and adds `advice` if a revision is compacted.
 pub fn explained(error: Error, advice: &str) -> Failure {
     match error.etcd() {
-        Some(EtcdError::Compacted) => Failure::new(ERROR, format!("{error}: {advice}")),
+        Some(EtcdError::Compacted) => Failure::error(format!("{error}: {advice}")),
         _ => error.into(),
     }
 }

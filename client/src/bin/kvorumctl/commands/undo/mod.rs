@@ -19,7 +19,7 @@ use kvorum_client::{Client, Error, EtcdError, prefix_request, times};
 use self::listing::{Listing, When};
 use self::step::{Outcome, Rules, Step};
 use super::{bytes, output};
-use crate::failure::{BAD_ARGUMENTS, ERROR, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
 use crate::go::json::Object;
 use crate::go::quote::quoted;
@@ -46,8 +46,7 @@ struct Walked {
 }
 
 pub fn command() -> Command {
-    Command::new("undo")
-        .about("Puts the keys with a prefix back to a time or a revision")
+    flags::command("undo", "Puts the keys with a prefix back to a time or a revision")
         .long_about(
             "Shows what would change if the keys with a prefix got their earlier values. With --yes it writes them as new \
              revisions, so watchers see them.\n\n\
@@ -55,7 +54,6 @@ pub fn command() -> Command {
              key, because that changed meanwhile or its lease is gone.",
         )
         .override_usage("kvorumctl undo [OPTIONS] <prefix> --to <TIME|REVISION>")
-        .arg(flags::arguments())
         .arg(flags::text("to", "a revision, or a time such as 10:05 or \"10m ago\""))
         .arg(flags::switch("yes", "write the changes"))
         .arg(flags::integer("unchanged-since", "skip keys that changed after this revision, such as that of the preview"))
@@ -67,10 +65,8 @@ pub fn command() -> Command {
         .arg(flags::switch("backup-instance-credentials", "ask the cloud's metadata address for the location's credentials"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
-    let Ok([prefix]) = <[_; 1]>::try_from(matches.arguments()) else {
-        return Err(Failure::new(BAD_ARGUMENTS, "undo command needs one argument as prefix"));
-    };
+pub async fn run(matches: &ArgMatches) -> Result {
+    let prefix = matches.only_argument("undo command needs one argument as prefix")?;
     let when = when(matches.text("to"))?;
     let Session { client, printer, .. } = Session::open(matches).await?;
     let earlier = match matches.text("from") {
@@ -126,7 +122,7 @@ pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// The name of the cluster in a location. After `--force-new-cluster` its id has several folders, and only root is told which
 /// is the present one.
-async fn own_cluster(client: &Client, location: &str) -> Result<String, Failure> {
+async fn own_cluster(client: &Client, location: &str) -> Result<String> {
     let id = client.status().await?.header.unwrap_or_default().cluster_id;
     let backups = client.backup_status().await.unwrap_or_default();
     let is_own = backups.url.trim_end_matches('/') == location.trim_end_matches('/');
@@ -135,7 +131,7 @@ async fn own_cluster(client: &Client, location: &str) -> Result<String, Failure>
 
 /// Fails if the keys cannot be read at the revision of `--unchanged-since`. A step would notice that only after others
 /// have written.
-async fn check_readable(client: &Client, prefix: Bytes, revision: i64) -> Result<(), Failure> {
+async fn check_readable(client: &Client, prefix: Bytes, revision: i64) -> Result {
     let request = RangeRequest { revision, count_only: true, ..prefix_request(prefix) };
     client.range(request).await.map_err(|error| listing::explained(error, REPEAT_PREVIEW))?;
     Ok(())
@@ -156,13 +152,13 @@ fn summary_json(to: i64, at: i64, counts: &BTreeMap<Outcome, u64>, rules: Rules)
     Object::new()
         .number("to_revision", to)
         .number("revision", at)
-        .always("is_preview", &(!rules.writes).to_string())
+        .always("is_preview", !rules.writes)
         .object("counts", Some(counts))
         .finish()
 }
 
 /// Fails if a key was skipped.
-fn check_skipped(counts: &BTreeMap<Outcome, u64>) -> Result<(), Failure> {
+fn check_skipped(counts: &BTreeMap<Outcome, u64>) -> Result {
     let has_changed = counts.contains_key(&Outcome::Changed);
     let has_lost_lease = counts.contains_key(&Outcome::LeaseGone);
     let reason = match (has_changed, has_lost_lease) {
@@ -171,17 +167,16 @@ fn check_skipped(counts: &BTreeMap<Outcome, u64>) -> Result<(), Failure> {
         (false, true) => "have lost their leases",
         (true, true) => "have changed meanwhile or lost their leases",
     };
-    Err(Failure::new(ERROR, format!("some keys {reason}, and were skipped")))
+    Err(Failure::error(format!("some keys {reason}, and were skipped")))
 }
 
-fn when(text: &str) -> Result<When, Failure> {
-    let refused = |text| Failure::new(BAD_ARGUMENTS, text);
+fn when(text: &str) -> Result<When> {
     match text.parse() {
         Ok(revision) if revision > 0 => Ok(When::Revision(revision)),
         _ if text.is_empty() => {
-            Err(refused("undo command needs --to with a time or a revision".to_owned()))
+            Err(Failure::usage("undo command needs --to with a time or a revision"))
         }
-        _ => times::parse(text, &Local::now()).map(When::Time).map_err(refused),
+        _ => times::parse(text, &Local::now()).map(When::Time).map_err(Failure::usage),
     }
 }
 
@@ -192,7 +187,7 @@ async fn walk(
     rules: Rules,
     mut earlier: Listing,
     mut present: Listing,
-) -> Result<Walked, Failure> {
+) -> Result<Walked> {
     let mut walked = Walked::default();
     let mut steps = FuturesOrdered::new();
     let mut is_listed = false;
@@ -232,5 +227,5 @@ fn step_failed(key: &[u8], error: &Error) -> Failure {
         Some(EtcdError::Compacted) => REPEAT_PREVIEW,
         _ => REPEAT,
     };
-    Failure::new(ERROR, format!("{}: {error}; {advice}", quoted(key)))
+    Failure::error(format!("{}: {error}; {advice}", quoted(key)))
 }

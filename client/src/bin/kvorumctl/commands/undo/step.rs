@@ -1,7 +1,7 @@
 //! The undo of one key.
 
 use bytes::Bytes;
-use kvorum_client::api::etcdserverpb::{RangeRequest, RequestOp};
+use kvorum_client::api::etcdserverpb::RequestOp;
 use kvorum_client::api::mvccpb::KeyValue;
 use kvorum_client::{Client, Error, txn};
 
@@ -120,13 +120,8 @@ impl Step {
             (None, _) => Ok(false),
             (Some(since), Some(is)) => Ok(is.mod_revision > since),
             (Some(revision), None) => {
-                let request = RangeRequest {
-                    key: self.key.clone(),
-                    revision,
-                    count_only: true,
-                    ..Default::default()
-                };
-                Ok(client.range(request).await?.count > 0)
+                let request = txn::get(self.key.clone()).at_revision(revision).count_only();
+                Ok(client.range(request.into()).await?.count > 0)
             }
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::ArgMatches;
 use kvorum_client::WatchOptions;
 
-use crate::failure::{BAD_ARGUMENTS, Failure};
+use crate::failure::{Failure, Result};
 use crate::flags::Flags;
 use crate::go::quote::quoted;
 
@@ -20,12 +20,12 @@ pub struct Environment {
 
 impl Environment {
     /// Reads the variables. An empty one counts as not set.
-    pub fn read(variable: impl Fn(&str) -> Option<OsString>) -> Result<Environment, Failure> {
+    pub fn read(variable: impl Fn(&str) -> Option<OsString>) -> Result<Environment> {
         let value = |name: &str| variable(name).filter(|value| !value.is_empty());
         let (key, range_end) = (value("ETCDCTL_WATCH_KEY"), value("ETCDCTL_WATCH_RANGE_END"));
         if let (None, Some(range_end)) = (&key, &range_end) {
             let range_end = quoted(range_end.as_encoded_bytes());
-            return Err(bad(&format!(
+            return Err(Failure::usage(format!(
                 "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={range_end}"
             )));
         }
@@ -61,34 +61,40 @@ impl Asked<'_> {
         matches: &'a ArgMatches,
         words: &[OsString],
         environment: &Environment,
-    ) -> Result<Asked<'a>, Failure> {
+    ) -> Result<Asked<'a>> {
         let given = matches.arguments();
         let command: Vec<OsString> =
             matches.get_many("command").into_iter().flatten().cloned().collect();
         let separator = words.iter().position(|word| word == "--");
         if separator.is_some_and(|at| at + 1 == words.len()) {
-            return Err(bad("bad number of arguments (found separator --, but no commands)"));
+            return Err(Failure::usage(
+                "bad number of arguments (found separator --, but no commands)",
+            ));
         }
         if environment.has_key() && !given.is_empty() {
-            return Err(bad("bad number of arguments (found conflicting environment key)"));
+            return Err(Failure::usage(
+                "bad number of arguments (found conflicting environment key)",
+            ));
         }
         let arguments = environment.arguments.iter().cloned().chain(given).collect();
         Ok(Asked { matches, arguments, command })
     }
 
     /// Returns the watch if there is a key and the flags are compatible.
-    pub fn checked(self) -> Result<Checked, Failure> {
+    pub fn checked(self) -> Result<Checked> {
         let prefix = self.matches.is_on("prefix");
         let argument_count = self.arguments.len();
         let mut arguments = self.arguments.into_iter().map(|word| Bytes::from(word.into_vec()));
-        let Some(key) = arguments.next() else { return Err(bad("bad number of arguments")) };
+        let Some(key) = arguments.next() else {
+            return Err(Failure::usage("bad number of arguments"));
+        };
         // Like etcdctl, ignore all but the first if there are three or more.
         let range_end = arguments.next().filter(|_| argument_count == 2);
         let mut options =
             WatchOptions::new().start_revision(self.matches.integer("rev").unwrap_or(0));
         match range_end {
             Some(_) if prefix => {
-                return Err(bad("`range_end` and `--prefix` are mutually exclusive"));
+                return Err(Failure::usage("`range_end` and `--prefix` are mutually exclusive"));
             }
             Some(range_end) => options = options.until(range_end),
             None if prefix => options = options.prefix(),
@@ -107,17 +113,13 @@ impl Asked<'_> {
     }
 }
 
-fn bad(message: &str) -> Failure {
-    Failure::new(BAD_ARGUMENTS, message)
-}
-
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;
 
     use kvorum_client::WatchOptions;
 
-    use super::{Asked, Checked, Environment, bad};
+    use super::{Asked, Checked, Environment};
     use crate::commands::watch::command;
     use crate::failure::Failure;
 
@@ -194,7 +196,7 @@ mod tests {
             ),
         ];
         for (line, variables, text) in cases {
-            assert_eq!(watch(line, variables), Err(bad(text)), "{line:?}");
+            assert_eq!(watch(line, variables), Err(Failure::usage(text)), "{line:?}");
         }
     }
 }

@@ -10,16 +10,12 @@ use kvorum_client::api::mvccpb::Event;
 use kvorum_client::{Error, UpdateKind, Watch, WatchUpdate};
 
 use crate::commands::child::{how, why_not};
-use crate::failure::{ERROR, Failure};
+use crate::failure::{ERROR, Failure, Result};
 use crate::go::quote::quoted;
 use crate::output::{Printer, terminal};
 
 /// Prints all updates of a watch until it ends, and runs `command` for each event, unless `command` is empty.
-pub async fn follow(
-    mut watch: Watch,
-    printer: Printer,
-    command: &[OsString],
-) -> Result<(), Failure> {
+pub async fn follow(mut watch: Watch, printer: Printer, command: &[OsString]) -> Result {
     // Without a command, printing is all that a watch does, so it ends at a closed pipe.
     let mut out: Box<dyn Write + Send> = match command.is_empty() {
         true => Box::new(terminal::stream()),
@@ -43,11 +39,7 @@ pub async fn follow(
 }
 
 /// Prints an update, and returns its events.
-fn print(
-    out: &mut dyn Write,
-    printer: Printer,
-    update: WatchUpdate,
-) -> Result<Vec<Event>, Failure> {
+fn print(out: &mut dyn Write, printer: Printer, update: WatchUpdate) -> Result<Vec<Event>> {
     let revision = update.header.revision;
     let mut text = Vec::new();
     match update.kind {
@@ -71,7 +63,7 @@ fn print_end(
     printer: Printer,
     error: &Error,
     header: ResponseHeader,
-) -> Result<(), Failure> {
+) -> Result {
     errln!("watch was canceled ({error})");
     let mut answer = WatchResponse { canceled: true, ..Default::default() };
     if let Error::Compacted { compact_revision } = error {
@@ -83,13 +75,13 @@ fn print_end(
     write(out, &text)
 }
 
-fn write(out: &mut dyn Write, text: &[u8]) -> Result<(), Failure> {
+fn write(out: &mut dyn Write, text: &[u8]) -> Result {
     out.write_all(text)?;
     Ok(out.flush()?)
 }
 
 /// Runs the command for one event and waits for it. If the command fails, the program ends.
-async fn run(command: &[OsString], header: ResponseHeader, event: &Event) -> Result<(), Failure> {
+async fn run(command: &[OsString], header: ResponseHeader, event: &Event) -> Result {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     let kv = event.kv.clone().unwrap_or_default();
     let mut child = Command::new(program);

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::arguments::{Asked, Checked, Environment};
 use super::follow::follow;
 use crate::commands::{cli, words};
-use crate::failure::{BAD_ARGUMENTS, Failure, INVALID_INPUT};
+use crate::failure::{Failure, INVALID_INPUT, Result};
 use crate::session::Session;
 
 /// Limit of lines that are read ahead.
@@ -27,10 +27,10 @@ enum Line {
 }
 
 /// Reads lines until standard input ends, which is an error, as with etcdctl.
-pub async fn run(session: &Session, environment: &Environment) -> Result<(), Failure> {
+pub async fn run(session: &Session, environment: &Environment) -> Result {
     let client = session.client.requiring_leader();
     let mut lines = read_lines();
-    let mut watches: JoinSet<Result<(), Failure>> = JoinSet::new();
+    let mut watches: JoinSet<Result> = JoinSet::new();
     loop {
         tokio::select! {
             line = lines.recv() => {
@@ -47,12 +47,7 @@ pub async fn run(session: &Session, environment: &Environment) -> Result<(), Fai
     }
 }
 
-fn begin(
-    client: &Client,
-    session: &Session,
-    line: Line,
-    watches: &mut JoinSet<Result<(), Failure>>,
-) {
+fn begin(client: &Client, session: &Session, line: Line, watches: &mut JoinSet<Result>) {
     match line {
         Line::Watch(Checked { key, options, command }) => {
             let (watch, printer) = (client.watch(key, options), session.printer);
@@ -85,10 +80,10 @@ fn read_lines() -> mpsc::Receiver<Result<Vec<u8>, String>> {
 }
 
 /// Parses a line. Returns an error only for mistakes after which etcdctl exits as well.
-fn understand(line: &[u8], environment: &Environment) -> Result<Line, Failure> {
+fn understand(line: &[u8], environment: &Environment) -> Result<Line> {
     let shown = String::from_utf8_lossy(line);
     let mistake = |text: String| Ok(Line::Mistake(text));
-    let words = words::split(line).map_err(|error| Failure::new(BAD_ARGUMENTS, error))?;
+    let words = words::split(line).map_err(Failure::usage)?;
     let words: Vec<OsString> = words.into_iter().map(OsString::from_vec).collect();
     match words.first().and_then(|word| word.to_str()) {
         None => mistake(format!("Invalid command: {shown} (watch and progress supported)")),
@@ -101,7 +96,7 @@ fn understand(line: &[u8], environment: &Environment) -> Result<Line, Failure> {
             let matches = super::command()
                 .disable_help_flag(true)
                 .try_get_matches_from(&words)
-                .map_err(|error| Failure::new(BAD_ARGUMENTS, cli::explain(&error, "watch")))?;
+                .map_err(|error| Failure::usage(cli::explain(&error, "watch")))?;
             match asked(&matches)? {
                 Ok(watch) => Ok(Line::Watch(watch)),
                 Err(failure) => mistake(format!("Invalid command {shown} ({})", failure.message())),

@@ -14,15 +14,14 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 
-use crate::failure::{Failure, INTERRUPTED};
+use crate::failure::{Failure, INTERRUPTED, Result};
 use crate::flags::{self, Flags};
 use crate::session::Session;
 use arguments::{Asked, Environment};
 use follow::follow;
 
 pub fn command() -> Command {
-    Command::new("watch")
-        .about("Watches events stream on keys or prefixes")
+    flags::command("watch", "Watches events stream on keys or prefixes")
         .long_about(
             "Prints the changes of a key or a range of keys as they happen, until it is stopped.\n\n\
              A command after two dashes is run for each change, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, \
@@ -36,7 +35,6 @@ pub fn command() -> Command {
             "kvorumctl watch [OPTIONS] <key> [range_end] [-- command [argument]...]\n       \
              kvorumctl watch [OPTIONS] --interactive",
         )
-        .arg(flags::arguments())
         .arg(
             Arg::new("command")
                 .value_name("COMMAND")
@@ -53,7 +51,7 @@ pub fn command() -> Command {
         .arg(flags::switch("with-state", "start with the current keys (kvorum's servers only)"))
 }
 
-pub async fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub async fn run(matches: &ArgMatches) -> Result {
     let environment = Environment::read(|name| std::env::var_os(name))?;
     if matches.is_on("interactive") {
         let session = Session::open(matches).await?;
