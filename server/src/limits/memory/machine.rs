@@ -27,11 +27,7 @@ impl Machine {
     /// Memory available to this process in total: that of the machine, or the limit of its control group. `None` if the
     /// system does not report it.
     pub(super) fn memory_bytes(&self) -> Option<u64> {
-        let group = self.group_limits().into_iter().min();
-        match (self.total_bytes(), group) {
-            (Some(total), Some(group)) => Some(total.min(group)),
-            (total, group) => total.or(group),
-        }
+        self.group_limits().into_iter().chain(self.total_bytes()).min()
     }
 
     /// Resident memory of this process.

@@ -17,6 +17,7 @@ mod allocator;
 mod charge;
 mod control;
 mod effective;
+mod error;
 mod eviction;
 mod file;
 mod forwarded;
@@ -31,9 +32,9 @@ mod throttle;
 
 pub(crate) use account::Account;
 pub(crate) use charge::{COVERED_BYTES, Charge};
-pub use control::MemoryError;
 pub(crate) use control::{Memory, SettingsChange, State};
 pub use effective::MemorySettingsError;
+pub use error::MemoryError;
 pub use file::SettingsFileError;
 pub(crate) use memory_limit::{MemoryLimit, Shortage};
 pub(crate) use memory_monitor::{MemoryMonitor, Traffic};

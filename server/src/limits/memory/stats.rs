@@ -1,6 +1,6 @@
 //! Counters of the memory management.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use parking_lot::Mutex;
 
 /// The reason for a purge.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -13,14 +13,7 @@ pub(super) enum Reason {
 
 /// Counters of purges.
 #[derive(Debug, Default)]
-pub(crate) struct Purges {
-    quiet: AtomicU64,
-    soft_limit: AtomicU64,
-    hard_limit: AtomicU64,
-    asked_for: AtomicU64,
-    failed: AtomicU64,
-    given_back_bytes: AtomicU64,
-}
+pub(crate) struct Purges(Mutex<PurgeStats>);
 
 /// The values of [`Purges`] at one moment.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -41,26 +34,19 @@ pub(crate) struct PurgeStats {
 
 impl Purges {
     pub(super) fn count(&self, reason: Reason, given_back_bytes: u64, has_failed: bool) {
+        let mut stats = self.0.lock();
         let counter = match reason {
-            Reason::Quiet => &self.quiet,
-            Reason::SoftLimit => &self.soft_limit,
-            Reason::HardLimit => &self.hard_limit,
-            Reason::Asked => &self.asked_for,
+            Reason::Quiet => &mut stats.quiet,
+            Reason::SoftLimit => &mut stats.soft_limit,
+            Reason::HardLimit => &mut stats.hard_limit,
+            Reason::Asked => &mut stats.asked_for,
         };
-        counter.fetch_add(1, Ordering::Relaxed);
-        self.failed.fetch_add(u64::from(has_failed), Ordering::Relaxed);
-        self.given_back_bytes.fetch_add(given_back_bytes, Ordering::Relaxed);
+        *counter += 1;
+        stats.failed += u64::from(has_failed);
+        stats.given_back_bytes += given_back_bytes;
     }
 
     pub(super) fn stats(&self) -> PurgeStats {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        PurgeStats {
-            quiet: read(&self.quiet),
-            soft_limit: read(&self.soft_limit),
-            hard_limit: read(&self.hard_limit),
-            asked_for: read(&self.asked_for),
-            failed: read(&self.failed),
-            given_back_bytes: read(&self.given_back_bytes),
-        }
+        *self.0.lock()
     }
 }
