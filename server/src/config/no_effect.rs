@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 
 use super::etcd_only::{BOOTSTRAPPED, has_data};
 use super::flags::settings::{Diagnostics, Settings, parse_switch};
-use super::flags::table::{FLAGS, Flag, Kind, TRACES, TRACES_ADDRESS, TRACES_RATE};
+use super::flags::table::{FLAGS, Flag, Kind, both_names};
 use super::flags::units::parse_time;
 use super::model::initial_cluster::InitialCluster;
 use super::model::{auth, logs, security, traces};
@@ -100,8 +100,12 @@ fn invalid_and_unused(settings: &Settings) -> Vec<(&'static str, &'static str)> 
     if matches!(members, Some(Err(_))) && has_data(settings) {
         unused.push(("initial-cluster", BOOTSTRAPPED));
     }
-    if settings.switch_of(TRACES) == Ok(false) && traces::read(settings).is_err() {
-        let flags = TRACES_ADDRESS.into_iter().chain(TRACES_RATE);
+    if settings.switch_of("enable-distributed-tracing") == Ok(false)
+        && traces::read(settings).is_err()
+    {
+        let flags = both_names("distributed-tracing-address")
+            .into_iter()
+            .chain(both_names("distributed-tracing-sampling-rate"));
         unused.extend(flags.map(|flag| (flag, "tracing is off")));
     }
     if !is_on("auto-tls") && !is_on("peer-auto-tls") && security::validity(settings).is_err() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kvorum_peer::url::ServerUrl;
 
-use super::table::{FLAGS, Flag, Kind, find, find_unsupported};
+use super::table::{FLAGS, Flag, Kind, both_names, find, find_unsupported};
 use super::units::{parse_bytes, parse_number, parse_time, parse_time_in};
 use crate::config::error::{BadValue, ConfigError};
 
@@ -195,13 +195,13 @@ impl Settings {
     }
 
     /// The duration of a flag with two names.
-    pub(crate) fn time(&self, names: [&str; 2]) -> Result<Option<Duration>, ConfigError> {
-        self.read_either(Kind::Time, names, parse_time)
+    pub(crate) fn time(&self, name: &'static str) -> Result<Option<Duration>, ConfigError> {
+        self.read_either(Kind::Time, both_names(name), parse_time)
     }
 
     /// The number of a flag with two names.
-    pub(crate) fn number_of(&self, names: [&str; 2]) -> Result<Option<u64>, ConfigError> {
-        self.read_either(Kind::Number, names, parse_number)
+    pub(crate) fn number_of(&self, name: &'static str) -> Result<Option<u64>, ConfigError> {
+        self.read_either(Kind::Number, both_names(name), parse_number)
     }
 
     /// The value of a flag with two names, as given. `None`: not set, or set to nothing.
@@ -217,8 +217,8 @@ impl Settings {
     }
 
     /// The switch of a flag with two names; false if unset.
-    pub(crate) fn switch_of(&self, names: [&str; 2]) -> Result<bool, ConfigError> {
-        Ok(self.read_either(Kind::Switch, names, parse_switch)?.unwrap_or(false))
+    pub(crate) fn switch_of(&self, name: &'static str) -> Result<bool, ConfigError> {
+        Ok(self.read_either(Kind::Switch, both_names(name), parse_switch)?.unwrap_or(false))
     }
 
     /// Reads a flag that has two names. Values under both names must be equal.

@@ -78,61 +78,6 @@ const DAYS: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub(crate) const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
 
-/// Interval of progress notifications: current name, and the name in etcd 3.5.
-pub(crate) const WATCH_PROGRESS: [&str; 2] =
-    ["watch-progress-notify-interval", "experimental-watch-progress-notify-interval"];
-
-/// Maximum number of learners: current name, and the name in etcd 3.5.
-pub(crate) const MAX_LEARNERS: [&str; 2] = ["max-learners", "experimental-max-learners"];
-
-/// Interval of the periodic corruption check, and interval at which the leader looks for a new compaction to check.
-/// Each with its current name and the name in etcd 3.5.
-pub(crate) const CORRUPT_CHECK: [&str; 2] =
-    ["corrupt-check-time", "experimental-corrupt-check-time"];
-pub(crate) const COMPACT_HASH_CHECK: [&str; 2] =
-    ["compact-hash-check-time", "experimental-compact-hash-check-time"];
-
-/// Switches of the corruption checks. etcd has feature gates for them since 3.6.
-pub(crate) const COMPACT_HASH_CHECK_ENABLED: [&str; 2] =
-    ["compact-hash-check-enabled", "experimental-compact-hash-check-enabled"];
-pub(crate) const INITIAL_CORRUPT_CHECK: [&str; 2] =
-    ["initial-corrupt-check", "experimental-initial-corrupt-check"];
-
-/// Size of a compaction step, and pause between two steps. Each with its current name and the name in etcd 3.5.
-pub(crate) const COMPACTION_BATCH: [&str; 2] =
-    ["compaction-batch-limit", "experimental-compaction-batch-limit"];
-pub(crate) const COMPACTION_SLEEP: [&str; 2] =
-    ["compaction-sleep-interval", "experimental-compaction-sleep-interval"];
-
-/// Switch that accepts peers whose certificate is for another address: current name, and the name in etcd 3.5.
-pub(crate) const PEER_SKIP_SAN: [&str; 2] =
-    ["peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification"];
-
-/// Number of log entries kept for followers that fell behind: current name, and the name in etcd 3.5.
-pub(crate) const SNAPSHOT_CATCHUP: [&str; 2] =
-    ["snapshot-catchup-entries", "experimental-snapshot-catchup-entries"];
-
-/// Durations from which on a request counts as slow. Each with its current name and the name in etcd 3.5 or 3.6.
-pub(crate) const SLOW_APPLY: [&str; 2] =
-    ["warning-apply-duration", "experimental-warning-apply-duration"];
-pub(crate) const SLOW_UNARY: [&str; 2] =
-    ["warning-unary-request-duration", "experimental-warning-unary-request-duration"];
-
-/// Traces for OpenTelemetry. Each flag with its current name and the name in etcd 3.5.
-pub(crate) const TRACES: [&str; 2] =
-    ["enable-distributed-tracing", "experimental-enable-distributed-tracing"];
-pub(crate) const TRACES_ADDRESS: [&str; 2] =
-    ["distributed-tracing-address", "experimental-distributed-tracing-address"];
-pub(crate) const TRACES_SERVICE: [&str; 2] =
-    ["distributed-tracing-service-name", "experimental-distributed-tracing-service-name"];
-pub(crate) const TRACES_INSTANCE: [&str; 2] =
-    ["distributed-tracing-instance-id", "experimental-distributed-tracing-instance-id"];
-pub(crate) const TRACES_RATE: [&str; 2] =
-    ["distributed-tracing-sampling-rate", "experimental-distributed-tracing-sampling-rate"];
-
-/// Switch that keeps the process's memory out of swap: current name, and the name in etcd 3.5.
-pub(crate) const MEMORY_LOCK: [&str; 2] = ["memory-mlock", "experimental-memory-mlock"];
-
 /// Interval between two checkpoints of a lease's remaining TTL. In etcd only an embedding program can set it.
 pub(crate) const LEASE_CHECKPOINT: &str = "lease-checkpoint-interval";
 
@@ -151,11 +96,11 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Member, Urls, "listen-peer-urls", DEFAULT_PEER_URL, "URLs to listen on for peer traffic."),
     Flag::new(Member, TimeIn(MILLISECONDS), "heartbeat-interval", "100", "Time in milliseconds between two heartbeats of the leader."),
     Flag::new(Member, TimeIn(MILLISECONDS), "election-timeout", "1000", "Time in milliseconds without a leader until an election starts; at least 5 heartbeats, at most 50000."),
-    Flag::new(Member, Number, SNAPSHOT_CATCHUP[0], "5000", "Number of log entries to keep for followers that fell behind."),
-    Flag::new(Member, Number, SNAPSHOT_CATCHUP[1], "5000", "Name of --snapshot-catchup-entries in etcd 3.5."),
+    Flag::new(Member, Number, "snapshot-catchup-entries", "5000", "Number of log entries to keep for followers that fell behind."),
+    Flag::new(Member, Number, "experimental-snapshot-catchup-entries", "5000", "Name of --snapshot-catchup-entries in etcd 3.5."),
     Flag::new(Member, Switch, "socket-reuse-port", "false", "Share listening ports with other processes that do so too."),
-    Flag::new(Member, Switch, MEMORY_LOCK[0], "false", "Keep the memory of the process out of swap."),
-    Flag::new(Member, Switch, MEMORY_LOCK[1], "false", "Name of --memory-mlock in etcd 3.5."),
+    Flag::new(Member, Switch, "memory-mlock", "false", "Keep the memory of the process out of swap."),
+    Flag::new(Member, Switch, "experimental-memory-mlock", "false", "Name of --memory-mlock in etcd 3.5."),
     Flag::new(Member, Text, "feature-gates", "", "Switches of etcd 3.6 and later, as Name=true,Name=false: InitialCorruptCheck, CompactHashCheck and SetMemberLocalAddr have an effect."),
     Flag::new(Clustering, Urls, "advertise-client-urls", DEFAULT_CLIENT_URL, "Client URLs to advertise to the cluster; must be set when --listen-client-urls is."),
     Flag::new(Clustering, Urls, "initial-advertise-peer-urls", DEFAULT_PEER_URL, "Peer URLs to advertise to the other members."),
@@ -166,8 +111,8 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Clustering, Text, "discovery-srv-name", "", "Suffix of the service in those records: etcd-server-NAME."),
     Flag::new(Member, Size, "peer-append-compression-bytes", "0", "Compress log entries of at least this many bytes when sending them to followers; 0: never; not in etcd."),
     Flag::new(Clustering, Switch, "strict-reconfig-check", "true", "Reject membership changes that could cost the cluster its quorum."),
-    Flag::new(Clustering, Number, MAX_LEARNERS[0], "1", "Maximum number of learners in the cluster."),
-    Flag::new(Clustering, Number, MAX_LEARNERS[1], "1", "Name of --max-learners in etcd 3.5."),
+    Flag::new(Clustering, Number, "max-learners", "1", "Maximum number of learners in the cluster."),
+    Flag::new(Clustering, Number, "experimental-max-learners", "1", "Name of --max-learners in etcd 3.5."),
     Flag::new(Clustering, Switch, "auto-promote", "false", "Promote learners to voters once they have caught up; not in etcd."),
     Flag::new(Clustering, Switch, "autopilot", "false", "Join, replace, promote and remove members automatically; not in etcd."),
     Flag::new(Clustering, Text, "autopilot-secret-file", "", "File with a secret that all members share, as proof for joining without a peer certificate."),
@@ -186,25 +131,25 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Limits, Size, "quota-backend-bytes", "0", "Quota in bytes for keys and their history; 0: 2147483648, below 0: no limit."),
     Flag::new(Limits, Switch, "auto-disarm", "false", "Disarm the NOSPACE alarm automatically once there is space again; not in etcd."),
     Flag::new(Limits, Switch, "compact-near-quota", "false", "Compact history at 90% of the quota, until a quarter is free; the last 10s stay; not in etcd."),
-    Flag::new(Watches, Time, WATCH_PROGRESS[0], "10m", "Interval of progress notifications for idle watchers that asked for them; at least 100ms."),
-    Flag::new(Watches, Time, WATCH_PROGRESS[1], "10m", "Name of --watch-progress-notify-interval in etcd 3.5."),
+    Flag::new(Watches, Time, "watch-progress-notify-interval", "10m", "Interval of progress notifications for idle watchers that asked for them; at least 100ms."),
+    Flag::new(Watches, Time, "experimental-watch-progress-notify-interval", "10m", "Name of --watch-progress-notify-interval in etcd 3.5."),
     Flag::new(Leases, Time, LEASE_CHECKPOINT, "5m", "Interval between checkpoints of the remaining TTL of leases; at least 1s."),
     Flag::new(Leases, Number, "max-leases-per-user", "0", "Maximum number of leases of each user without the role root; 0: as many as take a quarter of the quota; not in etcd."),
     Flag::new(Compaction, Text, "auto-compaction-mode", "periodic", "'periodic' to keep history for a time, 'revision' to keep a number of revisions."),
     Flag::new(Compaction, Text, "auto-compaction-retention", "0", "History to keep: a time such as 30m, a number of hours, or a number of revisions; 0: no auto-compaction."),
-    Flag::new(Compaction, Number, COMPACTION_BATCH[0], "4096", "Maximum number of changes that one step of a compaction processes; above 0."),
-    Flag::new(Compaction, Number, COMPACTION_BATCH[1], "4096", "Name of --compaction-batch-limit in etcd 3.5."),
-    Flag::new(Compaction, Time, COMPACTION_SLEEP[0], "0s", "Minimum time between two steps of a compaction."),
-    Flag::new(Compaction, Time, COMPACTION_SLEEP[1], "0s", "Name of --compaction-sleep-interval in etcd 3.5."),
+    Flag::new(Compaction, Number, "compaction-batch-limit", "4096", "Maximum number of changes that one step of a compaction processes; above 0."),
+    Flag::new(Compaction, Number, "experimental-compaction-batch-limit", "4096", "Name of --compaction-batch-limit in etcd 3.5."),
+    Flag::new(Compaction, Time, "compaction-sleep-interval", "0s", "Minimum time between two steps of a compaction."),
+    Flag::new(Compaction, Time, "experimental-compaction-sleep-interval", "0s", "Name of --compaction-sleep-interval in etcd 3.5."),
     Flag::new(Compaction, Time, "erase-interval", "60h", "Interval at which the member erases compacted data from its files; 0: only at a defrag; not in etcd."),
-    Flag::new(Checks, Time, CORRUPT_CHECK[0], "0s", "Interval at which the leader compares the members' data; 0: never."),
-    Flag::new(Checks, Time, CORRUPT_CHECK[1], "0s", "Name of --corrupt-check-time in etcd 3.5."),
-    Flag::new(Checks, Switch, COMPACT_HASH_CHECK_ENABLED[0], "false", "Compare the members' data after compactions as well."),
-    Flag::new(Checks, Switch, COMPACT_HASH_CHECK_ENABLED[1], "false", "Name of --compact-hash-check-enabled in etcd 3.5."),
-    Flag::new(Checks, Time, COMPACT_HASH_CHECK[0], "1m", "Interval at which the leader looks for a new compaction to check."),
-    Flag::new(Checks, Time, COMPACT_HASH_CHECK[1], "1m", "Name of --compact-hash-check-time in etcd 3.5."),
-    Flag::new(Checks, Switch, INITIAL_CORRUPT_CHECK[0], "false", "Compare this member's data with the other members' before serving clients."),
-    Flag::new(Checks, Switch, INITIAL_CORRUPT_CHECK[1], "false", "Name of --initial-corrupt-check in etcd 3.5."),
+    Flag::new(Checks, Time, "corrupt-check-time", "0s", "Interval at which the leader compares the members' data; 0: never."),
+    Flag::new(Checks, Time, "experimental-corrupt-check-time", "0s", "Name of --corrupt-check-time in etcd 3.5."),
+    Flag::new(Checks, Switch, "compact-hash-check-enabled", "false", "Compare the members' data after compactions as well."),
+    Flag::new(Checks, Switch, "experimental-compact-hash-check-enabled", "false", "Name of --compact-hash-check-enabled in etcd 3.5."),
+    Flag::new(Checks, Time, "compact-hash-check-time", "1m", "Interval at which the leader looks for a new compaction to check."),
+    Flag::new(Checks, Time, "experimental-compact-hash-check-time", "1m", "Name of --compact-hash-check-time in etcd 3.5."),
+    Flag::new(Checks, Switch, "initial-corrupt-check", "false", "Compare this member's data with the other members' before serving clients."),
+    Flag::new(Checks, Switch, "experimental-initial-corrupt-check", "false", "Name of --initial-corrupt-check in etcd 3.5."),
     Flag::new(Backups, Text, "backup-url", "", "Folder or bucket to which the leader uploads backups: file:///PATH, s3://BUCKET/PATH, gs://... or az://...; not in etcd."),
     Flag::new(Backups, Time, "backup-interval", "5s", "Time between two uploads of changes."),
     Flag::new(Backups, Time, "backup-retention", "24h", "Time of which every second can be restored."),
@@ -248,8 +193,8 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Security, Text, "peer-cert-allowed-cn", "", "Common names, separated by commas, of which a member's certificate must have one."),
     Flag::new(Security, Text, "peer-cert-allowed-hostname", "", "Host names, separated by commas, of which a member's certificate must have one."),
     Flag::new(Security, Switch, "peer-auto-tls", "false", "Make a certificate for peers if there is no --peer-cert-file. Peers do not check each other."),
-    Flag::new(Security, Switch, PEER_SKIP_SAN[0], "false", "Accept peers whose certificate is for another address than the one they connect from."),
-    Flag::new(Security, Switch, PEER_SKIP_SAN[1], "false", "Name of --peer-skip-client-san-verification in etcd 3.5."),
+    Flag::new(Security, Switch, "peer-skip-client-san-verification", "false", "Accept peers whose certificate is for another address than the one they connect from."),
+    Flag::new(Security, Switch, "experimental-peer-skip-client-san-verification", "false", "Name of --peer-skip-client-san-verification in etcd 3.5."),
     Flag::new(Security, Text, "peer-crl-file", "", "List of revoked certificates of members, in PEM or DER."),
     Flag::new(Security, Number, "self-signed-cert-validity", "1", "Validity in years of certificates made by --auto-tls and --peer-auto-tls."),
     Flag::new(Security, Text, "auth-token", "simple", "Tokens of users: 'simple', or 'jwt' with options, as in jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m."),
@@ -262,20 +207,20 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(Monitoring, Urls, "listen-metrics-urls", "", "Additional URLs to serve /metrics and health on."),
     Flag::new(Monitoring, Text, "console", "off", "Serve a console for browsers below /console/: 'read', or 'write' to change keys there too (not in etcd)."),
     Flag::new(Monitoring, Switch, "enable-pprof", "false", "Serve profiles of the process on the client URLs, below /debug/pprof/."),
-    Flag::new(Monitoring, Time, SLOW_APPLY[0], "100ms", "Log a warning about commands that take longer to apply, and about reads that take longer."),
-    Flag::new(Monitoring, Time, SLOW_APPLY[1], "100ms", "Name of --warning-apply-duration in etcd 3.5."),
-    Flag::new(Monitoring, Time, SLOW_UNARY[0], "300ms", "Log a warning about calls that take longer; 0: 300ms."),
-    Flag::new(Monitoring, Time, SLOW_UNARY[1], "300ms", "Name of --warning-unary-request-duration in etcd 3.5."),
-    Flag::new(Monitoring, Switch, TRACES[0], "false", "Send traces of requests to a collector of OpenTelemetry."),
-    Flag::new(Monitoring, Text, TRACES_ADDRESS[0], "localhost:4317", "Host and port of the collector, for OTLP over gRPC without TLS."),
-    Flag::new(Monitoring, Text, TRACES_SERVICE[0], "etcd", "Name of the service in traces, the same for all members."),
-    Flag::new(Monitoring, Text, TRACES_INSTANCE[0], "", "Name of this member in traces."),
-    Flag::new(Monitoring, Number, TRACES_RATE[0], "0", "Requests in a million that are traced although their client has no trace."),
-    Flag::new(Monitoring, Switch, TRACES[1], "false", "Name of --enable-distributed-tracing in etcd 3.5."),
-    Flag::new(Monitoring, Text, TRACES_ADDRESS[1], "localhost:4317", "Name of --distributed-tracing-address in etcd 3.5."),
-    Flag::new(Monitoring, Text, TRACES_SERVICE[1], "etcd", "Name of --distributed-tracing-service-name in etcd 3.5."),
-    Flag::new(Monitoring, Text, TRACES_INSTANCE[1], "", "Name of --distributed-tracing-instance-id in etcd 3.5."),
-    Flag::new(Monitoring, Number, TRACES_RATE[1], "0", "Name of --distributed-tracing-sampling-rate in etcd 3.5."),
+    Flag::new(Monitoring, Time, "warning-apply-duration", "100ms", "Log a warning about commands that take longer to apply, and about reads that take longer."),
+    Flag::new(Monitoring, Time, "experimental-warning-apply-duration", "100ms", "Name of --warning-apply-duration in etcd 3.5."),
+    Flag::new(Monitoring, Time, "warning-unary-request-duration", "300ms", "Log a warning about calls that take longer; 0: 300ms."),
+    Flag::new(Monitoring, Time, "experimental-warning-unary-request-duration", "300ms", "Name of --warning-unary-request-duration in etcd 3.5."),
+    Flag::new(Monitoring, Switch, "enable-distributed-tracing", "false", "Send traces of requests to a collector of OpenTelemetry."),
+    Flag::new(Monitoring, Text, "distributed-tracing-address", "localhost:4317", "Host and port of the collector, for OTLP over gRPC without TLS."),
+    Flag::new(Monitoring, Text, "distributed-tracing-service-name", "etcd", "Name of the service in traces, the same for all members."),
+    Flag::new(Monitoring, Text, "distributed-tracing-instance-id", "", "Name of this member in traces."),
+    Flag::new(Monitoring, Number, "distributed-tracing-sampling-rate", "0", "Requests in a million that are traced although their client has no trace."),
+    Flag::new(Monitoring, Switch, "experimental-enable-distributed-tracing", "false", "Name of --enable-distributed-tracing in etcd 3.5."),
+    Flag::new(Monitoring, Text, "experimental-distributed-tracing-address", "localhost:4317", "Name of --distributed-tracing-address in etcd 3.5."),
+    Flag::new(Monitoring, Text, "experimental-distributed-tracing-service-name", "etcd", "Name of --distributed-tracing-service-name in etcd 3.5."),
+    Flag::new(Monitoring, Text, "experimental-distributed-tracing-instance-id", "", "Name of --distributed-tracing-instance-id in etcd 3.5."),
+    Flag::new(Monitoring, Number, "experimental-distributed-tracing-sampling-rate", "0", "Name of --distributed-tracing-sampling-rate in etcd 3.5."),
     Flag::new(Logging, Text, "log-level", "info", "Log level: debug, info, warn, error, panic or fatal."),
     Flag::new(Logging, Text, "log-format", "json", "Log format: 'json' or 'console'."),
     Flag::new(Logging, Text, "logger", "", "'zap' for log lines with exactly the fields of etcd's: level, ts, caller, msg."),
@@ -346,6 +291,12 @@ impl Flag {
 /// Finds a flag by name.
 pub(crate) fn find(name: &str) -> Option<&'static Flag> {
     FLAGS.iter().find(|flag| flag.name == name)
+}
+
+/// The name of a flag, and the one that it has in etcd 3.5, where it is experimental.
+pub(crate) fn both_names(name: &'static str) -> [&'static str; 2] {
+    let former = FLAGS.iter().find(|flag| flag.name.strip_prefix("experimental-") == Some(name));
+    [name, former.expect("the table has the former name").name]
 }
 
 /// The flag with the most similar name.

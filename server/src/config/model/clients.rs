@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::config::error::ConfigError;
 use crate::config::flags::settings::{Diagnostics, Settings};
-use crate::config::flags::table::WATCH_PROGRESS;
 
 /// Default interval between progress notifications, as in etcd.
 pub const WATCH_PROGRESS_INTERVAL: Duration = Duration::from_secs(10 * 60);
@@ -71,9 +70,14 @@ pub(crate) fn read(
     diagnostics: &mut Diagnostics,
 ) -> Result<ClientConfig, ConfigError> {
     // Zero means the default, as in etcd.
-    let progress = settings.time(WATCH_PROGRESS)?.filter(|interval| !interval.is_zero());
+    let progress =
+        settings.time("watch-progress-notify-interval")?.filter(|interval| !interval.is_zero());
     let progress = progress.unwrap_or(WATCH_PROGRESS_INTERVAL);
-    let progress = diagnostics.at_least(WATCH_PROGRESS[0], progress, WATCH_PROGRESS_INTERVAL_MIN);
+    let progress = diagnostics.at_least(
+        "watch-progress-notify-interval",
+        progress,
+        WATCH_PROGRESS_INTERVAL_MIN,
+    );
     if let Some(bytes) = settings.number("max-request-bytes")?
         && bytes > MAX_REQUEST_BYTES_MAX
     {

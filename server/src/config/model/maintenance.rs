@@ -5,10 +5,6 @@ use std::time::Duration;
 use super::feature_gates;
 use crate::config::error::{BadValue, ConfigError};
 use crate::config::flags::settings::Settings;
-use crate::config::flags::table::{
-    COMPACT_HASH_CHECK, COMPACT_HASH_CHECK_ENABLED, COMPACTION_BATCH, COMPACTION_SLEEP,
-    CORRUPT_CHECK, INITIAL_CORRUPT_CHECK,
-};
 use crate::config::flags::units::parse_time;
 
 /// Minimum age at which history may be compacted automatically.
@@ -72,7 +68,7 @@ pub(crate) fn read(settings: &Settings) -> Result<MaintenanceConfig, ConfigError
         auto_compaction: auto_compaction(settings)?,
         compact_near_quota: settings.switch("compact-near-quota")?,
         compaction_batch_limit: compaction_batch_limit(settings)?,
-        compaction_sleep_interval: settings.time(COMPACTION_SLEEP)?.unwrap_or_default(),
+        compaction_sleep_interval: settings.time("compaction-sleep-interval")?.unwrap_or_default(),
         erase_interval: settings.read("erase-interval", parse_time)?.unwrap_or(ERASE_INTERVAL),
         corruption_checks: corruption_checks(settings)?,
     })
@@ -106,20 +102,20 @@ fn auto_compaction(settings: &Settings) -> Result<AutoCompaction, ConfigError> {
 
 /// Zero means the default, as in etcd.
 fn compaction_batch_limit(settings: &Settings) -> Result<usize, ConfigError> {
-    let set = settings.number_of(COMPACTION_BATCH)?.filter(|changes| *changes > 0);
+    let set = settings.number_of("compaction-batch-limit")?.filter(|changes| *changes > 0);
     let changes = set.map(|changes| usize::try_from(changes).unwrap_or(usize::MAX));
     Ok(changes.unwrap_or(MaintenanceConfig::default().compaction_batch_limit))
 }
 
 fn corruption_checks(settings: &Settings) -> Result<CorruptionChecks, ConfigError> {
-    let interval = settings.time(CORRUPT_CHECK)?.filter(|interval| !interval.is_zero());
-    let compaction_interval = settings.time(COMPACT_HASH_CHECK)?;
+    let interval = settings.time("corrupt-check-time")?.filter(|interval| !interval.is_zero());
+    let compaction_interval = settings.time("compact-hash-check-time")?;
     let gates = feature_gates::read(settings)?;
-    let is_enabled = settings.switch_of(COMPACT_HASH_CHECK_ENABLED)? || gates.compaction_check;
+    let is_enabled = settings.switch_of("compact-hash-check-enabled")? || gates.compaction_check;
     let wanted = compaction_interval.filter(|interval| !interval.is_zero());
     Ok(CorruptionChecks {
         interval,
         compaction_interval: is_enabled.then(|| wanted.unwrap_or(COMPACT_HASH_CHECK_INTERVAL)),
-        at_start: settings.switch_of(INITIAL_CORRUPT_CHECK)? || gates.initial_check,
+        at_start: settings.switch_of("initial-corrupt-check")? || gates.initial_check,
     })
 }

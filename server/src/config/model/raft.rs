@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::config::error::ConfigError;
 use crate::config::flags::settings::{Diagnostics, Settings};
-use crate::config::flags::table::{LEASE_CHECKPOINT, MAX_LEARNERS, SNAPSHOT_CATCHUP};
+use crate::config::flags::table::LEASE_CHECKPOINT;
 use crate::config::flags::units::parse_time;
 
 /// Default interval between two checkpoints of a lease's remaining TTL, as in etcd.
@@ -89,7 +89,7 @@ pub(crate) fn read(
         election_timeout: milliseconds("election-timeout")?.unwrap_or(unset.election_timeout),
         pre_vote: settings.switch_or("pre-vote", unset.pre_vote)?,
         snapshot_catchup_entries: settings
-            .number_of(SNAPSHOT_CATCHUP)?
+            .number_of("snapshot-catchup-entries")?
             .unwrap_or(unset.snapshot_catchup_entries),
         peer_append_compression_bytes: append_compression(settings)?,
         membership: membership_rules(settings)?,
@@ -111,7 +111,7 @@ fn append_compression(settings: &Settings) -> Result<Option<usize>, ConfigError>
 
 fn membership_rules(settings: &Settings) -> Result<MembershipRules, ConfigError> {
     let unset = MembershipRules::default();
-    let max_learners = settings.number_of(MAX_LEARNERS)?;
+    let max_learners = settings.number_of("max-learners")?;
     Ok(MembershipRules {
         strict_reconfig_check: settings
             .switch_or("strict-reconfig-check", unset.strict_reconfig_check)?,

@@ -6,7 +6,6 @@ use super::memory::memory_settings;
 use super::profile::{self, Profile};
 use crate::config::error::ConfigError;
 use crate::config::flags::settings::{Settings, parse_switch};
-use crate::config::flags::table::MEMORY_LOCK;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct ResourceConfig {
@@ -24,7 +23,7 @@ pub(crate) fn read(settings: &Settings) -> Result<ResourceConfig, ConfigError> {
     Ok(ResourceConfig {
         profile,
         memory: profile.memory().overlaid(&memory_settings(settings)?),
-        lock_memory: settings.switch_of(MEMORY_LOCK)?,
+        lock_memory: settings.switch_of("memory-mlock")?,
         busy_poll: settings.read("busy-poll", parse_switch)?,
     })
 }

@@ -18,7 +18,6 @@ use super::gateway::GatewayOptions;
 use super::network::NetworkConfig;
 use crate::config::error::{ConfigError, SecurityError};
 use crate::config::flags::settings::Settings;
-use crate::config::flags::table::PEER_SKIP_SAN;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
@@ -110,7 +109,7 @@ pub(crate) fn read(settings: &Settings) -> Result<Security, TlsFlagError> {
     Ok(Security {
         clients: port_security(settings, &CLIENT_FLAGS, &protocol)?,
         peers: port_security(settings, &PEER_FLAGS, &protocol)?,
-        skip_peer_addresses: settings.switch_of(PEER_SKIP_SAN)?,
+        skip_peer_addresses: settings.switch_of("peer-skip-client-san-verification")?,
         self_signed_validity: validity(settings)?,
     })
 }

@@ -6,7 +6,6 @@ use super::logs::{self, LogConfig};
 use super::traces::{self, TraceOptions};
 use crate::config::error::ConfigError;
 use crate::config::flags::settings::Settings;
-use crate::config::flags::table::{SLOW_APPLY, SLOW_UNARY};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct TelemetryConfig {
@@ -37,9 +36,9 @@ impl Default for SlowRequests {
 pub(crate) fn read(settings: &Settings) -> Result<TelemetryConfig, ConfigError> {
     let unset = SlowRequests::default();
     // As in etcd, zero means the default here.
-    let call = settings.time(SLOW_UNARY)?.filter(|time| !time.is_zero());
+    let call = settings.time("warning-unary-request-duration")?.filter(|time| !time.is_zero());
     let slow_requests = SlowRequests {
-        apply: settings.time(SLOW_APPLY)?.unwrap_or(unset.apply),
+        apply: settings.time("warning-apply-duration")?.unwrap_or(unset.apply),
         call: call.unwrap_or(unset.call),
     };
     let log = LogConfig::of(logs::options(settings, LogConfig::default().options)?);

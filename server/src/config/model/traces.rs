@@ -8,9 +8,7 @@ use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 
 use crate::config::error::{BadValue, ConfigError};
 use crate::config::flags::settings::Settings;
-use crate::config::flags::table::{
-    Kind, TRACES, TRACES_ADDRESS, TRACES_INSTANCE, TRACES_RATE, TRACES_SERVICE,
-};
+use crate::config::flags::table::{Kind, both_names};
 
 /// The most samples in a million.
 const MILLION: u64 = 1_000_000;
@@ -55,10 +53,19 @@ impl Default for TraceOptions {
 /// `None`: nothing is traced.
 pub(crate) fn read(settings: &Settings) -> Result<Option<TraceOptions>, ConfigError> {
     let unset = TraceOptions::default();
-    let address = settings.read_either(Kind::Text, TRACES_ADDRESS, address)?;
-    let service_name = settings.text_of(Kind::Text, TRACES_SERVICE)?.map(str::to_owned);
-    let instance_id = settings.text_of(Kind::Text, TRACES_INSTANCE)?.map(str::to_owned);
-    let rate = settings.read_either(Kind::Number, TRACES_RATE, rate)?;
+    let address =
+        settings.read_either(Kind::Text, both_names("distributed-tracing-address"), address)?;
+    let service_name = settings
+        .text_of(Kind::Text, both_names("distributed-tracing-service-name"))?
+        .map(str::to_owned);
+    let instance_id = settings
+        .text_of(Kind::Text, both_names("distributed-tracing-instance-id"))?
+        .map(str::to_owned);
+    let rate = settings.read_either(
+        Kind::Number,
+        both_names("distributed-tracing-sampling-rate"),
+        rate,
+    )?;
     let options = TraceOptions {
         address: address.unwrap_or(unset.address),
         service_name: service_name.unwrap_or(unset.service_name),
@@ -66,7 +73,7 @@ pub(crate) fn read(settings: &Settings) -> Result<Option<TraceOptions>, ConfigEr
         samples_per_million: rate.unwrap_or(unset.samples_per_million),
         ..unset
     };
-    Ok(settings.switch_of(TRACES)?.then_some(options))
+    Ok(settings.switch_of("enable-distributed-tracing")?.then_some(options))
 }
 
 /// Reads attributes and headers from the variables of OpenTelemetry: `name=value,name=value`, with percent-encoded values.
