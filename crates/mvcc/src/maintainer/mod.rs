@@ -123,11 +123,6 @@ impl Maintainer {
         })
     }
 
-    /// Drops the rewrite in progress, because its file takes disk space that others need.
-    pub fn abandon_rewrite(&mut self) {
-        self.core.abandon_rewrite();
-    }
-
     /// Looks at damaged records as a step does, and writes nothing.
     pub fn inspect(&mut self) -> Result<Maintained, StoreError> {
         let lacks_room = self.core.engine.lacks_room.load(Ordering::Relaxed);
