@@ -62,7 +62,7 @@ impl<N: Messages> Mailbox<N> {
         Ok(number)
     }
 
-    /// Removes a reader, which makes room for another, and leaves a message with `write`.
+    /// Removes a reader, which makes space for another, and leaves a message with `write`.
     pub(crate) fn release_reader(&self, write: impl FnOnce(&mut N)) {
         let mut state = self.lock();
         state.reader_count = state.reader_count.saturating_sub(1);

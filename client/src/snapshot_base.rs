@@ -16,11 +16,11 @@ const MAGIC: [u8; 8] = *b"kvorumck";
 const ETCD_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 const ETCD_MAGIC_OFFSET: usize = 16;
 
-/// The part of the header before the small state, whose length stands after magic and format version.
+/// The part of the header before the metadata, whose length stands after magic and format version.
 const FIXED_BYTES: usize = 48;
 const STATE_LENGTH_OFFSET: usize = MAGIC.len() + size_of::<u32>();
 const CRC_BYTES: usize = size_of::<u32>();
-/// The longest small state that is sent. It grows with the number of members that the cluster ever had.
+/// The longest metadata that is sent. It grows with the number of members that the cluster ever had.
 const STATE_BYTES_MAX: usize = 1024 * 1024;
 
 /// A length of zero, the number of chunks, the length of everything before, and a checksum.
@@ -138,7 +138,7 @@ mod tests {
 
     use super::*;
 
-    /// A backup with an empty small state and `chunk_bytes` bytes in place of the chunks.
+    /// A backup with an empty metadata and `chunk_bytes` bytes in place of the chunks.
     fn backup(chunk_bytes: usize) -> Vec<u8> {
         let mut bytes = vec![0; FIXED_BYTES + CRC_BYTES];
         bytes[..MAGIC.len()].copy_from_slice(&MAGIC);

@@ -172,7 +172,7 @@ async fn short_requests_share_a_write_and_a_longer_one_needs_only_one() {
 }
 
 #[tokio::test]
-async fn a_long_request_is_sent_as_the_server_has_room() {
+async fn a_long_request_is_sent_as_the_server_has_space() {
     const MESSAGE: &[u8] = &[7; 100_000];
     let (mut channel, mut server, _) = connect(None).await;
     let response = tokio::spawn(channel.call(request(&[MESSAGE, MESSAGE, MESSAGE], true)));
@@ -183,9 +183,9 @@ async fn a_long_request_is_sent_as_the_server_has_room() {
         if flags == END_STREAM {
             break;
         }
-        let room = u32::try_from(payload.len()).unwrap().to_be_bytes();
-        server.send(WINDOW_UPDATE, 0, 0, &room).await;
-        server.send(WINDOW_UPDATE, 0, 1, &room).await;
+        let space = u32::try_from(payload.len()).unwrap().to_be_bytes();
+        server.send(WINDOW_UPDATE, 0, 0, &space).await;
+        server.send(WINDOW_UPDATE, 0, 1, &space).await;
     }
     assert!(received == MESSAGE.repeat(3));
     response.abort();

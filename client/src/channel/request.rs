@@ -90,7 +90,7 @@ async fn send_rest(
     let _ = stream.send_data(Bytes::new(), true);
 }
 
-/// Sends a message in pieces, when the server has room for them.
+/// Sends a message in pieces, when the server has space for them.
 async fn send_message(stream: &mut SendStream<Bytes>, mut message: Bytes) -> Result<(), h2::Error> {
     while !message.is_empty() {
         stream.reserve_capacity(message.len());

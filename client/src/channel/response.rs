@@ -39,7 +39,7 @@ impl hyper::body::Body for ResponseBody {
         if !self.has_all_data {
             match ready!(self.stream.poll_data(cx)) {
                 Some(Ok(data)) => {
-                    // Only fails after the stream has ended, when there is nothing to make room for.
+                    // Only fails after the stream has ended, when there is nothing to make space for.
                     let _ = self.stream.flow_control().release_capacity(data.len());
                     return Poll::Ready(Some(Ok(Frame::data(data))));
                 }

@@ -31,7 +31,7 @@ use crate::tls::TlsConfig;
 #[derive(Clone)]
 pub struct Client {
     pub(crate) connections: Connections,
-    /// Certificates for `https` endpoints. `None`: the authorities of the system.
+    /// Certificates for `https` endpoints. `None`: the CAs of the system.
     tls: Option<Arc<TlsConfig>>,
     pub(crate) session: Arc<Session>,
     config: Arc<Config>,

@@ -89,8 +89,8 @@ impl Informer {
 
     /// Waits until the first list has arrived, however long that takes.
     pub async fn synced(&self) {
-        let mut bell = self.inner.store.bell();
-        while !self.has_synced() && bell.changed().await.is_ok() {}
+        let mut notifier = self.inner.store.notifier();
+        while !self.has_synced() && notifier.changed().await.is_ok() {}
     }
 
     /// The revision up to which the copy is complete; 0 before the first list.

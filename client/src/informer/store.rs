@@ -22,7 +22,7 @@ pub(super) type Position = u64;
 pub(super) struct Store {
     state: RwLock<State>,
     /// Changes whenever a reader may have something new to read, and when the informer stops.
-    bell: watch::Sender<()>,
+    notifier: watch::Sender<()>,
     log_events_max: usize,
     log_bytes_max: usize,
 }
@@ -46,7 +46,7 @@ struct State {
 /// The result of a read.
 pub(super) enum Read {
     Event(Event),
-    /// There is nothing new. The bell rings when there is.
+    /// There is nothing new. The notifier fires when there is.
     Nothing,
     Stopped,
 }
@@ -55,15 +55,15 @@ impl Store {
     pub(super) fn new(options: &InformerOptions) -> Store {
         Store {
             state: RwLock::default(),
-            bell: watch::Sender::new(()),
+            notifier: watch::Sender::new(()),
             log_events_max: options.log_events_max,
             log_bytes_max: options.log_bytes_max,
         }
     }
 
     /// Returns a receiver that changes whenever there may be something new.
-    pub(super) fn bell(&self) -> watch::Receiver<()> {
-        self.bell.subscribe()
+    pub(super) fn notifier(&self) -> watch::Receiver<()> {
+        self.notifier.subscribe()
     }
 
     /// Returns the next event for a reader, and moves its position. A reader without a position, or one whose position
@@ -115,7 +115,7 @@ impl Store {
             self.log(&mut state, put.into_iter().chain(gone));
         }
         drop(state);
-        self.bell.send_replace(());
+        self.notifier.send_replace(());
     }
 
     /// Applies the events of an update, all at once. `revision` is that of its header.
@@ -145,7 +145,7 @@ impl Store {
         state.last_error = None;
         self.log(&mut state, told);
         drop(state);
-        self.bell.send_replace(());
+        self.notifier.send_replace(());
     }
 
     /// Adds events to the log, and drops the oldest ones beyond its limits.
@@ -173,7 +173,7 @@ impl Store {
     /// Ends all readers.
     pub(super) fn stop(&self) {
         self.writing().has_stopped = true;
-        self.bell.send_replace(());
+        self.notifier.send_replace(());
     }
 
     pub(super) fn has_stopped(&self) -> bool {

@@ -14,7 +14,7 @@ const DEFAULT_PORT: u16 = 443;
 /// [`Error::InvalidEndpoint`](crate::Error::InvalidEndpoint).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// The authorities that sign servers' certificates. `None`: those of the system.
+    /// The CAs that sign servers' certificates. `None`: those of the system.
     pub ca_file: Option<PathBuf>,
     /// The client's own certificate and its key, for servers that ask for one.
     pub certificate: Option<(PathBuf, PathBuf)>,

@@ -80,7 +80,7 @@ impl Watch {
 
     fn poll_update(&self, cx: &mut Context<'_>) -> Poll<Option<Result<WatchUpdate, Error>>> {
         let popped = ready!(self.queue.poll(cx));
-        if popped.made_room {
+        if popped.made_space {
             self.mailbox.moved(self.number);
         }
         Poll::Ready(popped.item.map(|item| item.map(|update| self.view.received(update))))

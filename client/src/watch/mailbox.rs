@@ -10,7 +10,7 @@ use super::cursor::Cursor;
 use super::queue::Queue;
 use crate::mailbox;
 
-/// Limit of watches on one stream. Servers have one queue for each stream, so more watches on it leave less room for
+/// Limit of watches on one stream. Servers have one queue for each stream, so more watches on it leave less space for
 /// each.
 const WATCHES_PER_STREAM_MAX: usize = 1000;
 

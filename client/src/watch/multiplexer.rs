@@ -11,7 +11,7 @@
 //!  Wanted ---------------> Creating -------> Attached(id) ------------> Leaving(id)
 //!    ^  ^                     |                   |                          | canceled
 //!    |  +----- lost ----------+------- lost ------+                          v
-//!    +------------------------------- room ------------------------------- Paused
+//!    +------------------------------- space ------------------------------- Paused
 //! ```
 //!
 //! A watch is removed as soon as its reader is gone or has received the error that ended it.
@@ -74,7 +74,7 @@ enum State {
     Creating,
     Attached(i64),
     Leaving(i64),
-    /// Canceled because the queue is full. Created again once there is room.
+    /// Canceled because the queue is full. Created again once there is space.
     Paused,
 }
 
@@ -169,7 +169,7 @@ impl Multiplexer {
         for entry in self.watches.values_mut() {
             entry.cursor.lost();
             let paused = matches!(entry.state, State::Leaving(_) | State::Paused);
-            let stays = paused && entry.queue.lacks_room();
+            let stays = paused && entry.queue.lacks_space();
             entry.state = if stays { State::Paused } else { State::Wanted };
         }
     }
@@ -361,10 +361,10 @@ impl Multiplexer {
         entry.cursor.lost();
     }
 
-    /// Requests a paused watch again if its queue has room.
+    /// Requests a paused watch again if its queue has space.
     fn come_back(&mut self, number: WatchNumber) {
         let Some(entry) = self.watches.get_mut(&number) else { return };
-        if !entry.queue.lacks_room() {
+        if !entry.queue.lacks_space() {
             entry.state = State::Wanted;
             self.want(number);
         }

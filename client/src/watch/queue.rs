@@ -107,8 +107,8 @@ struct State {
     has_ended: bool,
     /// The reader is gone.
     closed: bool,
-    /// The stream waits until there is room.
-    awaits_room: bool,
+    /// The stream waits until there is space.
+    awaits_space: bool,
     reader: Option<Waker>,
 }
 
@@ -116,8 +116,8 @@ struct State {
 pub(super) struct Popped {
     /// `None` after the error that ended the watch.
     pub(super) item: Option<Result<WatchUpdate, Error>>,
-    /// True if there is now room for which the stream waits.
-    pub(super) made_room: bool,
+    /// True if there is now space for which the stream waits.
+    pub(super) made_space: bool,
 }
 
 impl Queue {
@@ -137,8 +137,8 @@ impl Queue {
     pub(super) fn push(&self, update: WatchUpdate) {
         let bytes = update.bytes();
         self.change(|state| {
-            let has_room = state.bytes < self.bytes_max.max(1);
-            debug_assert!(!state.has_ended && (has_room || update.kind != UpdateKind::Changes));
+            let has_space = state.bytes < self.bytes_max.max(1);
+            debug_assert!(!state.has_ended && (has_space || update.kind != UpdateKind::Changes));
             state.header = update.header;
             state.bytes += bytes;
             state.updates.push_back((update, bytes));
@@ -165,19 +165,19 @@ impl Queue {
         }
     }
 
-    /// True if no changes may be pushed. The reader will then report when there is room.
+    /// True if no changes may be pushed. The reader will then report when there is space.
     pub(super) fn is_full(&self) -> bool {
         let mut state = self.lock();
-        state.awaits_room = state.bytes >= self.bytes_max.max(1);
-        state.awaits_room
+        state.awaits_space = state.bytes >= self.bytes_max.max(1);
+        state.awaits_space
     }
 
     /// True if a queue that was full is still too full to resume the watch. The reader will then report when there is
-    /// room.
-    pub(super) fn lacks_room(&self) -> bool {
+    /// space.
+    pub(super) fn lacks_space(&self) -> bool {
         let mut state = self.lock();
-        state.awaits_room = state.bytes > self.bytes_max / 2;
-        state.awaits_room
+        state.awaits_space = state.bytes > self.bytes_max / 2;
+        state.awaits_space
     }
 
     /// True if the reader is gone or the watch has ended, so that no more updates are needed.
@@ -205,12 +205,12 @@ impl Queue {
         let mut state = self.lock();
         if let Some((update, bytes)) = state.updates.pop_front() {
             state.bytes -= bytes;
-            let made_room = state.awaits_room && state.bytes <= self.bytes_max / 2;
-            state.awaits_room &= !made_room;
-            return Poll::Ready(Popped { item: Some(Ok(update)), made_room });
+            let made_space = state.awaits_space && state.bytes <= self.bytes_max / 2;
+            state.awaits_space &= !made_space;
+            return Poll::Ready(Popped { item: Some(Ok(update)), made_space });
         }
         if state.has_ended {
-            return Poll::Ready(Popped { item: state.end.take().map(Err), made_room: false });
+            return Poll::Ready(Popped { item: state.end.take().map(Err), made_space: false });
         }
         state.reader = Some(cx.waker().clone());
         Poll::Pending
@@ -246,7 +246,7 @@ mod tests {
         WatchUpdate::bare(header, UpdateKind::Changes)
     }
 
-    /// Reads one item as text (its revision, `end`, `none` or `pending`), and returns whether that made room.
+    /// Reads one item as text (its revision, `end`, `none` or `pending`), and returns whether that made space.
     fn pop(queue: &Queue) -> (String, bool) {
         match queue.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Pending => ("pending".into(), false),
@@ -256,7 +256,7 @@ mod tests {
                     Some(Err(_)) => "end".into(),
                     None => "none".into(),
                 };
-                (text, popped.made_room)
+                (text, popped.made_space)
             }
         }
     }
@@ -274,17 +274,17 @@ mod tests {
     }
 
     #[test]
-    fn room_is_reported_once_when_half_is_read() {
+    fn space_is_reported_once_when_half_is_read() {
         let queue = Queue::new(4 * UPDATE_BYTES);
         for revision in 1..=4 {
             assert!(!queue.is_full());
             queue.push(progress(revision));
         }
-        assert!(queue.is_full() && queue.lacks_room());
+        assert!(queue.is_full() && queue.lacks_space());
         let read: Vec<_> = (0..4).map(|_| pop(&queue)).collect();
         let made: Vec<bool> = read.iter().map(|(_, made)| *made).collect();
         assert_eq!(made, [false, true, false, false]);
-        assert!(!queue.lacks_room());
+        assert!(!queue.lacks_space());
     }
 
     #[test]
@@ -294,6 +294,6 @@ mod tests {
         queue.push(progress(1));
         assert!(queue.is_full());
         assert_eq!(pop(&queue), ("1".into(), true));
-        assert!(!queue.lacks_room());
+        assert!(!queue.lacks_space());
     }
 }

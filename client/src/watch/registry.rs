@@ -28,7 +28,7 @@ struct Entry {
 }
 
 impl Registry {
-    /// Adds a watch to a stream with the same metadata. If none has room, also returns the mailbox of a new stream, whose
+    /// Adds a watch to a stream with the same metadata. If none has space, also returns the mailbox of a new stream, whose
     /// task the caller must start.
     pub(crate) fn add(
         &self,

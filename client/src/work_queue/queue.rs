@@ -47,10 +47,10 @@ pub struct WorkQueue<K: Clone + Eq + Hash> {
 
 struct Shared<K> {
     state: Mutex<State<K>>,
-    /// Rings when there may be a key for a worker, or the queue was closed.
+    /// Notified when there may be a key for a worker, or the queue was closed.
     work: Notify,
-    /// Rings when there may be room for another key, or the queue was closed.
-    room: Notify,
+    /// Notified when there may be space for another key, or the queue was closed.
+    space: Notify,
 }
 
 struct State<K> {
@@ -79,16 +79,16 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
     /// Creates an empty queue.
     pub fn new(options: WorkQueueOptions) -> WorkQueue<K> {
         let state = Mutex::new(State { schedule: Schedule::new(options), is_closed: false });
-        WorkQueue { shared: Arc::new(Shared { state, work: Notify::new(), room: Notify::new() }) }
+        WorkQueue { shared: Arc::new(Shared { state, work: Notify::new(), space: Notify::new() }) }
     }
 
     /// Adds a key, unless it waits already. Waits while the queue is full. Fails only with [`NotAdded::Closed`].
     pub async fn add(&self, key: K) -> Result<(), NotAdded> {
         loop {
-            // Listen before looking, so that room made in between is not missed.
-            let room = self.shared.room.notified();
+            // Listen before looking, so that space made in between is not missed.
+            let space = self.shared.space.notified();
             match self.try_add(key.clone()) {
-                Err(NotAdded::Full) => room.await,
+                Err(NotAdded::Full) => space.await,
                 added => return added,
             }
         }
@@ -123,7 +123,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
             };
             match next {
                 Next::Key(key, failures) => {
-                    // One ring can stand for several keys, so pass it on to the next worker.
+                    // One notification can stand for several keys, so pass it on to the next worker.
                     self.shared.work.notify_one();
                     let shared = self.shared.clone();
                     return Some(WorkItem { shared, key, failures, is_given_back: false });
@@ -153,7 +153,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         self.shared.lock().is_closed = true;
         self.shared.work.notify_waiters();
         self.shared.work.notify_one();
-        self.shared.room.notify_waiters();
+        self.shared.space.notify_waiters();
     }
 }
 
@@ -189,7 +189,7 @@ impl<K: Clone + Eq + Hash> WorkItem<K> {
         self.is_given_back = true;
         self.shared.lock().schedule.done(self.key.clone());
         self.shared.work.notify_one();
-        self.shared.room.notify_waiters();
+        self.shared.space.notify_waiters();
     }
 
     /// Reports a failure. Returns the pause after which the key comes again.

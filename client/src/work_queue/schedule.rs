@@ -65,7 +65,7 @@ impl<K: Clone + Eq + Hash> Schedule<K> {
         self.keys.len()
     }
 
-    /// Adds a key. Returns false if there is no room for it.
+    /// Adds a key. Returns false if there is no space for it.
     pub(super) fn add(&mut self, key: K) -> bool {
         let is_full = self.keys.len() >= self.options.keys_max;
         match self.keys.get_mut(&key) {

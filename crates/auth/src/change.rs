@@ -1,19 +1,19 @@
-//! Changes of the rules, with etcd's checks in etcd's order.
+//! Changes of the auth state, with etcd's checks in etcd's order.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::ROOT;
+use crate::auth_state::{AUTH_STATE_BYTES_MAX, AuthState};
 use crate::error::AuthError;
 use crate::permission::Permission;
-use crate::rules::{RULES_BYTES_MAX, Rules};
 use crate::user::{Secret, User};
 
 /// The memory that a role without a name and permissions takes, roughly.
 const ROLE_BYTES: usize = 128;
 
-/// A change of the rules.
+/// A change of the auth state.
 #[derive(Clone, Debug)]
 pub enum Change {
     /// Requests need permissions from now on. Changes nothing if they do already.
@@ -86,7 +86,7 @@ pub enum Change {
     },
 }
 
-impl Rules {
+impl AuthState {
     /// Makes a change. After an error nothing is changed.
     pub fn apply(&mut self, change: Change) -> Result<(), AuthError> {
         match change {
@@ -289,7 +289,7 @@ impl Rules {
     /// Counts `bytes` more, or refuses a change that would need them.
     fn take(&mut self, bytes: usize) -> Result<(), AuthError> {
         let sum = self.bytes.saturating_add(bytes);
-        if sum > RULES_BYTES_MAX {
+        if sum > AUTH_STATE_BYTES_MAX {
             return Err(AuthError::TooLarge);
         }
         self.bytes = sum;

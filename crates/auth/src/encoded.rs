@@ -1,17 +1,17 @@
-//! The encoding of the rules in checkpoints, a protobuf message drawn in `docs/formats/auth.md`.
+//! The encoding of the auth state in checkpoints, a protobuf message drawn in `docs/formats/auth.md`.
 
 use bytes::Bytes;
 use prost::Message;
 
+use crate::auth_state::AuthState;
 use crate::parts::{Parts, UserPart};
 use crate::permission::{Access, Permission};
-use crate::rules::Rules;
 use crate::user::Secret;
 
 /// The format version written, and the only one known.
 const FORMAT_VERSION: u32 = 1;
 
-/// The reason why encoded rules were refused.
+/// The reason why an encoded auth state was refused.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes are no such message.
@@ -32,7 +32,7 @@ pub enum DecodeError {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct EncodedRules {
+struct EncodedAuthState {
     #[prost(uint32, tag = "1")]
     format_version: u32,
     #[prost(bool, tag = "2")]
@@ -77,8 +77,8 @@ struct EncodedPermission {
     range_end: Bytes,
 }
 
-impl Rules {
-    /// Encodes the rules. Equal rules have equal encodings.
+impl AuthState {
+    /// Encodes the auth state. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
         let users = self.users().map(|(name, user)| EncodedUser {
             name: name.to_owned(),
@@ -90,7 +90,7 @@ impl Rules {
             name: name.to_owned(),
             permissions: permissions.iter().map(EncodedPermission::from).collect(),
         });
-        let encoded = EncodedRules {
+        let encoded = EncodedAuthState {
             format_version: FORMAT_VERSION,
             is_enabled: self.is_enabled,
             revision: self.revision,
@@ -101,9 +101,9 @@ impl Rules {
         encoded.encode_to_vec().into()
     }
 
-    /// Decodes rules that came from a disk or from another member.
-    pub fn decode(bytes: &[u8]) -> Result<Rules, DecodeError> {
-        let encoded = EncodedRules::decode(bytes)?;
+    /// Decodes an auth state that came from a disk or from another member.
+    pub fn decode(bytes: &[u8]) -> Result<AuthState, DecodeError> {
+        let encoded = EncodedAuthState::decode(bytes)?;
         if encoded.format_version != FORMAT_VERSION {
             return Err(DecodeError::UnknownFormatVersion { found: encoded.format_version });
         }
@@ -120,9 +120,9 @@ impl Rules {
             let password = password.map(Secret::new);
             parts.users.push(UserPart { name, password, roles, since });
         }
-        let mut rules = parts.join();
-        rules.token_key = encoded.token_key.map(Secret::new);
-        Ok(rules)
+        let mut auth_state = parts.join();
+        auth_state.token_key = encoded.token_key.map(Secret::new);
+        Ok(auth_state)
     }
 }
 

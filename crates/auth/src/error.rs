@@ -33,16 +33,16 @@ pub enum AuthError {
     /// The role does not have the permission that was to be revoked.
     #[error("permission is not granted to the role")]
     PermissionNotGranted,
-    /// A change that would leave nobody to manage the rules, or a permission for a range without keys.
+    /// A change that would leave nobody to manage the auth state, or a permission for a range without keys.
     #[error("invalid auth management")]
     InvalidManagement,
     /// The user may not do this.
     #[error("permission denied")]
     PermissionDenied,
-    /// The rules have changed since the request was admitted.
+    /// The auth state has changed since the request was admitted.
     #[error("revision of auth store is old")]
     OldRevision,
-    /// Users, roles and permissions have reached their limit, [`RULES_BYTES_MAX`](crate::RULES_BYTES_MAX).
+    /// Users, roles and permissions have reached their limit, [`AUTH_STATE_BYTES_MAX`](crate::AUTH_STATE_BYTES_MAX).
     #[error("users, roles and permissions need too much memory")]
     TooLarge,
 }

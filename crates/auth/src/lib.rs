@@ -1,12 +1,12 @@
 //! Internal to kvorum: users, roles, and permissions over key ranges, which decide who may read and write which keys.
 //!
 //! This crate must never read a clock, draw a random number, hash a password or know a request: it is part of the
-//! replicated state, and equal changes give equal rules on every member.
+//! replicated state, and equal changes give an equal state on every member.
 //!
 //! ```
-//! use kvorum_auth::{Access, Change, Claim, Permission, Rules};
+//! use kvorum_auth::{Access, Change, Claim, Permission, AuthState};
 //!
-//! let mut rules = Rules::default();
+//! let mut auth_state = AuthState::default();
 //! let permission = Permission::new(Access::Read, "app/", "app0");
 //! for change in [
 //!     Change::AddUser { name: "root".into(), password: None },
@@ -17,9 +17,9 @@
 //!     Change::GrantRole { user: "ada".into(), role: "reader".into() },
 //!     Change::Enable,
 //! ] {
-//!     rules.apply(change)?;
+//!     auth_state.apply(change)?;
 //! }
-//! let key_access = rules.key_access(Claim { user: "ada", revision: rules.revision() })?;
+//! let key_access = auth_state.key_access(Claim { user: "ada", revision: auth_state.revision() })?;
 //! assert!(key_access.check_read(b"app/name", b"").is_ok());
 //! assert!(key_access.check_write(b"app/name", b"").is_err());
 //! # Ok::<(), kvorum_auth::AuthError>(())
@@ -32,7 +32,7 @@
 //! The role `root` allows everything and needs no permissions.
 //!
 //! Every change of users, roles and permissions raises the **auth revision**. A request carries the revision under which
-//! it was admitted. If the rules have changed before it is applied, it is refused as old, and admitted again or not.
+//! it was admitted. If the auth state has changed before it is applied, it is refused as old, and admitted again or not.
 //!
 //! # Checks
 //!
@@ -44,20 +44,23 @@ mod error;
 mod permission;
 mod spans;
 
-mod rules;
+mod auth_state;
 mod user;
 
 mod change;
 mod parts;
 
+mod compat;
 mod encoded;
 
+pub use auth_state::{AUTH_STATE_BYTES_MAX, AuthState, Claim, KeyAccess};
 pub use change::Change;
+#[allow(deprecated, reason = "released programs use these names")]
+pub use compat::Rules;
 pub use encoded::DecodeError;
 pub use error::AuthError;
 pub use parts::{Parts, UserPart};
 pub use permission::{Access, Permission};
-pub use rules::{Claim, KeyAccess, RULES_BYTES_MAX, Rules};
 pub use user::{Secret, User};
 
 /// The name of the role that allows everything, and of the user that must have it before authentication is enabled.

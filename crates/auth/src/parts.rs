@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use crate::ROOT;
+use crate::auth_state::{AUTH_STATE_BYTES_MAX, AuthState};
 use crate::change::role_bytes;
 use crate::error::AuthError;
 use crate::permission::Permission;
-use crate::rules::{RULES_BYTES_MAX, Rules};
 use crate::user::{Secret, User};
 
 /// Users and roles as a disk or another program holds them.
@@ -36,46 +36,49 @@ pub struct UserPart {
 }
 
 impl Parts {
-    /// Puts them together. They are believed to have been valid rules.
-    pub(crate) fn join(self) -> Rules {
-        let mut rules =
-            Rules { is_enabled: self.is_enabled, revision: self.revision, ..Rules::default() };
+    /// Puts them together. They are believed to have been a valid state.
+    pub(crate) fn join(self) -> AuthState {
+        let mut auth_state = AuthState {
+            is_enabled: self.is_enabled,
+            revision: self.revision,
+            ..AuthState::default()
+        };
         for (name, mut permissions) in self.roles {
             permissions.sort_by(|a, b| a.key.cmp(&b.key));
-            rules.bytes = rules.bytes.saturating_add(role_bytes(&name, &permissions));
-            rules.roles.insert(name.into(), Arc::new(permissions));
+            auth_state.bytes = auth_state.bytes.saturating_add(role_bytes(&name, &permissions));
+            auth_state.roles.insert(name.into(), Arc::new(permissions));
         }
         for UserPart { name, password, roles, since } in self.users {
             let mut user = User::new(password, since);
             user.roles = roles.into_iter().map(Arc::from).collect();
             user.roles.sort_unstable();
             user.roles.dedup();
-            rules.bytes = rules.bytes.saturating_add(user.bytes(&name));
-            rules.users.insert(name.into(), Arc::new(user));
+            auth_state.bytes = auth_state.bytes.saturating_add(user.bytes(&name));
+            auth_state.users.insert(name.into(), Arc::new(user));
         }
-        rules
+        auth_state
     }
 }
 
-impl TryFrom<Parts> for Rules {
+impl TryFrom<Parts> for AuthState {
     type Error = AuthError;
 
     /// Puts the parts together, unless they need too much memory or leave nobody to manage them.
-    fn try_from(parts: Parts) -> Result<Rules, AuthError> {
-        let mut rules = parts.join();
-        // The first revision stands for rules that nobody has changed, which are not stored.
-        rules.revision = rules.revision.max(Rules::default().revision);
-        if !rules.users.is_empty() || !rules.roles.is_empty() || rules.is_enabled {
-            rules.revision = rules.revision.max(Rules::default().revision + 1);
+    fn try_from(parts: Parts) -> Result<AuthState, AuthError> {
+        let mut auth_state = parts.join();
+        // The first revision stands for an auth state that nobody has changed, which is not stored.
+        auth_state.revision = auth_state.revision.max(AuthState::default().revision);
+        if !auth_state.users.is_empty() || !auth_state.roles.is_empty() || auth_state.is_enabled {
+            auth_state.revision = auth_state.revision.max(AuthState::default().revision + 1);
         }
-        if rules.bytes > RULES_BYTES_MAX {
+        if auth_state.bytes > AUTH_STATE_BYTES_MAX {
             return Err(AuthError::TooLarge);
         }
-        match rules.users.get(ROOT) {
-            _ if !rules.is_enabled => Ok(rules),
+        match auth_state.users.get(ROOT) {
+            _ if !auth_state.is_enabled => Ok(auth_state),
             None => Err(AuthError::NoRootUser),
             Some(root) if !root.is_root() => Err(AuthError::NoRootRole),
-            Some(_) => Ok(rules),
+            Some(_) => Ok(auth_state),
         }
     }
 }

@@ -88,7 +88,7 @@ impl User {
         self.roles.binary_search_by(|found| found.as_ref().cmp(role))
     }
 
-    /// Drops the compiled permissions, because the user's roles or their permissions have changed. Older rules keep
+    /// Drops the compiled permissions, because the user's roles or their permissions have changed. Older states keep
     /// theirs.
     pub(crate) fn forget_grants(&mut self) {
         self.grants = Arc::default();

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_lease::LeaseView;
 use kvorum_machine::Pin;
 use kvorum_machine::quota::Quotas;
@@ -45,7 +45,7 @@ pub(crate) struct Granted {
 #[derive(Clone)]
 pub(crate) struct Baseline {
     leases: LeaseView,
-    auth: Arc<Rules>,
+    auth: Arc<AuthState>,
     quotas: Quotas,
     compact_revision: i64,
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::Disk;
 use kvorum_proto::wire::KeyValue;
 use kvorum_types::{LeaseId, MemberId};
@@ -46,7 +46,7 @@ pub struct EtcdData {
     revision: i64,
     compact_revision: i64,
     leases: BTreeMap<LeaseId, EtcdLease>,
-    auth: Arc<Rules>,
+    auth: Arc<AuthState>,
     members: BTreeMap<u64, EtcdMember>,
     members_error: Option<Box<DataError>>,
     member: Option<MemberId>,
@@ -197,7 +197,7 @@ impl EtcdData {
     }
 
     /// Users and roles.
-    pub fn auth(&self) -> &Arc<Rules> {
+    pub fn auth(&self) -> &Arc<AuthState> {
         &self.auth
     }
 

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::Disk;
 use kvorum_proto::api::etcdserverpb::AlarmMember;
 use kvorum_proto::api::mvccpb;
@@ -86,7 +86,7 @@ pub(crate) struct Database {
     pub(crate) alarms: Vec<AlarmMember>,
     pub(crate) members: BTreeMap<u64, EtcdMember>,
     /// Users and roles.
-    pub(crate) auth: Arc<Rules>,
+    pub(crate) auth: Arc<AuthState>,
 }
 
 impl Database {
@@ -286,7 +286,7 @@ fn elements(file: &BoltFile, name: &str) -> Result<Vec<(Bytes, Bytes)>, DataErro
     }
 }
 
-fn read_users(file: &BoltFile) -> Result<Arc<Rules>, DataError> {
+fn read_users(file: &BoltFile) -> Result<Arc<AuthState>, DataError> {
     let [settings, roles, users] = users::BUCKETS.map(|name| elements(file, name));
     let wrong = |(bucket, what)| content(file.path(), bucket, what);
     users::read([settings?, roles?, users?]).map(Arc::new).map_err(wrong)

@@ -9,7 +9,7 @@
 //! | nested transactions; `prev_kv` and the lease of a put in a transaction | only later ones |
 //! | the auth revision of an administrator who revokes a lease | only earlier ones |
 
-use kvorum_auth::{Claim, KeyAccess, Rules};
+use kvorum_auth::{AuthState, Claim, KeyAccess};
 use kvorum_proto::api::etcdserverpb::request_op::Request as Operation;
 use kvorum_proto::api::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 
@@ -26,13 +26,13 @@ pub(crate) enum Verdict {
 }
 
 /// Checks a request. `keys` must hold the keys of each lease that it names.
-pub(crate) fn check(proposal: &Proposal, rules: &Rules, keys: &LiveKeys) -> Verdict {
-    if !rules.is_enabled() {
+pub(crate) fn check(proposal: &Proposal, auth_state: &AuthState, keys: &LiveKeys) -> Verdict {
+    if !auth_state.is_enabled() {
         return Verdict::Allowed;
     }
     let claim = Claim { user: &proposal.user, revision: proposal.auth_revision };
-    let caller = Caller { access: rules.key_access(claim).ok(), keys };
-    let is_root = rules.check_root(claim.user).is_ok();
+    let caller = Caller { access: auth_state.key_access(claim).ok(), keys };
+    let is_root = auth_state.check_root(claim.user).is_ok();
     let is_allowed = match &proposal.request {
         Request::Txn(txn) => return caller.check_txn(txn),
         Request::LeaseRevoke(revoke) => match caller.may_use_lease(revoke.id) {
@@ -129,7 +129,7 @@ mod tests {
 
     /// Checks a request of a user whose token is `age` changes old. `ada` may write `w`, and lease 1 has another key.
     fn verdict(user: &str, age: u64, request: Request) -> Verdict {
-        let mut rules = Rules::default();
+        let mut auth_state = AuthState::default();
         let permission = Permission::new(Access::Write, "w", "");
         for change in [
             Change::AddUser { name: "root".into(), password: None },
@@ -140,14 +140,14 @@ mod tests {
             Change::GrantPermission { role: "app".into(), permission },
             Change::Enable,
         ] {
-            rules.apply(change).unwrap();
+            auth_state.apply(change).unwrap();
         }
         let mut keys = LiveKeys::default();
         let live = Live { revision: Revision::new(2, 0), create_revision: 2, version: 1, lease: 1 };
         keys.insert("other".into(), live);
         let proposal =
-            Proposal { user: user.into(), auth_revision: rules.revision() - age, request };
-        check(&proposal, &rules, &keys)
+            Proposal { user: user.into(), auth_revision: auth_state.revision() - age, request };
+        check(&proposal, &auth_state, &keys)
     }
 
     fn put(key: &'static str, lease: i64) -> PutRequest {

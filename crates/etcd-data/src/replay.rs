@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::{Change, Rules};
+use kvorum_auth::{AuthState, Change};
 use kvorum_proto::api::etcdserverpb::request_op::Request as Operation;
 use kvorum_proto::api::etcdserverpb::{
     AlarmMember, AlarmRequest, Compare, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp,
@@ -56,7 +56,7 @@ pub(crate) struct Replay<'a> {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
     pub(crate) leases: BTreeMap<LeaseId, EtcdLease>,
-    pub(crate) auth: Arc<Rules>,
+    pub(crate) auth: Arc<AuthState>,
 }
 
 impl<'a> Replay<'a> {
@@ -151,8 +151,8 @@ impl<'a> Replay<'a> {
     }
 
     fn change_auth(&mut self, index: u64, change: &Change) -> Result<(), DataError> {
-        let mut rules = Rules::clone(&self.auth);
-        if rules.apply(change.clone()).is_err() {
+        let mut auth_state = AuthState::clone(&self.auth);
+        if auth_state.apply(change.clone()).is_err() {
             return Ok(());
         }
         let refused = |what| DataError::Entry { dir: self.log_dir.to_owned(), index, what };
@@ -162,7 +162,7 @@ impl<'a> Replay<'a> {
             ));
         }
         // Members must get equal rules whether their database or their log has the change.
-        let stored = users::read(users::write(&rules));
+        let stored = users::read(users::write(&auth_state));
         let stored = stored.map_err(|_| refused("it leaves users and roles that are not valid"))?;
         self.auth = Arc::new(stored);
         Ok(())

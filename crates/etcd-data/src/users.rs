@@ -1,7 +1,7 @@
 //! Users and roles, as the buckets `auth`, `authRoles` and `authUsers` hold them.
 
 use bytes::Bytes;
-use kvorum_auth::{Access, Parts, Permission, Rules, Secret, UserPart};
+use kvorum_auth::{Access, AuthState, Parts, Permission, Secret, UserPart};
 use kvorum_proto::api::authpb;
 use prost::Message;
 
@@ -15,7 +15,7 @@ const REVISION: &str = "authRevision";
 pub(crate) type Elements = Vec<(Bytes, Bytes)>;
 
 /// Reads the content of the three buckets. The error names the bucket that is to blame.
-pub(crate) fn read(buckets: [Elements; 3]) -> Result<Rules, (&'static str, String)> {
+pub(crate) fn read(buckets: [Elements; 3]) -> Result<AuthState, (&'static str, String)> {
     let [settings, roles, users] = buckets;
     let [settings_name, roles_name, users_name] = BUCKETS;
     let mut parts = Parts::default();
@@ -36,7 +36,7 @@ pub(crate) fn read(buckets: [Elements; 3]) -> Result<Rules, (&'static str, Strin
         let wrong = || (users_name, format!("user {} cannot be decoded", key.escape_ascii()));
         parts.users.push(read_user(&value).ok_or_else(wrong)?);
     }
-    Rules::try_from(parts).map_err(|error| (users_name, error.to_string()))
+    AuthState::try_from(parts).map_err(|error| (users_name, error.to_string()))
 }
 
 fn read_role(value: &[u8]) -> Option<(String, Vec<Permission>)> {
@@ -60,15 +60,15 @@ fn read_user(value: &[u8]) -> Option<UserPart> {
 }
 
 /// The content of the three buckets. Nothing for rules that nobody has ever changed.
-pub(crate) fn write(rules: &Rules) -> [Elements; 3] {
-    if rules.is_untouched() {
+pub(crate) fn write(auth_state: &AuthState) -> [Elements; 3] {
+    if auth_state.is_untouched() {
         return Default::default();
     }
     let settings = vec![
-        (ENABLED.into(), vec![u8::from(rules.is_enabled())].into()),
-        (REVISION.into(), rules.revision().to_be_bytes().to_vec().into()),
+        (ENABLED.into(), vec![u8::from(auth_state.is_enabled())].into()),
+        (REVISION.into(), auth_state.revision().to_be_bytes().to_vec().into()),
     ];
-    let roles = rules.roles().map(|(name, permissions)| {
+    let roles = auth_state.roles().map(|(name, permissions)| {
         let permissions = permissions.iter().map(|permission| authpb::Permission {
             perm_type: permission.access.number(),
             key: permission.key.clone(),
@@ -78,7 +78,7 @@ pub(crate) fn write(rules: &Rules) -> [Elements; 3] {
         let role = authpb::Role { name: name.clone(), key_permission: permissions.collect() };
         (name, role.encode_to_vec().into())
     });
-    let users = rules.users().map(|(name, user)| {
+    let users = auth_state.users().map(|(name, user)| {
         let name = Bytes::copy_from_slice(name.as_bytes());
         let password = user.password().map(|password| password.reveal().clone());
         let user = authpb::User {

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::DiskFile;
 use kvorum_types::{LeaseId, Revision};
 use prost::Message;
@@ -49,7 +49,7 @@ pub struct EtcdState {
     /// The ids of the members with a vote.
     pub voters: Vec<u64>,
     /// Users and roles.
-    pub auth: Arc<Rules>,
+    pub auth: Arc<AuthState>,
 }
 
 impl DatabaseWriter {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::change::{Change, ChangeError, Facts};
 use crate::mallctl::{self, ALL_ARENAS, Jemalloc, MallctlError};
-use crate::readings::{Profiling, Readings};
+use crate::stats::{HeapStats, Profiling};
 
 /// The size of the allocation that reveals whether the process uses jemalloc.
 const PROBE_BYTES: usize = 64 * 1024;
@@ -51,12 +51,12 @@ impl Heap {
     }
 
     /// The allocator's current statistics and settings.
-    pub fn readings(&self) -> Result<Readings, HeapError> {
-        Ok(Readings::take()?)
+    pub fn stats(&self) -> Result<HeapStats, HeapError> {
+        Ok(HeapStats::take()?)
     }
 
-    /// Applies a change completely or not at all, and returns the readings after it.
-    pub fn change(&self, change: &Change) -> Result<Readings, HeapError> {
+    /// Applies a change completely or not at all, and returns the stats after it.
+    pub fn change(&self, change: &Change) -> Result<HeapStats, HeapError> {
         let _alone = self.alone();
         let facts = Facts {
             arenas: mallctl::initialised_arenas()?,
@@ -64,7 +64,7 @@ impl Heap {
         };
         change.check_against(&facts)?;
         change.make(&Jemalloc)?;
-        Ok(Readings::take()?)
+        Ok(HeapStats::take()?)
     }
 
     /// Gives back freed pages whose decay time is over. Call this regularly: after a decay time was changed, it counts

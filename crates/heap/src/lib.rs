@@ -18,7 +18,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`heap`](Heap) | the handle, which applies one change at a time, completely or not at all |
-//! | [`readings`](Readings) | the allocator's statistics and settings |
+//! | [`stats`](HeapStats) | the allocator's statistics and settings |
 //! | [`change`](Change) | the settings of the running allocator, with their ranges |
 //! | [`policy`](Policy) | named sets of settings |
 //! | [`startup`](Startup) | the settings read when the process starts |
@@ -29,20 +29,23 @@
 //! only those threads can do.
 
 mod change;
+mod compat;
 mod heap;
 mod mallctl;
 mod policy;
 mod profile;
-mod readings;
 mod settings;
 mod startup;
+mod stats;
 
 pub use change::{Change, ChangeError, DECAY_MS_MAX};
+#[allow(deprecated, reason = "released programs use these names")]
+pub use compat::{ArenaReading, Readings};
 pub use heap::{Heap, HeapError, Target};
 pub use policy::{Policy, UnknownPolicy};
 pub use profile::{ProfileError, named_pprof, pprof};
-pub use readings::{ArenaReading, Profiling, Readings};
 pub use settings::{Settings, SettingsError};
 pub use startup::{
     ARENAS_MAX, CONF_VARIABLE, Merged, Startup, StartupError, THREAD_CACHE_BYTES_MAX,
 };
+pub use stats::{ArenaStats, HeapStats, Profiling};

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
-use kvorum_heap::{Change, Heap, HeapError, Policy, Readings, Target, pprof};
+use kvorum_heap::{Change, Heap, HeapError, HeapStats, Policy, Target, pprof};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -26,7 +26,7 @@ const DECAY_TIME_MAX: Duration = Duration::from_secs(60);
 #[test]
 fn a_heap_is_read_changed_purged_and_profiled() {
     let heap = Heap::of_process().expect("this process allocates from jemalloc");
-    readings_count_what_is_held(&heap);
+    stats_count_what_is_held(&heap);
     a_change_reaches_arenas_that_nobody_has_read(&heap);
     a_change_is_made_reported_and_kept_for_new_arenas(&heap);
     a_refused_change_has_no_effect(&heap);
@@ -35,10 +35,10 @@ fn a_heap_is_read_changed_purged_and_profiled() {
     a_profile_names_who_holds_what(&heap);
 }
 
-fn readings_count_what_is_held(heap: &Heap) {
-    let before = heap.readings().unwrap();
+fn stats_count_what_is_held(heap: &Heap) {
+    let before = heap.stats().unwrap();
     let held = black_box(vec![1_u8; 64 * MIB]);
-    let after = heap.readings().unwrap();
+    let after = heap.stats().unwrap();
     assert!(after.allocated_bytes >= before.allocated_bytes + 64 * MIB as u64);
     assert!(
         after.resident_bytes >= after.active_bytes && after.active_bytes >= after.allocated_bytes
@@ -76,7 +76,7 @@ fn a_change_is_made_reported_and_kept_for_new_arenas(heap: &Heap) {
 
 /// The list of arenas was once as old as the last reading, so that newer arenas kept their old settings.
 fn a_change_reaches_arenas_that_nobody_has_read(heap: &Heap) {
-    let known = heap.readings().unwrap().arenas.len();
+    let known = heap.stats().unwrap().arenas.len();
     let (arrived, ends) = (Arc::new(Barrier::new(9)), Arc::new(Barrier::new(9)));
     let threads: Vec<_> = (0..8)
         .map(|_| {
@@ -103,7 +103,7 @@ fn a_change_reaches_arenas_that_nobody_has_read(heap: &Heap) {
 
 fn a_refused_change_has_no_effect(heap: &Heap) {
     let settings = |heap: &Heap| {
-        let now = heap.readings().unwrap();
+        let now = heap.stats().unwrap();
         let decays = now.arenas.iter().map(|arena| (arena.dirty_decay_ms, arena.muzzy_decay_ms));
         (now.background_threads, now.dirty_decay_ms, now.profiling, decays.collect::<Vec<_>>())
     };
@@ -125,22 +125,22 @@ fn a_refused_change_has_no_effect(heap: &Heap) {
     assert_eq!(settings(heap), before);
 }
 
-/// Creates 64 MiB of freed pages that are kept for an hour, and returns the readings.
-fn keep_freed_pages(heap: &Heap) -> Readings {
+/// Creates 64 MiB of freed pages that are kept for an hour, and returns the stats.
+fn keep_freed_pages(heap: &Heap) -> HeapStats {
     let keep =
         Change { dirty_decay_ms: Some(3_600_000), muzzy_decay_ms: Some(0), ..Change::default() };
     heap.change(&keep).unwrap();
     // Each allocation is small enough for its pages to be kept for reuse instead of being unmapped.
     let held: Vec<Vec<u8>> = (0..64).map(|_| black_box(vec![1_u8; MIB])).collect();
     drop(held);
-    heap.readings().unwrap()
+    heap.stats().unwrap()
 }
 
 fn a_purge_gives_back_what_was_freed(heap: &Heap) {
     let before = keep_freed_pages(heap);
     assert!(before.purgeable_bytes() >= 32 * MIB as u64, "{}", before.purgeable_bytes());
     heap.purge(Target::All).unwrap();
-    let after = heap.readings().unwrap();
+    let after = heap.stats().unwrap();
     assert!(after.purgeable_bytes() < MIB as u64, "{}", after.purgeable_bytes());
     assert!(after.resident_bytes + 32 * MIB as u64 <= before.resident_bytes);
     assert_eq!(after.dirty_decay_ms, 3_600_000, "a purge changes no setting");
@@ -157,7 +157,7 @@ fn pages_whose_time_is_cut_short_are_given_back_soon(heap: &Heap) {
         let begun = Instant::now();
         loop {
             heap.decay().unwrap();
-            let left = heap.readings().unwrap().purgeable_bytes();
+            let left = heap.stats().unwrap().purgeable_bytes();
             if left < MIB as u64 {
                 break;
             }

@@ -118,13 +118,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: Service> Connection<T, S> {
         let mut buffer = ReadBuf::uninit(&mut buffer);
         buffer.put_slice(&self.incomplete);
         let end = loop {
-            let room_bytes = buffer.remaining();
-            if room_bytes == 0 {
+            let space_bytes = buffer.remaining();
+            if space_bytes == 0 {
                 break ReadEnd::Paused;
             }
             match Pin::new(&mut self.socket).poll_read(cx, &mut buffer)? {
                 Poll::Pending => break ReadEnd::Drained,
-                Poll::Ready(()) if buffer.remaining() == room_bytes => break ReadEnd::Closed,
+                Poll::Ready(()) if buffer.remaining() == space_bytes => break ReadEnd::Closed,
                 Poll::Ready(()) => {}
             }
         };

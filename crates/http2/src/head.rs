@@ -44,8 +44,8 @@ impl HeadBuilder {
     }
 
     fn try_add(&mut self, field: Field) -> Result<(), HeadError> {
-        let has_room = u32::try_from(self.bytes).is_ok_and(|bytes| bytes <= HEAD_BYTES_MAX);
-        if !has_room || self.headers.len() >= HEAD_FIELDS_MAX {
+        let has_space = u32::try_from(self.bytes).is_ok_and(|bytes| bytes <= HEAD_BYTES_MAX);
+        if !has_space || self.headers.len() >= HEAD_FIELDS_MAX {
             return Err(HeadError::TooLarge);
         }
         let is_valid = match field {

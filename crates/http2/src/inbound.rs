@@ -11,7 +11,7 @@ use crate::output::Output;
 use crate::request_body::{Aborted, Inbox, RequestBody};
 use crate::{STREAM_WINDOW_BYTES, UPLOAD_WINDOW_BYTES};
 
-/// The client is given room in steps of at least this size.
+/// The client is given space in steps of at least this size.
 const UPDATE_BYTES_MIN: usize = 64 * 1024;
 const _: () = assert!(UPDATE_BYTES_MIN <= STREAM_WINDOW_BYTES as usize, "a stream would stall");
 
@@ -40,12 +40,12 @@ impl ReceiveWindow {
         self.size_bytes - self.open_bytes - self.freed_bytes
     }
 
-    /// Counts received bytes. Returns false if the client had no room for them.
+    /// Counts received bytes. Returns false if the client had no space for them.
     pub(crate) fn take(&mut self, bytes: usize) -> bool {
         self.open_bytes.checked_sub(bytes).map(|left| self.open_bytes = left).is_some()
     }
 
-    /// Grows to this size. The client gets the room with the next update.
+    /// Grows to this size. The client gets the space with the next update.
     fn grow_to(&mut self, size_bytes: usize) {
         self.freed_bytes += size_bytes - std::mem::replace(&mut self.size_bytes, size_bytes);
     }
@@ -179,7 +179,7 @@ impl Inbound {
     }
 
     /// Gives freed bytes back to the stream's window, which grows if the request is an upload.
-    pub(crate) fn give_room(&mut self, bytes: usize, stream: u32, output: &mut Output) {
+    pub(crate) fn give_space(&mut self, bytes: usize, stream: u32, output: &mut Output) {
         if self.is_ended {
             return;
         }

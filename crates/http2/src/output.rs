@@ -42,7 +42,7 @@ impl Output {
     }
 
     /// True if response bodies may add a frame.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         self.bytes() < OUTPUT_BYTES_MAX
     }
 

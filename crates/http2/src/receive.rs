@@ -109,8 +109,8 @@ impl<S: Service> Session<S> {
         if frame.has(flag::END_HEADERS) {
             return self.receive_block(start, block);
         }
-        let room_bytes = usize::try_from(HEAD_BYTES_MAX).unwrap_or(usize::MAX);
-        self.open_block = Some(OpenBlock { start, bytes: block.to_vec(), room_bytes });
+        let space_bytes = usize::try_from(HEAD_BYTES_MAX).unwrap_or(usize::MAX);
+        self.open_block = Some(OpenBlock { start, bytes: block.to_vec(), space_bytes });
         Ok(())
     }
 
@@ -120,8 +120,8 @@ impl<S: Service> Session<S> {
         }
         let Some(mut block) = self.open_block.take() else { return Ok(()) };
         let endless = ErrorCode::EnhanceYourCalm.because("a header block is longer than 16 MiB");
-        let room_bytes = block.room_bytes.checked_sub(HEADER_BYTES + frame.payload.len());
-        block.room_bytes = room_bytes.ok_or(endless)?;
+        let space_bytes = block.space_bytes.checked_sub(HEADER_BYTES + frame.payload.len());
+        block.space_bytes = space_bytes.ok_or(endless)?;
         block.bytes.extend_from_slice(frame.payload);
         if frame.has(flag::END_HEADERS) {
             return self.receive_block(block.start, &block.bytes);

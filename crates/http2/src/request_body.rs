@@ -29,7 +29,7 @@ pub struct Aborted;
 pub(crate) struct Inbox {
     /// Data that has not been read. Frames are joined, so that a short one takes no more memory than its data.
     unread: BytesMut,
-    /// Bytes that were read or dropped, for which the client has not been given room yet.
+    /// Bytes that were read or dropped, for which the client has not been given space yet.
     freed_bytes: usize,
     end: Option<Result<(), Aborted>>,
     is_dropped: bool,

@@ -37,7 +37,7 @@ enum Polled {
     /// It is woken when it can go on.
     Pending,
     AwaitsWindow,
-    AwaitsRoom,
+    AwaitsSpace,
     /// The response is complete.
     Ended,
     /// Its [`StreamReset`] was used.
@@ -70,19 +70,19 @@ impl<S: Service> Session<S> {
 
     /// True if a stream can make progress, although nothing will wake it.
     pub(crate) fn has_runnable(&self) -> bool {
-        let has_room = self.output.has_room();
+        let has_space = self.output.has_space();
         !self.runnable.is_empty()
-            || has_room && !self.awaiting_room.is_empty()
-            || has_room && self.send_window > 0 && !self.awaiting_window.is_empty()
+            || has_space && !self.awaiting_space.is_empty()
+            || has_space && self.send_window > 0 && !self.awaiting_window.is_empty()
     }
 
     /// The slot to poll next. Those that have waited for a resource get it before any other. But new requests do not
     /// wait for long responses, because nothing is read until they are started.
     fn next_slot(&mut self) -> Option<usize> {
-        if self.output.has_room() {
+        if self.output.has_space() {
             let had_no_window = (self.send_window > 0).then(|| self.awaiting_window.pop());
-            let had_no_room = || (self.unstarted_count == 0).then(|| self.awaiting_room.pop())?;
-            if let Some(slot) = had_no_window.flatten().or_else(had_no_room) {
+            let had_no_space = || (self.unstarted_count == 0).then(|| self.awaiting_space.pop())?;
+            if let Some(slot) = had_no_window.flatten().or_else(had_no_space) {
                 return Some(slot);
             }
         }
@@ -112,11 +112,11 @@ impl<S: Service> Session<S> {
         let (id, inbound) = (stream.id, &mut stream.inbound);
         let freed_bytes = inbound.take_freed();
         self.receive_window.free(freed_bytes, 0, &mut self.output);
-        inbound.give_room(freed_bytes, id, &mut self.output);
+        inbound.give_space(freed_bytes, id, &mut self.output);
         match polled {
             Ok(Polled::Pending) => {}
             Ok(Polled::AwaitsWindow) => self.awaiting_window.push(slot),
-            Ok(Polled::AwaitsRoom) => self.awaiting_room.push(slot),
+            Ok(Polled::AwaitsSpace) => self.awaiting_space.push(slot),
             Ok(Polled::Ended) if inbound.is_ended => self.close(id),
             // The rest of the request is not needed (RFC 9113, section 8.1).
             Ok(Polled::Ended) => self.reset(id, ErrorCode::NoError),
@@ -181,7 +181,7 @@ impl Sender<'_> {
         self.ping_limit.note_response();
     }
 
-    /// Sends `data` and then more of `body`, as far as there is room. Each piece of the body begins a frame.
+    /// Sends `data` and then more of `body`, as far as there is space. Each piece of the body begins a frame.
     fn body<B: Body<Data = Bytes> + Unpin>(
         &mut self,
         id: u32,
@@ -210,8 +210,8 @@ impl Sender<'_> {
             if *self.window <= 0 {
                 return Polled::AwaitsWindow;
             }
-            if !self.output.has_room() || sent_bytes >= SHARE_BYTES {
-                return Polled::AwaitsRoom;
+            if !self.output.has_space() || sent_bytes >= SHARE_BYTES {
+                return Polled::AwaitsSpace;
             }
             let window = usize::try_from((*stream_window).min(*self.window)).unwrap_or(usize::MAX);
             let length = data.len().min(window).min(self.payload_bytes_max).min(OUTPUT_BYTES_MAX);

@@ -54,7 +54,7 @@ pub(crate) struct OpenBlock {
     pub(crate) start: BlockStart,
     pub(crate) bytes: Vec<u8>,
     /// Bytes that its frames may still take, with their headers.
-    pub(crate) room_bytes: usize,
+    pub(crate) space_bytes: usize,
 }
 
 /// The state of a connection.
@@ -80,7 +80,7 @@ pub(crate) struct Session<S: Service> {
     pub(crate) ping_limit: PingLimit,
     pub(crate) bandwidth_ping: BandwidthPing,
     pub(crate) receive_window: ReceiveWindow,
-    /// Bytes of responses that the client has room for on the connection.
+    /// Bytes of responses that the client has space for on the connection.
     pub(crate) send_window: i64,
     /// The client's setting for the window of a new stream.
     pub(crate) initial_send_window: i64,
@@ -92,8 +92,8 @@ pub(crate) struct Session<S: Service> {
     pub(crate) runnable: VecDeque<usize>,
     /// Responses that wait for `send_window`.
     pub(crate) awaiting_window: SlotQueue,
-    /// Responses that wait for room in `output`.
-    pub(crate) awaiting_room: SlotQueue,
+    /// Responses that wait for space in `output`.
+    pub(crate) awaiting_space: SlotQueue,
     /// The memory that the service knows of.
     pub(crate) granted_bytes: usize,
 }
@@ -123,7 +123,7 @@ impl<S: Service> Session<S> {
             payload_bytes_max: PAYLOAD_BYTES_MAX,
             runnable: VecDeque::new(),
             awaiting_window: SlotQueue::default(),
-            awaiting_room: SlotQueue::default(),
+            awaiting_space: SlotQueue::default(),
             granted_bytes: 0,
         }
     }

@@ -18,7 +18,7 @@ pub(crate) struct Stream<S: Service> {
     pub(crate) id: u32,
     pub(crate) phase: Phase<S>,
     pub(crate) inbound: Inbound,
-    /// Bytes of the response that the client has room for. Negative after the client has lowered its windows.
+    /// Bytes of the response that the client has space for. Negative after the client has lowered its windows.
     pub(crate) send_window: i64,
     pub(crate) reset: Option<StreamReset>,
     /// Its estimated memory, with its head.

@@ -134,7 +134,7 @@ impl Alarms {
         if self.has(AlarmKind::Corrupt) && touches_data(kind) {
             return Err(CommandError::Corrupt);
         }
-        if self.has(AlarmKind::NoSpace) && needs_room(kind, request)? {
+        if self.has(AlarmKind::NoSpace) && needs_space(kind, request)? {
             return Err(CommandError::NoSpace);
         }
         Ok(())
@@ -172,7 +172,7 @@ fn touches_data(kind: CommandKind) -> bool {
     }
 }
 
-fn needs_room(kind: CommandKind, request: &Bytes) -> Result<bool, CommandError> {
+fn needs_space(kind: CommandKind, request: &Bytes) -> Result<bool, CommandError> {
     match kind {
         CommandKind::Put | CommandKind::LeaseGrant => Ok(true),
         CommandKind::Txn => Ok(operations::has_put(&TxnRequest::decode(request.clone())?)),

@@ -1,12 +1,12 @@
 //! Users and roles in the state machine: the commands that change them, and the check of every other command.
 //!
-//! The rules are part of the state, but not of the store: like leases, a start loads them from a checkpoint and replays
+//! Users and roles are part of the state, but not of the store: like leases, a start loads them from a checkpoint and replays
 //! the commands since then.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::{Access, AuthError, Change, Claim, Permission, Rules, Secret};
+use kvorum_auth::{Access, AuthError, AuthState, Change, Claim, Permission, Secret};
 use kvorum_lease::{LeaseView, Table};
 use kvorum_proto::entry::auth_change::Change as EncodedChange;
 use kvorum_proto::entry::{AuthChange, AuthPermission, Command, CommandKind};
@@ -49,24 +49,24 @@ impl From<Refused> for CommandError {
     }
 }
 
-/// Checks that the sender of a command may do what it does, under the rules at the command's place in the log.
+/// Checks that the sender of a command may do what it does, under the auth state at the command's place in the log.
 ///
 /// `leases` is `None` while a start replays the log: which keys were attached then is not known. A command that was refused
 /// because of them is never replayed, see `State::lease_floor`.
 pub(crate) fn check(
-    rules: &Rules,
+    auth_state: &AuthState,
     leases: Option<&Table>,
     kind: CommandKind,
     command: &Command,
 ) -> Result<(), Refused> {
-    if !rules.is_enabled() || is_own(command) {
+    if !auth_state.is_enabled() || is_own(command) {
         return Ok(());
     }
     let claim = Claim { user: &command.user, revision: command.auth_revision };
     let request = || command.request.clone();
     let permissions = || -> Result<_, AuthError> {
         let leases = move || leases.map_or_else(LeaseView::default, Table::view);
-        Ok(Permissions { key_access: rules.key_access(claim)?, leases })
+        Ok(Permissions { key_access: auth_state.key_access(claim)?, leases })
     };
     match kind {
         CommandKind::Put => permissions()?.check_put(&PutRequest::decode(request())?)?,
@@ -87,7 +87,7 @@ pub(crate) fn check(
         | CommandKind::Alarm
         | CommandKind::Downgrade
         | CommandKind::Quota
-        | CommandKind::Auth => rules.check_root(&command.user)?,
+        | CommandKind::Auth => auth_state.check_root(&command.user)?,
         // Only members propose these. Clients ask for changes of members, which are checked when the request arrives.
         CommandKind::Unspecified
         | CommandKind::MemberAttributes
@@ -109,13 +109,13 @@ fn is_own(command: &Command) -> bool {
 }
 
 /// Changes users, roles or permissions.
-pub(crate) fn apply(rules: &mut Arc<Rules>, request: Bytes) -> Result<(), Refused> {
+pub(crate) fn apply(auth_state: &mut Arc<AuthState>, request: Bytes) -> Result<(), Refused> {
     let change = AuthChange::decode(request)?.change.and_then(change_of);
     let change = change.ok_or(Refused::Malformed)?;
-    // A clone shares everything that does not change. Readers keep the rules that they have.
-    let mut changed = Rules::clone(rules);
+    // A clone shares everything that does not change. Readers keep the auth state that they have.
+    let mut changed = AuthState::clone(auth_state);
     changed.apply(change)?;
-    *rules = Arc::new(changed);
+    *auth_state = Arc::new(changed);
     Ok(())
 }
 
@@ -236,8 +236,8 @@ mod tests {
             self.change(EncodedChange::Enable(AuthEnable {}));
         }
 
-        fn rules(&self) -> Arc<Rules> {
-            self.opened.machine.reader().auth().rules()
+        fn auth_state(&self) -> Arc<AuthState> {
+            self.opened.machine.reader().auth().state()
         }
 
         fn checkpoint(&mut self) {
@@ -285,7 +285,7 @@ mod tests {
         let mut member = Restartable::new();
         assert_eq!(member.apply(by("", 0, CommandKind::Put, &put("b", 0))), Ok(()));
         member.add_users();
-        let revision = member.rules().revision();
+        let revision = member.auth_state().revision();
         let denied = |error: AuthError| Err(CommandError::Auth(error));
         for (user, revision, key, wanted) in [
             ("", 0, "a", denied(AuthError::NoUserName)),
@@ -317,10 +317,10 @@ mod tests {
             if checkpoint_before == Some(false) {
                 member.checkpoint();
             }
-            let wanted = member.rules().encode();
+            let wanted = member.auth_state().encode();
             for _ in 0..2 {
                 member = member.restart();
-                assert_eq!(member.rules().encode(), wanted, "{checkpoint_before:?}");
+                assert_eq!(member.auth_state().encode(), wanted, "{checkpoint_before:?}");
             }
             let by_nobody = by("", 0, CommandKind::Put, &put("a", 0));
             assert!(member.apply(by_nobody).is_err(), "{checkpoint_before:?}");
@@ -338,7 +338,7 @@ mod tests {
         let mut receiver = to.opened.checkpoints.receive(None);
         receiver.write(&reader.read_at(0, usize::MAX).unwrap()).unwrap();
         to.opened.machine.install(receiver.finish().unwrap()).unwrap();
-        assert_eq!(to.rules().encode(), from.rules().encode());
+        assert_eq!(to.auth_state().encode(), from.auth_state().encode());
     }
 
     #[test]
@@ -347,7 +347,7 @@ mod tests {
         member.apply(own(CommandKind::Put, &put("b", 0))).unwrap();
         member.checkpoint();
         member.add_users();
-        let revision = member.rules().revision();
+        let revision = member.auth_state().revision();
         let grant = LeaseGrantRequest { id: 5, ttl: 100 };
         member.apply(own(CommandKind::LeaseGrant, &grant)).unwrap();
         member.apply(own(CommandKind::Put, &put("b", 5))).unwrap();
@@ -359,7 +359,7 @@ mod tests {
         let member = member.restart();
         let leases = member.opened.machine.reader().leases();
         assert!(leases.get(LeaseId(5)).is_some());
-        assert!(member.rules().is_enabled());
+        assert!(member.auth_state().is_enabled());
     }
 
     #[test]
@@ -375,7 +375,7 @@ mod tests {
         file.write_all_at(0, &[&bytes]).unwrap();
         let found = BackupFile::verify(&*member.disk, path, BackupCheck::Digest).unwrap();
         let auth = crate::checkpoint::InitialState::auth(&found);
-        assert_eq!(auth.encode(), member.rules().without_token_key().encode());
+        assert_eq!(auth.encode(), member.auth_state().without_token_key().encode());
         assert!(auth.is_enabled());
     }
 }

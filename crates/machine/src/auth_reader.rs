@@ -5,43 +5,43 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 
-/// A callback for new rules. It must return at once.
+/// A callback for a new auth state. It must return at once.
 pub type AuthListener = Box<dyn Fn() + Send + Sync>;
 
-/// The rules as of the machine's last publish. Clones read the same ones.
+/// The auth state as of the machine's last publish. Clones read the same one.
 ///
-/// - New rules are visible before the keys that were written under them. So whoever takes a view of the keys first, and
-///   asks for the rules then, gets rules that are not older than the view.
-/// - Until the rules are known, nobody may do anything.
+/// - A new auth state is visible before the keys that were written under it. So whoever takes a view of the keys first, and
+///   asks for the auth state then, gets an auth state that is not older than the view.
+/// - Until the auth state is known, nobody may do anything.
 #[derive(Clone)]
-pub struct AuthReader(Arc<PublishedRules>);
+pub struct AuthReader(Arc<PublishedAuthState>);
 
-struct PublishedRules {
-    /// True if `rules` are enabled: the cheapest form to read.
+struct PublishedAuthState {
+    /// True if `auth_state` is enabled: the cheapest form to read.
     is_enabled: AtomicBool,
-    rules: ArcSwap<Rules>,
+    auth_state: ArcSwap<AuthState>,
     listener: OnceLock<AuthListener>,
 }
 
 impl AuthReader {
-    /// A reader of rules that are not known yet.
+    /// A reader of an auth state that is not known yet.
     pub(crate) fn closed() -> AuthReader {
-        AuthReader(Arc::new(PublishedRules {
+        AuthReader(Arc::new(PublishedAuthState {
             is_enabled: AtomicBool::new(true),
-            rules: ArcSwap::from_pointee(Rules::closed()),
+            auth_state: ArcSwap::from_pointee(AuthState::closed()),
             listener: OnceLock::new(),
         }))
     }
 
-    /// Makes new rules visible. Call it before the store publishes what was written under them.
-    pub(crate) fn publish(&self, rules: &Arc<Rules>) {
-        if Arc::ptr_eq(&self.0.rules.load(), rules) {
+    /// Makes a new auth state visible. Call it before the store publishes what was written under it.
+    pub(crate) fn publish(&self, auth_state: &Arc<AuthState>) {
+        if Arc::ptr_eq(&self.0.auth_state.load(), auth_state) {
             return;
         }
-        self.0.rules.store(rules.clone());
-        self.0.is_enabled.store(rules.is_enabled(), Ordering::Release);
+        self.0.auth_state.store(auth_state.clone());
+        self.0.is_enabled.store(auth_state.is_enabled(), Ordering::Release);
         if let Some(listener) = self.0.listener.get() {
             listener();
         }
@@ -52,12 +52,12 @@ impl AuthReader {
         self.0.is_enabled.load(Ordering::Acquire)
     }
 
-    /// The rules.
-    pub fn rules(&self) -> Arc<Rules> {
-        self.0.rules.load_full()
+    /// The auth state.
+    pub fn state(&self) -> Arc<AuthState> {
+        self.0.auth_state.load_full()
     }
 
-    /// Sets the callback for new rules. To be called once.
+    /// Sets the callback for a new auth state. To be called once.
     pub fn on_change(&self, listener: AuthListener) {
         // There is one server for a member, so there is no second listener.
         let _ = self.0.listener.set(listener);

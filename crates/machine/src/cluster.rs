@@ -1,4 +1,4 @@
-//! Commands about the cluster itself: its members, alarms, level and downgrades. They change only the small state.
+//! Commands about the cluster itself: its members, alarms, cluster version and downgrades. They change only the metadata.
 
 use bytes::Bytes;
 use kvorum_proto::entry::{
@@ -82,8 +82,8 @@ fn apply_downgrade(state: &mut State, request: Bytes) -> Result<Reply, CommandEr
 
 fn apply_raise_level(state: &mut State, request: Bytes) -> Result<Reply, CommandError> {
     let RaiseLevel { level, first_version } = RaiseLevel::decode(request)?;
-    if level > state.level {
-        state.level = level;
+    if level > state.cluster_version {
+        state.cluster_version = level;
         state.first_version = first_version.into();
         state.touch();
     }

@@ -17,13 +17,13 @@ use kvorum_types::{Incarnation, KeyRange, MemberId, Position};
 use prost::Message;
 
 use crate::auth::{self, Refused};
+use crate::cluster_version::CLUSTER_VERSION_MAX;
 use crate::command_error::CommandError;
 use crate::counts::Counts;
 use crate::deferred::{DeferredReads, PartialReply, ReadList};
 use crate::failure::Failure;
 use crate::fatal::FatalError;
 use crate::leases::{Attachments, Leases};
-use crate::level::LEVEL;
 use crate::observer::CommandObserver;
 use crate::outcome::{BatchOutcome, Reply};
 use crate::quota_counts::QuotaCounts;
@@ -141,17 +141,17 @@ fn check(entry: &Entry, position: Position) -> Result<(), FatalError> {
                 return Err(FatalError::UnknownCommand { position, kind });
             }
             if kind == i32::from(CommandKind::RaiseLevel) {
-                check_level(command, position)?;
+                check_cluster_version(command, position)?;
             }
         }
     }
     Ok(())
 }
 
-/// Returns an error for a cluster level that this version does not support, before any command of that level appears.
-fn check_level(command: &Command, position: Position) -> Result<(), FatalError> {
+/// Returns an error for a cluster version that this release does not support, before any of its commands appears.
+fn check_cluster_version(command: &Command, position: Position) -> Result<(), FatalError> {
     match RaiseLevel::decode(command.request.clone()) {
-        Ok(RaiseLevel { level, first_version }) if level > LEVEL => {
+        Ok(RaiseLevel { level, first_version }) if level > CLUSTER_VERSION_MAX => {
             Err(FatalError::UnknownLevel { position, level, first_version })
         }
         Ok(_) | Err(_) => Ok(()),

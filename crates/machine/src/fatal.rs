@@ -72,9 +72,9 @@ pub enum FatalError {
     UnknownLevel {
         /// The position of the entry.
         position: Position,
-        /// The cluster's new level.
+        /// The new cluster version.
         level: u32,
-        /// The first version that supports this level.
+        /// The first release that supports this cluster version.
         first_version: String,
     },
     /// The machine was called after an earlier error had stopped it.

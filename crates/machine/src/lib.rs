@@ -25,7 +25,7 @@
 //! range, stream   etcd's reads, on any view
 //! validate        etcd's checks on a request, made before anything is read or proposed
 //! quota           the limits on prefixes
-//! level           the commands that each version supports
+//! cluster_version the commands that each release supports
 //! ```
 
 mod alarm;
@@ -33,6 +33,7 @@ mod auth;
 mod auth_reader;
 pub mod checkpoint;
 mod cluster;
+pub mod cluster_version;
 mod command;
 mod command_error;
 mod compaction;
@@ -46,7 +47,6 @@ mod install;
 mod layout;
 mod leadership;
 mod leases;
-pub mod level;
 mod machine;
 mod member;
 mod observer;
@@ -71,10 +71,10 @@ pub use auth::OWN_REVISION;
 pub use auth_reader::{AuthListener, AuthReader};
 pub use checkpoint::{
     Backup, BackupBase, BackupChain, BackupCheck, BackupDigest, BackupError, BackupFile,
-    BackupLabel, BackupSummary, BaseError, Checkpoint, CheckpointError, CheckpointInfo,
+    BackupLabel, BackupSummary, BaseError, Bootstrap, Checkpoint, CheckpointError, CheckpointInfo,
     CheckpointReader, CheckpointReceiver, CheckpointStep, CheckpointWriter, Checkpoints,
-    EtcdBackupWriter, Founding, HeaderError, IncrementError, InitialBlocks, InitialLease,
-    InitialState, NamedBase, PendingCheckpoint, Progress, RESTORED_AT, SnapshotBase, found,
+    EtcdBackupWriter, HeaderError, IncrementError, InitialBlocks, InitialLease, InitialState,
+    NamedBase, PendingCheckpoint, Progress, RESTORED_AT, SnapshotBase, bootstrap,
 };
 pub use command::{BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION};
 pub use command_error::CommandError;

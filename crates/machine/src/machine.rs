@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_mvcc::{Maintainer, MissingRecord, ReadError, Store, Wake};
 use kvorum_types::{Incarnation, MemberId, Position, Revision};
 
@@ -83,7 +83,7 @@ pub enum Payload {
 pub(crate) struct Published {
     pub(crate) position: Option<Position>,
     pub(crate) metadata: Metadata,
-    pub(crate) auth: Arc<Rules>,
+    pub(crate) auth: Arc<AuthState>,
 }
 
 impl Published {
@@ -226,7 +226,7 @@ impl Machine {
             }
             Payload::Membership { encoded, members } => {
                 self.state.membership = Some((position, Bytes::copy_from_slice(&encoded)));
-                self.state.members.found(members);
+                self.state.members.bootstrap(members);
                 self.state.touch();
             }
         }

@@ -54,7 +54,7 @@ pub(crate) struct Members {
 impl Members {
     /// Sets the initial members of a new cluster. Returns false if it already has or had members: later changes are
     /// made by commands.
-    pub(crate) fn found(&mut self, seeds: Vec<MemberSeed>) -> bool {
+    pub(crate) fn bootstrap(&mut self, seeds: Vec<MemberSeed>) -> bool {
         if !self.current.is_empty() || !self.removed.is_empty() {
             return false;
         }
@@ -185,9 +185,9 @@ mod tests {
         MemberAttributes { member_id: id, name: name.to_owned(), client_urls, history_mark: 0 }
     }
 
-    fn founded() -> Members {
+    fn bootstrapped() -> Members {
         let mut members = Members::default();
-        assert!(members.found(vec![seed(3, "c"), seed(1, "a"), seed(12, "")]));
+        assert!(members.bootstrap(vec![seed(3, "c"), seed(1, "a"), seed(12, "")]));
         members
     }
 
@@ -198,15 +198,15 @@ mod tests {
 
     #[test]
     fn only_a_cluster_without_members_is_founded() {
-        let mut members = founded();
-        assert!(!members.found(vec![seed(1, "a")]));
+        let mut members = bootstrapped();
+        assert!(!members.bootstrap(vec![seed(1, "a")]));
         let ids: Vec<_> = members.current.iter().map(|member| member.id.0).collect();
         assert_eq!(ids, [1, 3, 12]);
     }
 
     #[test]
     fn a_removed_id_does_not_come_back() {
-        let mut members = founded();
+        let mut members = bootstrapped();
         assert_eq!(members.remove(MemberRemove { member_id: 3 }), Ok(()));
         let not_found = Err(CommandError::MemberNotFound);
         assert_eq!(members.remove(MemberRemove { member_id: 3 }), not_found);
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_new_member_is_like_no_other() {
-        let mut members = founded();
+        let mut members = bootstrapped();
         assert_eq!(members.add(add(1, false)), Err(CommandError::MemberExists));
         let taken = MemberAdd { member_id: 5, ..add(1, false) };
         assert_eq!(members.add(taken), Err(CommandError::PeerUrlExists));
@@ -233,7 +233,7 @@ mod tests {
     /// Regression test for etcd issue 21736, where an update turned a learner into a voter.
     #[test]
     fn issue_21736_an_update_of_a_learner_leaves_it_one() {
-        let mut members = founded();
+        let mut members = bootstrapped();
         members.set_attributes(attributes(12, "l")).unwrap();
         let peer_urls = vec!["http://elsewhere".to_owned()];
         let update = |member_id| MemberUpdate { member_id, peer_urls: peer_urls.clone() };

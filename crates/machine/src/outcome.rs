@@ -47,7 +47,7 @@ pub enum Reply {
     Alarm(Vec<Alarm>),
     /// The target version of a downgrade was stored or cleared.
     Downgrade,
-    /// The cluster's level is now at least the requested one.
+    /// The cluster version is now at least the requested one.
     LevelRaised,
     /// Users, roles or permissions were changed.
     Auth,

@@ -99,7 +99,7 @@ impl<L: Fn() -> LeaseView> Permissions<'_, L> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use kvorum_auth::{Access, Change, Claim, Permission, Rules};
+    use kvorum_auth::{Access, AuthState, Change, Claim, Permission};
     use kvorum_lease::Table;
     use kvorum_proto::api::etcdserverpb::Compare;
     use kvorum_proto::wire::RequestOp;
@@ -111,7 +111,7 @@ mod tests {
     fn is_allowed(
         check: impl FnOnce(&Permissions<'_, &dyn Fn() -> LeaseView>) -> Result<(), AuthError>,
     ) -> bool {
-        let mut rules = Rules::default();
+        let mut auth_state = AuthState::default();
         let grant = |access, key: &'static str| Change::GrantPermission {
             role: "app".to_owned(),
             permission: Permission::new(access, key, ""),
@@ -127,7 +127,7 @@ mod tests {
             grant(Access::ReadWrite, "rw"),
             Change::Enable,
         ] {
-            rules.apply(change).unwrap();
+            auth_state.apply(change).unwrap();
         }
         let mut leases = Table::new();
         for (id, key) in [(1, "r"), (2, "w")] {
@@ -135,8 +135,8 @@ mod tests {
             leases.attach(key.as_bytes(), LeaseId(id));
         }
         let leases: &dyn Fn() -> LeaseView = &|| leases.view();
-        let claim = Claim { user: "ada", revision: rules.revision() };
-        match check(&Permissions { key_access: rules.key_access(claim).unwrap(), leases }) {
+        let claim = Claim { user: "ada", revision: auth_state.revision() };
+        match check(&Permissions { key_access: auth_state.key_access(claim).unwrap(), leases }) {
             Ok(()) => true,
             Err(error) => {
                 assert_eq!(error, AuthError::PermissionDenied);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_lease::LeaseView;
 use kvorum_mvcc::View;
 use kvorum_types::Position;
@@ -19,7 +19,7 @@ pub struct Pin {
     pub(crate) position: Position,
     pub(crate) state: Bytes,
     pub(crate) leases: LeaseView,
-    pub(crate) auth: Arc<Rules>,
+    pub(crate) auth: Arc<AuthState>,
 }
 
 impl Pin {
@@ -39,7 +39,7 @@ impl Pin {
     }
 
     /// The users and roles.
-    pub fn auth(&self) -> &Arc<Rules> {
+    pub fn auth(&self) -> &Arc<AuthState> {
         &self.auth
     }
 

@@ -41,7 +41,7 @@ struct Published {
     alarms: Arc<BTreeSet<Alarm>>,
     quotas: Quotas,
     downgrade: Option<Arc<str>>,
-    level: u32,
+    cluster_version: u32,
     leases: LeaseView,
     counts: Counts,
 }
@@ -65,7 +65,7 @@ impl MachineReader {
             alarms: state.alarms.shared(),
             quotas: state.quotas.clone(),
             downgrade: state.downgrade.clone(),
-            level: state.level,
+            cluster_version: state.cluster_version,
             leases,
             counts,
         };
@@ -157,9 +157,9 @@ impl MachineReader {
         self.published.read().downgrade.clone()
     }
 
-    /// The cluster's feature level: only commands up to it may be proposed. See [`crate::level`].
-    pub fn level(&self) -> u32 {
-        self.published.read().level
+    /// The cluster version: only commands up to it may be proposed. See [`crate::cluster_version`].
+    pub fn cluster_version(&self) -> u32 {
+        self.published.read().cluster_version
     }
 }
 

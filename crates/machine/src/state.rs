@@ -1,4 +1,4 @@
-//! The small state: everything in the machine except the keys, the leases, and users and roles.
+//! The metadata: everything in the machine except the keys, the leases, and users and roles.
 //!
 //! It is stored in the header of every checkpoint. Its encoding is a protobuf message, drawn in `docs/formats/checkpoint.md`. Usually only the two indexes
 //! have changed since the last publish, so the encoding of everything else is cached: two encoded messages written one
@@ -8,25 +8,25 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_types::{ClusterId, MemberId, Position};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::alarm::{Alarm, AlarmKind, Alarms};
+use crate::cluster_version::CLUSTER_VERSION_MAX;
 use crate::leadership::Leaderships;
-use crate::level::LEVEL;
 use crate::member::{Member, Members};
 use crate::quota::Quotas;
 
-/// The format version of the small state while the cluster's level is 0. Version 0.1.0 refuses any other.
+/// The format version of the metadata while the cluster version is 0. Version 0.1.0 refuses any other.
 const FORMAT_VERSION_WITHOUT_LEVEL: u32 = 1;
 
-/// The format version from level 1 on. Higher levels do not change it: the level itself decides which versions can read
-/// the state.
+/// The format version from cluster version 1 on. Higher ones do not change it: they decide themselves which releases
+/// can read the state.
 const FORMAT_VERSION: u32 = 2;
 
-/// The small state at one log position.
+/// The metadata at one log position.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
     /// The last entry applied.
@@ -47,13 +47,13 @@ pub(crate) struct State {
     /// The second that changes get, since the Unix epoch; 0 until the leader of this term has named one.
     pub(crate) second: u64,
     /// Users, roles and permissions. Not part of the encoding.
-    pub(crate) auth: Arc<Rules>,
-    /// The cluster's feature level: the log may hold commands up to it.
-    pub(crate) level: u32,
-    /// The first version of kvorum that supports `level`. Empty at level 0.
+    pub(crate) auth: Arc<AuthState>,
+    /// The cluster version: the log may hold commands up to it.
+    pub(crate) cluster_version: u32,
+    /// The first release that supports `cluster_version`. Empty at cluster version 0.
     pub(crate) first_version: Arc<str>,
     /// A random number that the first member drew when it announced itself; 0 if the cluster has none. It tells clusters
-    /// apart that were founded with the same settings, and so have the same id.
+    /// apart that were bootstrapped with the same settings, and so have the same id.
     pub(crate) history: u64,
     /// The state in a backup location from which the cluster was restored.
     pub(crate) restored_from: Option<RestoredFrom>,
@@ -84,7 +84,7 @@ pub struct RestoredFrom {
     pub index: u64,
 }
 
-/// The reason an encoded small state was rejected.
+/// The reason the encoded metadata was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     /// The bytes cannot be decoded.
@@ -99,9 +99,9 @@ pub enum StateError {
     /// The state belongs to a cluster that uses commands which this version does not know.
     #[error("the state is at cluster version {level}: it needs kvorum {first_version} or newer")]
     UnknownLevel {
-        /// The level.
+        /// The cluster version.
         level: u32,
-        /// The first version that supports this level.
+        /// The first release that supports this cluster version.
         first_version: String,
     },
 }
@@ -145,7 +145,7 @@ impl State {
         let encoded = EncodedState::decode(bytes)?;
         match encoded.format_version {
             FORMAT_VERSION_WITHOUT_LEVEL => {}
-            FORMAT_VERSION if encoded.level <= LEVEL => {}
+            FORMAT_VERSION if encoded.level <= CLUSTER_VERSION_MAX => {}
             FORMAT_VERSION => {
                 let EncodedState { level, first_version, .. } = encoded;
                 return Err(StateError::UnknownLevel { level, first_version });
@@ -169,7 +169,7 @@ impl State {
             lease_floor: encoded.lease_floor,
             second: encoded.second,
             auth: Arc::default(),
-            level: encoded.level,
+            cluster_version: encoded.level,
             first_version: encoded.first_version.into(),
             history: encoded.history,
             restored_from: match encoded.restored_from.as_slice() {
@@ -188,7 +188,7 @@ impl State {
 
     fn to_settled(&self) -> EncodedState {
         EncodedState {
-            format_version: match self.level {
+            format_version: match self.cluster_version {
                 0 => FORMAT_VERSION_WITHOUT_LEVEL,
                 _ => FORMAT_VERSION,
             },
@@ -203,7 +203,7 @@ impl State {
             alarms: self.alarms.shared().iter().copied().map(EncodedAlarm::from).collect(),
             quotas: self.quotas.encode(),
             downgrade: self.downgrade.as_deref().map(str::to_owned),
-            level: self.level,
+            level: self.cluster_version,
             first_version: self.first_version.as_ref().to_owned(),
             lease_floor: self.lease_floor,
             history: self.history,

@@ -26,7 +26,7 @@ pub(crate) struct Engine {
     /// The compaction revision of the last sweep that has ended.
     pub swept_revision: AtomicI64,
     /// True when the last write of a segment failed on a full disk.
-    pub lacks_room: AtomicBool,
+    pub lacks_space: AtomicBool,
     /// True once the store is given up for a snapshot, and once the maintainer has ended its work on it.
     pub is_discarded: AtomicBool,
     pub is_halted: AtomicBool,
@@ -49,7 +49,7 @@ impl Engine {
             seal_request: Mutex::new(None),
             reclaimed_revision: AtomicI64::new(-1),
             swept_revision,
-            lacks_room: AtomicBool::new(false),
+            lacks_space: AtomicBool::new(false),
             is_discarded: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
         }

@@ -16,8 +16,8 @@ pub struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn new(hub: Arc<Hub>, ring: Wake) -> Follower {
-        let followed = hub.followers.add(ring);
+    pub(crate) fn new(hub: Arc<Hub>, notify: Wake) -> Follower {
+        let followed = hub.followers.add(notify);
         Follower { hub, followed }
     }
 

@@ -30,7 +30,7 @@ const KEPT_MAX: usize = 8;
 
 /// The store's data about one follower.
 pub(crate) struct FollowerState {
-    ring: Wake,
+    notify: Wake,
     pub is_resting: AtomicBool,
     /// The kept views, in the order they were published.
     pub kept: Mutex<VecDeque<View>>,
@@ -48,10 +48,10 @@ impl Followers {
         Followers { all: ArcSwap::default(), cutting: Mutex::new(()) }
     }
 
-    /// Adds an active follower, which is notified by `ring`.
-    pub fn add(&self, ring: Wake) -> Arc<FollowerState> {
+    /// Adds an active follower, which is notified by `notify`.
+    pub fn add(&self, notify: Wake) -> Arc<FollowerState> {
         let kept = Mutex::new(VecDeque::new());
-        let followed = Arc::new(FollowerState { ring, is_resting: AtomicBool::new(false), kept });
+        let followed = Arc::new(FollowerState { notify, is_resting: AtomicBool::new(false), kept });
         self.all.rcu(|all| {
             let mut all = Vec::clone(all);
             all.push(followed.clone());
@@ -87,10 +87,10 @@ impl Followers {
     }
 
     /// Notifies every active follower of new changes.
-    pub fn ring(&self) {
+    pub fn notify(&self) {
         for followed in self.all.load().iter() {
             if !followed.is_resting.load(Ordering::SeqCst) {
-                (followed.ring)();
+                (followed.notify)();
             }
         }
     }

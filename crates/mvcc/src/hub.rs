@@ -39,7 +39,7 @@ impl Hub {
     }
 
     /// Wakes the maintainer because there is work for it.
-    pub fn ring(&self) {
+    pub fn notify(&self) {
         if let Some(wake) = self.wake.load().as_ref() {
             wake();
         }

@@ -143,9 +143,9 @@ impl Store {
             self.engine.config.is_tail_due(base.content.tail.bytes(), state.content.tail.bytes());
         drop(base);
         if is_due || was_compacted || is_wanted {
-            self.hub.ring();
+            self.hub.notify();
         }
-        self.hub.followers.ring();
+        self.hub.followers.notify();
     }
 
     /// Asks the maintainer to make the last published state durable, and calls `wake` when that has ended. Later
@@ -155,7 +155,7 @@ impl Store {
         let (request, sealing) =
             SealRequest::new(state.content.tail.end(), state.revisions(), wake);
         *self.engine.seal_request.lock() = Some(request);
-        self.hub.ring();
+        self.hub.notify();
         sealing
     }
 
@@ -192,8 +192,8 @@ impl Store {
         self.revision = store.revision;
         self.compact_revision = store.compact_revision;
         self.engine = store.engine.clone();
-        self.hub.ring();
-        self.hub.followers.ring();
+        self.hub.notify();
+        self.hub.followers.notify();
     }
 
     /// Sets the callback that wakes the maintainer when it has work.

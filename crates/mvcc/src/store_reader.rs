@@ -54,9 +54,9 @@ impl StoreReader {
         View::new(self.hub.engine.load().state())
     }
 
-    /// Starts to follow new changes. The writer calls `ring` after every publish, so it must be cheap.
-    pub fn follow(&self, ring: Wake) -> Follower {
-        Follower::new(self.hub.clone(), ring)
+    /// Starts to follow new changes. The writer calls `notify` after every publish, so it must be cheap.
+    pub fn follow(&self, notify: Wake) -> Follower {
+        Follower::new(self.hub.clone(), notify)
     }
 
     /// Sets the function that is told of each compaction. It must return at once.
@@ -95,15 +95,15 @@ impl StoreReader {
     }
 
     /// True when write-behind has stopped because the disk is full.
-    pub fn lacks_room(&self) -> bool {
-        self.hub.engine.load().lacks_room.load(Ordering::Relaxed)
+    pub fn lacks_space(&self) -> bool {
+        self.hub.engine.load().lacks_space.load(Ordering::Relaxed)
     }
 
     /// True when the disk is full and the changes waiting in memory have reached half of their limit. The caller should
     /// then refuse new writes.
     pub fn is_filling_up(&self) -> bool {
         let engine = self.hub.engine.load();
-        engine.lacks_room.load(Ordering::Relaxed)
+        engine.lacks_space.load(Ordering::Relaxed)
             && engine.state().content.tail.bytes() >= engine.config.tail_bytes_max as u64 / 2
     }
 
@@ -225,7 +225,7 @@ impl StoreReader {
     }
 
     pub(crate) fn wake_maintainer(&self) {
-        self.hub.ring();
+        self.hub.notify();
     }
 
     fn source(&self) -> Arc<Source> {

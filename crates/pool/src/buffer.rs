@@ -26,7 +26,7 @@ impl Buffer {
         self.memory.extend_from_slice(bytes);
     }
 
-    /// Makes room for `additional` more bytes, moving to a larger size class if they do not fit.
+    /// Makes space for `additional` more bytes, moving to a larger size class if they do not fit.
     pub fn reserve(&mut self, additional: usize) {
         let wanted = self.memory.len() + additional;
         if wanted <= self.memory.capacity() {

@@ -96,7 +96,7 @@ impl Tls {
         &self.settings
     }
 
-    /// The loaded certificates: the own ones, and those of the trusted authorities if a file names them.
+    /// The loaded certificates: the own ones, and those of the trusted CAs if a file names them.
     pub fn certificates(&self) -> Vec<Certificate> {
         let loaded = self.loaded.load();
         [&loaded.own_certificates[..], &loaded.ca_certificates].concat()
@@ -193,7 +193,7 @@ impl Loaded {
         let provider = settings.protocol.provider();
         let trusted = match &files.trusted_ca {
             Some(file) => file.certificates()?,
-            None => system_authorities(settings)?,
+            None => system_cas(settings)?,
         };
         let revoked = files.revoked.as_ref().map(Revoked::read).transpose()?.unwrap_or_default();
         let certificate = files.certificate.as_ref();
@@ -238,8 +238,8 @@ fn client_config(
     Ok(config)
 }
 
-/// The authorities that the system trusts. A port that asks nobody for a certificate does without them.
-fn system_authorities(settings: &Settings) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+/// The CAs that the system trusts. A port that asks nobody for a certificate does without them.
+fn system_cas(settings: &Settings) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let is_client = settings.certificate.is_none();
     if is_client && settings.skip_verification {
         return Ok(Vec::new());

@@ -69,7 +69,7 @@ pub enum TlsError {
         /// The file.
         path: PathBuf,
     },
-    /// The system has no trusted authorities.
+    /// The system has no trusted CAs.
     #[error("no trusted CA file is set, and the system has no trusted certificates")]
     NoSystemRoots,
     /// The library refused the combination of settings.

@@ -1,4 +1,4 @@
-//! New certificates: self-signed ones for `--auto-tls`, and those of a throw-away authority.
+//! New certificates: self-signed ones for `--auto-tls`, and those of a throw-away CA.
 
 use std::time::{Duration, SystemTime};
 
@@ -59,11 +59,11 @@ pub fn self_signed(
 }
 
 /// A certificate authority whose key is kept in memory only.
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct Ca(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
-    /// Makes an authority that is valid for this time.
-    pub fn new(common_name: &str, valid_for: Duration) -> Result<Authority, TlsError> {
+impl Ca {
+    /// Makes a CA that is valid for this time.
+    pub fn new(common_name: &str, valid_for: Duration) -> Result<Ca, TlsError> {
         let now = SystemTime::now();
         let validity = (now - BACKDATED, now + valid_for);
         let mut params = params(common_name, Vec::new(), Purpose::Both, validity)?;
@@ -71,10 +71,10 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate().map_err(failed)?;
-        CertifiedIssuer::self_signed(params, key).map(Authority).map_err(failed)
+        CertifiedIssuer::self_signed(params, key).map(Ca).map_err(failed)
     }
 
-    /// The authority's own certificate, in PEM.
+    /// The CA's own certificate, in PEM.
     pub fn certificate(&self) -> String {
         self.0.pem()
     }

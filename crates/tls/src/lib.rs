@@ -29,7 +29,7 @@
 //! # }
 //! ```
 //!
-//! The Cargo feature `server`, on by default, adds what only a server needs: issuing certificates (`Authority`,
+//! The Cargo feature `server`, on by default, adds what only a server needs: issuing certificates (`Ca`,
 //! `self_signed`), and checking a peer's certificate against its address (`check_address`, `HostNames`).
 
 #[cfg(feature = "server")]
@@ -58,7 +58,7 @@ pub use certificate::{Certificate, common_name, public_key};
 pub use context::{Refreshed, Tls};
 pub use error::TlsError;
 #[cfg(feature = "server")]
-pub use issue::{Authority, Issued, Purpose, self_signed};
+pub use issue::{Ca, Issued, Purpose, self_signed};
 pub use protocol::{Protocol, ProtocolError, Version, is_fips};
 pub use refusal::{Refusal, is_tls};
 pub use settings::{Allowed, KeyPair, Settings};

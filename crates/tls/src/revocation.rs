@@ -1,4 +1,4 @@
-//! Certificates that their authority has revoked.
+//! Certificates that their CA has revoked.
 
 use std::collections::BTreeSet;
 

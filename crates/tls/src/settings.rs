@@ -7,7 +7,7 @@ use crate::protocol::Protocol;
 /// The files of a certificate and its key.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct KeyPair {
-    /// The certificate, followed by those of intermediate authorities if there are any.
+    /// The certificate, followed by those of intermediate CAs if there are any.
     pub certificate: PathBuf,
     /// The private key, in PKCS#8, PKCS#1 or SEC1.
     pub key: PathBuf,
@@ -39,7 +39,7 @@ pub struct Settings {
     pub certificate: Option<KeyPair>,
     /// The certificate for connections that are opened. `None`: the same as `certificate`.
     pub client_certificate: Option<KeyPair>,
-    /// The authorities that are trusted. `None`: those of the system. As in etcd, a port with this file asks every
+    /// The CAs that are trusted. `None`: those of the system. As in etcd, a port with this file asks every
     /// client for a certificate.
     pub trusted_ca: Option<PathBuf>,
     /// Requires a certificate of every client of a port.

@@ -19,15 +19,15 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// A directory with the certificates of one authority.
 struct Files {
     dir: TempDir,
-    authority: Authority,
+    ca: Ca,
 }
 
 impl Files {
     fn new() -> Files {
-        let authority = Authority::new("first", HOUR).unwrap();
+        let ca = Ca::new("first", HOUR).unwrap();
         let dir = TempDir::new().unwrap();
-        fs::write(dir.path().join("ca.pem"), authority.certificate()).unwrap();
-        Files { dir, authority }
+        fs::write(dir.path().join("ca.pem"), ca.certificate()).unwrap();
+        Files { dir, ca }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -49,7 +49,7 @@ impl Files {
             if hours < 0 { now - distance } else { now + distance }
         };
         let hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
-        let issued = self.authority.issue(name, hosts, purpose, (at(begins), at(ends))).unwrap();
+        let issued = self.ca.issue(name, hosts, purpose, (at(begins), at(ends))).unwrap();
         self.write(name, &issued)
     }
 
@@ -224,7 +224,7 @@ async fn changed_files_are_used_and_broken_ones_are_not() {
     assert!(matches!(server.refresh(), Refreshed::Replaced));
     let refused = meet(&server, &client).await.1.unwrap_err();
     assert_eq!(Refusal::of(&refused), Refusal::UnknownAuthority);
-    let both = [files.authority.certificate(), next.authority.certificate()].concat();
+    let both = [files.ca.certificate(), next.ca.certificate()].concat();
     fs::write(files.path("ca.pem"), both).unwrap();
     assert!(matches!(client.refresh(), Refreshed::Replaced));
     assert!(meet(&server, &client).await.1.is_ok());
@@ -422,10 +422,10 @@ fn a_key_is_judged_by_its_content_and_not_by_its_label() {
 async fn a_ca_is_in_use_once_an_own_chain_or_a_handshake_has_needed_it() {
     let mut files = Files::new();
     let settings = files.server();
-    let mut bundle = files.authority.certificate();
+    let mut bundle = files.ca.certificate();
     for (name, hours) in [("last", 2), ("unused", 0), ("clients", 0)] {
-        files.authority = Authority::new(name, HOUR * hours).unwrap();
-        bundle += &files.authority.certificate();
+        files.ca = Ca::new(name, HOUR * hours).unwrap();
+        bundle += &files.ca.certificate();
     }
     fs::write(files.path("ca.pem"), &bundle).unwrap();
     let server = Tls::load(settings).unwrap();

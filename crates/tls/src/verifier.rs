@@ -29,7 +29,7 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    /// A verifier that trusts these authorities. With `skip_servers`, every server is accepted.
+    /// A verifier that trusts these CAs. With `skip_servers`, every server is accepted.
     pub(crate) fn new(
         trusted: &[CertificateDer<'_>],
         revoked: Revoked,
@@ -102,8 +102,8 @@ fn parse(leaf: &CertificateDer<'_>) -> Result<X509, Fault> {
 }
 
 impl ClientCertVerifier for Verifier {
-    /// No authorities are named to clients: one that has only a certificate of a new authority would not show it while
-    /// authorities are being replaced.
+    /// No CAs are named to clients: one that has only a certificate of a new CA would not show it while
+    /// CAs are being replaced.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -12,7 +12,7 @@ use crate::record::{
 };
 use crate::{LogEntry, Vote};
 
-/// Room that every batch needs in addition to its units: a head if it is a segment's first, and a commit position.
+/// Space that every batch needs in addition to its units: a head if it is a segment's first, and a commit position.
 pub const BATCH_OVERHEAD_BYTES: usize =
     stored_bytes(HEAD_BYTES) + stored_bytes(2 * size_of::<u64>());
 

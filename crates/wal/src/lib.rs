@@ -28,7 +28,7 @@
 //! - **A failure is final.** After a failed write or sync, every later call returns that failure.
 //! - **A full disk is not a failure.** Without disk space for the next segment or batch, [`Log::is_full`] returns true,
 //!   pending writes keep waiting, and the writer retries. [`Writer`] explains why a batch can be retried.
-//! - **Votes have room when entries have none.** A caller that asks [`Log::reserve`] before each append never finds a
+//! - **Votes have space when entries have none.** A caller that asks [`Log::reserve`] before each append never finds a
 //!   vote stuck behind that append: a reserve at the end of the last segment is never promised.
 //! - **Every queue is bounded**, by [`Options`].
 //!
@@ -56,7 +56,7 @@ mod record;
 mod recovery;
 mod remains;
 mod replay;
-mod room;
+mod reservation;
 mod rotation;
 mod search;
 mod segment;
@@ -87,7 +87,7 @@ pub use reader::{Reader, Served};
 pub use record::ENTRY_BYTES_MAX;
 pub use recovery::{Recovered, TornTail, Wal, open, open_synced};
 pub use remains::Remains;
-pub use room::{Reservation, Room};
+pub use reservation::{Reservation, ReserveOutcome};
 pub use state::Wake;
 pub use stats::WalStats;
 pub use unused::{discard_unused, has_records, is_unused};

@@ -14,7 +14,7 @@ use crate::queue::{Done, Unit, Work, entry_record};
 use crate::read_request::{ReadRequest, Reply};
 use crate::reader;
 use crate::record::{ENTRY_BYTES_MAX, Record};
-use crate::room::{self, Room};
+use crate::reservation::{self, ReserveOutcome};
 use crate::state::{Shared, State, Wake};
 use crate::stats::WalStats;
 
@@ -68,10 +68,10 @@ impl Log {
         self.wake_writer(state, was_empty);
     }
 
-    /// Reserves room for `entry_count` entries, with `payload_bytes` of payload in total, that are about to be
+    /// Reserves space for `entry_count` entries, with `payload_bytes` of payload in total, that are about to be
     /// appended. An append without a promise may have to wait for disk space, and so do the votes behind it.
-    pub fn reserve(&self, entry_count: usize, payload_bytes: usize) -> Room {
-        room::reserve(&self.shared, entry_count, payload_bytes)
+    pub fn reserve(&self, entry_count: usize, payload_bytes: usize) -> ReserveOutcome {
+        reservation::reserve(&self.shared, entry_count, payload_bytes)
     }
 
     /// Saves a vote.
@@ -231,7 +231,7 @@ impl Log {
     /// segment lasts, then they wait. On a file system where even allocated blocks can run out of space, they may wait
     /// at once. [`crate::Writer::step`] retries.
     pub fn is_full(&self) -> bool {
-        self.shared.lock().lacks_room()
+        self.shared.lock().lacks_space()
     }
 
     /// The total size of the records in all segments still needed, in bytes.
@@ -257,7 +257,7 @@ impl Log {
             queue_units: state.queue.len() as u64,
             queue_bytes: state.queue.bytes() as u64,
             reads_waiting: state.reads.len() as u64,
-            is_full: state.lacks_room(),
+            is_full: state.lacks_space(),
             has_failed: state.failure.is_some(),
             ..state.counted
         }
@@ -277,7 +277,7 @@ impl Log {
 
     /// Wakes the writer if it may be idle. A writer that has not reported idle takes another step by itself.
     fn wake_writer(&self, state: MutexGuard<'_, State>, was_empty: bool) {
-        let wanted = was_empty || state.lacks_room();
+        let wanted = was_empty || state.lacks_space();
         drop(state);
         if wanted {
             self.shared.wake_writer();

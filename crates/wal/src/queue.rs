@@ -123,14 +123,14 @@ impl Queue {
         self.units.front().map(|unit| unit.bytes)
     }
 
-    /// Takes units from the front: as many as fit into `room` and `batch_bytes_max`. A single unit may exceed the
+    /// Takes units from the front: as many as fit into `space` and `batch_bytes_max`. A single unit may exceed the
     /// latter.
-    pub fn take(&mut self, room: usize, batch_bytes_max: usize) -> Vec<Unit> {
+    pub fn take(&mut self, space: usize, batch_bytes_max: usize) -> Vec<Unit> {
         let mut taken = Vec::new();
         let mut bytes = 0;
         while let Some(unit) = self.units.pop_front_if(|unit| {
             let total = bytes + unit.bytes;
-            total <= room && (taken.is_empty() || total <= batch_bytes_max)
+            total <= space && (taken.is_empty() || total <= batch_bytes_max)
         }) {
             bytes += unit.bytes;
             taken.push(unit);

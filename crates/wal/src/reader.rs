@@ -12,7 +12,7 @@ use crate::entry_index::Found;
 use crate::errors::Failure;
 use crate::read_request::ReadRequest;
 use crate::record::{self, RawRecord, ReadFailure, Record};
-use crate::segment_files::{SegmentFiles, Upkeep};
+use crate::segment_files::{Maintenance, SegmentFiles};
 use crate::state::Shared;
 use crate::tail::cost;
 
@@ -50,21 +50,21 @@ impl Reader {
             reply(read(&self.shared, range, bytes_max));
             return Served::default();
         }
-        let upkeep = self.segment_files.upkeep(Some(now));
+        let maintenance = self.segment_files.maintain(Some(now));
         // The writer may have found the next segment locked, or not clean yet.
         if self.shared.lock().rotation.is_pending {
             self.shared.wake_writer();
         }
-        match upkeep {
-            Ok(Upkeep::Done) => {
+        match maintenance {
+            Ok(Maintenance::Done) => {
                 // Writes that waited for disk space may continue.
                 if !self.shared.lock().queue.is_empty() {
                     self.shared.wake_writer();
                 }
                 Served::default()
             }
-            Ok(Upkeep::Nothing) => Served { idle: true, idle_for: None },
-            Ok(Upkeep::After(rest)) => Served { idle: true, idle_for: Some(rest) },
+            Ok(Maintenance::Nothing) => Served { idle: true, idle_for: None },
+            Ok(Maintenance::After(rest)) => Served { idle: true, idle_for: Some(rest) },
             Err(error) => {
                 self.shared.fail(Failure::new("segment maintenance failed", &error), Vec::new());
                 self.shared.wake_writer();

@@ -62,9 +62,9 @@ struct Next {
     kept_until: Duration,
 }
 
-/// The result of [`SegmentFiles::upkeep`].
+/// The result of [`SegmentFiles::maintain`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Upkeep {
+pub enum Maintenance {
     /// A segment was created or removed; there may be more to do.
     Done,
     /// There is nothing to do, or no disk space for it.
@@ -107,25 +107,29 @@ impl SegmentFiles {
 
     /// Creates the next segment, or removes one that is no longer needed. With `now` as `None` it removes one only if
     /// the disk space is needed.
-    pub fn upkeep(&self, now: Option<Duration>) -> io::Result<Upkeep> {
+    pub fn maintain(&self, now: Option<Duration>) -> io::Result<Maintenance> {
         let Some(mut next) = self.next.try_lock() else {
             // For a rotation the writer only looks at the next segment, and wakes nobody.
             let rotates = self.shared.lock().rotation.is_pending;
-            return Ok(if rotates { Upkeep::After(ROTATION_RETRY_PAUSE) } else { Upkeep::Nothing });
+            return Ok(if rotates {
+                Maintenance::After(ROTATION_RETRY_PAUSE)
+            } else {
+                Maintenance::Nothing
+            });
         };
         let (newest_retired, is_full, is_blocked) = {
             let state = self.shared.lock();
             if state.failure.is_some() {
-                return Ok(Upkeep::Nothing);
+                return Ok(Maintenance::Nothing);
             }
             let newest_retired = state.retired.back().map(|retired| retired.segment);
-            (newest_retired, state.lacks_room(), state.is_blocked)
+            (newest_retired, state.lacks_space(), state.is_blocked)
         };
         let is_any_retired = newest_retired.is_some();
         // Creating the next segment comes first, since the writer waits for it. A removal is urgent only when it frees
         // the disk space for that. A quota of a user or project shows only when a write hits it, hence `is_full`.
         let is_wanted =
-            is_full || (next.prepared.is_none() && is_any_retired && !self.has_room(&next)?);
+            is_full || (next.prepared.is_none() && is_any_retired && !self.has_space(&next)?);
         let rest = match (newest_retired, now) {
             (Some(newest), Some(now)) => Some(self.rest_before_removal(&mut next, newest, now)?),
             _ => None,
@@ -135,19 +139,19 @@ impl SegmentFiles {
             self.remove_oldest(&mut next, now)
         } else if is_blocked {
             // Creating the next segment would take the disk space that the writer is waiting for.
-            Ok(Upkeep::Nothing)
+            Ok(Maintenance::Nothing)
         } else if next.prepared.is_none() {
-            Ok(if self.prepare(&mut next)? { Upkeep::Done } else { Upkeep::Nothing })
+            Ok(if self.prepare(&mut next)? { Maintenance::Done } else { Maintenance::Nothing })
         } else if next.has_stale_records && self.shared.lock().rotation.is_pending {
             self.erase_prepared(&mut next)
         } else {
-            Ok(rest.map_or(Upkeep::Nothing, Upkeep::After))
+            Ok(rest.map_or(Maintenance::Nothing, Maintenance::After))
         }
     }
 
     /// Overwrites the stale records in the next segment. The file stays, because its space may be promised.
-    fn erase_prepared(&self, next: &mut Next) -> io::Result<Upkeep> {
-        let Some(Prepared { file, .. }) = &next.prepared else { return Ok(Upkeep::Nothing) };
+    fn erase_prepared(&self, next: &mut Next) -> io::Result<Maintenance> {
+        let Some(Prepared { file, .. }) = &next.prepared else { return Ok(Maintenance::Nothing) };
         let zeroes = vec![0; ERASED_PIECE_BYTES];
         let erase = |offset: u64| {
             let bytes = usize::try_from(file.stale_end - offset).unwrap_or(usize::MAX);
@@ -156,10 +160,10 @@ impl SegmentFiles {
         let mut offsets = (FIRST_RECORD_OFFSET..file.stale_end).step_by(ERASED_PIECE_BYTES);
         match offsets.try_for_each(erase).and_then(|()| file.file.sync_data()) {
             Ok(()) => next.has_stale_records = false,
-            Err(error) if is_out_of_space(error.kind()) => return Ok(Upkeep::Nothing),
+            Err(error) if is_out_of_space(error.kind()) => return Ok(Maintenance::Nothing),
             Err(error) => return Err(error),
         }
-        Ok(Upkeep::Done)
+        Ok(Maintenance::Done)
     }
 
     /// Takes the next segment if it exists, and holds no stale records. Never waits.
@@ -192,9 +196,9 @@ impl SegmentFiles {
         Ok(if has_plenty { wait } else { pause })
     }
 
-    fn remove_oldest(&self, next: &mut Next, now: Option<Duration>) -> io::Result<Upkeep> {
+    fn remove_oldest(&self, next: &mut Next, now: Option<Duration>) -> io::Result<Maintenance> {
         let retired = self.shared.lock().retired.pop_front();
-        let Some(retired) = retired else { return Ok(Upkeep::Nothing) };
+        let Some(retired) = retired else { return Ok(Maintenance::Nothing) };
         let removed = match self.disk.remove(&segment::path(&self.dir, retired.segment)) {
             // An earlier attempt has removed or changed the name, but lacked the space to make that durable.
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.disk.sync_dir(&self.dir),
@@ -207,7 +211,7 @@ impl SegmentFiles {
                 // A copy-on-write file system may need free space to remove a name. Later segments must wait for this
                 // one, because a gap between segments would count as data loss.
                 self.shared.lock().retired.push_front(retired);
-                return Ok(Upkeep::Nothing);
+                return Ok(Maintenance::Nothing);
             }
             Err(error) => return Err(error),
         }
@@ -217,7 +221,7 @@ impl SegmentFiles {
         let mut state = self.shared.lock();
         state.counted.segments_removed += 1;
         state.rotation.removed_segment = segment;
-        Ok(Upkeep::Done)
+        Ok(Maintenance::Done)
     }
 
     /// The number of segments waiting to be removed.
@@ -226,9 +230,9 @@ impl SegmentFiles {
     }
 
     /// Removes a segment that is no longer needed, unless another thread is working on the segment files.
-    pub fn remove_one(&self) -> io::Result<Upkeep> {
+    pub fn remove_one(&self) -> io::Result<Maintenance> {
         let next = self.next.try_lock();
-        next.map_or(Ok(Upkeep::Nothing), |mut next| self.remove_oldest(&mut next, None))
+        next.map_or(Ok(Maintenance::Nothing), |mut next| self.remove_oldest(&mut next, None))
     }
 
     /// Removes the prepared next segment to free its disk space for the current one. Returns `false` if there was none
@@ -258,7 +262,7 @@ impl SegmentFiles {
         {
             return Ok(None);
         }
-        // From here on the writer publishes the room left in this segment.
+        // From here on the writer publishes the space left in this segment.
         self.shared.lock().space.next = 0;
         Ok(next.prepared.take())
     }
@@ -270,7 +274,7 @@ impl SegmentFiles {
         }
         // The segment holds only its header, which is synced already.
         let file = &prepared.file.file;
-        let allocated = self.note_room(file.allocate(bytes).and_then(|()| file.sync_data()))?;
+        let allocated = self.note_space(file.allocate(bytes).and_then(|()| file.sync_data()))?;
         if allocated {
             prepared.capacity = bytes;
         }
@@ -279,7 +283,7 @@ impl SegmentFiles {
 
     /// True if the disk has space for one more segment. A second one need not leave any: only with it can the first be
     /// purged, and a log that is down to one full segment takes no entry that would free space.
-    fn has_room(&self, next: &Next) -> io::Result<bool> {
+    fn has_space(&self, next: &Next) -> io::Result<bool> {
         let options = &self.shared.options;
         let oldest = self.shared.lock().entry_index.oldest();
         let is_second = oldest.is_some_and(|oldest| next.segment <= oldest + 1);
@@ -292,8 +296,8 @@ impl SegmentFiles {
     fn prepare(&self, next: &mut Next) -> io::Result<bool> {
         let bytes = self.shared.options.segment_bytes;
         // Checked first, so that retries on a full disk do not create and remove files each time.
-        if !self.has_room(next)? {
-            return self.note_room(Err(io::ErrorKind::StorageFull.into()));
+        if !self.has_space(next)? {
+            return self.note_space(Err(io::ErrorKind::StorageFull.into()));
         }
         let path = segment::path(&self.dir, next.segment);
         let reusable = self.take_reusable()?;
@@ -309,8 +313,8 @@ impl SegmentFiles {
             let _ = self.disk.remove(&path);
         }
         let (is_made, file) = match made {
-            Ok(file) => (self.note_room(Ok(()))?, Some(file)),
-            Err(error) => (self.note_room(Err(error))?, None),
+            Ok(file) => (self.note_space(Ok(()))?, Some(file)),
+            Err(error) => (self.note_space(Err(error))?, None),
         };
         if let Some(file) = file {
             next.prepared = Some(Prepared { file, capacity: bytes });
@@ -393,13 +397,13 @@ impl SegmentFiles {
     }
 
     /// Records whether there was disk space. Errors other than a lack of space are returned.
-    fn note_room(&self, outcome: io::Result<()>) -> io::Result<bool> {
-        let has_room = match outcome {
+    fn note_space(&self, outcome: io::Result<()>) -> io::Result<bool> {
+        let has_space = match outcome {
             Ok(()) => true,
             Err(error) if is_out_of_space(error.kind()) => false,
             Err(error) => return Err(error),
         };
-        self.shared.lock().is_full = !has_room;
-        Ok(has_room)
+        self.shared.lock().is_full = !has_space;
+        Ok(has_space)
     }
 }

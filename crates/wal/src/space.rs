@@ -1,6 +1,6 @@
 //! The count of bytes that the log can still take.
 
-/// The room left in the log's segments.
+/// The space left in the log's segments.
 ///
 /// - Never more than is really left: bytes are subtracted when the writer takes them from the queue, before they are
 ///   written.

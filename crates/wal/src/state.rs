@@ -56,7 +56,7 @@ pub struct State {
     pub is_full: bool,
     /// True while a batch waits for disk space: see [`crate::Writer`].
     pub is_blocked: bool,
-    /// The room left in existing segments.
+    /// The space left in existing segments.
     pub space: Space,
     pub rotation: Rotation,
     pub failure: Option<Failure>,
@@ -66,7 +66,7 @@ pub struct State {
 
 impl State {
     /// True when the disk lacks space for another segment or for the next batch.
-    pub fn lacks_room(&self) -> bool {
+    pub fn lacks_space(&self) -> bool {
         self.is_full || self.is_blocked
     }
 }
@@ -85,11 +85,11 @@ impl Shared {
     }
 
     pub fn wake_writer(&self) {
-        ring(self.wakes.read().writer.clone());
+        notify(self.wakes.read().writer.clone());
     }
 
     pub fn wake_reader(&self) {
-        ring(self.wakes.read().reader.clone());
+        notify(self.wakes.read().reader.clone());
     }
 
     /// Stops the log for good and reports the failure to `units`, then to everything in the queue.
@@ -109,7 +109,7 @@ impl Shared {
 }
 
 /// Calls the wake without holding the lock, so that it may itself call `set_wakes`.
-fn ring(wake: Option<Wake>) {
+fn notify(wake: Option<Wake>) {
     if let Some(wake) = wake {
         wake();
     }

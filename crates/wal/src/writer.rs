@@ -13,7 +13,7 @@ use crate::log_state::LogState;
 use crate::queue::{Unit, Work};
 use crate::record::Head;
 use crate::segment::{BLOCK_BYTES, FIRST_RECORD_OFFSET};
-use crate::segment_files::{Prepared, SegmentFiles, Upkeep};
+use crate::segment_files::{Maintenance, Prepared, SegmentFiles};
 use crate::state::{Shared, State};
 
 /// Limit for segments waiting to be removed. Beyond it the writer removes one for each segment that it starts, so that
@@ -48,7 +48,7 @@ static ZEROES: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; FILL_BYTES as usize]
 ///
 /// # Retrying a batch when the disk is full
 ///
-/// Segments are allocated ahead, so ext4 and XFS always have room for a batch. Copy-on-write file systems (btrfs, ZFS)
+/// Segments are allocated ahead, so ext4 and XFS always have space for a batch. Copy-on-write file systems (btrfs, ZFS)
 /// and thin volumes do not guarantee that: the write or the sync can fail with `ENOSPC` or `EDQUOT`. Retrying it is
 /// safe for these reasons:
 ///
@@ -67,7 +67,7 @@ static ZEROES: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; FILL_BYTES as usize]
 /// written again.
 ///
 /// While a batch waits, so do the votes behind it. To keep that short, the writer gives up the next segment, which was
-/// allocated ahead, and the log promises no room to new entries.
+/// allocated ahead, and the log promises no space to new entries.
 pub struct Writer {
     shared: Arc<Shared>,
     segment_files: Arc<SegmentFiles>,
@@ -161,7 +161,7 @@ impl Writer {
             return self.write_batch();
         }
         if let Some(bytes) = waiting
-            && self.make_room(bytes)?
+            && self.make_space(bytes)?
         {
             return self.write_batch();
         }
@@ -185,7 +185,7 @@ impl Writer {
 
     /// Makes sure that a unit of this length fits into the current segment, starting the next one if necessary. Returns
     /// `false` if the disk has no space for that.
-    fn make_room(&mut self, unit_bytes: usize) -> io::Result<bool> {
+    fn make_space(&mut self, unit_bytes: usize) -> io::Result<bool> {
         let needed = (unit_bytes + BATCH_OVERHEAD_BYTES) as u64;
         if self.offset + needed <= self.active.capacity {
             return Ok(true);
@@ -227,13 +227,13 @@ impl Writer {
     }
 
     fn write_batch(&mut self) -> io::Result<Written> {
-        let room = usize::try_from(self.active.capacity - self.offset).unwrap_or(usize::MAX);
+        let space = usize::try_from(self.active.capacity - self.offset).unwrap_or(usize::MAX);
         let (units, committed) = {
             let mut state = self.shared.lock();
             let batch_bytes_max = self.shared.options.batch_bytes;
             let units =
-                state.queue.take(room.saturating_sub(BATCH_OVERHEAD_BYTES), batch_bytes_max);
-            // These units have left the queue but are not yet in the segment, so their room is subtracted here.
+                state.queue.take(space.saturating_sub(BATCH_OVERHEAD_BYTES), batch_bytes_max);
+            // These units have left the queue but are not yet in the segment, so their space is subtracted here.
             let bytes = units.iter().map(|unit| unit.bytes).sum::<usize>() + BATCH_OVERHEAD_BYTES;
             state.space.active = state.space.active.saturating_sub(bytes as u64);
             (units, state.log_state.committed)
@@ -251,7 +251,9 @@ impl Writer {
             let zeroes = self.zeroes_behind(self.encoder.offset());
             match self.write_and_sync(start, zeroes) {
                 Ok(()) => {}
-                Err(error) if is_out_of_space(error.kind()) => return Ok(self.wait_for_room(units)),
+                Err(error) if is_out_of_space(error.kind()) => {
+                    return Ok(self.wait_for_space(units));
+                }
                 Err(error) => {
                     let failure = Failure::new("a batch could not be written and synced", &error);
                     return Err(self.shared.fail(failure, units));
@@ -283,7 +285,7 @@ impl Writer {
             self.shared.wake_reader();
         }
         let (records, bytes) = (self.encoder.records(), self.encoder.bytes());
-        let idle = idle && !self.is_upkeep_due();
+        let idle = idle && !self.is_maintenance_due();
         Ok(Written { records, bytes, synced, idle })
     }
 
@@ -304,7 +306,7 @@ impl Writer {
 
     /// Keeps a batch that found no disk space, for the next step to write again. That is due at once if the next
     /// segment could be given up to make space.
-    fn wait_for_room(&mut self, units: Vec<Unit>) -> Written {
+    fn wait_for_space(&mut self, units: Vec<Unit>) -> Written {
         self.blocked = Some(units);
         self.shared.lock().is_blocked = true;
         Written { idle: !self.segment_files.give_up_next(), ..Written::default() }
@@ -373,7 +375,7 @@ impl Writer {
         state.queue.is_empty()
     }
 
-    /// Publishes the room left in the current segment.
+    /// Publishes the space left in the current segment.
     fn note_space(&self, state: &mut State) {
         state.space.active = self.active.capacity.saturating_sub(self.offset);
     }
@@ -402,25 +404,25 @@ impl Writer {
     }
 
     /// True if maintenance of the segment files is overdue on the reader's thread and seems possible.
-    fn is_upkeep_due(&self) -> bool {
+    fn is_maintenance_due(&self) -> bool {
         let is_late = self.offset > self.active.capacity / 2 && self.segment_files.is_empty();
-        let is_full = self.shared.lock().lacks_room();
+        let is_full = self.shared.lock().lacks_space();
         if is_full { self.segment_files.retired_count() > 0 } else { is_late || self.owes_removal }
     }
 
     fn maintain_segments(&mut self) -> io::Result<bool> {
-        if !self.is_upkeep_due() && !self.shared.lock().is_full {
+        if !self.is_maintenance_due() && !self.shared.lock().is_full {
             return Ok(false);
         }
-        let kept_up = match self.segment_files.upkeep(None) {
-            Ok(Upkeep::Nothing) if self.owes_removal => {
+        let kept_up = match self.segment_files.maintain(None) {
+            Ok(Maintenance::Nothing) if self.owes_removal => {
                 self.owes_removal = false;
                 self.segment_files.remove_one()
             }
             other => other,
         };
         kept_up
-            .map(|upkeep| upkeep == Upkeep::Done)
+            .map(|maintenance| maintenance == Maintenance::Done)
             .map_err(|error| self.fail("segment maintenance failed", &error))
     }
 

@@ -23,7 +23,7 @@ pub type Wake = Arc<dyn Fn() + Send + Sync>;
 pub enum Ended {
     /// The hub has stopped.
     Stopped,
-    /// The client kept sending requests although the stream had no room for them.
+    /// The client kept sending requests although the stream had no space for them.
     TooManyRequests,
 }
 
@@ -46,9 +46,9 @@ pub(crate) struct StreamChannel {
     pub queue: Queue,
     /// True if the stream is on the hub's list.
     pub is_listed: bool,
-    /// True if the hub is waiting for room in the queue.
+    /// True if the hub is waiting for space in the queue.
     pub is_blocked: bool,
-    /// True if the server was last told that there is no room for requests.
+    /// True if the server was last told that there is no space for requests.
     pub is_refusing: bool,
     /// True if the server's side is closed.
     pub is_closed: bool,
@@ -65,7 +65,7 @@ pub(crate) enum PushResult {
     First(usize),
     /// Queued behind other replies, with this many events.
     Behind(usize),
-    /// Not queued, because the queue is full. The stream will be listed when there is room.
+    /// Not queued, because the queue is full. The stream will be listed when there is space.
     Full,
 }
 
@@ -79,7 +79,7 @@ impl StreamShared {
         self.slot.load(Ordering::Relaxed)
     }
 
-    /// Queues a reply even if the queue is full. The caller has checked for room, or will not add more.
+    /// Queues a reply even if the queue is full. The caller has checked for space, or will not add more.
     pub fn push(&self, reply: Reply) -> PushResult {
         let mut channel = self.channel.lock();
         if channel.is_closed || channel.ended.is_some() {
@@ -103,13 +103,13 @@ impl StreamShared {
         if was_empty { PushResult::First(0) } else { PushResult::Behind(0) }
     }
 
-    /// Queues events if there is room.
+    /// Queues events if there is space.
     pub fn push_events(&self, queued: QueuedEvents, bytes_max: usize) -> PushResult {
         let mut channel = self.channel.lock();
         if channel.is_closed || channel.ended.is_some() {
             return PushResult::Behind(0);
         }
-        if !channel.has_queue_room(bytes_max) {
+        if !channel.has_queue_space(bytes_max) {
             return PushResult::Full;
         }
         let was_empty = channel.queue.is_empty();
@@ -148,12 +148,12 @@ impl StreamShared {
 }
 
 impl StreamChannel {
-    /// Returns true if the queue has room. If not, the stream will be listed when it has.
-    pub fn has_queue_room(&mut self, bytes_max: usize) -> bool {
-        let has_room = self.queue.bytes() < bytes_max
+    /// Returns true if the queue has space. If not, the stream will be listed when it has.
+    pub fn has_queue_space(&mut self, bytes_max: usize) -> bool {
+        let has_space = self.queue.bytes() < bytes_max
             && self.meter.as_mut().is_none_or(|meter| meter.admits_replies());
-        self.is_blocked |= !has_room;
-        has_room
+        self.is_blocked |= !has_space;
+        has_space
     }
 
     /// Reports the stream's memory to its meter.
@@ -164,11 +164,11 @@ impl StreamChannel {
         }
     }
 
-    /// Returns true once when there is room for requests again after the server was told otherwise.
-    pub fn has_room_again(&mut self, limits: InboxLimits) -> bool {
-        let has_room_again = self.is_refusing && !self.inbox.is_full(limits);
-        self.is_refusing &= !has_room_again;
-        has_room_again
+    /// Returns true once when there is space for requests again after the server was told otherwise.
+    pub fn has_space_again(&mut self, limits: InboxLimits) -> bool {
+        let has_space_again = self.is_refusing && !self.inbox.is_full(limits);
+        self.is_refusing &= !has_space_again;
+        has_space_again
     }
 }
 

@@ -9,7 +9,7 @@ use kvorum_mvcc::StoreReader;
 use parking_lot::Mutex;
 
 use crate::channel::Wake;
-use crate::hub_shared::{HubFigures, Shared};
+use crate::hub_shared::{HubStats, Shared};
 use crate::hub_state::{HubState, RepairCheck, Step};
 use crate::meter::Meter;
 use crate::options::Options;
@@ -26,9 +26,9 @@ impl Hub {
     /// Creates a hub for a store. It sends changes after the store's current revision, and older ones on request.
     pub fn new(reader: StoreReader, options: Options) -> Hub {
         let shared = Arc::new(Shared::new(reader.clone(), options));
-        let ring = Arc::downgrade(&shared);
+        let notify = Arc::downgrade(&shared);
         let follower = reader.follow(Arc::new(move || {
-            if let Some(shared) = ring.upgrade() {
+            if let Some(shared) = notify.upgrade() {
                 shared.wake_hub();
             }
         }));
@@ -86,24 +86,23 @@ impl Hub {
     }
 
     /// The hub's statistics as of the last step.
-    pub fn figures(&self) -> HubFigures {
-        let mut figures = *self.shared.figures.lock();
+    pub fn stats(&self) -> HubStats {
+        let mut stats = *self.shared.stats.lock();
         let open = self.shared.open_streams();
-        figures.streams = open.len() as u64;
-        figures.pending_bytes =
-            open.iter().map(|end| end.channel.lock().queue.bytes() as u64).sum();
+        stats.streams = open.len() as u64;
+        stats.pending_bytes = open.iter().map(|end| end.channel.lock().queue.bytes() as u64).sum();
         let published = self.shared.reader.revision();
-        figures.lag_revisions = match figures.watchers {
+        stats.lag_revisions = match stats.watchers {
             // Without watchers the hub does not follow the store, so there is no lag to report.
             0 => 0,
-            _ => u64::try_from(published - figures.revision).unwrap_or(0),
+            _ => u64::try_from(published - stats.revision).unwrap_or(0),
         };
-        figures
+        stats
     }
 }
 
 impl fmt::Debug for Hub {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Hub").field("figures", &self.figures()).finish_non_exhaustive()
+        f.debug_struct("Hub").field("figures", &self.stats()).finish_non_exhaustive()
     }
 }

@@ -13,7 +13,7 @@ use crate::options::Options;
 
 /// Statistics of the hub.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct HubFigures {
+pub struct HubStats {
     /// Number of open streams.
     pub streams: u64,
     /// Number of watchers on all streams.
@@ -49,7 +49,7 @@ pub(crate) struct Shared {
     queue_bytes_max: AtomicUsize,
     requests_bytes_max: AtomicUsize,
     wake: Mutex<Option<Wake>>,
-    pub figures: Mutex<HubFigures>,
+    pub stats: Mutex<HubStats>,
     pub is_stopped: AtomicBool,
 }
 
@@ -64,7 +64,7 @@ impl Shared {
             queue_bytes_max: AtomicUsize::new(0),
             requests_bytes_max: AtomicUsize::new(0),
             wake: Mutex::new(None),
-            figures: Mutex::default(),
+            stats: Mutex::default(),
             is_stopped: AtomicBool::new(false),
         };
         shared.share_among(0);

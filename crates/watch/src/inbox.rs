@@ -66,7 +66,7 @@ impl Inbox {
     }
 
     /// Takes cancel requests that need not wait for earlier requests: the watcher exists, and no earlier request
-    /// creates a new one with its id. So a cancel frees memory even while there is no room for other replies. Also
+    /// creates a new one with its id. So a cancel frees memory even while there is no space for other replies. Also
     /// returns whether there are more.
     pub fn take_cancels(
         &mut self,
@@ -115,7 +115,7 @@ impl Inbox {
     }
 }
 
-/// The error when the client keeps sending requests although there is no room.
+/// The error when the client keeps sending requests although there is no space.
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) struct InboxFull;
 

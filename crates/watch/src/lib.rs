@@ -60,6 +60,7 @@ mod request;
 mod stream;
 
 mod channel;
+mod compat;
 mod encoder;
 mod hub_shared;
 mod hub_state;
@@ -71,15 +72,13 @@ mod slab;
 mod watcher;
 
 pub use channel::{Ended, Wake};
+#[allow(deprecated, reason = "released programs use these names")]
+pub use compat::{Figures, HubFigures};
 pub use hub::Hub;
-pub use hub_shared::HubFigures;
+pub use hub_shared::HubStats;
 pub use hub_state::{RepairCheck, Step};
 pub use meter::{Held, Meter};
 pub use options::Options;
 pub use reply::{Events, Reply};
 pub use request::{Create, Filters};
 pub use stream::{Stream, TooManyStreams};
-
-/// The former name of [`HubFigures`].
-#[deprecated(note = "use `HubFigures`")]
-pub type Figures = HubFigures;

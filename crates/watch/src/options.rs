@@ -43,7 +43,7 @@ pub struct Options {
     pub stream_watchers_bytes_max: usize,
     /// Maximum memory used by all watchers together. Further watchers are refused in the reply.
     pub watchers_bytes_max: usize,
-    /// Maximum number of pending requests on a stream: see [`Stream::has_room`](crate::Stream::has_room). At twice as
+    /// Maximum number of pending requests on a stream: see [`Stream::has_space`](crate::Stream::has_space). At twice as
     /// many, the stream is ended.
     pub requests_max: usize,
     /// Maximum size of a stream's pending requests in bytes. The last one may exceed it.

@@ -237,12 +237,12 @@ impl QueuedEvents {
     fn move_into(&mut self, reply: &mut Reply, revision_count: usize, options: &Options) -> usize {
         let place = self.from as usize;
         let (start, count_start) = self.chunk.start_of(place);
-        let room = options.response_bytes_max.saturating_sub(reply.events.encoded_len());
+        let space = options.response_bytes_max.saturating_sub(reply.events.encoded_len());
         let limit = options.revisions_per_response_max.saturating_sub(revision_count).max(1);
         let revision_ends = self.chunk.revision_ends.get(place..).unwrap_or_default();
         let revision_ends = revision_ends.get(..limit).unwrap_or(revision_ends);
         let fitting = revision_ends
-            .partition_point(|revision_end| revision_end.bytes_end - start <= room)
+            .partition_point(|revision_end| revision_end.bytes_end - start <= space)
             .max(1);
         let Some(last) = revision_ends.get(fitting - 1) else { return 0 };
         // The pages of a watcher's initial keys all have the same revision.

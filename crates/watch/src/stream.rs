@@ -78,7 +78,7 @@ impl Stream {
 
     /// True if more requests should be read from the client. When this becomes true again, the stream's wake callback
     /// is called. If requests are added regardless, the stream is ended at twice the limit.
-    pub fn has_room(&self) -> bool {
+    pub fn has_space(&self) -> bool {
         let mut channel = self.end.channel.lock();
         channel.is_refusing = channel.inbox.is_full(self.hub.inbox_limits());
         !channel.is_refusing
@@ -90,11 +90,11 @@ impl Stream {
         let mut channel = self.end.channel.lock();
         let replies = channel.queue.drain(bytes_max.max(1), options);
         channel.update_meter();
-        let has_room_again =
+        let has_space_again =
             channel.is_blocked && channel.queue.bytes() <= self.hub.queue_bytes_max() / 2;
-        channel.is_blocked &= !has_room_again;
+        channel.is_blocked &= !has_space_again;
         drop(channel);
-        if has_room_again {
+        if has_space_again {
             self.hub.list(&self.end);
         }
         replies

@@ -60,7 +60,7 @@ pub(crate) enum State {
     CatchingUp,
     /// Receives the keys that existed when it was created.
     Listing,
-    /// The stream's queue is full. Nothing is read for this watcher until there is room.
+    /// The stream's queue is full. Nothing is read for this watcher until there is space.
     Blocked,
     /// Needs a damaged record, and tries again after a pause.
     Parked,
@@ -88,7 +88,7 @@ pub(crate) struct StreamState {
     pub next_id: i64,
     /// Number of watchers that are not synced.
     pub unsynced_count: usize,
-    /// The watchers that wait for room in the queue.
+    /// The watchers that wait for space in the queue.
     pub blocked: BTreeSet<u32>,
     pub progress_request: Option<ProgressRequest>,
     /// Watchers whose progress revision the hub has not reached yet, ordered by that revision.
@@ -101,7 +101,7 @@ pub(crate) struct StreamState {
     pub progress_due: Option<Duration>,
     /// The next watch id of the current round of notifications, if there is one.
     pub round: Option<i64>,
-    /// True if the round is waiting for room in the queue.
+    /// True if the round is waiting for space in the queue.
     pub is_round_paused: bool,
     /// Memory used by its watchers.
     pub watchers_bytes: usize,

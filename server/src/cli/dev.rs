@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use kvorum_tls::{Authority, KeyPair, Purpose};
+use kvorum_tls::{Ca, KeyPair, Purpose};
 use tempfile::TempDir;
 
 use super::process::{Failure, Signals};
@@ -53,7 +53,7 @@ struct Certificates {
 
 impl Certificates {
     fn make(dir: &Path) -> Result<Certificates, Failure> {
-        let ca = Authority::new("kvorum dev", VALIDITY)?;
+        let ca = Ca::new("kvorum dev", VALIDITY)?;
         let issue = |name: &str, purpose| -> Result<KeyPair, Failure> {
             let hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
             let now = SystemTime::now();

@@ -43,7 +43,7 @@ impl Sources {
             unix_seconds: self.wall_clock.unix_seconds(),
             in_use_bytes: self.member.reader().in_use_bytes(),
             available_bytes: self.space.last_check().map(|check| check.available_bytes),
-            blocked_watchers: self.hub.figures().blocked,
+            blocked_watchers: self.hub.stats().blocked,
         }
     }
 

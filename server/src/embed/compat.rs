@@ -29,7 +29,7 @@ impl Server {
 
     /// The former name of [`Server::watch_stats`].
     #[deprecated(since = "0.4.0", note = "use `watch_stats`")]
-    pub fn watch_figures(&self) -> kvorum_watch::HubFigures {
+    pub fn watch_figures(&self) -> kvorum_watch::HubStats {
         self.watch_stats()
     }
 

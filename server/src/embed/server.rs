@@ -145,7 +145,7 @@ impl Server {
 
     /// The cluster version, which rises when a feature is first used that older releases of kvorum lack.
     pub fn cluster_version(&self) -> u32 {
-        self.consensus().reader().level()
+        self.consensus().reader().cluster_version()
     }
 
     /// The sets of voters that each need a quorum: one, or two during a membership change.
@@ -169,8 +169,8 @@ impl Server {
     }
 
     /// Statistics of the member's watchers.
-    pub fn watch_stats(&self) -> kvorum_watch::HubFigures {
-        self.started.hub.figures()
+    pub fn watch_stats(&self) -> kvorum_watch::HubStats {
+        self.started.hub.stats()
     }
 
     /// Number of successful corruption checks.

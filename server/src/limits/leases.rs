@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_machine::{LEASE_BYTES, MachineReader};
 use kvorum_proto::admin::UserLeases;
 
@@ -14,7 +14,7 @@ use crate::config::MemberConfig;
 const QUOTA_PART: u64 = 4;
 
 /// The most leases of a user. None for one with the role root, and if neither a limit nor a quota is set.
-pub(crate) fn limit_of(config: &MemberConfig, rules: &Rules, user: &str) -> Option<u64> {
+pub(crate) fn limit_of(config: &MemberConfig, rules: &AuthState, user: &str) -> Option<u64> {
     let by_quota = config.storage.quota_backend_bytes.map(|quota| quota / QUOTA_PART / LEASE_BYTES);
     let is_limited = !user.is_empty() && rules.is_enabled() && rules.check_root(user).is_err();
     config.auth.leases_per_user_max.or(by_quota).filter(|_| is_limited)
@@ -23,7 +23,7 @@ pub(crate) fn limit_of(config: &MemberConfig, rules: &Rules, user: &str) -> Opti
 /// The leases of each user that has some, the one with the most first.
 pub(crate) fn by_user(config: &MemberConfig, reader: &MachineReader) -> Vec<UserLeases> {
     let leases = reader.leases();
-    let rules = reader.auth().rules();
+    let rules = reader.auth().state();
     let owned_count: u64 = leases.counts().map(|(_, count)| count).sum();
     let counts = leases.counts().chain([("", leases.len() as u64 - owned_count)]);
     let row = |(user, lease_count): (&str, u64)| UserLeases {

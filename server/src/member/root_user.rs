@@ -62,7 +62,7 @@ impl RootPassword {
             let request = AuthChange { change: Some(change) }.encode_to_vec();
             member.propose(CommandKind::Auth, request.into())
         };
-        let has_root = || member.reader().auth().rules().user(ROOT).is_some();
+        let has_root = || member.reader().auth().state().user(ROOT).is_some();
         if !has_root() {
             let hash = authenticator.passwords.hash(None, self.0.clone()).await;
             let password_hash = Some(hash.expect("the length was checked").into());

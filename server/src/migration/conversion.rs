@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_machine::{Alarm, CheckpointError, InitialBlocks, InitialLease, InitialState};
 use kvorum_policy::migration::REPLAYING_ALARM;
 
@@ -66,7 +66,7 @@ impl InitialState for Conversion<'_> {
         leases
     }
 
-    fn auth(&self) -> Arc<Rules> {
+    fn auth(&self) -> Arc<AuthState> {
         self.state.auth()
     }
 

@@ -316,7 +316,7 @@ mod tests {
     fn an_expired_ca_that_nothing_uses_does_not_count() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("ca.pem");
-        let ca = |days| kvorum_tls::Authority::new("ca", DAY * days).unwrap().certificate();
+        let ca = |days| kvorum_tls::Ca::new("ca", DAY * days).unwrap().certificate();
         fs::write(&file, ca(0) + &ca(100)).unwrap();
         let tls = Tls::load(Settings { trusted_ca: Some(file), ..Settings::default() }).unwrap();
         assert_eq!(MemberTls { clients: Some(Arc::new(tls)), peers: None }.days_left()[0].1, 99);

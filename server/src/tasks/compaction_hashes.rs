@@ -71,7 +71,7 @@ impl CompactionHashes {
             let is_wanted = {
                 let member = member.clone();
                 // The view holds disk space.
-                move || !member.is_stopped() && !member.reader().store().lacks_room()
+                move || !member.is_stopped() && !member.reader().store().lacks_space()
             };
             let hash = move || view.hash_checksums_while(revision, &is_wanted);
             let hashed = read_mended(&member, hash).await;

@@ -183,7 +183,7 @@ impl Eraser {
                 }
                 DefragmentationStatus::Running { .. } => sleep(POLL_INTERVAL).await,
             }
-            let is_stalled = store.lacks_room() || store.is_discarded();
+            let is_stalled = store.lacks_space() || store.is_discarded();
             stalled_since = is_stalled.then(|| stalled_since.unwrap_or_else(Instant::now));
             if stalled_since.is_some_and(|since| since.elapsed() >= FREE_TIMEOUT) {
                 return Err(EraseError::NoSpace.into());

@@ -4,7 +4,7 @@ use std::io::{BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_machine::quota::Quotas;
 use kvorum_machine::{CheckpointError, InitialBlocks, InitialLease, InitialState, RestoredFrom};
 use kvorum_mvcc::TimeMark;
@@ -107,7 +107,7 @@ impl InitialState for Fetched {
         ttls.map(|(id, ttl)| InitialLease { id: LeaseId(*id), ttl: *ttl, remaining: 0 }).collect()
     }
 
-    fn auth(&self) -> Arc<Rules> {
+    fn auth(&self) -> Arc<AuthState> {
         self.state.auth.clone()
     }
 

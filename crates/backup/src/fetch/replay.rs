@@ -10,7 +10,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_catalog::Marks;
 use kvorum_machine::quota::Quotas;
 use kvorum_machine::{BackupFile, InitialState};
@@ -54,7 +54,7 @@ pub(super) struct State {
     pub(super) seconds: u64,
     pub(super) compact_revision: i64,
     pub(super) ttls: BTreeMap<i64, i64>,
-    pub(super) auth: Arc<Rules>,
+    pub(super) auth: Arc<AuthState>,
     pub(super) quotas: Quotas,
     pub(super) time_marks: Vec<TimeMark>,
     /// The keys: those of the full backup, of the frames at the beginning of the spool, and of the last blocks.
@@ -199,7 +199,7 @@ impl State {
         self.ttls.extend(preface.granted.iter().map(|lease| (lease.id, lease.ttl)));
         preface.revoked.iter().for_each(|id| _ = self.ttls.remove(id));
         if let Some(auth) = &preface.auth {
-            self.auth = Arc::new(Rules::decode(auth).map_err(damaged(object))?);
+            self.auth = Arc::new(AuthState::decode(auth).map_err(damaged(object))?);
         }
         if let Some(quotas) = &preface.quotas {
             self.quotas = Quotas::decode(quotas).map_err(damaged(object))?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_machine::level::LEVEL;
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_proto::peer;
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
@@ -28,7 +28,8 @@ impl<E: Environment> Health<E> {
     ) -> Option<peer::ProbeReply> {
         debug_assert!(!self.raft.is_me(asked), "member {asked} probes itself");
         let peer = self.peers.get(asked);
-        let question = Body::ProbeRequest(peer::ProbeRequest { level: LEVEL, ..request });
+        let question =
+            Body::ProbeRequest(peer::ProbeRequest { level: CLUSTER_VERSION_MAX, ..request });
         let asking = peer.control.call::<E::Runtime>(question);
         let reply = match E::timeout(self.raft.election_timeout(), Box::pin(asking)).await {
             Ok(Ok(Body::ProbeReply(reply))) => Some(reply),
@@ -135,7 +136,7 @@ impl<E: Environment> Health<E> {
             candidacy: Some(self.own_candidacy().to_wire()),
             silent_millis: silence.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
             voters_wanted: u32::try_from(voters_wanted).unwrap_or(u32::MAX),
-            level: LEVEL,
+            level: CLUSTER_VERSION_MAX,
             unix_seconds: self.clocks.own().unwrap_or(0),
             ..peer::ProbeReply::default()
         }

@@ -78,7 +78,7 @@ impl LeaseDeadlines {
     /// Logs the end of a promotion, once.
     fn log_promotion(&self, state: &mut State, term: u64) {
         let Some(begun) = state.promotes_since.take() else { return };
-        let leases = state.deadlines.figures().known_count;
+        let leases = state.deadlines.stats().known_count;
         let waited = begun.saturating_sub(state.leads_since);
         let walked = self.clock.now().saturating_sub(begun);
         tracing::info!(

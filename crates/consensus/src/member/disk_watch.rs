@@ -146,8 +146,8 @@ impl DiskWatch {
         check: Option<&DiskCheck>,
     ) -> Duration {
         // The store has hit a quota of the file system, or another program took the space first.
-        let lacks_room = member.reader().store().lacks_room();
-        let is_short = lacks_room || check.is_some_and(DiskCheck::is_short);
+        let lacks_space = member.reader().store().lacks_space();
+        let is_short = lacks_space || check.is_some_and(DiskCheck::is_short);
         // Backups go first: their space may be enough, so check again at once.
         if is_short && member.abort_backups() {
             info!(
@@ -162,7 +162,7 @@ impl DiskWatch {
             log_change(is_full, check);
         }
         member.set_disk_full(is_full);
-        let Some(near) = check.filter(|check| lacks_room || check.is_near()) else {
+        let Some(near) = check.filter(|check| lacks_space || check.is_near()) else {
             self.freed_at = None;
             member.free_space(None).await;
             return INTERVAL;

@@ -18,7 +18,7 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The first cluster version whose leaders give due votes.
 const DUE_VOTES_VERSION: u32 = 2;
-const _: () = assert!(DUE_VOTES_VERSION <= kvorum_machine::level::LEVEL);
+const _: () = assert!(DUE_VOTES_VERSION <= kvorum_machine::cluster_version::CLUSTER_VERSION_MAX);
 
 impl<E: Environment> Changes<E> {
     /// Waits until the configuration has followed a change that this member has applied, at `position` or before.

@@ -1,6 +1,6 @@
 //! Cluster versions: the ones that the other members announce, and the one of the cluster.
 //!
-//! [`kvorum_machine::level`] explains what a cluster version is. Members probe each other every quarter of an election timeout
+//! [`kvorum_machine::cluster_version`] explains what a cluster version is. Members probe each other every quarter of an election timeout
 //! (`peer_health`). Both the probe and its answer carry the newest cluster version that the sender understands.
 //!
 //! - **Commands** depend on the cluster version, which is replicated. The member that first needs a command of a higher
@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kvorum_machine::{Member, level};
+use kvorum_machine::{Member, cluster_version};
 use kvorum_proto::peer::message::Body;
 use kvorum_types::MemberId;
 use parking_lot::Mutex;
@@ -40,7 +40,7 @@ impl Versions {
 
     /// True if a peer understands a message. A peer closes the connection when it gets an unknown message.
     pub(crate) fn understands(&self, peer: MemberId, body: &Body) -> bool {
-        self.is_at_least(peer, level::of_message(body))
+        self.is_at_least(peer, cluster_version::of_message(body))
     }
 
     /// True if a peer has announced a lower cluster version.
@@ -66,7 +66,7 @@ impl Versions {
             match announced.get(&member) {
                 Some(last) if last.at >= since && last.version >= version => {}
                 Some(last) if last.at >= since => {
-                    let first_version = level::first_version(version);
+                    let first_version = cluster_version::first_version(version);
                     return Err(ProposeError::MemberTooOld { member, name, first_version });
                 }
                 Some(_) | None => return Err(ProposeError::MemberSilent { member, name }),

@@ -63,7 +63,7 @@ impl<E: Environment> Snapshots<E> {
             return Ok(());
         }
         let store = self.raft.reader.store();
-        if store.lacks_room()
+        if store.lacks_space()
             || store.is_discarded()
             || self.raft.log.is_full()
             || self.schedule.lacks_space()

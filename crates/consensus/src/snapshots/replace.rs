@@ -82,7 +82,7 @@ impl<E: Environment> Snapshots<E> {
             let store = self.raft.reader.store();
             // Replaced segments free their space by themselves. So the member must be stuck without them, twice in a row.
             let is_freeing =
-                store.retired_bytes() > 0 && !store.lacks_room() && !self.schedule.lacks_space();
+                store.retired_bytes() > 0 && !store.lacks_space() && !self.schedule.lacks_space();
             let is_stuck = self.budget.is_stuck() && !is_freeing;
             let is_due = std::mem::replace(&mut was_stuck, is_stuck) && is_stuck;
             let leader =

@@ -202,7 +202,7 @@ impl Applier {
         // The store's worker writes the tail behind and so shrinks it. On a full disk it cannot, and the entry that would
         // free the disk may be among those that wait. The tail is then limited by what the log accepts.
         let store = self.reader.store();
-        let is_writing = || !store.lacks_room() && !store.is_discarded();
+        let is_writing = || !store.lacks_space() && !store.is_discarded();
         if store.sizes().tail_is_full && is_writing() && !self.stop.are_workers_stopped() {
             return Step::Wait(Some(BEHIND_INTERVAL));
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_machine::level::{self, LEVEL};
+use kvorum_machine::cluster_version::{self, CLUSTER_VERSION_MAX};
 use kvorum_machine::{CommandError, Reply};
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use prost::Message;
@@ -31,7 +31,7 @@ impl<E: Environment> Writer<E> {
             self.raise_version(wanted.level).await?;
             return Ok(Reply::LevelRaised.into());
         }
-        let level = level::of_command(kind);
+        let level = cluster_version::of_command(kind);
         if level > 0 {
             self.raise_version(level).await?;
         }
@@ -40,8 +40,8 @@ impl<E: Environment> Writer<E> {
 
     /// Raises the cluster version to `level` if it is lower. Must be called before a command of that cluster version is proposed.
     pub(crate) async fn raise_version(&self, level: u32) -> Result<(), ProposeError> {
-        if level > self.raft.reader.level() {
-            if level > LEVEL {
+        if level > self.raft.reader.cluster_version() {
+            if level > CLUSTER_VERSION_MAX {
                 return Err(CommandError::Malformed.into());
             }
             // Before the first entry is applied, no members are known, and none would object.
@@ -61,7 +61,7 @@ impl<E: Environment> Writer<E> {
                 cluster_version = level,
                 "raising the cluster version: older versions can no longer join it"
             );
-            let first_version = level::first_version(level).to_owned();
+            let first_version = cluster_version::first_version(level).to_owned();
             let request = RaiseLevel { level, first_version }.encode_to_vec();
             self.proposals.propose_raise(request.into()).await?;
         }

@@ -17,7 +17,7 @@ use kvorum_machine::txn::may_put;
 use kvorum_mvcc::disk_bytes_max;
 use kvorum_proto::entry::{Command, CommandKind};
 use kvorum_proto::wire::TxnRequest;
-use kvorum_wal::{Reservation, Room};
+use kvorum_wal::{Reservation, ReserveOutcome};
 use prost::Message;
 
 use super::Writer;
@@ -105,9 +105,9 @@ impl<E: Environment> Writer<E> {
         let asking = async {
             loop {
                 match self.raft.log.reserve(1, entry_bytes) {
-                    Room::Reserved(reservation) => return Ok(reservation),
-                    Room::Full => return Err(ReserveError::Full),
-                    Room::Later => E::sleep(LATER_INTERVAL).await,
+                    ReserveOutcome::Reserved(reservation) => return Ok(reservation),
+                    ReserveOutcome::Full => return Err(ReserveError::Full),
+                    ReserveOutcome::Later => E::sleep(LATER_INTERVAL).await,
                 }
             }
         };
@@ -128,13 +128,13 @@ impl<E: Environment> Writer<E> {
             loop {
                 let reservation = match self.has_space_in_store(entries) {
                     true => self.raft.log.reserve(entries.len(), bytes),
-                    false => Room::Full,
+                    false => ReserveOutcome::Full,
                 };
-                is_full = matches!(reservation, Room::Full);
+                is_full = matches!(reservation, ReserveOutcome::Full);
                 match reservation {
-                    Room::Reserved(reservation) => return reservation,
-                    Room::Later => E::sleep(LATER_INTERVAL).await,
-                    Room::Full => E::sleep(FULL_INTERVAL).await,
+                    ReserveOutcome::Reserved(reservation) => return reservation,
+                    ReserveOutcome::Later => E::sleep(LATER_INTERVAL).await,
+                    ReserveOutcome::Full => E::sleep(FULL_INTERVAL).await,
                 }
             }
         };

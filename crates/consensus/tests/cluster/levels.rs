@@ -4,7 +4,7 @@
 use kvorum_consensus::ProposeError;
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::Reply;
-use kvorum_machine::level::LEVEL;
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_types::MemberId;
 use prost::Message;
@@ -19,7 +19,7 @@ async fn raise(member: &SimMember, level: u32) -> Result<Reply, ProposeError> {
 /// Tries again until the members have announced their levels to each other.
 async fn raise_soon(member: &SimMember) {
     loop {
-        match raise(member, LEVEL).await {
+        match raise(member, CLUSTER_VERSION_MAX).await {
             Err(ProposeError::MemberSilent { .. }) => pause().await,
             raised => return assert_eq!(raised.expect("all members are new"), Reply::LevelRaised),
         }
@@ -28,7 +28,10 @@ async fn raise_soon(member: &SimMember) {
 
 async fn wait_for_level(cluster: &Cluster) {
     eventually("the level on every member", || {
-        cluster.nodes.iter().all(|node| node.member.reader().level() == LEVEL)
+        cluster
+            .nodes
+            .iter()
+            .all(|node| node.member.reader().cluster_version() == CLUSTER_VERSION_MAX)
     })
     .await;
 }
@@ -40,11 +43,13 @@ fn a_follower_raises_the_level_for_all_and_writes_go_on() {
         let leader = cluster.leader().await;
         let follower = cluster.other_than(leader);
         follower.put("before", "1").await.expect("a put");
-        assert!(cluster.nodes.iter().all(|node| node.member.reader().level() == 0));
+        assert!(cluster.nodes.iter().all(|node| node.member.reader().cluster_version() == 0));
 
         raise_soon(&follower.member).await;
         wait_for_level(&cluster).await;
-        raise(&cluster.node(leader).member, LEVEL).await.expect("it is as high already");
+        raise(&cluster.node(leader).member, CLUSTER_VERSION_MAX)
+            .await
+            .expect("it is as high already");
         follower.put("after", "1").await.expect("a put");
         cluster.stop().await;
     });
@@ -57,12 +62,12 @@ fn a_member_that_has_not_said_what_it_understands_keeps_the_level_down() {
         let member = cluster.nodes[0].member.clone();
         let heard = || member.reachable().contains(&MemberId(2));
         eventually("the second member in touch", heard).await;
-        match raise(&member, LEVEL).await {
+        match raise(&member, CLUSTER_VERSION_MAX).await {
             Err(ProposeError::MemberSilent { member, .. }) => assert_eq!(member, MemberId(3)),
             other => panic!("the third was never started: {other:?}"),
         }
         cluster.nodes[0].put("old", "1").await.expect("what all versions know goes on");
-        assert_eq!(member.reader().level(), 0);
+        assert_eq!(member.reader().cluster_version(), 0);
 
         cluster.restart(MemberId(3), FaultyDisk::new()).await;
         raise_soon(&member).await;
@@ -76,9 +81,9 @@ fn a_level_that_no_version_has_is_never_proposed() {
     simulate(|| async {
         let cluster = Cluster::start(Plan::members(1)).await;
         let member = &cluster.nodes[0].member;
-        assert!(raise(member, LEVEL + 1).await.is_err());
+        assert!(raise(member, CLUSTER_VERSION_MAX + 1).await.is_err());
         cluster.nodes[0].put("a", "1").await.expect("the member goes on");
-        assert_eq!(member.reader().level(), 0);
+        assert_eq!(member.reader().cluster_version(), 0);
         cluster.stop().await;
     });
 }

@@ -112,7 +112,7 @@ fn a_member_whose_store_has_no_room_serves_reads_and_goes_on_when_there_is_some(
                 assert!(acknowledged < 2_000, "it never fills up");
             };
             assert!(matches!(refused, ProposeError::NoSpace), "{refused}");
-            assert!(node.member.reader().store().lacks_room());
+            assert!(node.member.reader().store().lacks_space());
             check(&node, acknowledged);
 
             if is_stopped_while_full {
@@ -121,7 +121,7 @@ fn a_member_whose_store_has_no_room_serves_reads_and_goes_on_when_there_is_some(
                 node = start(&disk).await;
             }
             disk.set_full(false);
-            eventually("room", || !node.member.reader().store().lacks_room()).await;
+            eventually("room", || !node.member.reader().store().lacks_space()).await;
             eventually("what waited is written behind", || {
                 node.member.reader().store().sizes().tail_bytes < 1 << 20
             })

@@ -56,7 +56,7 @@ impl FaultyFile {
             if kind == OpKind::Allocate && bytes <= now {
                 return Ok(());
             }
-            state.check_room(self.file, bytes)?;
+            state.check_space(self.file, bytes)?;
             state.content(self.file)?.resize(bytes);
             Ok(())
         })
@@ -78,11 +78,11 @@ impl DiskFile for FaultyFile {
             self.check_writable(state)?;
             if let Err(failure) = planned {
                 let half = &bytes[..bytes.len() / 2];
-                state.check_room(self.file, offset + half.len() as u64)?;
+                state.check_space(self.file, offset + half.len() as u64)?;
                 state.content(self.file)?.write(offset, half);
                 return Err(failure);
             }
-            state.check_room(self.file, offset + bytes.len() as u64)?;
+            state.check_space(self.file, offset + bytes.len() as u64)?;
             if !bytes.is_empty()
                 && let Some(destination) = state.faults.check_write(&self.path)
             {

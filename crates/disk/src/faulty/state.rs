@@ -72,7 +72,7 @@ impl State {
     }
 
     /// Checks that the disk has space for a file to be `bytes` long.
-    pub(super) fn check_room(&self, file: u64, bytes: u64) -> io::Result<()> {
+    pub(super) fn check_space(&self, file: u64, bytes: u64) -> io::Result<()> {
         let now = self.contents.get(&file).map_or(0, Content::len);
         if bytes.saturating_sub(now) > self.available_bytes() {
             return Err(io::ErrorKind::StorageFull.into());

@@ -31,29 +31,29 @@ fn a_backup_is_read_as_the_etcd_had_it() {
 #[test]
 fn users_and_roles_are_read_as_the_etcd_had_them() {
     let data = open_backup(&file("3.7.4", "users.db")).unwrap();
-    let rules = data.auth();
-    assert!(rules.is_enabled());
-    assert_eq!(rules.revision(), 13);
+    let auth_state = data.auth();
+    assert!(auth_state.is_enabled());
+    assert_eq!(auth_state.revision(), 13);
     let roles_of = |name| {
-        let roles = rules.user(name).unwrap().roles().iter();
+        let roles = auth_state.user(name).unwrap().roles().iter();
         roles.map(|role| role.as_ref()).collect::<Vec<&str>>()
     };
     assert_eq!(
-        rules.users().map(|(name, _)| name).collect::<Vec<_>>(),
+        auth_state.users().map(|(name, _)| name).collect::<Vec<_>>(),
         ["ada", "certificate", "root"]
     );
     assert_eq!((roles_of("ada"), roles_of("root")), (vec!["app"], vec!["root"]));
     assert_eq!(roles_of("certificate"), ["app", "empty"]);
-    assert!(rules.user("certificate").unwrap().password().is_none());
-    let password = rules.user("ada").unwrap().password().unwrap().reveal();
+    assert!(auth_state.user("certificate").unwrap().password().is_none());
+    let password = auth_state.user("ada").unwrap().password().unwrap().reveal();
     assert!(password.starts_with(b"$2a$10$"));
     let permissions = [
         Permission::new(Access::ReadWrite, "app/", "app0"),
         Permission::new(Access::Read, "config", ""),
         Permission::new(Access::Write, "z", "\0"),
     ];
-    assert_eq!(rules.role("app"), Some(&permissions[..]));
-    assert_eq!(rules.role("empty"), Some(&[][..]));
+    assert_eq!(auth_state.role("app"), Some(&permissions[..]));
+    assert_eq!(auth_state.role("empty"), Some(&[][..]));
 
     for version in VERSIONS {
         assert!(open_backup(&file(version, "backup.db")).unwrap().auth().is_untouched());

@@ -7,7 +7,8 @@ use kvorum_http2::{
 };
 
 use crate::raw::{
-    DATA, END_STREAM, Frame, GOAWAY, PADDED, PAYLOAD_BYTES, PIPE_BYTES, Raw, data_bytes, room_bytes,
+    DATA, END_STREAM, Frame, GOAWAY, PADDED, PAYLOAD_BYTES, PIPE_BYTES, Raw, data_bytes,
+    space_bytes,
 };
 use crate::service::{PIECE_BYTES, SETTINGS, settle};
 
@@ -28,7 +29,7 @@ async fn data_beyond_the_window_of_a_stream_costs_only_that_stream() {
     assert_eq!(raw.exchange(&unread(1)).await, [], "no room for data that nobody reads");
     let frames = raw.exchange(&[Frame::new(DATA, 0, 1, b"x")]).await;
     assert!(frames.contains(&Frame::reset(1, ErrorCode::FlowControl)), "{frames:?}");
-    assert_eq!(room_bytes(&frames, 0), STREAM_WINDOW + 1);
+    assert_eq!(space_bytes(&frames, 0), STREAM_WINDOW + 1);
     let echo = [Frame::request(3, "/echo", b"", 0), Frame::new(DATA, END_STREAM, 3, b"abc")];
     assert_eq!(data_bytes(&raw.exchange(&echo).await, 3), 3);
 }
@@ -41,7 +42,7 @@ async fn windows_after(frame_bytes: usize) -> [usize; 2] {
     let (mut window, mut windows) = (STREAM_WINDOW, [0; 2]);
     for after in &mut windows {
         let frames = raw.exchange(&vec![frame.clone(); window / frame_bytes]).await;
-        window = window % frame_bytes + room_bytes(&frames, 1);
+        window = window % frame_bytes + space_bytes(&frames, 1);
         *after = window;
     }
     windows
@@ -75,32 +76,32 @@ async fn data_beyond_the_window_of_the_connection_ends_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_room_of_cancelled_requests_is_given_back() {
+async fn the_space_of_cancelled_requests_is_given_back() {
     let mut raw = Raw::open(SETTINGS).await;
     for id in (1..4 * FULL_STREAMS).step_by(2) {
         raw.send(&unread(id)).await;
         let frames = raw.exchange(&[Frame::reset(id, ErrorCode::Cancel)]).await;
-        assert_eq!(room_bytes(&frames, 0), STREAM_WINDOW);
+        assert_eq!(space_bytes(&frames, 0), STREAM_WINDOW);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn data_on_its_way_to_an_answered_request_is_dropped_and_its_room_given_back() {
+async fn data_on_its_way_to_an_answered_request_is_dropped_and_its_space_given_back() {
     let mut raw = Raw::open(SETTINGS).await;
     let frames = raw.exchange(&[Frame::request(1, "/empty", b"", 0)]).await;
     assert_eq!(frames.last(), Some(&Frame::reset(1, ErrorCode::NoError)));
     let frames = raw.exchange(&unread(1)[1..]).await;
-    assert_eq!(room_bytes(&frames, 0), STREAM_WINDOW);
+    assert_eq!(space_bytes(&frames, 0), STREAM_WINDOW);
     assert!(frames.iter().all(|frame| frame.stream == 0), "{frames:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_room_of_padding_is_given_back() {
+async fn the_space_of_padding_is_given_back() {
     let mut raw = Raw::open(SETTINGS).await;
     raw.exchange(&[Frame::request(1, "/hang", b"", 0)]).await;
     let padding = vec![Frame::new(DATA, PADDED, 1, &[255; 256]); 256];
     let frames = raw.exchange(&padding).await;
-    assert_eq!((room_bytes(&frames, 0), room_bytes(&frames, 1)), (65_536, 65_536));
+    assert_eq!((space_bytes(&frames, 0), space_bytes(&frames, 1)), (65_536, 65_536));
 }
 
 #[tokio::test(start_paused = true)]

@@ -62,7 +62,7 @@ async fn requests_are_dropped_when_the_client_cancels_them_or_goes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_resets_its_own_stream_while_the_client_gives_no_room() {
+async fn a_handler_resets_its_own_stream_while_the_client_gives_no_space() {
     let mut raw = Raw::open(SETTINGS).await;
     raw.exchange(&[1, 3].map(|id| Frame::request(id, "/endless", b"", END_STREAM))).await;
     raw.served.probe.reset.lock().take().unwrap().reset();

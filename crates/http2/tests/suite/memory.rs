@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use kvorum_http2::ErrorCode;
 
 use crate::raw::{
-    DATA, END_STREAM, Frame, GOAWAY, HEADERS, PAYLOAD_BYTES, RST_STREAM, Raw, room_bytes,
+    DATA, END_STREAM, Frame, GOAWAY, HEADERS, PAYLOAD_BYTES, RST_STREAM, Raw, space_bytes,
 };
 use crate::service::SETTINGS;
 
@@ -47,7 +47,7 @@ async fn data_without_memory_aborts_its_body_and_frees_its_window() {
         assert_ne!(head.payload, b"\x88", "the status is not 200");
         assert!(answer.iter().all(|frame| frame.kind != GOAWAY));
         assert_eq!(
-            (room_bytes(&answer, 0), raw.served.probe.held_bytes.load(SeqCst)),
+            (space_bytes(&answer, 0), raw.served.probe.held_bytes.load(SeqCst)),
             (4 * PAYLOAD_BYTES, 0)
         );
         let next = raw.exchange(&[Frame::request(3, "/drain", b"", END_STREAM)]).await;

@@ -123,8 +123,8 @@ pub fn data_bytes(frames: &[Frame], stream: u32) -> usize {
     data.map(|frame| frame.payload.len()).sum()
 }
 
-/// The room that these frames give to a stream, or to the connection.
-pub fn room_bytes(frames: &[Frame], stream: u32) -> usize {
+/// The space that these frames give to a stream, or to the connection.
+pub fn space_bytes(frames: &[Frame], stream: u32) -> usize {
     let updates =
         frames.iter().filter(|frame| (frame.kind, frame.stream) == (WINDOW_UPDATE, stream));
     updates.map(|frame| u32::from_be_bytes(frame.payload[..].try_into().unwrap()) as usize).sum()

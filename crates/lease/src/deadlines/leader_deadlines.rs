@@ -267,7 +267,7 @@ impl LeaderDeadlines {
         self.checkpoints.first().map(|(at, _)| Duration::from_nanos(*at))
     }
 
-    pub(super) fn figures(&self) -> LeaseCounts {
+    pub(super) fn stats(&self) -> LeaseCounts {
         LeaseCounts {
             known_count: self.known.len(),
             ending_count: self.ending_count,

@@ -161,7 +161,7 @@ impl Deadlines {
     }
 
     /// The current counts of leases.
-    pub fn figures(&self) -> LeaseCounts {
-        self.leader_deadlines.as_ref().map(LeaderDeadlines::figures).unwrap_or_default()
+    pub fn stats(&self) -> LeaseCounts {
+        self.leader_deadlines.as_ref().map(LeaderDeadlines::stats).unwrap_or_default()
     }
 }

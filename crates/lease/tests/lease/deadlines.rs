@@ -102,7 +102,7 @@ fn a_lease_that_is_due_is_given_once_and_never_renewed() {
     leader.revoke(5, 20);
     assert_eq!(leader.renew(5, 20), Renewal::Unknown);
     assert_eq!(leader.deadlines.remaining(LeaseId(5), at(20)), None);
-    assert_eq!(leader.deadlines.figures().known_count, 0);
+    assert_eq!(leader.deadlines.stats().known_count, 0);
 }
 
 #[test]
@@ -146,13 +146,13 @@ fn a_member_that_does_not_lead_counts_nothing() {
     let mut leader = Leader::new();
     leader.grant(5, 10, 0);
     let old = leader.deadlines.demote();
-    assert_eq!(old.figures().known_count, 1);
+    assert_eq!(old.stats().known_count, 1);
     assert_eq!(leader.renew(5, 1), Renewal::Demoted);
     assert_eq!(leader.due(100), []);
     assert_eq!(leader.deadlines.to_checkpoint(at(1000), 9), []);
     assert!(!leader.deadlines.is_promoted() && !leader.deadlines.promote_step(9));
     leader.grant(6, 10, 100);
-    assert_eq!(leader.deadlines.figures().known_count, 0);
+    assert_eq!(leader.deadlines.stats().known_count, 0);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn renewals_and_events_need_not_wait_for_the_walk_of_a_promotion() {
     leader.deadlines = Deadlines::new(INTERVAL);
     leader.deadlines.promote(leader.table.view(), at(5), EXTEND);
     assert!(leader.deadlines.promote_step(2));
-    assert_eq!(leader.deadlines.figures().known_count, 2);
+    assert_eq!(leader.deadlines.stats().known_count, 2);
     assert_eq!(leader.deadlines.remaining(LeaseId(6), at(5)), Some(at(11)));
     assert_eq!(leader.renew(5, 8), RENEWED, "ahead of the scan");
     leader.revoke(4, 8);
@@ -345,14 +345,14 @@ fn bug_9496_a_promotion_does_no_more_at_a_time_than_wanted() {
     }
     leader.deadlines = Deadlines::new(INTERVAL);
     leader.deadlines.promote(leader.table.view(), at(5), EXTEND);
-    assert_eq!(leader.deadlines.figures().known_count, 0);
+    assert_eq!(leader.deadlines.stats().known_count, 0);
     for steps in 1..=10 {
         let has_more = leader.deadlines.promote_step(100);
-        assert_eq!(leader.deadlines.figures().known_count, 100 * steps);
+        assert_eq!(leader.deadlines.stats().known_count, 100 * steps);
         // A lease that a step has reached can be renewed, even if others are still missing.
         assert_eq!(leader.renew(100 * steps as i64, 5), RENEWED);
         assert!(has_more || steps == 10);
     }
     while leader.deadlines.promote_step(100) {}
-    assert_eq!(leader.deadlines.figures().known_count, 1000);
+    assert_eq!(leader.deadlines.stats().known_count, 1000);
 }

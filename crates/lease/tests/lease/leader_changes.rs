@@ -255,7 +255,7 @@ impl Driver {
     }
 
     fn compare(&self) {
-        if !self.deadlines.is_promoted() && self.deadlines.figures().known_count == 0 {
+        if !self.deadlines.is_promoted() && self.deadlines.stats().known_count == 0 {
             return;
         }
         for (id, (granted, deadline)) in &self.model {
@@ -266,10 +266,10 @@ impl Driver {
             let found = self.deadlines.remaining(*id, self.now);
             assert_eq!(found, Some(wanted), "{}: {id}", self.place);
         }
-        let figures = self.deadlines.figures();
-        if figures.is_promoted {
-            assert_eq!(figures.known_count, self.model.len(), "{}", self.place);
-            assert_eq!(figures.ending_count, self.ending.len(), "{}", self.place);
+        let stats = self.deadlines.stats();
+        if stats.is_promoted {
+            assert_eq!(stats.known_count, self.model.len(), "{}", self.place);
+            assert_eq!(stats.ending_count, self.ending.len(), "{}", self.place);
         }
     }
 
@@ -298,7 +298,7 @@ impl Driver {
             assert_eq!(self.deadlines.renew(id, self.now, &view), renewed, "{}", self.place);
             assert_eq!(lease.remaining, 0, "{}", self.place);
         }
-        assert_eq!(self.deadlines.figures().known_count, view.len());
+        assert_eq!(self.deadlines.stats().known_count, view.len());
     }
 }
 

@@ -10,7 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::{Disk, DiskFile, OpenMode};
 use kvorum_lease::Table;
 use sha2::{Digest, Sha256};
@@ -134,7 +134,7 @@ pub struct BackupFile {
     path: PathBuf,
     pub(super) header: Header,
     pub(super) leases: Table,
-    pub(super) auth: Arc<Rules>,
+    pub(super) auth: Arc<AuthState>,
     /// None for a bare checkpoint.
     digest: Option<BackupDigest>,
     /// The backup that this one continues. None if it is a full one.

@@ -38,7 +38,7 @@ pub enum IncrementError {
         /// The cluster of this member.
         ours: ClusterId,
     },
-    /// The cluster was founded again with the same settings.
+    /// The cluster was bootstrapped again with the same settings.
     #[error(
         "the earlier backup is of a cluster with this one's id, but another history: a full backup is due"
     )]

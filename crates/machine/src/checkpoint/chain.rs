@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::{Disk, OpenMode};
 use kvorum_lease::Table;
 use kvorum_mvcc::{RestoreError, Splice, TimeMark};
@@ -118,7 +118,7 @@ impl InitialState for BackupChain {
         self.last.leases()
     }
 
-    fn auth(&self) -> Arc<Rules> {
+    fn auth(&self) -> Arc<AuthState> {
         self.last.auth()
     }
 
@@ -222,7 +222,7 @@ mod tests {
             base: base.map(|digest| NamedBase { digest, revision: 1 }),
             ..BackupMetadata::default()
         };
-        let auth = Rules::default();
+        let auth = AuthState::default();
         let header =
             Header::new(RESTORED_AT, Default::default(), metadata.after(&state.encode()), &auth);
         let header = if base.is_some() { header.into_increment() } else { header };

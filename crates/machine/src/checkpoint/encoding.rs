@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_lease::LeaseView;
 use kvorum_lease::chunk::Encoder;
 use kvorum_mvcc::{Export, KeptFiles, Revisions};
@@ -26,7 +26,7 @@ pub(crate) struct Contents {
     /// The metadata, encoded.
     pub(crate) state: Bytes,
     pub(crate) leases: LeaseView,
-    pub(crate) auth: Arc<Rules>,
+    pub(crate) auth: Arc<AuthState>,
 }
 
 /// A header with chunks, encoded part by part.
@@ -128,7 +128,7 @@ pub(super) struct Chunks {
 impl Chunks {
     pub(super) fn new(
         header: &Header,
-        auth: &Rules,
+        auth: &AuthState,
         leases: LeaseView,
         export: Option<Export>,
     ) -> Chunks {

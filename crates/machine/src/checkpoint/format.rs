@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::is_out_of_space;
 use kvorum_lease::chunk::ChunkError;
 use kvorum_mvcc as mvcc;
@@ -28,7 +28,7 @@ const FORMAT_VERSION_WITH_AUTH: u32 = 3;
 /// The format version written without users and roles. The leases precede the blocks.
 const FORMAT_VERSION_WITHOUT_AUTH: u32 = 2;
 const FORMAT_VERSION_WITHOUT_LEASES: u32 = 1;
-/// Magic, format version, length of the small state, position, revision, compaction revision.
+/// Magic, format version, length of the metadata, position, revision, compaction revision.
 pub(super) const HEADER_FIXED_BYTES: usize =
     MAGIC.len() + 2 * size_of::<u32>() + 4 * size_of::<u64>();
 pub(super) const CRC_BYTES: usize = size_of::<u32>();
@@ -39,7 +39,7 @@ const _: () = assert!(CHUNK_CRC_OFFSET + CRC_BYTES == size_of::<ChunkHead>());
 /// A length of zero, the number of chunks, the length of the stream so far, the checksum of the whole stream.
 pub(super) const TRAILER_BYTES: usize = 2 * size_of::<u32>() + size_of::<u64>() + CRC_BYTES;
 
-/// The longest small state that is read back.
+/// The longest metadata that is read back.
 pub const STATE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The longest chunk that is read back. A chunk is one block of the store, and a long value gets a block to itself, so
@@ -97,7 +97,7 @@ pub enum CheckpointError {
         /// The error from the decoder.
         source: kvorum_auth::DecodeError,
     },
-    /// The small state in the header cannot be decoded.
+    /// The metadata in the header cannot be decoded.
     #[error("{path}: {source}")]
     State {
         /// The file.
@@ -224,7 +224,7 @@ pub(crate) struct Header {
     pub(crate) position: Position,
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
-    /// The small state, encoded, with a [`BackupMetadata`](super::metadata::BackupMetadata).
+    /// The metadata, encoded, with a [`BackupMetadata`](super::metadata::BackupMetadata).
     pub(crate) state: Bytes,
     pub(super) has_leases: bool,
     pub(super) has_auth: bool,
@@ -237,7 +237,7 @@ impl Header {
         position: Position,
         revisions: mvcc::Revisions,
         state: Bytes,
-        auth: &Rules,
+        auth: &AuthState,
     ) -> Header {
         let has_auth = !auth.is_untouched();
         let mvcc::Revisions { revision, compact_revision, .. } = revisions;
@@ -265,7 +265,7 @@ impl Header {
     }
 
     /// The first chunk: users and roles, if there are any.
-    pub(super) fn auth_chunk(&self, auth: &Rules) -> Option<Bytes> {
+    pub(super) fn auth_chunk(&self, auth: &AuthState) -> Option<Bytes> {
         self.has_auth.then(|| auth.encode())
     }
 
@@ -313,7 +313,7 @@ impl Header {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let state_bytes = u32::try_from(self.state.len()).unwrap_or(u32::MAX);
-        assert!(self.state.len() <= STATE_BYTES_MAX, "a small state of {state_bytes} bytes");
+        assert!(self.state.len() <= STATE_BYTES_MAX, "metadata of {state_bytes} bytes");
         let mut bytes = Vec::with_capacity(HEADER_FIXED_BYTES + self.state.len() + CRC_BYTES);
         bytes.extend_from_slice(&self.kind.magic());
         let format_version = match (self.is_increment, self.has_auth) {

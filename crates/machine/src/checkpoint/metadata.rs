@@ -1,6 +1,6 @@
 //! Facts about a snapshot, a backup or a manifest that are not part of the state in it.
 //!
-//! They follow the small state in the header, as further fields of the same protobuf message. Versions that do not know
+//! They follow the state's metadata in the header, as further fields of the same protobuf message. Versions that do not know
 //! them skip them.
 
 use bytes::{Bytes, BytesMut};
@@ -69,13 +69,13 @@ struct EncodedOwners {
     runs: Vec<u64>,
 }
 
-/// Returns an encoded small state with the owners of these leases behind it.
+/// Returns the encoded metadata with the owners of these leases behind it.
 pub(super) fn with_lease_owners(state: &Bytes, leases: &LeaseView) -> Bytes {
     let OwnerRuns { users, runs } = leases.owner_runs();
     [state.as_ref(), &EncodedOwners { users, runs }.encode_to_vec()].concat().into()
 }
 
-/// Reads the owners of the leases behind a small state. If they are missing or malformed, no lease has one.
+/// Reads the owners of the leases behind the state's metadata. If they are missing or malformed, no lease has one.
 pub(super) fn lease_owners(state: &[u8]) -> OwnerRuns {
     let EncodedOwners { users, runs } = EncodedOwners::decode(state).unwrap_or_default();
     OwnerRuns { users, runs }
@@ -99,7 +99,7 @@ struct EncodedBase {
 }
 
 impl BackupMetadata {
-    /// Returns an encoded small state with this metadata behind it.
+    /// Returns the state's encoded metadata with these fields behind it.
     pub(super) fn after(&self, state: &Bytes) -> Bytes {
         let base = self.base.map(|NamedBase { digest, revision }| EncodedBase {
             digest: Bytes::copy_from_slice(&digest),
@@ -111,7 +111,7 @@ impl BackupMetadata {
             .after(state)
     }
 
-    /// Reads the metadata behind a small state. None if it is malformed.
+    /// Reads these fields behind the state's metadata. None if they are malformed.
     pub(crate) fn decode(state: &[u8]) -> Option<BackupMetadata> {
         let EncodedMetadata { cluster, base, deletions_after, time_marks, .. } =
             EncodedMetadata::decode(state).ok()?;
@@ -127,13 +127,13 @@ impl BackupMetadata {
 }
 
 impl ManifestMetadata {
-    /// Returns an encoded small state with this metadata behind it.
+    /// Returns the state's encoded metadata with these fields behind it.
     pub(super) fn after(&self, state: &Bytes) -> Bytes {
         let (listing, is_in_log) = (self.listing.encode(), self.is_in_log);
         EncodedMetadata { listing, is_in_log, ..Default::default() }.after(state)
     }
 
-    /// Reads the metadata behind a small state. None if it is malformed.
+    /// Reads these fields behind the state's metadata. None if they are malformed.
     pub(super) fn decode(state: &[u8]) -> Option<ManifestMetadata> {
         let EncodedMetadata { listing, is_in_log, .. } = EncodedMetadata::decode(state).ok()?;
         Some(ManifestMetadata { listing: Listing::decode(&listing).ok()?, is_in_log })

@@ -64,6 +64,6 @@ pub(crate) use output::Output;
 pub use progress::Progress;
 pub use reader::CheckpointReader;
 pub use receiver::{Checkpoint, CheckpointReceiver, SnapshotBase};
-pub use restore::{Founding, InitialBlocks, InitialLease, InitialState, RESTORED_AT, found};
+pub use restore::{Bootstrap, InitialBlocks, InitialLease, InitialState, RESTORED_AT, bootstrap};
 pub(crate) use scanner::read_state;
 pub use writer::{CheckpointStep, CheckpointWriter, PendingCheckpoint};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_lease::chunk::Decoder;
 use kvorum_lease::{OwnerRuns, Table};
 use kvorum_types::{ByteCursor, UnexpectedEnd};
@@ -32,7 +32,7 @@ pub(super) struct Parser {
     /// True while the next chunk holds users and roles, and while the next ones hold leases.
     has_auth: bool,
     has_leases: bool,
-    auth: Arc<Rules>,
+    auth: Arc<AuthState>,
     leases: Decoder,
     lease_owners: OwnerRuns,
 }
@@ -104,7 +104,7 @@ impl Parser {
     }
 
     /// Takes the users and roles, and the leases without their attached keys.
-    pub(super) fn take_leases(&mut self) -> (Arc<Rules>, Table) {
+    pub(super) fn take_leases(&mut self) -> (Arc<AuthState>, Table) {
         assert!(!self.is_before_blocks(), "the leases are not complete");
         let mut leases = std::mem::take(&mut self.leases).finish();
         leases.set_owners(&std::mem::take(&mut self.lease_owners));
@@ -190,7 +190,7 @@ impl Parser {
         self.chunk_count = self.chunk_count.saturating_add(1);
         let path = || self.path.clone();
         if std::mem::take(&mut self.has_auth) {
-            let auth = Rules::decode(&payload);
+            let auth = AuthState::decode(&payload);
             self.auth =
                 auth.map_err(|source| CheckpointError::Auth { path: path(), source })?.into();
         } else if self.has_leases {

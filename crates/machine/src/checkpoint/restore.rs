@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::Disk;
 use kvorum_lease::Table;
 use kvorum_mvcc::{Config, REVISION_MAX, Restore, Revisions, TimeMark};
@@ -23,7 +23,7 @@ use super::manifest::CheckpointInfo;
 use super::metadata::BackupMetadata;
 use super::writer::{ManifestWriter, Segments};
 use crate::alarm::Alarm;
-use crate::level;
+use crate::cluster_version;
 use crate::member::{MemberSeed, Members};
 use crate::quota::Quotas;
 use crate::state::{RestoredFrom, State};
@@ -33,7 +33,7 @@ pub const RESTORED_AT: Position = Position { term: 0, index: 0 };
 
 /// The settings of a restored state beside its keys and leases.
 #[derive(Clone, Debug)]
-pub struct Founding {
+pub struct Bootstrap {
     /// The membership in the consensus engine's own encoding.
     pub membership: Bytes,
     /// All members of the new cluster.
@@ -72,7 +72,7 @@ pub trait InitialState {
     fn leases(&self) -> Vec<InitialLease>;
 
     /// Users, roles and permissions, and whether requests need them.
-    fn auth(&self) -> Arc<Rules> {
+    fn auth(&self) -> Arc<AuthState> {
         Arc::default()
     }
 
@@ -104,14 +104,14 @@ pub trait InitialState {
 pub type InitialBlocks<'a> = Box<dyn Iterator<Item = Result<Bytes, CheckpointError>> + 'a>;
 
 /// Writes the initial state of a new cluster as the only checkpoint in a member's directory. Durable on return.
-pub fn found(
+pub fn bootstrap(
     initial: &dyn InitialState,
     disk: Arc<dyn Disk>,
     member_dir: &Path,
-    founding: Founding,
+    new_cluster: Bootstrap,
 ) -> Result<CheckpointInfo, CheckpointError> {
     let leases = table_of(&initial.leases());
-    let (revisions, contents) = initial_contents(initial, founding, &leases)?;
+    let (revisions, contents) = initial_contents(initial, new_cluster, &leases)?;
     let checkpoints = Checkpoints::find(disk, member_dir, Config::default())?;
     let write = || {
         let invalid = CheckpointError::restore(initial.path());
@@ -129,10 +129,10 @@ pub fn found(
 
 fn initial_contents(
     initial: &dyn InitialState,
-    founding: Founding,
+    new_cluster: Bootstrap,
     leases: &Table,
 ) -> Result<(Revisions, Contents), CheckpointError> {
-    let Founding { membership, members: seeds, bump_revision, mark_compacted } = founding;
+    let Bootstrap { membership, members: seeds, bump_revision, mark_compacted } = new_cluster;
     let raised = initial.revision().checked_add_unsigned(bump_revision);
     let revision = raised.filter(|raised| *raised <= REVISION_MAX).ok_or_else(|| {
         let (path, revision) = (initial.path().to_owned(), initial.revision());
@@ -140,7 +140,7 @@ fn initial_contents(
     })?;
     let compact_revision = if mark_compacted { revision } else { initial.compact_revision() };
     let mut members = Members::default();
-    members.found(seeds);
+    members.bootstrap(seeds);
     // Nothing else of the old cluster's state applies to the new one.
     let mut state = State::default();
     state.applied = Some(RESTORED_AT);
@@ -156,9 +156,9 @@ fn initial_contents(
     let used =
         [(CommandKind::Auth, !auth.is_untouched()), (CommandKind::Quota, !state.quotas.is_empty())];
     let used = used.into_iter().filter(|(_, is_used)| *is_used);
-    if let Some(level) = used.map(|(kind, _)| level::of_command(kind)).max() {
-        state.level = level;
-        state.first_version = level::first_version(state.level).into();
+    if let Some(level) = used.map(|(kind, _)| cluster_version::of_command(kind)).max() {
+        state.cluster_version = level;
+        state.first_version = cluster_version::first_version(state.cluster_version).into();
     }
     let revisions = Revisions { revision, compact_revision, deletions_after: compact_revision };
     let (state, leases) = (state.encode(), leases.view());
@@ -177,13 +177,13 @@ fn table_of(leases: &[InitialLease]) -> Table {
 
 impl BackupFile {
     /// Writes the initial state of a new cluster as the only checkpoint in a member's directory. Durable on return.
-    pub fn found(
+    pub fn bootstrap(
         &self,
         disk: Arc<dyn Disk>,
         member_dir: &Path,
-        founding: Founding,
+        new_cluster: Bootstrap,
     ) -> Result<CheckpointInfo, CheckpointError> {
-        found(self, disk, member_dir, founding)
+        bootstrap(self, disk, member_dir, new_cluster)
     }
 }
 
@@ -208,7 +208,7 @@ impl InitialState for BackupFile {
             .collect()
     }
 
-    fn auth(&self) -> Arc<Rules> {
+    fn auth(&self) -> Arc<AuthState> {
         self.auth.clone()
     }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::{Disk, DiskFile, OpenMode};
 use kvorum_lease::Table;
 
@@ -58,7 +58,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Reads users and roles, and the leases without their attached keys. Call it once, before reading the blocks.
-    pub(super) fn leases(&mut self) -> Result<(Arc<Rules>, Table), CheckpointError> {
+    pub(super) fn leases(&mut self) -> Result<(Arc<AuthState>, Table), CheckpointError> {
         while self.parser.is_before_blocks() {
             self.step()?;
         }

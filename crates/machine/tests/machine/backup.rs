@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kvorum_disk::FaultyDisk;
 use kvorum_etcd_data::EtcdData;
 use kvorum_machine::{
-    Backup, BackupCheck, BackupError, BackupFile, CheckpointError, Founding, MemberSeed, Origin,
+    Backup, BackupCheck, BackupError, BackupFile, Bootstrap, CheckpointError, MemberSeed, Origin,
     Payload, Progress, RESTORED_AT,
 };
 use kvorum_mvcc::{RangeOptions, Read, ReadError};
@@ -59,7 +59,7 @@ fn verify(bytes: &[u8], check: BackupCheck) -> Result<BackupFile, BackupError> {
     BackupFile::verify(&disk, &path, check)
 }
 
-fn founding() -> Founding {
+fn new_cluster() -> Bootstrap {
     let members = vec![MemberSeed {
         id: MemberId(9),
         name: "new".to_owned(),
@@ -67,14 +67,14 @@ fn founding() -> Founding {
         is_learner: false,
     }];
     let membership = Bytes::from_static(b"new engine");
-    Founding { membership, members, bump_revision: 0, mark_compacted: false }
+    Bootstrap { membership, members, bump_revision: 0, mark_compacted: false }
 }
 
 /// The first machine of a cluster restored from a backup.
-fn restored(bytes: &[u8], founding: Founding) -> Fixture {
+fn restored(bytes: &[u8], new_cluster: Bootstrap) -> Fixture {
     let (disk, path) = saved(bytes);
     let file = BackupFile::verify(&disk, &path, BackupCheck::Digest).unwrap();
-    file.found(Arc::new(disk.clone()), &member_dir(), founding).unwrap();
+    file.bootstrap(Arc::new(disk.clone()), &member_dir(), new_cluster).unwrap();
     // Everything that is not durable yet is lost.
     disk.power_loss_taking_all();
     Fixture::with(disk, Vec::new(), Some(0)).unwrap()
@@ -100,7 +100,7 @@ fn a_backup_is_the_state_it_was_pinned_at_and_nobody_elses() {
             fixture.maintain();
             bytes.extend(backup.read_at(bytes.len() as u64, 1_000_000).unwrap());
         }
-        let restored = restored(&bytes, founding());
+        let restored = restored(&bytes, new_cluster());
         assert!(contents(&restored.view()) == wanted);
     }
 }
@@ -258,7 +258,7 @@ fn a_restored_state_stands_before_the_first_entry_and_knows_only_the_new_members
     fixture.put_leased("leased", "x", 7).unwrap();
     let bytes = saved_by(&fixture);
     assert_eq!(bytes.len() % 512, 32);
-    let restored = restored(&bytes, founding());
+    let restored = restored(&bytes, new_cluster());
     assert_eq!(restored.origin, Origin::Checkpoint(RESTORED_AT));
     assert_eq!(restored.machine.applied(), Some(RESTORED_AT));
     let (at, membership) = restored.machine.membership().unwrap();
@@ -277,7 +277,7 @@ fn a_restored_state_stands_before_the_first_entry_and_knows_only_the_new_members
 fn a_raised_revision_comes_before_what_is_written_next_and_old_history_is_compacted() {
     let fixture = populated(40);
     let was = fixture.view().revision();
-    let raised = Founding { bump_revision: 1_000_000, mark_compacted: true, ..founding() };
+    let raised = Bootstrap { bump_revision: 1_000_000, mark_compacted: true, ..new_cluster() };
     let mut restored = restored(&saved_by(&fixture), raised);
     let (revision, view) = (was + 1_000_000, restored.view());
     assert_eq!((view.revision(), view.compact_revision()), (revision, revision));
@@ -355,13 +355,14 @@ fn fuzz_a_revision_is_not_raised_beyond_what_a_store_may_have() {
     let (disk, path) = saved(&saved_by(&fixture));
     let file = BackupFile::verify(&disk, &path, BackupCheck::Digest).unwrap();
     for bump_revision in [u64::MAX, 1 << 63, i64::MAX as u64, 1 << 62] {
-        let founding = Founding { bump_revision, ..founding() };
-        let refused = file.found(Arc::new(disk.clone()), &member_dir(), founding).unwrap_err();
+        let new_cluster = Bootstrap { bump_revision, ..new_cluster() };
+        let refused =
+            file.bootstrap(Arc::new(disk.clone()), &member_dir(), new_cluster).unwrap_err();
         assert!(matches!(refused, CheckpointError::RevisionTooHigh { .. }), "{refused}");
         assert_eq!(files(&disk, &member_dir()), []);
     }
-    let founding = Founding { bump_revision: 1 << 61, ..founding() };
-    let mut restored = restored(&saved_by(&fixture), founding);
+    let new_cluster = Bootstrap { bump_revision: 1 << 61, ..new_cluster() };
+    let mut restored = restored(&saved_by(&fixture), new_cluster);
     // Index 0 is already used by the restored state.
     restored.log.push(Payload::Blank);
     restored.put("key", "value").unwrap();

@@ -398,7 +398,7 @@ fn a_checkpoint_of_a_newer_version_is_neither_used_nor_deleted() {
     let mut fixture = populated(9);
     let info = fixture.checkpoint().unwrap();
     let mut bytes = fixture.disk.contents(&info.path).unwrap();
-    // The version follows the magic. The header ends with its checksum, after the small state.
+    // The version follows the magic. The header ends with its checksum, after the metadata.
     bytes[8] = 99;
     let end = header_end(&bytes);
     let crc = crc32c::crc32c(&bytes[..end]);

@@ -267,7 +267,7 @@ pub fn finish_checkpoint(
 ) -> Result<CheckpointInfo, Failure> {
     loop {
         match writer.step(|_| true)? {
-            CheckpointStep::Sealing if maintainer.flush()?.lacks_room => {
+            CheckpointStep::Sealing if maintainer.flush()?.lacks_space => {
                 return Err("no space to seal".into());
             }
             CheckpointStep::Sealing | CheckpointStep::More => {}

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_machine::{
-    Backup, BackupBase, BackupChain, BackupCheck, BackupError, BackupFile, BackupLabel,
-    CheckpointError, Founding, IncrementError, InitialState, MemberSeed, found,
+    Backup, BackupBase, BackupChain, BackupCheck, BackupError, BackupFile, BackupLabel, Bootstrap,
+    CheckpointError, IncrementError, InitialState, MemberSeed, bootstrap,
 };
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{CommandKind, MemberAttributes};
@@ -81,9 +81,9 @@ pub fn restored(chain: &BackupChain) -> Fixture {
         is_learner: false,
     }];
     let membership = Bytes::from_static(b"new engine");
-    let founding = Founding { membership, members, bump_revision: 0, mark_compacted: false };
+    let new_cluster = Bootstrap { membership, members, bump_revision: 0, mark_compacted: false };
     let disk = FaultyDisk::new();
-    found(chain, Arc::new(disk.clone()), &member_dir(), founding).unwrap();
+    bootstrap(chain, Arc::new(disk.clone()), &member_dir(), new_cluster).unwrap();
     Fixture::with(disk, Vec::new(), Some(0)).unwrap()
 }
 

@@ -18,7 +18,7 @@ fn url(id: u64) -> String {
 }
 
 /// A cluster of members 1 and 2.
-fn founded() -> Fixture {
+fn bootstrapped() -> Fixture {
     let mut fixture = Fixture::new();
     let seed =
         |id| MemberSeed { id: MemberId(id), peer_urls: vec![url(id)], ..MemberSeed::default() };
@@ -52,7 +52,7 @@ fn shown(reader: &MachineReader) -> (Vec<i64>, Vec<u64>) {
 
 #[test]
 fn members_come_and_go() {
-    let mut fixture = founded();
+    let mut fixture = bootstrapped();
     assert_eq!(add(&mut fixture, 5, true), Ok(Reply::MembersChanged));
     assert_eq!(add(&mut fixture, 6, true), Err(CommandError::TooManyLearners));
     assert_eq!(add(&mut fixture, 3, false), Ok(Reply::MembersChanged));
@@ -66,7 +66,7 @@ fn members_come_and_go() {
 /// After a member with a full disk is replaced, its alarm must not remain: no other member would clear it.
 #[test]
 fn a_member_that_goes_takes_its_lack_of_space_with_it() {
-    let mut fixture = founded();
+    let mut fixture = bootstrapped();
     for (member_id, kind) in
         [(1, AlarmType::Nospace), (1, AlarmType::Corrupt), (2, AlarmType::Nospace)]
     {
@@ -84,7 +84,7 @@ fn a_member_that_goes_takes_its_lack_of_space_with_it() {
 #[test]
 fn issue_19563_a_promotion_outlives_checkpoint_and_restart() {
     for with_checkpoint in [false, true] {
-        let mut fixture = founded();
+        let mut fixture = bootstrapped();
         add(&mut fixture, 5, true).unwrap();
         let update = MemberUpdate { member_id: 5, peer_urls: vec!["http://moved".to_owned()] };
         send(&mut fixture, CommandKind::MemberUpdate, &update).unwrap();
@@ -109,7 +109,7 @@ fn issue_19563_a_promotion_outlives_checkpoint_and_restart() {
 
 #[test]
 fn an_observer_leaves_the_place_of_a_learner_free_and_outlives_a_restart() {
-    let mut fixture = founded();
+    let mut fixture = bootstrapped();
     let observe = |fixture: &mut Fixture, member_id| {
         send(fixture, CommandKind::MemberObserve, &MemberObserve { member_id })
     };
@@ -128,7 +128,7 @@ fn an_observer_leaves_the_place_of_a_learner_free_and_outlives_a_restart() {
 #[test]
 fn zombie_members_do_not_come_back_from_engine_checkpoint_or_snapshot() {
     let is = (vec![1, 3], vec![2]);
-    let mut fixture = founded();
+    let mut fixture = bootstrapped();
     add(&mut fixture, 3, false).unwrap();
     remove(&mut fixture, 2).unwrap();
     // The consensus engine still counts the removed member's vote for a while.
@@ -145,7 +145,7 @@ fn zombie_members_do_not_come_back_from_engine_checkpoint_or_snapshot() {
     assert_eq!(shown(&fixture.machine.reader()), is);
 
     let info = fixture.checkpoint().unwrap();
-    let mut follower = founded();
+    let mut follower = bootstrapped();
     let received = transfer(&fixture.checkpoints, &info, &follower.checkpoints, 500).unwrap();
     follower.machine.install(received).unwrap();
     assert_eq!(shown(&follower.machine.reader()), is);
@@ -160,7 +160,7 @@ fn zombie_members_do_not_come_back_from_engine_checkpoint_or_snapshot() {
 
 #[test]
 fn a_downgrade_is_taken_back() {
-    let mut fixture = founded();
+    let mut fixture = bootstrapped();
     let target = Downgrade { enabled: true, target_version: "3.6.0".to_owned() };
     assert_eq!(send(&mut fixture, CommandKind::Downgrade, &target), Ok(Reply::Downgrade));
     assert_eq!(fixture.machine.reader().downgrade().as_deref(), Some("3.6.0"));
@@ -178,7 +178,7 @@ fn raise(fixture: &mut Fixture, member_id: u64, kind: AlarmType) -> Outcome {
 #[test]
 fn a_restart_grants_the_leases_that_came_after_an_alarm_went_with_its_member() {
     for has_checkpoint in [true, false] {
-        let mut fixture = founded();
+        let mut fixture = bootstrapped();
         if has_checkpoint {
             fixture.checkpoint().unwrap();
         }
@@ -199,8 +199,8 @@ fn a_restart_grants_the_leases_that_came_after_an_alarm_went_with_its_member() {
 }
 
 #[test]
-fn alarms_of_made_up_members_leave_room_for_those_of_members() {
-    let mut fixture = founded();
+fn alarms_of_made_up_members_leave_space_for_those_of_members() {
+    let mut fixture = bootstrapped();
     let mut made_up = 0;
     while raise(&mut fixture, 1_000 + made_up, AlarmType::Corrupt).is_ok() {
         made_up += 1;
@@ -222,7 +222,7 @@ fn alarms_of_made_up_members_leave_room_for_those_of_members() {
 /// The alarm may have been proposed before the member learned of its removal, and no one could clear it.
 #[test]
 fn a_removed_member_raises_no_alarm() {
-    let mut fixture = founded();
+    let mut fixture = bootstrapped();
     remove(&mut fixture, 1).unwrap();
     assert_eq!(raise(&mut fixture, 1, AlarmType::Nospace), Ok(Reply::Alarm(Vec::new())));
     assert!(fixture.machine.reader().alarms().is_empty());
@@ -231,7 +231,7 @@ fn a_removed_member_raises_no_alarm() {
 /// Both requests were checked before either was applied.
 #[test]
 fn of_two_downgrades_at_once_one_is_refused() {
-    let mut fixture = founded();
+    let mut fixture = bootstrapped();
     let ask = |fixture: &mut Fixture, enabled, version: &str| {
         let target_version = version.to_owned();
         send(fixture, CommandKind::Downgrade, &Downgrade { enabled, target_version })

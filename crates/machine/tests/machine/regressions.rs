@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kvorum_machine::{
     BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, CommandError, FatalError, Payload, Reply,
-    RequestError, level, validate,
+    RequestError, cluster_version, validate,
 };
 use kvorum_mvcc::Read;
 use kvorum_proto::entry::{Batch, Command, CommandKind, Entry};
@@ -396,8 +396,14 @@ fn deeper_transactions_than_the_first_version_decodes_need_a_higher_level() {
     let nested = |levels| {
         (1..levels).fold(then(Vec::new()), |inner, _| then(vec![op(Request::RequestTxn(inner))]))
     };
-    assert_eq!([1, 48, 49, 128].map(|levels| level::nesting(&nested(levels))), [1, 48, 49, 128]);
-    assert_eq!([1, 48, 49, 128].map(|levels| level::of_txn(&nested(levels))), [0, 0, 1, 1]);
+    assert_eq!(
+        [1, 48, 49, 128].map(|levels| cluster_version::nesting(&nested(levels))),
+        [1, 48, 49, 128]
+    );
+    assert_eq!(
+        [1, 48, 49, 128].map(|levels| cluster_version::of_txn(&nested(levels))),
+        [0, 0, 1, 1]
+    );
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod backend;
 mod methods;
 mod options;
 mod relocation;
+mod renamed;
 mod space;
 
 pub use backend::{Backend, BackendError, BlockKey};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Head;
-use super::packed::{Packed, SPARE, make_room, with_room};
+use super::packed::{Packed, SPARE, make_space, with_space};
 
 /// The most keys in a leaf. Copying a leaf costs its size, while smaller leaves would need more nodes.
 pub(super) const LEAF_KEYS_MAX: usize = 64;
@@ -20,7 +20,7 @@ pub(super) struct Leaf {
 
 impl Clone for Leaf {
     fn clone(&self) -> Leaf {
-        Leaf { keys: self.keys.clone(), heads: with_room(&self.heads, SPARE) }
+        Leaf { keys: self.keys.clone(), heads: with_space(&self.heads, SPARE) }
     }
 }
 
@@ -47,7 +47,7 @@ impl Leaf {
             Ok(place) => self.heads[place] = head,
             Err(place) => {
                 Arc::make_mut(&mut self.keys).insert(place, key);
-                make_room(&mut self.heads, 1, SPARE);
+                make_space(&mut self.heads, 1, SPARE);
                 self.heads.insert(place, head);
             }
         }

@@ -18,19 +18,19 @@ pub(super) const SPARE: usize = 4;
 impl Clone for Packed {
     fn clone(&self) -> Packed {
         let spare_bytes = SPARE * (self.bytes.len() / self.ends.len().max(1));
-        Packed { bytes: with_room(&self.bytes, spare_bytes), ends: with_room(&self.ends, SPARE) }
+        Packed { bytes: with_space(&self.bytes, spare_bytes), ends: with_space(&self.ends, SPARE) }
     }
 }
 
 /// Copies a slice with capacity for `spare` more elements, where growing a vector would double it.
-pub(super) fn with_room<T: Copy>(from: &[T], spare: usize) -> Vec<T> {
+pub(super) fn with_space<T: Copy>(from: &[T], spare: usize) -> Vec<T> {
     let mut copy = Vec::with_capacity(from.len() + spare);
     copy.extend_from_slice(from);
     copy
 }
 
 /// Reserves capacity for `count` more elements without doubling the vector.
-pub(super) fn make_room<T>(vec: &mut Vec<T>, count: usize, spare: usize) {
+pub(super) fn make_space<T>(vec: &mut Vec<T>, count: usize, spare: usize) {
     if vec.capacity() - vec.len() < count {
         vec.reserve_exact(count + spare);
     }
@@ -74,11 +74,11 @@ impl Packed {
     pub fn insert(&mut self, place: usize, string: &[u8]) {
         let (start, old_len) = (self.start(place), self.bytes.len());
         let length = u32::try_from(string.len()).expect("keys are shorter than 4 GiB");
-        make_room(&mut self.bytes, string.len(), SPARE * string.len());
+        make_space(&mut self.bytes, string.len(), SPARE * string.len());
         self.bytes.resize(old_len + string.len(), 0);
         self.bytes.copy_within(start..old_len, start + string.len());
         self.bytes[start..start + string.len()].copy_from_slice(string);
-        make_room(&mut self.ends, 1, SPARE);
+        make_space(&mut self.ends, 1, SPARE);
         self.ends.insert(place, start as u32 + length);
         for end in &mut self.ends[place + 1..] {
             *end += length;
@@ -98,7 +98,7 @@ impl Packed {
     /// Splits off the strings from a position on.
     pub fn split_off(&mut self, place: usize) -> Packed {
         let start = self.start(place);
-        let bytes = with_room(&self.bytes[start..], 0);
+        let bytes = with_space(&self.bytes[start..], 0);
         let ends = self.ends[place..].iter().map(|end| end - start as u32).collect();
         self.bytes.truncate(start);
         self.ends.truncate(place);

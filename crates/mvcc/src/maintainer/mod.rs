@@ -77,7 +77,7 @@ pub struct Maintained {
     /// True when a rewrite waits for replaced segments to be deleted. New manifests would let them go.
     pub is_held_back: bool,
     /// True when the maintainer is idle because the disk is full. Call `step` again once there is free space.
-    pub lacks_room: bool,
+    pub lacks_space: bool,
     /// The number of changes written.
     pub written_count: usize,
 }
@@ -125,12 +125,12 @@ impl Maintainer {
 
     /// Looks at damaged records as a step does, and writes nothing.
     pub fn inspect(&mut self) -> Result<Maintained, StoreError> {
-        let lacks_room = self.core.engine.lacks_room.load(Ordering::Relaxed);
+        let lacks_space = self.core.engine.lacks_space.load(Ordering::Relaxed);
         let inspected = self.run(|core, _| {
             let state = core.begin_step();
             Ok(Maintained { idle: !core.inspect(&state), ..Maintained::default() })
         });
-        self.core.engine.lacks_room.store(lacks_room, Ordering::Relaxed);
+        self.core.engine.lacks_space.store(lacks_space, Ordering::Relaxed);
         inspected
     }
 
@@ -165,12 +165,12 @@ impl Maintainer {
         self.core.floor_bytes = self.floor_bytes;
         let result = work(&mut self.core, &self.requests);
         self.notifier.notify();
-        let lacks_room = result.as_ref().is_err_and(FileError::is_out_of_space);
-        self.core.engine.lacks_room.store(lacks_room, Ordering::Relaxed);
-        if lacks_room {
+        let lacks_space = result.as_ref().is_err_and(FileError::is_out_of_space);
+        self.core.engine.lacks_space.store(lacks_space, Ordering::Relaxed);
+        if lacks_space {
             // Its file takes up the space that write-behind needs.
             self.core.abandon_rewrite();
-            return Ok(Maintained { idle: true, lacks_room, ..Maintained::default() });
+            return Ok(Maintained { idle: true, lacks_space, ..Maintained::default() });
         }
         result.map_err(|error| self.failed.insert(StoreError(error)).clone())
     }
@@ -325,7 +325,7 @@ impl Core {
         self.open = None;
         self.seal_request = None;
         *self.engine.seal_request.lock() = None;
-        self.engine.lacks_room.store(false, Ordering::Relaxed);
+        self.engine.lacks_space.store(false, Ordering::Relaxed);
         self.engine.is_halted.store(true, Ordering::Release);
     }
 

@@ -91,7 +91,7 @@ impl Life {
         for _ in 0..10_000 {
             let done = self.rig.maintainer.step(Duration::ZERO)?;
             self.rig.files.remove_unused(Duration::ZERO);
-            if done.idle && !done.lacks_room && self.rig.mend_from(&self.peer.view()) == 0 {
+            if done.idle && !done.lacks_space && self.rig.mend_from(&self.peer.view()) == 0 {
                 return Ok(());
             }
         }
@@ -100,7 +100,7 @@ impl Life {
 
     fn checkpoint(&mut self) -> Outcome<Sealed> {
         let sealing = self.rig.store.seal(Arc::new(|| {}));
-        while self.rig.maintainer.flush()?.lacks_room {}
+        while self.rig.maintainer.flush()?.lacks_space {}
         let SealStatus::Done(sealed) = sealing.status() else { panic!("{sealing:?}") };
         self.keep(sealed.listing(), sealed.files().clone());
         Ok(sealed)

@@ -67,8 +67,8 @@ fn put(store: &mut Store, number: usize) {
     store.publish();
 }
 
-fn lacks_room(maintainer: &mut Maintainer) -> bool {
-    maintainer.step(Duration::ZERO).unwrap().lacks_room
+fn lacks_space(maintainer: &mut Maintainer) -> bool {
+    maintainer.step(Duration::ZERO).unwrap().lacks_space
 }
 
 /// Checks that all values are still readable.
@@ -82,7 +82,7 @@ fn check(view: &View, count: usize) {
 }
 
 #[test]
-fn a_store_on_a_full_disk_can_be_read_and_goes_on_when_there_is_room() {
+fn a_store_on_a_full_disk_can_be_read_and_goes_on_when_there_is_space() {
     let Some(filesystem) = Filesystem::mount() else { return };
     let directory = || {
         let options = Config { block_cache_bytes: 1 << 20, ..Config::default() };
@@ -97,19 +97,19 @@ fn a_store_on_a_full_disk_can_be_read_and_goes_on_when_there_is_room() {
     let mut count = VALUES;
     for _ in 0..3 {
         filesystem.fill();
-        while !lacks_room(&mut maintainer) {
+        while !lacks_space(&mut maintainer) {
             put(&mut store, count);
             count += 1;
         }
-        assert!(store.reader().lacks_room());
+        assert!(store.reader().lacks_space());
         check(&store.reader().view(), count);
-        assert!(lacks_room(&mut maintainer), "there is still none");
+        assert!(lacks_space(&mut maintainer), "there is still none");
         put(&mut store, count);
         count += 1;
 
         std::fs::remove_file(filesystem.foreign()).unwrap();
         settle(&mut maintainer);
-        assert!(!store.reader().lacks_room());
+        assert!(!store.reader().lacks_space());
         check(&store.reader().view(), count);
     }
     let listing = seal(&mut store, &mut maintainer).listing();
@@ -136,7 +136,7 @@ fn a_store_is_opened_on_a_full_disk_and_a_seal_waits_for_space() {
     let mut rig = Rig::open(files, &listing);
     put(&mut rig.store, 20);
     let sealing = rig.store.seal(Arc::new(|| {}));
-    assert!(rig.maintainer.flush().unwrap().lacks_room);
+    assert!(rig.maintainer.flush().unwrap().lacks_space);
     assert!(matches!(sealing.status(), SealStatus::Pending));
     check(&rig.view(), 21);
     rig.files.disk.set_capacity(None);
@@ -172,7 +172,7 @@ fn a_rewrite_gives_up_its_file_when_the_disk_gets_full() {
         assert!(!rig.maintainer.step(Duration::ZERO).unwrap().idle);
     }
     rig.files.disk.set_capacity(Some(rig.files.bytes()));
-    assert!(lacks_room(&mut rig.maintainer));
+    assert!(lacks_space(&mut rig.maintainer));
     rig.files.remove_unused(Duration::ZERO);
     assert_eq!(rig.files.bytes(), bytes);
     rig.files.disk.set_capacity(None);

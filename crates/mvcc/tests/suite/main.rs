@@ -10,7 +10,7 @@ mod erasure;
 mod follow;
 mod format;
 mod full_disk;
-mod hostile;
+mod fuzz;
 mod increments;
 mod model;
 mod regressions;

@@ -168,8 +168,8 @@ fn an_io_error_is_never_reported_as_corruption() {
     assert!(nth > 10, "{nth}");
 }
 
-/// Creates a disk with room for this many segments.
-fn with_room_for(segments: u64) -> FaultyDisk {
+/// Creates a disk with space for this many segments.
+fn with_space_for(segments: u64) -> FaultyDisk {
     let disk = FaultyDisk::new();
     disk.set_capacity(Some(segments * small().segment_bytes + 500));
     disk
@@ -177,7 +177,7 @@ fn with_room_for(segments: u64) -> FaultyDisk {
 
 #[test]
 fn writes_wait_on_a_full_disk_and_continue_when_there_is_space() {
-    let mut harness = Harness::on(with_room_for(3), small());
+    let mut harness = Harness::on(with_space_for(3), small());
     harness.keep_up();
     assert!(!harness.log().is_full());
     let mut index = 0;
@@ -188,7 +188,7 @@ fn writes_wait_on_a_full_disk_and_continue_when_there_is_space() {
         harness.keep_up();
         assert!(index < 1000);
     }
-    // The last segment still has room, so pending changes are written.
+    // The last segment still has space, so pending changes are written.
     assert_eq!(harness.log().durable_index(), Some(index - 1));
     harness.save_vote(vote(3));
     harness.write_all();
@@ -219,7 +219,7 @@ fn writes_wait_on_a_full_disk_and_continue_when_there_is_space() {
 
 #[test]
 fn a_purge_frees_space_on_a_full_disk() {
-    let mut harness = Harness::on(with_room_for(4), small());
+    let mut harness = Harness::on(with_space_for(4), small());
     let mut index = 0;
     while !harness.log().is_full() {
         harness.append_synced(entries(1, index..index + 1));
@@ -236,7 +236,7 @@ fn a_purge_frees_space_on_a_full_disk() {
 fn no_segment_uses_the_space_kept_free_for_others() {
     let segment = small().segment_bytes;
     let options = Options { left_bytes: segment, ..small() };
-    let mut harness = Harness::on(with_room_for(3), options);
+    let mut harness = Harness::on(with_space_for(3), options);
     let mut index = 0;
     while !harness.log().is_full() {
         harness.append_synced(entries(1, index..index + 1));
@@ -266,7 +266,7 @@ fn a_disk_that_fills_up_while_a_segment_is_created_is_no_failure() {
 
 #[test]
 fn an_entry_larger_than_the_free_space_waits() {
-    let mut harness = Harness::on(with_room_for(3), small());
+    let mut harness = Harness::on(with_space_for(3), small());
     harness.append_synced(entries(1, 0..5));
     harness.reports.take();
     harness.append(vec![entry(1, 5, &[1; 20_000])]);

@@ -427,13 +427,13 @@ fn too_many_waiting_reads_are_refused() {
 fn workers_are_woken_when_there_is_work() {
     let mut harness = Harness::new(small());
     let (writer, reader) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let ring = |count: &Arc<AtomicU64>| {
+    let notify = |count: &Arc<AtomicU64>| {
         let count = count.clone();
         Arc::new(move || {
             count.fetch_add(1, Ordering::Relaxed);
         })
     };
-    harness.log().set_wakes(ring(&writer), ring(&reader));
+    harness.log().set_wakes(notify(&writer), notify(&reader));
     harness.append(entries(1, 0..1));
     harness.append(entries(1, 1..2));
     assert_eq!(writer.load(Ordering::Relaxed), 1, "it has not been idle since");

@@ -43,7 +43,7 @@ impl HubState {
 
     fn send_page(&mut self, number: u32) -> Result<(), FileError> {
         let &Watcher { stream, next_revision, .. } = self.watcher(number);
-        if !self.has_queue_room(stream) {
+        if !self.has_queue_space(stream) {
             self.leave(number);
             self.block(number, next_revision);
             return Ok(());
@@ -89,7 +89,7 @@ impl HubState {
         Ok(())
     }
 
-    /// Queues the marker after the last key. There was room for a page, so there is room for this.
+    /// Queues the marker after the last key. There was space for a page, so there is space for this.
     fn finish_initial_keys(&mut self, number: u32, revision: i64) {
         self.listings.remove(&number);
         let &Watcher { stream, watch_id, .. } = self.watcher(number);

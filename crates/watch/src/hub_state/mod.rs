@@ -32,7 +32,7 @@ use kvorum_mvcc::{FileError, Follower, ReadError};
 use self::parking::Parking;
 pub use self::parking::RepairCheck;
 use crate::channel::{PushResult, StreamShared};
-use crate::hub_shared::{HubFigures, Shared};
+use crate::hub_shared::{HubStats, Shared};
 use crate::options::Options;
 use crate::ranges::Ranges;
 use crate::reply::Reply;
@@ -67,7 +67,7 @@ pub(crate) struct HubState {
     ranges: Ranges,
     watchers: Slab<Watcher>,
     streams: Slab<StreamState>,
-    /// Streams with requests to answer, and streams whose queue has room again.
+    /// Streams with requests to answer, and streams whose queue has space again.
     listed: VecDeque<Arc<StreamShared>>,
     /// Streams whose watchers are being removed.
     closing: VecDeque<u32>,
@@ -90,7 +90,7 @@ pub(crate) struct HubState {
     /// Streams with a progress request to check, and streams whose check must wait until the hub reaches a revision.
     progress_requests: BTreeSet<u32>,
     progress_requests_early: BTreeSet<(i64, u32)>,
-    /// The times of the next progress rounds, and the streams with a round under way and room in their queue.
+    /// The times of the next progress rounds, and the streams with a round under way and space in their queue.
     progress_due: BTreeSet<(Duration, u32)>,
     rounds_to_continue: VecDeque<u32>,
     /// Streams to wake at the end of the step.
@@ -149,7 +149,7 @@ impl HubState {
         is_busy |= self.notify_due_watchers();
         self.check_invariants(revision_before);
         self.wake_streams();
-        self.publish_figures();
+        self.publish_stats();
         if is_busy {
             return Ok(Step::Again);
         }
@@ -203,10 +203,10 @@ impl HubState {
         self.streams.get_mut(slot).expect("a stream is there as long as its watchers")
     }
 
-    /// Returns true if a stream's queue has room. If not, the stream will be listed when it has.
-    fn has_queue_room(&mut self, slot: u32) -> bool {
+    /// Returns true if a stream's queue has space. If not, the stream will be listed when it has.
+    fn has_queue_space(&mut self, slot: u32) -> bool {
         let queue_bytes_max = self.shared.queue_bytes_max();
-        self.stream_mut(slot).end.channel.lock().has_queue_room(queue_bytes_max)
+        self.stream_mut(slot).end.channel.lock().has_queue_space(queue_bytes_max)
     }
 
     /// Removes a watcher from the list of its current state.
@@ -286,7 +286,7 @@ impl HubState {
         }
     }
 
-    /// Blocks a watcher, which must have left its old state, until its stream has room.
+    /// Blocks a watcher, which must have left its old state, until its stream has space.
     fn block(&mut self, number: u32, next_revision: i64) {
         let before = std::mem::replace(&mut self.watcher_mut(number).next_revision, next_revision);
         debug_assert!(before <= next_revision, "watcher {number}: {next_revision} after {before}");
@@ -356,8 +356,8 @@ impl HubState {
         }
     }
 
-    fn publish_figures(&self) {
-        *self.shared.figures.lock() = HubFigures {
+    fn publish_stats(&self) {
+        *self.shared.stats.lock() = HubStats {
             watchers: self.watchers.len() as u64,
             synced: self.synced_count as u64,
             catching_up: (self.catching_up.len() + self.listing.len() + self.parking.watchers.len())
@@ -366,7 +366,7 @@ impl HubState {
             watchers_bytes: self.watchers_bytes as u64,
             events_delivered: self.events_delivered,
             revision: self.revision,
-            ..HubFigures::default()
+            ..HubStats::default()
         };
     }
 }

@@ -191,7 +191,7 @@ impl HubState {
                 self.rounds_to_continue.push_back(slot);
                 break;
             }
-            if !stream.end.channel.lock().has_queue_room(queue_bytes_max) {
+            if !stream.end.channel.lock().has_queue_space(queue_bytes_max) {
                 stream.is_round_paused = true;
                 break;
             }
@@ -204,7 +204,7 @@ impl HubState {
         left
     }
 
-    /// Resumes a stream's round when its queue has room again.
+    /// Resumes a stream's round when its queue has space again.
     pub(super) fn resume_round(&mut self, slot: u32) {
         let stream = self.stream_mut(slot);
         if std::mem::take(&mut stream.is_round_paused) && stream.round.is_some() {

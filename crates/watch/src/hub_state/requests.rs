@@ -50,19 +50,19 @@ impl HubState {
             self.begin_closing(end);
             return 0;
         }
-        if !channel.has_queue_room(self.shared.queue_bytes_max()) {
+        if !channel.has_queue_space(self.shared.queue_bytes_max()) {
             drop(channel);
             return self.take_cancels(end, requests_max);
         }
         let requests = channel.inbox.take(requests_max);
         channel.update_meter();
-        let has_room_again = channel.has_room_again(self.shared.inbox_limits());
+        let has_space_again = channel.has_space_again(self.shared.inbox_limits());
         channel.is_listed = !channel.inbox.is_empty();
         if channel.is_listed {
             self.listed.push_back(end.clone());
         }
         drop(channel);
-        if has_room_again {
+        if has_space_again {
             (end.wake)();
         }
         let count = requests.len();
@@ -75,20 +75,20 @@ impl HubState {
         count
     }
 
-    /// Cancels watchers although the stream's queue has no room, because that frees memory.
+    /// Cancels watchers although the stream's queue has no space, because that frees memory.
     fn take_cancels(&mut self, end: &Arc<StreamShared>, count_max: usize) -> usize {
         let slot = end.slot();
         let Some(stream) = self.streams.get(slot) else { return 0 };
         let mut channel = end.channel.lock();
         let is_there = |watch_id| stream.has_id(watch_id);
         let (cancels, has_more) = channel.inbox.take_cancels(count_max, is_there);
-        let has_room_again = channel.has_room_again(self.shared.inbox_limits());
+        let has_space_again = channel.has_space_again(self.shared.inbox_limits());
         channel.is_listed |= has_more;
         drop(channel);
         if has_more {
             self.listed.push_back(end.clone());
         }
-        if has_room_again {
+        if has_space_again {
             (end.wake)();
         }
         for &watch_id in &cancels {
@@ -105,7 +105,7 @@ impl HubState {
         end.slot()
     }
 
-    /// Continues all blocked watchers of a stream whose queue has room again.
+    /// Continues all blocked watchers of a stream whose queue has space again.
     fn unblock(&mut self, slot: u32) {
         let blocked = std::mem::take(&mut self.stream_mut(slot).blocked);
         for number in blocked {

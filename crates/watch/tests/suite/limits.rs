@@ -27,14 +27,14 @@ fn a_stream_that_never_reads_stays_within_its_limit_and_delays_no_other() {
         bench.settle();
         let told: usize = reading.stream.drain(ALL).iter().map(|reply| reply.events.len()).sum();
         assert_eq!(told, 3 * 20, "round {round}");
-        let pending = bench.hub.figures().pending_bytes as usize;
+        let pending = bench.hub.stats().pending_bytes as usize;
         assert!(pending <= limits.queue_bytes_max + limits.response_bytes_max, "{pending}");
     }
-    let figures = bench.hub.figures();
-    assert_eq!((figures.watchers, figures.synced, figures.blocked), (6, 3, 3));
+    let stats = bench.hub.stats();
+    assert_eq!((stats.watchers, stats.synced, stats.blocked), (6, 3, 3));
     let told: usize = bench.hear(&silent).iter().map(|reply| reply.events.len()).sum();
     assert_eq!(told, 3 * 20_000, "nothing is lost");
-    assert_eq!(bench.hub.figures().synced, 6);
+    assert_eq!(bench.hub.stats().synced, 6);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn only_watchers_that_allow_fragments_get_a_revision_in_parts() {
     assert_eq!(parts, [(2, true, 2), (2, true, 2), (2, true, 2), (2, true, 2), (2, false, 2)]);
     let joined: Vec<_> = replies.iter().flat_map(|part| part.events.iter()).collect();
     assert!(whole.events.iter().eq(joined), "put together, the parts are the whole");
-    assert_eq!(bench.hub.figures().pending_bytes, 0);
+    assert_eq!(bench.hub.stats().pending_bytes, 0);
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn previous_values_are_read_in_steps_and_a_revision_with_too_many_cancels_its_wa
     let (mut counts, mut reasons) = ([0; 2], Vec::new());
     for _ in 0..100 {
         bench.hub.step(bench.now);
-        assert!(bench.hub.figures().pending_bytes < 6 << 20);
+        assert!(bench.hub.stats().pending_bytes < 6 << 20);
         for reply in stream.drain(ALL) {
             counts[reply.watch_id as usize] += reply.events.len();
             reasons.extend(reply.canceled.then_some((reply.watch_id, reply.cancel_reason)));
@@ -233,14 +233,14 @@ fn a_client_with_too_many_pending_requests_must_wait_or_is_ended() {
     let bench = Bench::new(Options { requests_max: 3, ..Options::default() });
     let client = bench.open();
     for _ in 0..3 {
-        assert!(client.stream.has_room());
+        assert!(client.stream.has_space());
         client.stream.create(watch("a"));
     }
-    assert!(!client.stream.has_room());
+    assert!(!client.stream.has_space());
     assert_eq!(client.rung(), 0);
     bench.settle();
     assert_eq!(client.rung(), 2, "there is room, and there are replies");
-    assert!(client.stream.has_room());
+    assert!(client.stream.has_space());
 
     for _ in 0..7 {
         client.stream.create(watch("a"));
@@ -249,7 +249,7 @@ fn a_client_with_too_many_pending_requests_must_wait_or_is_ended() {
     assert_eq!(client.stream.drain(ALL).len(), 3, "what was queued can still be read");
     bench.settle();
     assert!(client.stream.drain(ALL).is_empty());
-    assert_eq!(bench.hub.figures().watchers, 0);
+    assert_eq!(bench.hub.stats().watchers, 0);
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn requests_of_a_client_that_does_not_read_wait_with_its_events() {
         client.stream.cancel(0);
         bench.settle();
     }
-    assert!(bench.hub.figures().pending_bytes < 3000);
+    assert!(bench.hub.stats().pending_bytes < 3000);
     let told = bench.hear(&client);
     assert_eq!(told.iter().filter(|reply| reply.created).count(), 2000);
 }
@@ -276,13 +276,13 @@ fn the_watchers_of_a_dropped_stream_are_removed_a_few_per_step() {
         other.stream.create(watch_all());
         bench.settle();
     }
-    assert_eq!(bench.hub.figures().watchers, 200);
+    assert_eq!(bench.hub.stats().watchers, 200);
     drop(client);
     bench.hub.step(bench.now);
-    assert!(bench.hub.figures().watchers > 180);
+    assert!(bench.hub.stats().watchers > 180);
     bench.settle();
-    assert_eq!(bench.hub.figures().watchers, 100);
-    assert_eq!(bench.hub.figures().streams, 1);
+    assert_eq!(bench.hub.stats().watchers, 100);
+    assert_eq!(bench.hub.stats().streams, 1);
 }
 
 #[test]
@@ -311,13 +311,13 @@ fn a_client_with_too_large_pending_requests_must_wait_or_is_ended() {
     let client = bench.open();
     let large = || Create { key: vec![b'k'; 6000].into(), ..Create::default() };
     for _ in 0..2 {
-        assert!(client.stream.has_room());
+        assert!(client.stream.has_space());
         client.stream.create(large());
     }
-    assert!(!client.stream.has_room());
+    assert!(!client.stream.has_space());
     bench.settle();
     assert_eq!(client.rung(), 2, "there is room, and there are replies");
-    assert!(client.stream.has_room());
+    assert!(client.stream.has_space());
 
     for _ in 0..4 {
         client.stream.create(large());
@@ -326,7 +326,7 @@ fn a_client_with_too_large_pending_requests_must_wait_or_is_ended() {
     client.stream.create(large());
     assert_eq!(client.stream.ended(), Some(Ended::TooManyRequests));
     bench.settle();
-    assert_eq!(bench.hub.figures().watchers, 0);
+    assert_eq!(bench.hub.stats().watchers, 0);
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn the_memory_of_watchers_is_limited_per_stream_and_in_total() {
     let of_member = refused("this member take too much memory");
     assert_eq!(bench.told(&one), ["0 created at 1", "1 created at 1", &of_stream]);
     assert_eq!(bench.told(&other), ["0 created at 1", &of_member, &of_member]);
-    assert!((12_000..15_000).contains(&bench.hub.figures().watchers_bytes));
+    assert!((12_000..15_000).contains(&bench.hub.stats().watchers_bytes));
     // Small watchers still fit, and canceling one frees memory.
     other.stream.create(watch("b"));
     one.stream.cancel(0);
@@ -356,7 +356,7 @@ fn the_memory_of_watchers_is_limited_per_stream_and_in_total() {
     assert_eq!(bench.told(&other), ["1 created at 1", "2 created at 1"]);
     drop((one, other));
     bench.settle();
-    assert_eq!(bench.hub.figures().watchers_bytes, 0);
+    assert_eq!(bench.hub.stats().watchers_bytes, 0);
 }
 
 #[test]
@@ -370,13 +370,13 @@ fn a_cancel_takes_effect_at_once_though_its_client_does_not_read() {
     bench.settle();
     bench.put("a", "1");
     bench.settle();
-    assert_eq!(bench.hub.figures().blocked, 3);
+    assert_eq!(bench.hub.stats().blocked, 3);
     client.stream.create(watch("b"));
     for watch_id in [1, 7, 3, 0] {
         client.stream.cancel(watch_id);
     }
     bench.settle();
-    assert_eq!(bench.hub.figures().watchers, 2, "of each stream one");
+    assert_eq!(bench.hub.stats().watchers, 2, "of each stream one");
     let told = bench.told(&client);
     let wanted = [
         "0 created at 1",
@@ -402,14 +402,14 @@ fn many_streams_share_the_total_queue_limit() {
         client.stream.create(watch_all());
         bench.settle();
         client.stream.create(Create { key: vec![b'k'; 1000].into(), ..Create::default() });
-        assert!(!client.stream.has_room());
+        assert!(!client.stream.has_space());
     }
     for number in 0..100 {
         bench.put(&format!("key{number}"), &value);
         bench.settle();
     }
-    assert_eq!(bench.hub.figures().blocked, 10);
-    assert!(bench.hub.figures().pending_bytes < 20_000);
+    assert_eq!(bench.hub.stats().blocked, 10);
+    assert!(bench.hub.stats().pending_bytes < 20_000);
     let mut clients = clients.into_iter();
     let last = clients.next_back().unwrap();
     drop(clients);
@@ -419,7 +419,7 @@ fn many_streams_share_the_total_queue_limit() {
     let told: usize = bench.hear(&last).iter().map(|reply| reply.events.len()).sum();
     assert_eq!(told, 110);
     last.stream.create(Create { key: vec![b'k'; 1000].into(), ..Create::default() });
-    assert!(last.stream.has_room(), "the whole is its own now");
+    assert!(last.stream.has_space(), "the whole is its own now");
 }
 
 #[test]
@@ -434,8 +434,8 @@ fn closing_a_stream_has_the_same_effect_as_dropping_it() {
     client.stream.create(watch("a"));
     bench.settle();
     assert!(client.stream.drain(ALL).is_empty());
-    let figures = bench.hub.figures();
-    assert_eq!((figures.streams, figures.watchers, figures.pending_bytes), (0, 0, 0));
+    let stats = bench.hub.stats();
+    assert_eq!((stats.streams, stats.watchers, stats.pending_bytes), (0, 0, 0));
     drop(client);
     bench.settle();
 }

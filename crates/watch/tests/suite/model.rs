@@ -9,7 +9,7 @@ fn run(options: Options, seed: u64, steps: u64) -> Told {
         driver.step();
     }
     driver.settle();
-    driver.figures
+    driver.stats
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn issue_15220_progress_is_no_older_than_what_was_acknowledged_before_it_was_ask
     bench.put("a", "2");
     client.stream.request_progress();
     bench.hub.step(bench.now);
-    assert!(bench.hub.figures().lag_revisions > 10, "the hub is behind when it is asked");
+    assert!(bench.hub.stats().lag_revisions > 10, "the hub is behind when it is asked");
     assert_eq!(bench.told(&client), ["0 at 22 +a=2@22", "-1 at 22"]);
 }
 
@@ -205,7 +205,7 @@ fn issue_17529_a_full_queue_loses_no_event() {
         bench.settle();
         fast.stream.drain(ALL);
     }
-    assert_eq!(bench.hub.figures().blocked, 2);
+    assert_eq!(bench.hub.stats().blocked, 2);
     let told = bench.told(&slow).join(" ");
     for revision in 2..=201 {
         let key = if revision % 2 == 0 { "a" } else { "b" };
@@ -261,7 +261,7 @@ fn issue_20707_a_negative_start_revision_is_refused_as_compacted() {
     let refused =
         "-1 created canceled at 4 because etcdserver: mvcc: required revision has been compacted";
     assert_eq!(bench.told(&client), [refused, refused]);
-    assert_eq!(bench.hub.figures().watchers, 0);
+    assert_eq!(bench.hub.stats().watchers, 0);
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn a_synced_watcher_is_cancelled_if_the_hub_is_too_many_compactions_behind() {
     }
     assert_eq!(bench.told(&client), ["0 canceled at 0 compacted 21"]);
     assert_eq!(bench.told(&future), ["0 created at 1"]);
-    assert_eq!(bench.hub.figures().watchers, 1);
+    assert_eq!(bench.hub.stats().watchers, 1);
 }
 
 #[test]

@@ -367,7 +367,7 @@ fn progress_notifications_wait_while_the_queue_is_full() {
         // A round that becomes due while another one is under way adds nothing.
         bench.now = interval * part;
         bench.settle();
-        assert!(bench.hub.figures().pending_bytes < 3000);
+        assert!(bench.hub.stats().pending_bytes < 3000);
     }
     let told: Vec<i64> = bench.hear(&client).iter().map(|reply| reply.watch_id).collect();
     assert_eq!(told, (0..100).collect::<Vec<i64>>());

@@ -98,9 +98,9 @@ fn a_client_that_pauses_reading_gets_the_rest_of_the_state_later() {
     let client = bench.open();
     client.stream.create(with_state(watch_all()));
     bench.settle();
-    let figures = bench.hub.figures();
-    assert_eq!((figures.blocked, figures.catching_up), (1, 0));
-    assert!(figures.pending_bytes < 5000, "{figures:?}");
+    let stats = bench.hub.stats();
+    assert_eq!((stats.blocked, stats.catching_up), (1, 0));
+    assert!(stats.pending_bytes < 5000, "{stats:?}");
     bench.put("k000", "next");
     let told = bench.told(&client).join("\n");
     assert_eq!(told.matches('+').count(), 51);
@@ -108,7 +108,7 @@ fn a_client_that_pauses_reading_gets_the_rest_of_the_state_later() {
 }
 
 #[test]
-fn marks_of_empty_states_wait_for_room_with_the_rest() {
+fn marks_of_empty_states_wait_for_space_with_the_rest() {
     const COUNT: usize = 200;
     let mut bench = Bench::new(Options { queue_bytes_max: 2000, ..Options::default() });
     let client = bench.open();
@@ -117,12 +117,12 @@ fn marks_of_empty_states_wait_for_room_with_the_rest() {
     let told = client.stream.drain(ALL);
     assert_eq!(told.iter().filter(|reply| reply.created).count(), COUNT);
     bench.settle();
-    let figures = bench.hub.figures();
-    assert!(figures.pending_bytes < 2500, "{figures:?}");
-    assert!(figures.blocked > 0, "{figures:?}");
+    let stats = bench.hub.stats();
+    assert!(stats.pending_bytes < 2500, "{stats:?}");
+    assert!(stats.blocked > 0, "{stats:?}");
     bench.put("a", "v");
     bench.hear(&client);
-    assert_eq!(bench.hub.figures().synced, COUNT as u64);
+    assert_eq!(bench.hub.stats().synced, COUNT as u64);
 }
 
 #[test]
@@ -163,5 +163,5 @@ fn a_watcher_can_be_cancelled_or_dropped_while_the_state_is_sent() {
     assert!(told.contains(&"1 canceled at 51".to_owned()), "{told:?}");
     let marks: Vec<&String> = told.iter().filter(|line| line.contains("state")).collect();
     assert_eq!(marks, ["0 state at 51"]);
-    assert_eq!(bench.hub.figures().watchers, 1);
+    assert_eq!(bench.hub.stats().watchers, 1);
 }

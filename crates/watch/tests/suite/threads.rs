@@ -12,13 +12,13 @@ use kvorum_watch::{Create, Hub, Options, Reply, Step, Stream};
 
 /// A wake signal that a thread can wait for.
 #[derive(Default)]
-struct Bell {
+struct Notifier {
     rung: Mutex<bool>,
     ringing: Condvar,
 }
 
-impl Bell {
-    fn ring(&self) {
+impl Notifier {
+    fn notify(&self) {
         *self.rung.lock().unwrap() = true;
         self.ringing.notify_all();
     }
@@ -32,9 +32,9 @@ impl Bell {
     }
 }
 
-fn ringing(bell: &Arc<Bell>) -> Arc<dyn Fn() + Send + Sync> {
-    let bell = bell.clone();
-    Arc::new(move || bell.ring())
+fn ringing(notifier: &Arc<Notifier>) -> Arc<dyn Fn() + Send + Sync> {
+    let notifier = notifier.clone();
+    Arc::new(move || notifier.notify())
 }
 
 /// Publishes groups of transactions until the test is over.
@@ -60,20 +60,20 @@ fn put_many(store: &mut Store, is_compacting: bool, is_over: &AtomicBool) {
 /// Creates watchers one after the other. Returns the replies to each.
 fn watch_often(hub: &Hub, with_state: bool, count: usize) -> Vec<Vec<Reply>> {
     let watch_once = |_| {
-        let bell = Arc::new(Bell::default());
-        let stream = hub.open(ringing(&bell)).unwrap();
+        let notifier = Arc::new(Notifier::default());
+        let stream = hub.open(ringing(&notifier)).unwrap();
         stream.create(Create { with_state, ..watch_all() });
-        read_some(&stream, &bell)
+        read_some(&stream, &notifier)
     };
     (0..count).map(watch_once).collect()
 }
 
 /// Reads until the events of 30 revisions after the first reply have arrived.
-fn read_some(stream: &Stream, bell: &Bell) -> Vec<Reply> {
+fn read_some(stream: &Stream, notifier: &Notifier) -> Vec<Reply> {
     const REVISIONS: i64 = 30;
     let mut replies: Vec<Reply> = Vec::new();
     loop {
-        bell.wait();
+        notifier.wait();
         // In two parts, so that the first call leaves something in the queue.
         replies.extend(stream.drain(4000));
         replies.extend(stream.drain(usize::MAX));
@@ -108,15 +108,15 @@ fn with_writers<T: Send>(is_compacting: bool, client: impl Fn(&Hub) -> T + Sync)
     let directory = directory();
     let Opened { mut store, mut maintainer, .. } = create(&directory);
     let hub = Hub::new(store.reader(), Options::default());
-    let bell = Arc::new(Bell::default());
-    hub.set_wake(ringing(&bell));
+    let notifier = Arc::new(Notifier::default());
+    hub.set_wake(ringing(&notifier));
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::SeqCst) {
                 match hub.step(Duration::ZERO) {
                     Step::Again => {}
-                    Step::Wait(_) => bell.wait(),
+                    Step::Wait(_) => notifier.wait(),
                     Step::Failed(error) => panic!("{error}"),
                 }
             }
@@ -133,7 +133,7 @@ fn with_writers<T: Send>(is_compacting: bool, client: impl Fn(&Hub) -> T + Sync)
         let joined: Vec<_> = clients.into_iter().map(|client| client.join()).collect();
         // The other threads must end even if a client panicked.
         is_over.store(true, Ordering::SeqCst);
-        bell.ring();
+        notifier.notify();
         writer.join().unwrap();
         joined.into_iter().map(Result::unwrap).collect()
     })
@@ -149,8 +149,8 @@ fn race(with_state: bool, count: usize) {
 
 /// Repeatedly creates a watcher that starts slightly in the past, and requests progress.
 fn ask_often(hub: &Hub, count: usize) {
-    let bell = Arc::new(Bell::default());
-    let stream = hub.open(ringing(&bell)).unwrap();
+    let notifier = Arc::new(Notifier::default());
+    let stream = hub.open(ringing(&notifier)).unwrap();
     stream.create(watch_all());
     let mut newest = 0;
     for watch_id in 1..count as i64 {
@@ -158,7 +158,7 @@ fn ask_often(hub: &Hub, count: usize) {
         stream.request_progress();
         let mut is_answered = false;
         while !is_answered {
-            bell.wait();
+            notifier.wait();
             for reply in stream.drain(usize::MAX) {
                 let told = events(&reply)
                     .last()

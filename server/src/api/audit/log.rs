@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_machine::MachineReader;
 use kvorum_peer::CoreMember;
 use kvorum_types::MemberId;
@@ -34,7 +34,7 @@ pub(super) struct EndedRequest<'a> {
     pub(super) from: Option<IpAddr>,
     /// The user that sent it, under the rules that it was checked against.
     pub(super) user: Option<Name>,
-    pub(super) rules: Arc<Rules>,
+    pub(super) rules: Arc<AuthState>,
     pub(super) outcome: &'static str,
     pub(super) error: Option<&'a str>,
 }
@@ -63,7 +63,7 @@ impl AuditLog {
     }
 
     /// The user whose token or certificate a client has shown, also if it is no longer valid.
-    pub(super) fn user(&self, credentials: &Credentials, rules: &Rules) -> Option<Name> {
+    pub(super) fn user(&self, credentials: &Credentials, rules: &AuthState) -> Option<Name> {
         self.authenticator.name(credentials, rules).filter(|_| rules.is_enabled())
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_lease::LeaseView;
 use kvorum_proto::errors::EtcdError;
 
@@ -32,7 +32,7 @@ struct Open {
     /// The leases when the message arrived, if it deletes the keys of one.
     leases: OnceLock<LeaseView>,
     /// Set once the request was permitted: the user, and the rules that allow it.
-    permitted: OnceLock<Option<(Name, Arc<Rules>)>>,
+    permitted: OnceLock<Option<(Name, Arc<AuthState>)>>,
     has_ended: bool,
 }
 
@@ -68,7 +68,7 @@ impl Audited {
     }
 
     /// Notes that the request was permitted. `user` returns its user and the rules; `None` if nobody had to be known.
-    pub(crate) fn permitted(&self, user: impl FnOnce() -> Option<(Name, Arc<Rules>)>) {
+    pub(crate) fn permitted(&self, user: impl FnOnce() -> Option<(Name, Arc<AuthState>)>) {
         if let Some(open) = &self.0 {
             open.permitted.get_or_init(user);
         }
@@ -92,7 +92,7 @@ impl Open {
         self.has_ended = true;
         let Some(message) = self.message.get() else { return };
         let (user, rules) = self.permitted.take().flatten().unzip();
-        let rules = rules.unwrap_or_else(|| self.log.reader.auth().rules());
+        let rules = rules.unwrap_or_else(|| self.log.reader.auth().state());
         // A denied request has no permit, and may have a token that has ended.
         let user = user.or_else(|| self.log.user(&self.credentials, &rules));
         let content = Content::of(self.method, message, self.leases.get());

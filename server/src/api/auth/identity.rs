@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use kvorum_auth::{Claim, Rules};
+use kvorum_auth::{AuthState, Claim};
 
 use super::Name;
 use crate::net::caller::Caller;
@@ -99,7 +99,7 @@ impl Identity {
     }
 
     /// Returns an error if the user has a new password since the token was made, or is gone.
-    pub(crate) fn check(&self, rules: &Rules) -> Result<(), InvalidToken> {
+    pub(crate) fn check(&self, rules: &AuthState) -> Result<(), InvalidToken> {
         match self.proof {
             Proof::Token { since } => {
                 let is_valid = rules.user(&self.name).is_some_and(|user| user.since() == since);
@@ -111,7 +111,7 @@ impl Identity {
 
     /// The user of a request that these rules have permitted and that goes on, such as a stream. A new password or the end of
     /// the account ends it, and the age of its token does not.
-    pub(crate) fn admitted(&self, rules: &Rules) -> Identity {
+    pub(crate) fn admitted(&self, rules: &AuthState) -> Identity {
         let proof = match (self.proof, rules.user(&self.name)) {
             (Proof::Jwt { .. }, Some(user)) => Proof::Token { since: user.since() },
             (proof, _) => proof,
@@ -120,7 +120,7 @@ impl Identity {
     }
 
     /// The user with the auth revision of its requests: that of the rules, or for a JWT the one in the token.
-    pub(crate) fn claim(&self, rules: &Rules) -> Claim<'_> {
+    pub(crate) fn claim(&self, rules: &AuthState) -> Claim<'_> {
         let revision = match self.proof {
             Proof::Jwt { revision } => revision,
             Proof::Token { .. } | Proof::Certificate => rules.revision(),

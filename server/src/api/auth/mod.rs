@@ -24,7 +24,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_consensus::Clock;
 use tracing::info;
 
@@ -84,7 +84,7 @@ impl Authenticator {
     pub(crate) fn identify(
         &self,
         credentials: &Credentials,
-        rules: &Rules,
+        rules: &AuthState,
     ) -> Result<Option<Identity>, InvalidToken> {
         if let Some(token) = credentials.token() {
             let identity = self.find(token, rules).ok_or(InvalidToken)?;
@@ -100,7 +100,7 @@ impl Authenticator {
     }
 
     /// The name of the user that a client is or was: its token may have ended with a password or an account.
-    pub(crate) fn name(&self, credentials: &Credentials, rules: &Rules) -> Option<Name> {
+    pub(crate) fn name(&self, credentials: &Credentials, rules: &AuthState) -> Option<Name> {
         let identity = match credentials.token() {
             Some(token) => self.find(token, rules),
             None => self.identify(credentials, rules).ok().flatten(),
@@ -108,7 +108,7 @@ impl Authenticator {
         identity.map(|identity| identity.name)
     }
 
-    fn find(&self, token: &[u8], rules: &Rules) -> Option<Identity> {
+    fn find(&self, token: &[u8], rules: &AuthState) -> Option<Identity> {
         match &self.tokens {
             Tokens::Simple(tokens) => tokens.find(token, rules, now()),
             Tokens::Jwt(tokens) => tokens.find(token, now()),
@@ -121,7 +121,7 @@ impl Authenticator {
         &self,
         from: Option<IpAddr>,
         password: &Password,
-        rules: &Rules,
+        rules: &AuthState,
     ) -> Option<Identity> {
         let name = password.user.as_str();
         let user = rules.user(name);
@@ -149,7 +149,7 @@ impl Authenticator {
     }
 
     /// Makes a token for a user of these rules.
-    pub(crate) fn issue(&self, name: &str, rules: &Rules) -> Result<String, NotIssued> {
+    pub(crate) fn issue(&self, name: &str, rules: &AuthState) -> Result<String, NotIssued> {
         match &self.tokens {
             Tokens::Simple(tokens) => {
                 let (key, user) = (rules.token_key(), rules.user(name));

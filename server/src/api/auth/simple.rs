@@ -18,7 +18,7 @@ use std::time::Duration;
 use aws_lc_rs::{hmac, rand};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use kvorum_auth::{Rules, Secret};
+use kvorum_auth::{AuthState, Secret};
 use kvorum_consensus::Clock;
 use kvorum_types::ByteCursor;
 use parking_lot::RwLock;
@@ -84,7 +84,7 @@ impl SimpleTokens {
     }
 
     /// The user of a token; `None` if the token is not valid.
-    pub(super) fn find(&self, token: &[u8], rules: &Rules, now: Duration) -> Option<Identity> {
+    pub(super) fn find(&self, token: &[u8], rules: &AuthState, now: Duration) -> Option<Identity> {
         let key = rules.token_key()?;
         let cached = self.cached.read().get(token).cloned();
         let cached = match cached.filter(|cached| cached.key == *key) {
@@ -184,8 +184,8 @@ mod tests {
         (SimpleTokens::new(TTL, clock), seconds)
     }
 
-    fn rules(key: u8) -> Rules {
-        let mut rules = Rules::default();
+    fn rules(key: u8) -> AuthState {
+        let mut rules = AuthState::default();
         rules.apply(Change::SetTokenKey { key: Secret::new(vec![key; 32]) }).unwrap();
         rules
     }
@@ -199,7 +199,7 @@ mod tests {
             let found = tokens.find(token.as_bytes(), &rules, now).unwrap();
             assert_eq!((found.name.as_ref(), found.proof), ("ada", Proof::Token { since: 7 }));
             assert!(tokens.find(token.as_bytes(), &self::rules(2), now).is_none());
-            assert!(tokens.find(token.as_bytes(), &Rules::default(), now).is_none());
+            assert!(tokens.find(token.as_bytes(), &AuthState::default(), now).is_none());
         }
     }
 

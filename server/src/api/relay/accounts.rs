@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kvorum_auth::{Access, Parts, Permission, ROOT, Rules, UserPart};
+use kvorum_auth::{Access, AuthState, Parts, Permission, ROOT, UserPart};
 use kvorum_client::{Client, Error, EtcdError};
 use tonic::Code;
 
@@ -11,7 +11,7 @@ use super::requests::revision_request;
 
 /// The state of authentication in a cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct AuthState {
+pub(crate) struct AuthStatus {
     pub(crate) is_enabled: bool,
     /// The revision of users and roles. etcd 3.4 does not tell it. Enabling authentication does not raise it.
     pub(crate) revision: Option<u64>,
@@ -20,7 +20,7 @@ pub(crate) struct AuthState {
 /// The users and roles of a cluster.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Accounts {
-    pub(crate) state: AuthState,
+    pub(crate) state: AuthStatus,
     /// The roles of each user.
     pub(crate) users: BTreeMap<String, BTreeSet<String>>,
     /// The permissions of each role. The role `root` has none: it may do everything, and versions show that differently.
@@ -30,11 +30,11 @@ pub(crate) struct Accounts {
 /// The key, the end of the range, and the number of the access.
 type Grant = (Bytes, Bytes, i32);
 
-impl AuthState {
-    pub(super) async fn read(client: &Client) -> Result<AuthState, Error> {
+impl AuthStatus {
+    pub(super) async fn read(client: &Client) -> Result<AuthStatus, Error> {
         match client.auth_status().await {
             Ok(status) => {
-                Ok(AuthState { is_enabled: status.enabled, revision: Some(status.auth_revision) })
+                Ok(AuthStatus { is_enabled: status.enabled, revision: Some(status.auth_revision) })
             }
             Err(error) if error.code() == Code::Unimplemented => {
                 let is_enabled =
@@ -43,7 +43,7 @@ impl AuthState {
                         Err(Error::Etcd(EtcdError::UserEmpty)) => true,
                         Err(error) => return Err(error),
                     };
-                Ok(AuthState { is_enabled, revision: None })
+                Ok(AuthStatus { is_enabled, revision: None })
             }
             Err(error) => Err(error),
         }
@@ -53,7 +53,7 @@ impl AuthState {
 impl Accounts {
     /// Reads them from a cluster, as a user with the role `root`.
     pub(crate) async fn read(client: &Client) -> Result<Accounts, Error> {
-        let state = AuthState::read(client).await?;
+        let state = AuthStatus::read(client).await?;
         let (mut users, mut roles) = (BTreeMap::new(), BTreeMap::new());
         for name in client.user_list().await?.users {
             match client.user_get(&name).await {
@@ -74,7 +74,7 @@ impl Accounts {
         Ok(Accounts { state, users, roles })
     }
 
-    pub(crate) fn of(rules: &Rules) -> Accounts {
+    pub(crate) fn of(rules: &AuthState) -> Accounts {
         let users = rules.users().map(|(name, user)| {
             (name.to_owned(), user.roles().iter().map(ToString::to_string).collect())
         });
@@ -84,7 +84,7 @@ impl Accounts {
                 |it: &Permission| (it.key.clone(), it.range_end.clone(), it.access.number());
             (name.to_owned(), permissions.map(grant).collect())
         });
-        let state = AuthState { is_enabled: rules.is_enabled(), revision: Some(rules.revision()) };
+        let state = AuthStatus { is_enabled: rules.is_enabled(), revision: Some(rules.revision()) };
         Accounts { state, users: users.collect(), roles: roles.collect() }
     }
 
@@ -95,7 +95,7 @@ impl Accounts {
     }
 
     /// The rules for checks of permissions. No user has a password. If they are invalid, nobody may do anything.
-    pub(crate) fn rules(&self) -> Rules {
+    pub(crate) fn rules(&self) -> AuthState {
         let users = self.users.iter().map(|(name, roles)| {
             let roles = roles.iter().cloned().collect();
             UserPart { name: name.clone(), password: None, roles, since: 0 }
@@ -112,6 +112,6 @@ impl Accounts {
             users: users.collect(),
             roles: roles.collect(),
         };
-        Rules::try_from(parts).unwrap_or_else(|_| Rules::closed())
+        AuthState::try_from(parts).unwrap_or_else(|_| AuthState::closed())
     }
 }

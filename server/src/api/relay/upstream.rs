@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_client::{Client, Error, EtcdError};
 use parking_lot::Mutex;
 
-use super::accounts::{Accounts, AuthState};
+use super::accounts::{Accounts, AuthStatus};
 
 /// The etcd, with its users and roles as they were read last.
 pub(crate) struct Upstream {
@@ -14,9 +14,9 @@ pub(crate) struct Upstream {
     pub(crate) client: Client,
     /// The id of the etcd cluster.
     pub(crate) cluster: u64,
-    rules: Mutex<Option<Arc<Rules>>>,
+    rules: Mutex<Option<Arc<AuthState>>>,
     /// The state that `rules` belong to. Locked while they are read.
-    state: tokio::sync::Mutex<Option<AuthState>>,
+    state: tokio::sync::Mutex<Option<AuthStatus>>,
 }
 
 impl Upstream {
@@ -30,15 +30,15 @@ impl Upstream {
     }
 
     /// The etcd's users and roles, without passwords. None before they were read.
-    pub(crate) fn rules(&self) -> Option<Arc<Rules>> {
+    pub(crate) fn rules(&self) -> Option<Arc<AuthState>> {
         self.rules.lock().clone()
     }
 
     /// Reads the users and roles again.
-    pub(crate) async fn refresh_rules(&self) -> Result<Arc<Rules>, Error> {
+    pub(crate) async fn refresh_rules(&self) -> Result<Arc<AuthState>, Error> {
         let mut known = self.state.lock().await;
         let reading = async {
-            let state = AuthState::read(&self.client).await?;
+            let state = AuthStatus::read(&self.client).await?;
             let is_known = state.revision.is_some() && *known == Some(state);
             let rules = match self.rules().filter(|_| is_known) {
                 Some(rules) => rules,
@@ -51,7 +51,7 @@ impl Upstream {
             // The migration has no user that may ask. Callers with a token can go on.
             Err(Error::Etcd(
                 EtcdError::UserEmpty | EtcdError::PermissionDenied | EtcdError::AuthFailed,
-            )) => (None, Arc::new(Rules::closed())),
+            )) => (None, Arc::new(AuthState::closed())),
             read => read?,
         };
         *known = state;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_machine::quota::Quotas;
 use kvorum_machine::{Alarm, CheckpointError, InitialBlocks, InitialLease, InitialState};
 use kvorum_mvcc::{Change, HistoryPacker, RestoreError, TimeMark, changes_in};
@@ -92,7 +92,7 @@ impl InitialState for PrefixState<'_> {
         self.whole.leases().into_iter().filter(|it| self.lease_ids.contains(&it.id.0)).collect()
     }
 
-    fn auth(&self) -> Arc<Rules> {
+    fn auth(&self) -> Arc<AuthState> {
         self.whole.auth()
     }
 

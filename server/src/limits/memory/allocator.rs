@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use kvorum_heap::{Change, Heap, HeapError, Readings, Target};
+use kvorum_heap::{Change, Heap, HeapError, HeapStats, Target};
 
 /// The allocator of this process, or a fake in its place.
 pub(super) trait Allocator: Send + Sync {
-    /// As [`Heap::readings`].
-    fn readings(&self) -> Result<Readings, HeapError>;
+    /// As [`Heap::stats`].
+    fn stats(&self) -> Result<HeapStats, HeapError>;
     /// As [`Heap::change`].
     fn change(&self, change: &Change) -> Result<(), HeapError>;
     /// As [`Heap::decay`].
@@ -19,8 +19,8 @@ pub(super) trait Allocator: Send + Sync {
 }
 
 impl Allocator for Heap {
-    fn readings(&self) -> Result<Readings, HeapError> {
-        Heap::readings(self)
+    fn stats(&self) -> Result<HeapStats, HeapError> {
+        Heap::stats(self)
     }
 
     fn change(&self, change: &Change) -> Result<(), HeapError> {

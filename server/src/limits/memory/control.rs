@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use kvorum_disk::Disk;
-use kvorum_heap::{Change, ChangeError, Heap, HeapError, Readings, Settings, Target};
+use kvorum_heap::{Change, ChangeError, Heap, HeapError, HeapStats, Settings, Target};
 use kvorum_peer::CoreMember;
 use kvorum_peer::clock::unix_nanos;
 use kvorum_pool::BufferPool;
@@ -42,7 +42,7 @@ pub(crate) struct State {
     pub(crate) effective: EffectiveSettings,
     pub(crate) settings: Settings,
     pub(crate) persisted: Option<Settings>,
-    pub(crate) readings: Readings,
+    pub(crate) heap: HeapStats,
     pub(crate) memory_limit: MemoryLimitStats,
     pub(crate) purges: PurgeStats,
     pub(crate) memory_bytes: Option<u64>,
@@ -186,7 +186,7 @@ impl Memory {
             effective: *self.0.effective.borrow(),
             settings,
             persisted,
-            readings: self.0.resources.heap.readings()?,
+            heap: self.0.resources.heap.stats()?,
             memory_limit: self.0.resources.memory_limit.stats(),
             purges: self.0.monitor_state.purges.stats(),
             memory_bytes: self.0.resources.machine.memory_bytes(),
@@ -369,8 +369,8 @@ mod tests {
     }
 
     impl Allocator for Fake {
-        fn readings(&self) -> Result<Readings, HeapError> {
-            Ok(Readings::default())
+        fn stats(&self) -> Result<HeapStats, HeapError> {
+            Ok(HeapStats::default())
         }
 
         fn change(&self, change: &Change) -> Result<(), HeapError> {

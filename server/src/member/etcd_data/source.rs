@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_disk::{Disk, OpenMode};
 use kvorum_etcd_data::{EtcdChanges, EtcdData};
 use kvorum_machine::{
@@ -49,7 +49,7 @@ impl InitialState for Source {
             .collect()
     }
 
-    fn auth(&self) -> Arc<Rules> {
+    fn auth(&self) -> Arc<AuthState> {
         self.0.auth().clone()
     }
 

@@ -55,7 +55,7 @@ impl Leader<'_> {
         for action in actions {
             match *action {
                 // The copy of a cluster with users has no guard.
-                Action::OpenEtcd if target.reader().auth().rules().users().next().is_some() => {}
+                Action::OpenEtcd if target.reader().auth().state().users().next().is_some() => {}
                 Action::OpenEtcd => Guard::remove(etcd).await?,
                 Action::ConfirmLeadership => {
                     target.flush().await?;

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_auth::{Rules, User};
+use kvorum_auth::{AuthState, User};
 use kvorum_disk::RealDisk;
 use kvorum_etcd_data::EtcdData;
-use kvorum_machine::level;
+use kvorum_machine::cluster_version;
 use kvorum_proto::entry::auth_change::Change;
 use kvorum_proto::entry::{
     AuthAddUser, AuthChange, AuthDisable, AuthEnable, AuthPermission, AuthUserRole, CommandKind,
@@ -45,13 +45,13 @@ pub(super) async fn copy(
         rules
     };
     let auth = target.reader().auth();
-    let changes = differences(&auth.rules(), &expected);
+    let changes = differences(&auth.state(), &expected);
     if changes.is_empty() {
         return Ok(accounts);
     }
     request.report("users or roles have changed since the first backup: copying them");
-    let level = level::of_command(CommandKind::Auth);
-    if target.reader().level() < level {
+    let level = cluster_version::of_command(CommandKind::Auth);
+    if target.reader().cluster_version() < level {
         let raise = RaiseLevel { level, ..RaiseLevel::default() }.encode_to_vec().into();
         let raised = target.member.propose(CommandKind::RaiseLevel, raise).await;
         raised.map_err(|error| MigrateError::UsersNotCopied(error.to_string()))?;
@@ -59,13 +59,13 @@ pub(super) async fn copy(
     let encode = |change| command(CommandKind::Auth, &AuthChange { change: Some(change) });
     // One entry, so that no request finds authentication disabled in between.
     target.execute(changes.into_iter().map(encode).collect()).await?;
-    match differences(&auth.rules(), &expected).is_empty() {
+    match differences(&auth.state(), &expected).is_empty() {
         true => Ok(accounts),
         false => Err(MigrateError::UsersNotCopied("this cluster refuses some of them".to_owned())),
     }
 }
 
-async fn read_backup(etcd: &Remote, path: &Path) -> Result<Arc<Rules>> {
+async fn read_backup(etcd: &Remote, path: &Path) -> Result<Arc<AuthState>> {
     let reading = async {
         receive(etcd, path).await?;
         let path = path.to_owned();
@@ -82,8 +82,8 @@ async fn read_backup(etcd: &Remote, path: &Path) -> Result<Arc<Rules>> {
 }
 
 /// The changes that turn the rules `ours` into `expected`. A user or role that differs is deleted and added again.
-fn differences(ours: &Rules, expected: &Rules) -> Vec<Change> {
-    let sorted = |rules: &Rules, role: &str| {
+fn differences(ours: &AuthState, expected: &AuthState) -> Vec<Change> {
+    let sorted = |rules: &AuthState, role: &str| {
         let grants = rules.role(role)?.iter();
         Some(
             grants

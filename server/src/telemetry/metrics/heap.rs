@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_heap::{Policy, Readings};
+use kvorum_heap::{HeapStats, Policy};
 use kvorum_metrics::Kind;
 
 use super::sampled::Sampled;
@@ -11,14 +11,14 @@ use crate::limits::memory::{Memory, PurgeStats, State};
 /// Samples all of them. If the allocator does not respond, they keep their values.
 pub(super) fn sample(page: &mut Sampled, memory: &Memory) {
     let Ok(state) = memory.state() else { return };
-    bytes(page, &state.readings);
+    bytes(page, &state.heap);
     policy(page, &state);
     limits(page, &state);
     purges(page, &state.purges);
-    allocator(page, &state.readings);
+    allocator(page, &state.heap);
 }
 
-fn bytes(page: &mut Sampled, stats: &Readings) {
+fn bytes(page: &mut Sampled, stats: &HeapStats) {
     page.gauge("kvorum_heap_allocated_bytes", "Bytes allocated by the program and not freed")
         .set(stats.allocated_bytes);
     page.gauge("kvorum_heap_active_bytes", "Bytes of pages that hold allocations")
@@ -51,8 +51,8 @@ fn policy(page: &mut Sampled, state: &State) {
         "kvorum_heap_dirty_decay_seconds",
         "Time in seconds for which the allocator keeps freed pages",
     )
-    .set(seconds(state.readings.dirty_decay_ms));
-    page.float(Kind::Gauge, "kvorum_heap_muzzy_decay_seconds", "Time in seconds from the end of the dirty decay until freed pages are returned to the system").set(seconds(state.readings.muzzy_decay_ms));
+    .set(seconds(state.heap.dirty_decay_ms));
+    page.float(Kind::Gauge, "kvorum_heap_muzzy_decay_seconds", "Time in seconds from the end of the dirty decay until freed pages are returned to the system").set(seconds(state.heap.muzzy_decay_ms));
     page.float(
         Kind::Gauge,
         "kvorum_heap_quiet_purge_seconds",
@@ -105,7 +105,7 @@ fn purges(page: &mut Sampled, purges: &PurgeStats) {
         .raise_to(purges.given_back_bytes);
 }
 
-fn allocator(page: &mut Sampled, stats: &Readings) {
+fn allocator(page: &mut Sampled, stats: &HeapStats) {
     page.gauge(
         "kvorum_heap_background_threads",
         "Background threads of the allocator, which return freed pages to the system",

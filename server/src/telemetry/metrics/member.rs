@@ -121,12 +121,12 @@ pub(super) fn store(page: &mut Sampled, member: &CoreMember) {
     page.gauge("kvorum_store_disk_bytes", "Size of the store's current segment files in bytes")
         .set(sizes.disk_bytes);
     page.gauge("etcd_debugging_auth_revision", "The revision of users, roles and permissions")
-        .set(member.reader().auth().rules().revision());
+        .set(member.reader().auth().state().revision());
 }
 
 /// The watchers of this member's clients.
 pub(super) fn watches(page: &mut Sampled, hub: &Hub) {
-    let stats = hub.figures();
+    let stats = hub.stats();
     page.gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams").set(stats.streams);
     page.gauge("etcd_debugging_mvcc_watcher_total", "Watchers").set(stats.watchers);
     page.gauge(

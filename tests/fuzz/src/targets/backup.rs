@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_disk::{Disk, FaultyDisk};
-use kvorum_machine::{BackupCheck, BackupFile, Founding, LogExtent, MemberSeed, RESTORED_AT};
+use kvorum_machine::{BackupCheck, BackupFile, Bootstrap, LogExtent, MemberSeed, RESTORED_AT};
 use kvorum_types::MemberId;
 
 use crate::input::{Input, Writer, raw_and_sealed};
@@ -45,9 +45,10 @@ pub fn backup(bytes: &[u8]) {
         peer_urls: vec!["http://m1:2380".to_owned()],
         is_learner: false,
     }];
-    let founding = Founding { membership: membership(), members, bump_revision, mark_compacted };
-    let founded = verified.found(Arc::new(disk.clone()), &member_dir(), founding);
-    if founded.is_err() {
+    let new_cluster =
+        Bootstrap { membership: membership(), members, bump_revision, mark_compacted };
+    let bootstrapped = verified.bootstrap(Arc::new(disk.clone()), &member_dir(), new_cluster);
+    if bootstrapped.is_err() {
         return;
     }
     let log = LogExtent { purged: Some(RESTORED_AT.index) };

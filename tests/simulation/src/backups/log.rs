@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_disk::FaultyDisk;
 use kvorum_machine::{
-    BATCH_FORMAT_VERSION, COMMAND_FORMAT_VERSION, Checkpoints, Founding, InitialState, LogExtent,
+    BATCH_FORMAT_VERSION, Bootstrap, COMMAND_FORMAT_VERSION, Checkpoints, InitialState, LogExtent,
     Machine, MemberSeed, Opened, Payload, Pin,
 };
 use kvorum_mvcc::{Config, Maintainer, RangeOptions, Read, StoreReader};
@@ -53,13 +53,13 @@ impl Log {
     pub(super) fn open(restored: Option<(&dyn InitialState, u64)>) -> Log {
         let disk = Arc::new(FaultyDisk::new());
         if let Some((state, bump_revision)) = restored {
-            let bootstrap = Founding {
+            let bootstrap = Bootstrap {
                 membership: Bytes::new(),
                 members: members(),
                 bump_revision,
                 mark_compacted: bump_revision > 0,
             };
-            kvorum_machine::found(state, disk.clone(), Path::new(DIR), bootstrap)
+            kvorum_machine::bootstrap(state, disk.clone(), Path::new(DIR), bootstrap)
                 .expect("a verified state can be restored");
         }
         // Small segments, so that a compaction frees something.

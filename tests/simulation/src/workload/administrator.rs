@@ -71,7 +71,7 @@ pub fn check(world: &impl ClientWorld) -> Option<String> {
     let connections = world.machines().into_iter().filter_map(|id| world.connection(id));
     let mut held: Vec<_> = connections
         .map(|connection| {
-            let rules = connection.reader.auth().rules();
+            let rules = connection.reader.auth().state();
             let permissions = rules.role(USER).map(<[_]>::to_vec);
             (connection.reader.quotas(), rules.is_enabled(), rules.revision(), permissions)
         })
@@ -140,7 +140,7 @@ impl<E: Environment> Served for WithUsers<E> {
         let needs_root =
             matches!(kind, CommandKind::Compaction | CommandKind::Quota | CommandKind::Auth);
         let name = Arc::from(if needs_root { ROOT } else { USER });
-        let auth_revision = self.0.reader().auth().rules().revision();
+        let auth_revision = self.0.reader().auth().state().revision();
         self.0.propose_for(Sender::User { name, auth_revision }, kind, request).boxed()
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_disk::RealDisk;
-use kvorum_machine::{BackupCheck, BackupFile, Checkpoints, Founding, MemberSeed};
+use kvorum_machine::{BackupCheck, BackupFile, Bootstrap, Checkpoints, MemberSeed};
 use kvorum_proto::api::etcdserverpb as pb;
 use kvorum_server::config::CorruptionChecks;
 use kvorum_server::{Builder, CorruptionStats};
@@ -74,14 +74,14 @@ fn corrupt(cluster: &Cluster, member: usize, backup: &Path) {
             is_learner: false,
         }
     });
-    let founding = Founding {
+    let new_cluster = Bootstrap {
         membership: restored.membership.unwrap().1,
         members: seeds.collect(),
         bump_revision: 0,
         mark_compacted: false,
     };
     let other = BackupFile::verify(&*disk, backup, BackupCheck::Digest).unwrap();
-    other.found(disk, &member_dir, founding).unwrap();
+    other.bootstrap(disk, &member_dir, new_cluster).unwrap();
 }
 
 async fn alarms(endpoint: &Endpoint) -> Result<Vec<pb::AlarmMember>, tonic::Status> {

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use kvorum_client::{Client, Config, TlsConfig};
 use kvorum_testkit::{Port, Process, eventually};
-use kvorum_tls::{Authority, Purpose};
+use kvorum_tls::{Ca, Purpose};
 use tempfile::TempDir;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -66,14 +66,14 @@ impl Node {
 
     /// Makes an authority, and a certificate for each pair of a certificate's path and a key's path.
     pub fn certify(&self, authority_paths: &[&str], pairs: &[[&str; 2]]) {
-        let authority = Authority::new("test", DAY).expect("an authority");
+        let ca = Ca::new("test", DAY).expect("an authority");
         for path in authority_paths {
-            self.write(path, &authority.certificate());
+            self.write(path, &ca.certificate());
         }
         let validity = (SystemTime::now() - DAY, SystemTime::now() + DAY);
         for [certificate, key] in pairs {
             let hosts = vec!["127.0.0.1".to_owned()];
-            let issued = authority.issue("member", hosts, Purpose::Both, validity);
+            let issued = ca.issue("member", hosts, Purpose::Both, validity);
             let issued = issued.expect("a certificate");
             self.write(certificate, &issued.certificate);
             self.write(key, &issued.key);
@@ -93,9 +93,9 @@ impl Node {
         config.dial_timeout = Duration::from_secs(1);
         let client = match tls {
             None => Client::new(config),
-            Some([authority, certificate, key]) => {
+            Some([ca, certificate, key]) => {
                 let tls = TlsConfig {
-                    ca_file: Some(self.path(authority)),
+                    ca_file: Some(self.path(ca)),
                     certificate: Some((self.path(certificate), self.path(key))),
                     ..TlsConfig::default()
                 };

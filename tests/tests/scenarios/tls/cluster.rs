@@ -183,12 +183,12 @@ async fn certificates_and_authority_are_replaced_under_load() {
     let load = Load::start(connect);
     load.progress().await;
 
-    let both = [files.authority(), next.authority()].concat();
+    let both = [files.ca(), next.ca()].concat();
     let steps: [(&str, &dyn Fn()); 4] = [
         ("new certificates", &|| own(&files)),
         ("both authorities", &|| fs::write(files.path("ca.pem"), &both).unwrap()),
         ("certificates of the new authority", &|| own(&next)),
-        ("the new authority alone", &|| fs::write(files.path("ca.pem"), next.authority()).unwrap()),
+        ("the new authority alone", &|| fs::write(files.path("ca.pem"), next.ca()).unwrap()),
     ];
     for (number, (what, change)) in steps.into_iter().enumerate() {
         let before: Vec<usize> = members.iter().map(replaced).collect();

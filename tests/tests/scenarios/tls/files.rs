@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use kvorum_client::TlsConfig;
-use kvorum_tls::{Authority, KeyPair, Purpose, Settings, Tls};
+use kvorum_tls::{Ca, KeyPair, Purpose, Settings, Tls};
 use tempfile::TempDir;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -13,16 +13,15 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// An authority, and a directory for the files of a test.
 pub struct Files {
     dir: TempDir,
-    authority: Authority,
+    ca: Ca,
 }
 
 impl Files {
     /// Makes an authority. Its certificate is in `ca.pem`.
     pub fn new() -> Files {
-        let authority = Authority::new("test", HOUR * 24 * 365).expect("an authority is made");
-        let files = Files { dir: TempDir::new().expect("a directory is made"), authority };
-        fs::write(files.path("ca.pem"), files.authority.certificate())
-            .expect("the file is written");
+        let ca = Ca::new("test", HOUR * 24 * 365).expect("an authority is made");
+        let files = Files { dir: TempDir::new().expect("a directory is made"), ca };
+        fs::write(files.path("ca.pem"), files.ca.certificate()).expect("the file is written");
         files
     }
 
@@ -31,8 +30,8 @@ impl Files {
     }
 
     /// The authority's certificate.
-    pub fn authority(&self) -> String {
-        self.authority.certificate()
+    pub fn ca(&self) -> String {
+        self.ca.certificate()
     }
 
     /// Makes a certificate for the loopback interface that is valid for a day. An existing one is replaced.
@@ -48,7 +47,7 @@ impl Files {
             if hours < 0 { now - distance } else { now + distance }
         };
         let hosts = vec![host.to_owned()];
-        let issued = self.authority.issue(name, hosts, purpose, (at(from), at(to)));
+        let issued = self.ca.issue(name, hosts, purpose, (at(from), at(to)));
         let issued = issued.expect("a certificate is made");
         let pair =
             KeyPair::new(self.path(&format!("{name}.pem")), self.path(&format!("{name}.key")));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_consensus::ProposeError;
-use kvorum_machine::level::LEVEL;
+use kvorum_machine::cluster_version::CLUSTER_VERSION_MAX;
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_server::Server;
 use kvorum_server::config::ServerUrl;
@@ -41,7 +41,8 @@ async fn embed(cluster: &Cluster, member: usize) -> Server {
 
 /// Requests the newest level until the members have announced the levels that they support.
 async fn raise(server: &Server) -> Result<(), ProposeError> {
-    let request = RaiseLevel { level: LEVEL, ..RaiseLevel::default() }.encode_to_vec();
+    let request =
+        RaiseLevel { level: CLUSTER_VERSION_MAX, ..RaiseLevel::default() }.encode_to_vec();
     loop {
         #[expect(
             deprecated,
@@ -59,7 +60,7 @@ async fn raise(server: &Server) -> Result<(), ProposeError> {
 #[ignore = "needs the released version: make upgrade"]
 async fn the_level_waits_for_the_last_member_and_then_shuts_the_old_version_out() {
     let versions = Versions::new();
-    if versions.old_supports(LEVEL) {
+    if versions.old_supports(CLUSTER_VERSION_MAX) {
         return eprintln!("skipped: the release supports the newest level");
     }
     let mut cluster = start(&versions).await;
@@ -98,14 +99,14 @@ async fn the_level_waits_for_the_last_member_and_then_shuts_the_old_version_out(
 #[ignore = "needs the released version: make upgrade"]
 async fn a_level_that_the_release_supports_is_raised_while_its_members_run() {
     let versions = Versions::new();
-    if !versions.old_supports(LEVEL) {
+    if !versions.old_supports(CLUSTER_VERSION_MAX) {
         return eprintln!("skipped: the release lacks the newest level");
     }
     let mut cluster = start(&versions).await;
     cluster.stop(2).await;
     let server = embed(&cluster, 2).await;
     raise(&server).await.expect("all members support the level");
-    assert_eq!(server.cluster_version(), LEVEL);
+    assert_eq!(server.cluster_version(), CLUSTER_VERSION_MAX);
     server.stop().await.expect("the member ends well");
     cluster.restart(2).await;
     cluster.endpoint(2).put("after", "1").await.expect("the release serves at that level");

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 
-use kvorum_machine::level::first_version;
+use kvorum_machine::cluster_version::first_version;
 use kvorum_testkit::Cluster;
 
 /// A version of the server.

@@ -19,8 +19,8 @@ use tokio::task::LocalSet;
 
 use super::keys::{KeySpace, Values};
 use super::load::Load;
-use super::pace::Pace;
 use super::recorder::Recorder;
+use super::throttle::Throttle;
 use super::work::Work;
 use super::{connect, report, run_phase};
 use crate::failure::{BAD_FEATURE, ERROR, Failure, INVALID_INPUT, Result};
@@ -138,8 +138,8 @@ impl Check {
     }
 
     async fn perf(self) -> Result {
-        let pace = || Pace::lasting(PERF_TIME, Some(self.size.puts));
-        let (recorder, elapsed) = self.put(pace, 256, 1024).await?;
+        let throttle = || Throttle::lasting(PERF_TIME, Some(self.size.puts));
+        let (recorder, elapsed) = self.put(throttle, 256, 1024).await?;
         self.clean_up().await?;
         let slowest = recorder.latency().max.as_secs_f64();
         let rate = recorder.succeeded() as f64 / elapsed.as_secs_f64();
@@ -156,7 +156,7 @@ impl Check {
             "Start data scale check for work load [{puts} key-value pairs, 1024 bytes per key-value, {clients} \
              concurrent clients]."
         )?;
-        let (recorder, _) = self.put(|| Pace::counting(puts), 512, 512).await?;
+        let (recorder, _) = self.put(|| Throttle::counting(puts), 512, 512).await?;
         let after = self.memory("after").await?;
         self.clean_up().await?;
         let errors = errors_of(&recorder);
@@ -167,10 +167,10 @@ impl Check {
         end(&format!("PASS: Approximate system memory used : {used:.2} MB.\n"), true)
     }
 
-    /// Writes new keys until the end of the pace. A key has `key_bytes` after its prefix.
+    /// Writes new keys until the end of the throttle. A key has `key_bytes` after its prefix.
     async fn put(
         &self,
-        pace: impl FnOnce() -> Pace,
+        throttle: impl FnOnce() -> Throttle,
         key_bytes: usize,
         value_bytes: usize,
     ) -> Result<(Recorder, Duration)> {
@@ -178,15 +178,15 @@ impl Check {
         let keys = KeySpace::new(&self.prefix, key_bytes, u64::MAX, false);
         let keys = keys.map_err(Failure::error)?;
         let seed = rand::random();
-        let lanes = connect(self.size.clients, &self.session).await?;
+        let channels = connect(self.size.clients, &self.session).await?;
         let load = Load {
             work: Work::put(keys, Values::new(value_bytes, seed), seed),
             clients: self.size.clients,
             timeout: self.session.client.config().request_timeout,
-            lanes: &lanes,
+            channels: &channels,
         };
         let started = Instant::now();
-        let recorder = run_phase(load, pace(), "check", report::Format::Text).await;
+        let recorder = run_phase(load, throttle(), "check", report::Format::Text).await;
         Ok((recorder, started.elapsed()))
     }
 

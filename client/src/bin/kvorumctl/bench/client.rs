@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 
-use super::pace::Pace;
 use super::recorder::Recorder;
-use super::transport::{Lane, Sender};
+use super::throttle::Throttle;
+use super::transport::{Channel, Sender};
 use super::work::Work;
 
 /// Pause of a client that could not reconnect.
@@ -16,18 +16,18 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 
 /// A client that sends a request, waits for the answer, and repeats.
 pub struct Client {
-    pub lane: Rc<Lane>,
+    pub channel: Rc<Channel>,
     pub work: Rc<RefCell<Work>>,
-    pub pace: Rc<Pace>,
+    pub throttle: Rc<Throttle>,
     pub recorder: Rc<RefCell<Recorder>>,
     pub timeout: Duration,
 }
 
 impl Client {
-    /// Runs until the end of the pace.
+    /// Runs until the end of the throttle.
     pub async fn run(self) {
         let mut sender: Option<Sender> = None;
-        while let Some(begun) = self.pace.next().await {
+        while let Some(begun) = self.throttle.next().await {
             let Some(connected) = self.connected(sender.take()).await else { continue };
             sender = self.operate(connected, begun).await;
         }
@@ -38,7 +38,7 @@ impl Client {
         if sender.is_some() {
             return sender;
         }
-        match self.lane.sender().await {
+        match self.channel.sender().await {
             Ok(sender) => Some(sender),
             Err(error) => {
                 self.recorder.borrow_mut().failure(error);
@@ -52,7 +52,7 @@ impl Client {
     async fn operate(&self, mut sender: Sender, begun: Instant) -> Option<Sender> {
         let call = self.work.borrow_mut().next();
         let (name, put) = (call.method.name(), call.put);
-        let answer = timeout(self.timeout, self.lane.call(&mut sender, call)).await;
+        let answer = timeout(self.timeout, self.channel.call(&mut sender, call)).await;
         let now = Instant::now();
         match answer {
             Ok(Ok(bytes)) => {
@@ -63,7 +63,7 @@ impl Client {
                 Some(sender)
             }
             Ok(Err(error)) => {
-                let text = self.lane.failed(&sender, &error).await;
+                let text = self.channel.failed(&sender, &error).await;
                 self.recorder.borrow_mut().failure(text);
                 (!error.is_broken()).then_some(sender)
             }

@@ -32,7 +32,7 @@ impl Renewer {
     }
 
     pub async fn run(mut self) {
-        while let Some(begun) = self.client.pace.next().await {
+        while let Some(begun) = self.client.throttle.next().await {
             let Some(stream) = self.opened().await else { continue };
             self.stream = self.renew(stream, begun).await;
         }
@@ -44,7 +44,7 @@ impl Renewer {
             return self.stream.take();
         }
         let mut sender = self.client.connected(None).await?;
-        match self.client.lane.open(&mut sender, Method::KeepAlive).await {
+        match self.client.channel.open(&mut sender, Method::KeepAlive).await {
             Ok((requests, answer)) => {
                 Some(Stream { sender, requests, answers: Messages::of(answer) })
             }
@@ -83,7 +83,7 @@ impl Renewer {
     }
 
     async fn failed(&self, sender: &Sender, error: CallError) {
-        let text = self.client.lane.failed(sender, &error).await;
+        let text = self.client.channel.failed(sender, &error).await;
         self.client.recorder.borrow_mut().failure(text);
     }
 }

@@ -111,8 +111,8 @@ impl Values {
     }
 
     pub fn next(&mut self) -> Bytes {
-        let room = (self.pool.len() - self.value_bytes) as u64;
-        let start = self.random.below(room + 1) as usize;
+        let space = (self.pool.len() - self.value_bytes) as u64;
+        let start = self.random.below(space + 1) as usize;
         self.pool.slice(start..start + self.value_bytes)
     }
 }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_need_room_for_their_numbers() {
+    fn keys_need_space_for_their_numbers() {
         assert!(KeySpace::new("k/", 3, 10, false).is_ok());
         assert!(KeySpace::new("k/", 3, 11, false).is_err());
         assert!(KeySpace::new("k/", 2, 1, false).is_err());

@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 
 use super::client::Client;
 use super::keep_alive::Renewer;
-use super::pace::Pace;
 use super::recorder::Recorder;
-use super::transport::Lane;
+use super::throttle::Throttle;
+use super::transport::Channel;
 use super::work::Work;
 
 /// Clients that share work and connections.
@@ -19,20 +19,20 @@ pub struct Load<'a> {
     pub clients: usize,
     /// Timeout of one operation.
     pub timeout: Duration,
-    pub lanes: &'a [Rc<Lane>],
+    pub channels: &'a [Rc<Channel>],
 }
 
 impl Load<'_> {
-    /// Runs until the end of the pace, and waits for operations that have begun.
-    pub async fn run(self, pace: Rc<Pace>, recorder: Rc<RefCell<Recorder>>) {
+    /// Runs until the end of the throttle, and waits for operations that have begun.
+    pub async fn run(self, throttle: Rc<Throttle>, recorder: Rc<RefCell<Recorder>>) {
         let is_streamed = self.work.is_streamed();
         let work = Rc::new(RefCell::new(self.work));
         let mut clients = JoinSet::new();
         for number in 0..self.clients {
             let client = Client {
-                lane: self.lanes[number % self.lanes.len()].clone(),
+                channel: self.channels[number % self.channels.len()].clone(),
                 work: work.clone(),
-                pace: pace.clone(),
+                throttle: throttle.clone(),
                 recorder: recorder.clone(),
                 timeout: self.timeout,
             };

@@ -15,7 +15,7 @@
 //! | `work` | choice of requests |
 //! | `transport` | gRPC calls over h2 |
 //! | `messages` | messages received on a stream |
-//! | `pace` | rate and end of a run |
+//! | `throttle` | rate and end of a run |
 //! | `client` | clients with one request in flight each |
 //! | `keep_alive` | clients that renew leases, each on its own stream |
 //! | `load` | the clients of a run together |
@@ -35,11 +35,11 @@ mod kubernetes;
 mod ledger;
 mod load;
 mod messages;
-mod pace;
 mod plan;
 mod process;
 mod recorder;
 mod report;
+mod throttle;
 mod transport;
 mod watch;
 mod work;
@@ -53,12 +53,12 @@ use tokio::task::LocalSet;
 use crate::failure::{Failure, Result};
 use crate::session::Session;
 use load::Load;
-use pace::Pace;
 use plan::{Kind, Plan};
 use process::Meter;
 use recorder::Recorder;
 use report::Report;
-use transport::Lane;
+use throttle::Throttle;
+use transport::Channel;
 use work::Work;
 
 /// The command `bench` and its subcommands.
@@ -93,22 +93,22 @@ async fn measure(
     mut meter: Meter,
     format: report::Format,
 ) -> Result<Report> {
-    let lanes = connect(plan.connections, session).await?;
+    let channels = connect(plan.connections, session).await?;
     let timeout = session.client.config().request_timeout;
     if plan.fill {
-        prepare(plan.filling(), "fill", plan, timeout, &lanes, format).await?;
+        prepare(plan.filling(), "fill", plan, timeout, &channels, format).await?;
     }
     if plan.kind == Kind::KeepAlive {
-        prepare(plan.granting(), "grant", plan, timeout, &lanes, format).await?;
-        prepare(plan.attaching(), "put", plan, timeout, &lanes, format).await?;
+        prepare(plan.granting(), "grant", plan, timeout, &channels, format).await?;
+        prepare(plan.attaching(), "put", plan, timeout, &channels, format).await?;
     }
-    let load = || Load { work: plan.work(), clients: plan.clients, timeout, lanes: &lanes };
+    let load = || Load { work: plan.work(), clients: plan.clients, timeout, channels: &channels };
     if !plan.warm_up.is_zero() {
-        run_phase(load(), Pace::lasting(plan.warm_up, plan.rate), "warm up", format).await;
+        run_phase(load(), Throttle::lasting(plan.warm_up, plan.rate), "warm up", format).await;
     }
     meter.start().map_err(Failure::error)?;
     let started = Instant::now();
-    let recorder = run_phase(load(), Pace::of(plan), plan.kind.name(), format).await;
+    let recorder = run_phase(load(), Throttle::of(plan), plan.kind.name(), format).await;
     let elapsed = started.elapsed();
     let usage = meter.stop();
     Ok(Report {
@@ -126,47 +126,47 @@ async fn prepare(
     name: &'static str,
     plan: &Plan,
     timeout: Duration,
-    lanes: &[Rc<Lane>],
+    channels: &[Rc<Channel>],
     format: report::Format,
 ) -> Result {
-    let load = Load { work, clients: plan.clients, timeout, lanes };
-    let recorder = run_phase(load, Pace::counting(operations), name, format).await;
+    let load = Load { work, clients: plan.clients, timeout, channels };
+    let recorder = run_phase(load, Throttle::counting(operations), name, format).await;
     match recorder.any_error() {
         Some(error) => Err(Failure::error(format!("{name} before the run failed: {error}"))),
         None => Ok(()),
     }
 }
 
-async fn connect(connections: usize, session: &Session) -> Result<Vec<Rc<Lane>>> {
-    let mut lanes = Vec::new();
+async fn connect(connections: usize, session: &Session) -> Result<Vec<Rc<Channel>>> {
+    let mut channels = Vec::new();
     for index in 0..connections {
-        let lane =
-            Lane::new(&session.client, &session.endpoints, index).map_err(Failure::connection)?;
-        lane.sender().await.map_err(Failure::connection)?;
-        lanes.push(Rc::new(lane));
+        let channel = Channel::new(&session.client, &session.endpoints, index)
+            .map_err(Failure::connection)?;
+        channel.sender().await.map_err(Failure::connection)?;
+        channels.push(Rc::new(channel));
     }
-    Ok(lanes)
+    Ok(channels)
 }
 
 /// Runs one phase to its end, with a progress bar on a terminal.
 async fn run_phase(
     load: Load<'_>,
-    pace: Pace,
+    throttle: Throttle,
     name: &'static str,
     format: report::Format,
 ) -> Recorder {
     let recorder = Rc::new(std::cell::RefCell::new(Recorder::new()));
-    let pace = Rc::new(pace);
-    let bar = report::progress(name, &pace, format);
-    let shown = (bar.clone(), recorder.clone(), pace.clone());
+    let throttle = Rc::new(throttle);
+    let bar = report::progress(name, &throttle, format);
+    let shown = (bar.clone(), recorder.clone(), throttle.clone());
     let ticker = tokio::task::spawn_local(async move {
-        let (bar, recorder, pace) = shown;
+        let (bar, recorder, throttle) = shown;
         loop {
             tokio::time::sleep(Duration::from_millis(200)).await;
-            report::update(&bar, &recorder.borrow(), &pace);
+            report::update(&bar, &recorder.borrow(), &throttle);
         }
     });
-    load.run(pace, recorder.clone()).await;
+    load.run(throttle, recorder.clone()).await;
     ticker.abort();
     let _ = ticker.await;
     bar.finish_and_clear();

@@ -98,7 +98,7 @@ impl Recorder {
 
     /// The latencies of all operations.
     pub fn latency(&self) -> Latency {
-        figures(&self.all_latencies())
+        stats(&self.all_latencies())
     }
 
     /// The standard deviation of all latencies.
@@ -116,7 +116,7 @@ impl Recorder {
 
     /// The latencies of each method.
     pub fn latency_by_method(&self) -> impl Iterator<Item = (&'static str, Latency)> {
-        self.latencies.iter().map(|(name, latencies)| (*name, figures(latencies)))
+        self.latencies.iter().map(|(name, latencies)| (*name, stats(latencies)))
     }
 }
 
@@ -125,7 +125,7 @@ fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, max, SIGNIFICANT_DIGITS).expect("the bounds are sound")
 }
 
-fn figures(latencies: &Histogram<u64>) -> Latency {
+fn stats(latencies: &Histogram<u64>) -> Latency {
     let at = |quantile| Duration::from_nanos(latencies.value_at_quantile(quantile));
     Latency {
         mean: Duration::from_nanos(latencies.mean() as u64),

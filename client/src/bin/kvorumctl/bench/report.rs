@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::pace::Pace;
 use super::plan::{Kind, Plan};
 use super::process::Usage;
 use super::recorder::{Latency, Recorder};
+use super::throttle::Throttle;
 use crate::failure::{BAD_FEATURE, Failure, Result};
 use crate::go::json::{Object, string};
 use crate::go::{duration, size};
@@ -236,23 +236,23 @@ pub(super) fn rounded(duration: Duration, unit: Duration) -> Duration {
 }
 
 /// Creates a progress bar. It is hidden if standard error is not a terminal or the output is JSON.
-pub fn progress(name: &'static str, pace: &Pace, format: Format) -> ProgressBar {
+pub fn progress(name: &'static str, throttle: &Throttle, format: Format) -> ProgressBar {
     if format == Format::Json || !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
     let style = ProgressStyle::with_template("{prefix:>8} [{bar:40}] {percent:>3}%  {msg}")
         .expect("the template is sound")
         .progress_chars("=> ");
-    ProgressBar::new(pace.progress(0).1).with_style(style).with_prefix(name)
+    ProgressBar::new(throttle.progress(0).1).with_style(style).with_prefix(name)
 }
 
 /// Updates the progress bar.
-pub fn update(bar: &ProgressBar, recorder: &Recorder, pace: &Pace) {
+pub fn update(bar: &ProgressBar, recorder: &Recorder, throttle: &Throttle) {
     if bar.is_hidden() {
         return;
     }
     let (succeeded, failed) = (recorder.succeeded(), recorder.failed());
-    bar.set_position(pace.progress(succeeded + failed).0);
+    bar.set_position(throttle.progress(succeeded + failed).0);
     let rate = succeeded as f64 / bar.elapsed().as_secs_f64().max(0.001);
     let p99 = millis(recorder.latency().p99);
     bar.set_message(format!("{rate:.0}/s  p99 {p99}  errors {failed}"));

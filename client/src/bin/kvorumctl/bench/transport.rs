@@ -24,7 +24,7 @@ const HEAD_BYTES: usize = 5;
 
 /// One connection. If it breaks, the next one goes to the next endpoint, so that a lost member does not stop its
 /// clients.
-pub struct Lane {
+pub struct Channel {
     client: Client,
     targets: Vec<Target>,
     token: Option<HeaderValue>,
@@ -59,16 +59,16 @@ const METHODS: [Method; 7] = [
     Method::KeepAlive,
 ];
 
-/// A client's handle to a lane's connection.
+/// A client's handle to a channel's connection.
 pub struct Sender {
     sender: SendRequest<Bytes>,
     generation: u64,
     target: usize,
 }
 
-impl Lane {
-    /// Creates a lane that starts with the endpoint at index `first`, modulo their number.
-    pub fn new(client: &Client, endpoints: &[String], first: usize) -> Result<Lane, String> {
+impl Channel {
+    /// Creates a channel that starts with the endpoint at index `first`, modulo their number.
+    pub fn new(client: &Client, endpoints: &[String], first: usize) -> Result<Channel, String> {
         let targets = endpoints
             .iter()
             .map(|endpoint| Target::parse(endpoint))
@@ -78,7 +78,7 @@ impl Lane {
             .map(|token| HeaderValue::try_from(token).map_err(|error| error.to_string()));
         let next = first % targets.len().max(1);
         let state = State { sender: None, generation: 0, next };
-        Ok(Lane {
+        Ok(Channel {
             client: client.clone(),
             targets,
             token: token.transpose()?,
@@ -86,7 +86,7 @@ impl Lane {
         })
     }
 
-    /// Returns the lane's connection, and opens it if there is none.
+    /// Returns the channel's connection, and opens it if there is none.
     pub async fn sender(&self) -> Result<Sender, String> {
         let mut state = self.state.lock().await;
         if let Some((sender, target)) = &state.sender {

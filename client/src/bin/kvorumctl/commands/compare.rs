@@ -44,13 +44,13 @@ fn rows(answer: &CompareResponse) -> Vec<Row> {
             (false, true) => "not compared",
             (false, false) => "same",
         };
-        let figures = [
+        let stats = [
             ("state", Value::Text(state.to_owned())),
             ("hash", Value::Number(member.hash.into())),
             ("compact_revision", Value::Number(member.compact_revision.into())),
         ];
-        let figures = figures.map(|(name, value)| (name.to_owned(), value));
-        (format!("{:x}", member.member_id), Value::Rows(figures.into()))
+        let stats = stats.map(|(name, value)| (name.to_owned(), value));
+        (format!("{:x}", member.member_id), Value::Rows(stats.into()))
     });
     std::iter::once(revision).chain(members).collect()
 }

@@ -77,7 +77,7 @@ impl StoreStep {
             self.observers.report(Observation::StoreWritten { took });
         }
         self.budget.measure(|| self.free_space());
-        self.note_space(maintained.lacks_room);
+        self.note_space(maintained.lacks_space);
         self.next_step(maintained)
     }
 
@@ -107,7 +107,7 @@ impl StoreStep {
     }
 
     fn next_step(&self, maintained: Maintained) -> Step {
-        if maintained.lacks_room {
+        if maintained.lacks_space {
             return Step::Wait(Some(FULL_INTERVAL));
         }
         if !maintained.idle {
@@ -129,7 +129,7 @@ impl StoreStep {
         let is_closed = self.schedule.is_closed();
         if self.stop.fatal().is_none() && !self.schedule.is_aborted() {
             match self.maintainer.flush() {
-                Ok(flushed) if flushed.lacks_room => {}
+                Ok(flushed) if flushed.lacks_space => {}
                 Ok(_) if is_closed => return Step::Stopped,
                 Ok(_) => return Step::Wait(Some(STOP_INTERVAL)),
                 Err(error) => self.stop.fail(FatalError::Store(Arc::new(error))),

@@ -72,12 +72,12 @@ pub fn bootstrap_member(
         kvorum_wal::open(disk.clone(), wal_dir, cluster, member, wal)?;
     log.purge(RESTORED_AT);
     while !writer.step()?.idle {}
-    let bootstrap = kvorum_machine::Founding {
+    let bootstrap = kvorum_machine::Bootstrap {
         membership: membership::encode(&membership),
         members: membership::seeds(&membership),
         bump_revision,
         mark_compacted,
     };
-    kvorum_machine::found(initial, disk, data_dir, bootstrap)?;
+    kvorum_machine::bootstrap(initial, disk, data_dir, bootstrap)?;
     Ok(())
 }

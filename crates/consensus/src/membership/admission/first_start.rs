@@ -26,7 +26,7 @@ use crate::peers::messages::{Membership, codec, membership};
 
 /// The first cluster version whose members record starts.
 const RECORDING_VERSION: u32 = 2;
-const _: () = assert!(RECORDING_VERSION <= kvorum_machine::level::LEVEL);
+const _: () = assert!(RECORDING_VERSION <= kvorum_machine::cluster_version::CLUSTER_VERSION_MAX);
 
 /// The number of election timeouts after which a member with autopilot looks for its cluster anew. The members that it
 /// waits for may have been wiped.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_machine::level;
+use kvorum_machine::cluster_version;
 use kvorum_mvcc::{DamageStatus, MissingRecord, Read, View};
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::peer::{self, RecordsReply, RecordsRequest};
@@ -197,7 +197,7 @@ impl<E: Environment> Fetcher<E> {
     /// Asks one peer. One whose version has no such request has no copy to give.
     async fn call(&self, id: MemberId, request: RecordsRequest) -> Option<RecordsReply> {
         let (absent, request) = (request.revisions.clone(), Body::RecordsRequest(request));
-        if self.raft.peers.versions.is_below(id, level::of_message(&request)) {
+        if self.raft.peers.versions.is_below(id, cluster_version::of_message(&request)) {
             return Some(RecordsReply { copies: Vec::new(), absent });
         }
         let calls = &self.raft.peers.get(id).repair;

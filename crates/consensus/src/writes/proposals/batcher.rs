@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_machine::{BatchOutcome, PartialReply, level};
+use kvorum_machine::{BatchOutcome, PartialReply, cluster_version};
 use kvorum_pool::BufferPool;
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::peer::not_appended::Reason;
@@ -127,7 +127,7 @@ impl Proposals {
     }
 
     fn assert_allowed(&self, kind: CommandKind) {
-        let needed = level::of_command(kind);
+        let needed = cluster_version::of_command(kind);
         let allowed = needed == 0 || needed <= self.version.load(Ordering::Relaxed);
         assert!(allowed, "{kind:?} needs cluster version {needed}, which is not reached");
     }

@@ -89,7 +89,7 @@ impl Node {
         let defragmentation = store.defragment();
         let is_running =
             || matches!(defragmentation.status(), DefragmentationStatus::Running { .. });
-        let is_stalled = || store.lacks_room() || store.is_discarded();
+        let is_stalled = || store.lacks_space() || store.is_discarded();
         eventually("the end of a defragmentation", || !is_running() || is_stalled()).await;
         defragmentation.status() == DefragmentationStatus::Done
             && self.member.erase_old_files().await.is_ok()

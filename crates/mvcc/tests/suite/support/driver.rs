@@ -233,7 +233,7 @@ impl Driver<'_> {
         let maintainer = &mut self.opened.as_mut().unwrap().1;
         for _ in 0..1 + self.random.below(8) * self.random.below(12) {
             let done = maintainer.step(Duration::ZERO).unwrap();
-            self.counts.full_disks += usize::from(done.lacks_room);
+            self.counts.full_disks += usize::from(done.lacks_space);
         }
         self.files.disk.clear_faults();
         let status = self.sealing.as_ref().map(|(sealing, _)| sealing.status());

@@ -42,7 +42,7 @@ pub fn uncached_options(segment_bytes: usize) -> Config {
 pub fn settle(maintainer: &mut Maintainer) {
     for _ in 0..1_000_000 {
         let maintained = maintainer.step(Duration::ZERO).unwrap();
-        if maintained.idle && !maintained.lacks_room {
+        if maintained.idle && !maintained.lacks_space {
             return;
         }
     }

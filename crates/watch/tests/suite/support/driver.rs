@@ -34,7 +34,7 @@ pub struct Driver {
     has_jumped: bool,
     /// True if the limits are small enough for queues to fill up.
     may_block: bool,
-    pub figures: Told,
+    pub stats: Told,
 }
 
 /// Counts of what happened in a run, so that a test can check that it covered everything.
@@ -77,7 +77,7 @@ impl Driver {
             key_count: [2, 6, 30][random.below(3) as usize],
             compactions_unread: 0,
             has_jumped: false,
-            figures: Told::default(),
+            stats: Told::default(),
             random,
         }
     }
@@ -148,7 +148,7 @@ impl Driver {
             Step::Wait(_) => self.compactions_unread = 0,
             Step::Failed(error) => panic!("{error}"),
         }
-        self.figures.blocked = self.figures.blocked.max(self.bench.hub.figures().blocked);
+        self.stats.blocked = self.stats.blocked.max(self.bench.hub.stats().blocked);
     }
 
     fn open(&mut self) {
@@ -261,14 +261,14 @@ impl Driver {
         let said = tell(reply);
         let compacted = self.bench.store.compact_revision();
         let listener = &mut self.listeners[place];
-        self.figures.events += reply.events.len() as u64;
-        self.figures.fragments += u64::from(reply.fragment);
-        self.figures.states += u64::from(reply.state_complete);
+        self.stats.events += reply.events.len() as u64;
+        self.stats.fragments += u64::from(reply.fragment);
+        self.stats.states += u64::from(reply.state_complete);
         if reply.created {
             let create = listener.asked.pop_front().expect("created as often as asked");
             if reply.canceled {
                 assert_eq!(reply.watch_id, -1, "{said}");
-                self.figures.refused += 1;
+                self.stats.refused += 1;
                 return;
             }
             assert!(create.watch_id == 0 || create.watch_id == reply.watch_id, "{said}");
@@ -276,7 +276,7 @@ impl Driver {
             let known = listener.watchers.insert(reply.watch_id, heard);
             assert!(known.is_none(), "{said}");
         } else if reply.watch_id == -1 {
-            self.figures.progress += 1;
+            self.stats.progress += 1;
             for heard in listener.watchers.values_mut() {
                 heard.check_progress(reply.revision, &self.history);
             }
@@ -289,14 +289,14 @@ impl Driver {
             }
             let heard = listener.watchers.remove(&reply.watch_id).expect("one that was created");
             listener.ended.insert(reply.watch_id);
-            self.figures.compacted += 1;
+            self.stats.compacted += 1;
             assert!(reply.compact_revision <= compacted && reply.revision == 0, "{said}");
             let may_be = heard.began_behind() || self.may_block || self.has_jumped;
             assert!(may_be, "a watcher that was never behind: {said}");
         } else {
             let heard = listener.watchers.get_mut(&reply.watch_id).expect("one that was created");
             if reply.events.is_empty() && !reply.state_complete {
-                self.figures.progress += 1;
+                self.stats.progress += 1;
                 heard.check_progress(reply.revision, &self.history);
             } else {
                 heard.hear(reply, &self.history, compacted);
@@ -328,13 +328,10 @@ impl Driver {
                 assert!(heard.is_state_told(), "watcher {watch_id} was not told its state");
             }
         }
-        let figures = self.bench.hub.figures();
+        let stats = self.bench.hub.stats();
         let watchers = self.listeners.iter().map(|listener| listener.watchers.len() as u64);
-        assert_eq!(figures.watchers, watchers.sum::<u64>());
-        assert_eq!(
-            (figures.synced, figures.catching_up, figures.blocked),
-            (figures.watchers, 0, 0)
-        );
-        assert_eq!((figures.pending_bytes, figures.lag_revisions), (0, 0));
+        assert_eq!(stats.watchers, watchers.sum::<u64>());
+        assert_eq!((stats.synced, stats.catching_up, stats.blocked), (stats.watchers, 0, 0));
+        assert_eq!((stats.pending_bytes, stats.lag_revisions), (0, 0));
     }
 }

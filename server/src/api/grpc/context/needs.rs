@@ -1,7 +1,7 @@
 //! The permissions that a request needs, by etcd's rules, and their check.
 
 use bytes::Bytes;
-use kvorum_auth::{AuthError, Claim, Rules};
+use kvorum_auth::{AuthError, AuthState, Claim};
 use kvorum_lease::LeaseView;
 use kvorum_machine::permission::Permissions;
 use kvorum_proto::admin::ChangesRequest;
@@ -97,7 +97,7 @@ impl Access {
     pub(super) fn check(
         self,
         user: Option<&Identity>,
-        rules: &Rules,
+        rules: &AuthState,
         request: &Bytes,
         leases: impl Fn() -> LeaseView,
     ) -> Result<(), CallError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::HeaderMap;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_consensus::Sender;
 use kvorum_machine::MachineReader;
 use kvorum_proto::errors::EtcdError;
@@ -53,7 +53,7 @@ struct Checked {
     request: Bytes,
     user: Option<Identity>,
     /// The rules that it was checked against last.
-    rules: Arc<Rules>,
+    rules: Arc<AuthState>,
 }
 
 /// A client with one call, whose requests are checked.
@@ -113,7 +113,7 @@ impl Checker<'_> {
 
     /// Checks a request under the newest rules that are applied here.
     pub(super) fn check(self, requester: &Requester, request: &Bytes) -> Result<Permit, CallError> {
-        let rules = self.reader.auth().rules();
+        let rules = self.reader.auth().state();
         if !rules.is_enabled() {
             return Ok(Permit(State::Open));
         }
@@ -137,7 +137,7 @@ impl Checker<'_> {
         password: &Password,
         request: &Bytes,
     ) -> Result<Permit, CallError> {
-        let rules = self.reader.auth().rules();
+        let rules = self.reader.auth().state();
         if !rules.is_enabled() || !self.authenticator.takes_passwords() {
             return self.check(requester, request);
         }
@@ -161,7 +161,7 @@ impl Checker<'_> {
         user: Option<&Identity>,
         request: &Bytes,
     ) -> Result<(), CallError> {
-        let rules = self.reader.auth().rules();
+        let rules = self.reader.auth().state();
         if !rules.is_enabled() {
             return Ok(());
         }
@@ -181,7 +181,7 @@ impl Checker<'_> {
             State::Open => Err(EtcdError::UserEmpty.into()),
             State::Member | State::Relayed(_) => Ok(()),
             State::Checked(checked) => {
-                let is_same = Arc::ptr_eq(&checked.rules, &auth.rules());
+                let is_same = Arc::ptr_eq(&checked.rules, &auth.state());
                 if is_same && !checked.requester.access.depends_on_leases() {
                     return Ok(());
                 }
@@ -244,13 +244,13 @@ impl Permit {
     }
 
     /// The user that sent the request, and the rules that allow it. `None` if nobody had to be known.
-    pub(crate) fn user(&self) -> Option<(Name, Arc<Rules>)> {
+    pub(crate) fn user(&self) -> Option<(Name, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
         checked.user.as_ref().map(|user| (user.name().clone(), checked.rules.clone()))
     }
 
     /// The user as it was admitted, its request, and the rules that allow it. `None` if nobody had to be known.
-    pub(crate) fn admitted(&self) -> Option<(Identity, Bytes, Arc<Rules>)> {
+    pub(crate) fn admitted(&self) -> Option<(Identity, Bytes, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
         let user = checked.user.as_ref()?;
         Some((user.admitted(&checked.rules), checked.request.clone(), checked.rules.clone()))

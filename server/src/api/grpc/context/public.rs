@@ -51,7 +51,7 @@ impl<'a> PublicState<'a> {
 
     /// The cluster version.
     pub(crate) fn cluster_version(self) -> u32 {
-        self.0.level()
+        self.0.cluster_version()
     }
 
     pub(crate) fn revision(self) -> i64 {

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_client::retry::Class;
 use kvorum_client::{Client, Error};
 use kvorum_proto::admin::ChangesRequest;
@@ -37,7 +37,7 @@ enum Probe {
 
 impl Context {
     /// The etcd with its users and roles. None if the cluster follows none, or this member has never reached it.
-    pub(super) async fn upstream_rules(&self) -> Option<(Arc<Upstream>, Arc<Rules>)> {
+    pub(super) async fn upstream_rules(&self) -> Option<(Arc<Upstream>, Arc<AuthState>)> {
         match self.relay.upstream() {
             _ if !self.phase().is_replaying => return None,
             UpstreamSlot::Missing => return None,
@@ -118,7 +118,7 @@ impl Context {
         access: Access,
         request: &Bytes,
     ) -> Result<(), CallError> {
-        let check = |rules: &Rules| match rules.is_enabled() {
+        let check = |rules: &AuthState| match rules.is_enabled() {
             true => access.check(Some(user), rules, request, || self.member.0.reader().leases()),
             false => Ok(()),
         };
@@ -131,7 +131,7 @@ impl Context {
     }
 }
 
-async fn refresh(upstream: &Upstream) -> Result<Arc<Rules>, Failure> {
+async fn refresh(upstream: &Upstream) -> Result<Arc<AuthState>, Failure> {
     upstream.refresh_rules().await.map_err(|error| Failure::of(error, Class::Repeatable))
 }
 

@@ -60,7 +60,7 @@ impl WatchStream {
 
     /// True if more requests should be read from the client. The wake callback tells when that is so again.
     pub(crate) fn has_capacity(&self) -> bool {
-        self.0.has_room()
+        self.0.has_space()
     }
 
     /// Takes about `bytes_max` bytes of queued replies.

@@ -121,7 +121,7 @@ impl GrpcService {
         context.resources.memory_limit.set_has_users(auth.is_enabled());
         if caller.account.is_anonymous()
             && let Ok(Some(_)) =
-                context.authenticator.identify(&Credentials::of(headers, caller), &auth.rules())
+                context.authenticator.identify(&Credentials::of(headers, caller), &auth.state())
         {
             caller.account.sign_in();
         }
@@ -134,7 +134,7 @@ impl GrpcService {
         let credentials = auth.is_enabled().then(|| Credentials::of(headers, &self.caller))?;
         let (token, mut last) = (credentials.token()?, self.user.lock());
         if last.as_ref().is_none_or(|last| last.token != token) {
-            let user = context.authenticator.identify(&credentials, &auth.rules()).ok()??;
+            let user = context.authenticator.identify(&credentials, &auth.state()).ok()??;
             let client = context.resources.clients.named(format!("user {}", user.name()));
             *last = Some(User { token: token.to_vec(), caller: self.caller.with_client(client) });
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use kvorum_auth::{Access, Permission as Granted, ROOT, Rules};
+use kvorum_auth::{Access, AuthState, Permission as Granted, ROOT};
 use kvorum_machine::Reply;
 use kvorum_proto::api::authpb::Permission;
 use kvorum_proto::api::etcdserverpb::{
@@ -101,10 +101,10 @@ pub(crate) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
 }
 
 /// The rules, with a key for tokens if tokens need one.
-async fn token_rules(call: &Call<'_>) -> Result<Arc<Rules>, CallError> {
+async fn token_rules(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
     let context = call.context;
     let auth = context.reader().auth();
-    let rules = auth.rules();
+    let rules = auth.state();
     if rules.token_key().is_some() || !context.authenticator.needs_token_key() {
         return Ok(rules);
     }
@@ -113,7 +113,7 @@ async fn token_rules(call: &Call<'_>) -> Result<Arc<Rules>, CallError> {
     // The member's own command: the client has no token yet. If there is a key by then, that one stays.
     let request = AuthChange { change: Some(Change::TokenKey(key.into())) }.encode_to_vec();
     call.permitted().as_member().propose(CommandKind::Auth, request.into()).await?;
-    Ok(auth.rules())
+    Ok(auth.state())
 }
 
 pub(crate) async fn add_user(call: Call<'_>) -> Result<Bytes, CallError> {
@@ -237,13 +237,13 @@ async fn hash(call: &Call<'_>, password: String) -> Result<Vec<u8>, CallError> {
 }
 
 /// The rules, as of the newest change acknowledged anywhere before the call.
-async fn newest_rules(call: &Call<'_>) -> Result<Arc<Rules>, CallError> {
+async fn newest_rules(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
     call.context.read_barrier().await?;
-    Ok(call.context.reader().auth().rules())
+    Ok(call.context.reader().auth().state())
 }
 
 /// Returns the rules to a client that may still read them.
-async fn permitted_rules(call: &Call<'_>) -> Result<Arc<Rules>, CallError> {
+async fn permitted_rules(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
     let rules = newest_rules(call).await?;
     call.permit.confirm(call.context)?;
     Ok(rules)

@@ -93,7 +93,7 @@ async fn heap_profile(context: &Context) -> Response<ReplyBody> {
         return unavailable("the program that embeds this member owns the allocator".to_owned());
     };
     let taken = spawn_blocking(move || {
-        let is_sampled = memory.state()?.readings.profiling.active;
+        let is_sampled = memory.state()?.heap.profiling.active;
         is_sampled.then(|| memory.profile()).transpose()
     });
     match taken.await {

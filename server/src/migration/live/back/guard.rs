@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use kvorum_auth::{Change, ROOT, Rules, Secret};
+use kvorum_auth::{AuthState, Change, ROOT, Secret};
 use kvorum_client::{Error, EtcdError};
 use tonic::Code;
 
@@ -20,7 +20,7 @@ const PASSWORD: &str = "kvorum migrate back";
 const HASH_COST: u32 = 4;
 
 /// Returns rules without users so that clients of the etcd that is restored with them cannot write.
-pub(super) fn closed(rules: &Rules) -> Rules {
+pub(super) fn closed(rules: &AuthState) -> AuthState {
     let hash = bcrypt::hash_with_result(PASSWORD, HASH_COST).expect("password and cost are valid");
     let password = Some(Secret::new(hash.format_for_version(bcrypt::Version::TwoA)));
     let mut rules = rules.clone();

@@ -13,14 +13,14 @@ use tokio::time::{sleep, timeout};
 use super::objects::{Answer, Change, Objects, transaction};
 use super::outcome::Outcome;
 use super::schedule::Schedule;
-use crate::bench::transport::Lane;
+use crate::bench::transport::Channel;
 use crate::bench::work::{Call, Method};
 
 /// Number of attempts to send a change if each time the object has another revision than the one compared.
 const ATTEMPTS_MAX: usize = 5;
 
 /// The least number of nodes or pods that may change their objects at a time.
-const ROOM_MIN: usize = 100;
+const CAPACITY_MIN: usize = 100;
 
 /// The error of a pod's changes after one that failed.
 const POD_FAILED: &str = "not sent, because an earlier change of the pod failed";
@@ -28,8 +28,8 @@ const POD_FAILED: &str = "not sent, because an earlier change of the pod failed"
 /// Everything that the nodes and pods of a measurement share.
 pub struct Cluster {
     /// Connections, used in turn.
-    pub lanes: Vec<Rc<Lane>>,
-    pub next_lane: Cell<usize>,
+    pub channels: Vec<Rc<Channel>>,
+    pub next_channel: Cell<usize>,
     /// Timeout of one transaction.
     pub timeout: Duration,
     pub objects: Rc<Objects>,
@@ -164,13 +164,13 @@ impl Cluster {
     }
 
     async fn send(&self, call: Call) -> Result<Answer, String> {
-        let number = self.next_lane.get();
-        self.next_lane.set((number + 1) % self.lanes.len());
-        let lane = &self.lanes[number];
-        let mut sender = lane.sender().await?;
-        match timeout(self.timeout, lane.ask(&mut sender, call)).await {
+        let number = self.next_channel.get();
+        self.next_channel.set((number + 1) % self.channels.len());
+        let channel = &self.channels[number];
+        let mut sender = channel.sender().await?;
+        match timeout(self.timeout, channel.ask(&mut sender, call)).await {
             Ok(Ok(message)) => Answer::decode(message).map_err(|error| error.to_string()),
-            Ok(Err(error)) => Err(lane.failed(&sender, &error).await),
+            Ok(Err(error)) => Err(channel.failed(&sender, &error).await),
             Err(_) => Err("context deadline exceeded".into()),
         }
     }
@@ -179,22 +179,22 @@ impl Cluster {
 /// Nodes or pods that are changing their objects, up to a limit.
 struct Crowd {
     members: JoinSet<()>,
-    room: Arc<Semaphore>,
+    space: Arc<Semaphore>,
 }
 
 impl Crowd {
-    /// Has room for twice as many as there are at a time while every answer comes within a second.
+    /// Has space for twice as many as there are at a time while every answer comes within a second.
     fn new(nodes: u64) -> Crowd {
-        let room = usize::try_from(nodes / 5).unwrap_or(usize::MAX).saturating_add(ROOM_MIN);
-        Crowd { members: JoinSet::new(), room: Arc::new(Semaphore::new(room)) }
+        let space = usize::try_from(nodes / 5).unwrap_or(usize::MAX).saturating_add(CAPACITY_MIN);
+        Crowd { members: JoinSet::new(), space: Arc::new(Semaphore::new(space)) }
     }
 
-    /// Waits until there is room for another one.
+    /// Waits until there is space for another one.
     async fn enter(&mut self) -> OwnedSemaphorePermit {
         while let Some(left) = self.members.try_join_next() {
             left.expect("no node or pod panics");
         }
-        self.room.clone().acquire_owned().await.expect("the room is never closed")
+        self.space.clone().acquire_owned().await.expect("the room is never closed")
     }
 
     /// Waits until all have left.

@@ -18,7 +18,7 @@ use super::objects::Objects;
 use super::outcome::Outcome;
 use super::schedule::POD_STEP;
 use crate::bench::messages::Messages;
-use crate::bench::transport::{CallError, Lane, Sender};
+use crate::bench::transport::{CallError, Channel, Sender};
 use crate::bench::work::{Method, frame};
 
 /// Pause before a broken stream is opened again.
@@ -26,7 +26,7 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(10);
 
 /// A watcher and its place.
 pub struct Follower {
-    lane: Rc<Lane>,
+    channel: Rc<Channel>,
     prefix: String,
     /// The name under which its events are recorded.
     name: &'static str,
@@ -41,7 +41,7 @@ pub struct Follower {
 impl Follower {
     /// Creates a watcher of all changes after `revision`.
     pub fn new(
-        lane: Rc<Lane>,
+        channel: Rc<Channel>,
         prefix: &str,
         name: &'static str,
         objects: Rc<Objects>,
@@ -49,7 +49,7 @@ impl Follower {
         revision: i64,
     ) -> Follower {
         let prefix = prefix.into();
-        Follower { lane, prefix, name, objects, outcome, revision, is_watching: false }
+        Follower { channel, prefix, name, objects, outcome, revision, is_watching: false }
     }
 
     /// Watches until it is dropped. A broken stream is opened again and resumes after the last event. Adds a permit to
@@ -63,9 +63,9 @@ impl Follower {
     }
 
     async fn follow(&mut self, watching: &Semaphore) -> Result<Infallible, String> {
-        let mut sender = self.lane.sender().await?;
+        let mut sender = self.channel.sender().await?;
         let Err(error) = self.read(&mut sender, watching).await;
-        Err(self.lane.failed(&sender, &error).await)
+        Err(self.channel.failed(&sender, &error).await)
     }
 
     /// Opens the stream, and reads it to its end.
@@ -74,7 +74,7 @@ impl Follower {
         sender: &mut Sender,
         watching: &Semaphore,
     ) -> Result<Infallible, CallError> {
-        let (mut requests, answer) = self.lane.open(sender, Method::Watch).await?;
+        let (mut requests, answer) = self.channel.open(sender, Method::Watch).await?;
         requests.send_data(frame(&self.request()), false)?;
         let mut messages = Messages::of(answer);
         loop {

@@ -72,14 +72,14 @@ async fn measure(plan: &Plan, session: &Session, meter: Meter, format: Format) -
     let (lease_bytes, pod_bytes) = (plan.lease_bytes, plan.pod_bytes);
     let objects = Rc::new(Objects::new(&plan.prefix, lease_bytes, pod_bytes, plan.seed));
     let registry = Registry::open(&session.client, objects.clone(), lease_bytes).await?;
-    let mut watch_lanes = connect(2, session).await?.into_iter();
-    let mut watch_lane = || watch_lanes.next().expect("there are two connections");
+    let mut watch_channels = connect(2, session).await?.into_iter();
+    let mut watch_channel = || watch_channels.next().expect("there are two connections");
     let mut trials = Trials {
         plan,
         objects,
         registry,
-        lanes: connect(plan.connections, session).await?,
-        watch_lanes: [watch_lane(), watch_lane()],
+        channels: connect(plan.connections, session).await?,
+        watch_channels: [watch_channel(), watch_channel()],
         meter,
         timeout: session.client.config().request_timeout,
     };

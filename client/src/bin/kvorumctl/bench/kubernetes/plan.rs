@@ -22,7 +22,7 @@ const CONNECTIONS: u64 = 6;
 const CONNECTIONS_MAX: u64 = 10_000;
 const LEASE_BYTES: u64 = 400;
 const POD_BYTES: u64 = 2_000;
-/// Limit of every server for a request, less some room for the rest of it.
+/// Limit of every server for a request, less some space for the rest of it.
 const OBJECT_BYTES_MAX: u64 = 1_000_000;
 const PREFIX: &str = "/registry/";
 

@@ -16,7 +16,7 @@ use super::plan::Plan;
 use super::registry::Registry;
 use super::schedule::Schedule;
 use crate::bench::process::{Meter, Usage};
-use crate::bench::transport::Lane;
+use crate::bench::transport::Channel;
 use crate::failure::{Failure, Result};
 
 /// After this time without an event, the missing events count as missed.
@@ -39,9 +39,9 @@ pub struct Trials<'a> {
     pub objects: Rc<Objects>,
     pub registry: Registry,
     /// Connections for transactions.
-    pub lanes: Vec<Rc<Lane>>,
+    pub channels: Vec<Rc<Channel>>,
     /// Connections of the two watchers.
-    pub watch_lanes: [Rc<Lane>; 2],
+    pub watch_channels: [Rc<Channel>; 2],
     pub meter: Meter,
     /// Timeout of one transaction.
     pub timeout: Duration,
@@ -61,8 +61,8 @@ impl Trials<'_> {
         *outcome.borrow_mut() = Outcome::new(schedule, self.plan.p99_max);
 
         let cluster = Rc::new(Cluster {
-            lanes: self.lanes.clone(),
-            next_lane: Cell::new(0),
+            channels: self.channels.clone(),
+            next_channel: Cell::new(0),
             timeout: self.timeout,
             objects: self.objects.clone(),
             schedule,
@@ -92,9 +92,9 @@ impl Trials<'_> {
         let revision = self.registry.revision();
         let prefixes =
             [(self.objects.lease_prefix(), LEASE_EVENT), (self.objects.pod_prefix(), POD_EVENT)];
-        for ((prefix, name), lane) in prefixes.into_iter().zip(&self.watch_lanes) {
+        for ((prefix, name), channel) in prefixes.into_iter().zip(&self.watch_channels) {
             let (objects, outcome) = (self.objects.clone(), outcome.clone());
-            let follower = Follower::new(lane.clone(), prefix, name, objects, outcome, revision);
+            let follower = Follower::new(channel.clone(), prefix, name, objects, outcome, revision);
             followers.spawn_local(follower.run(watching.clone()));
         }
         if timeout(self.timeout, watching.acquire_many(2)).await.is_err() {

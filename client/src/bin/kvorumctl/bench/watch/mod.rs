@@ -8,9 +8,9 @@
 //! |---|---|
 //! | `watcher` | events received by each watcher, and their faults |
 //! | `stream` | gRPC streams with many watchers each |
-//! | `figures` | output |
+//! | `stats` | output |
 
-mod figures;
+mod stats;
 mod stream;
 mod watcher;
 
@@ -24,15 +24,15 @@ use tokio::time::sleep;
 use super::keys::Values;
 use super::ledger::Ledger;
 use super::load::Load;
-use super::pace::Pace;
 use super::plan::Plan;
 use super::process::Meter;
 use super::report::Format;
+use super::throttle::Throttle;
 use super::work::Work;
 use super::{connect, prepare, run_phase};
 use crate::failure::{Failure, Result};
 use crate::session::Session;
-use figures::Figures;
+use stats::Stats;
 use stream::Stream;
 use watcher::EventCounts;
 
@@ -43,12 +43,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the benchmark and prints its report.
 pub async fn run(plan: &Plan, session: &Session, meter: Meter, format: Format) -> Result {
-    let figures = measure(plan, session, meter, format).await?;
-    format.print(&figures.text(), &figures.json())?;
-    if figures.puts.succeeded() == 0 {
+    let stats = measure(plan, session, meter, format).await?;
+    format.print(&stats.text(), &stats.json())?;
+    if stats.puts.succeeded() == 0 {
         return Err(Failure::error("no put succeeded"));
     }
-    if !figures.is_faultless() {
+    if !stats.is_faultless() {
         return Err(Failure::error("some watchers did not get every event once and in order"));
     }
     Ok(())
@@ -60,11 +60,11 @@ async fn measure(
     session: &Session,
     mut meter: Meter,
     format: Format,
-) -> Result<Figures> {
+) -> Result<Stats> {
     let timeout = session.client.config().request_timeout;
-    let lanes = connect(plan.connections, session).await?;
+    let channels = connect(plan.connections, session).await?;
     if plan.fill {
-        prepare(plan.filling(), "fill", plan, timeout, &lanes, format).await?;
+        prepare(plan.filling(), "fill", plan, timeout, &channels, format).await?;
     }
     let resident_bytes_before = meter.stop().server_resident_bytes();
     let ledger: Rc<RefCell<Ledger>> = Rc::default();
@@ -75,22 +75,22 @@ async fn measure(
     let load = || {
         let values = Values::new(plan.value_bytes, plan.seed);
         let work = Work::watched(plan.keys.clone(), values, plan.seed, ledger.clone());
-        Load { work, clients: plan.clients, timeout, lanes: &lanes }
+        Load { work, clients: plan.clients, timeout, channels: &channels }
     };
     if !plan.warm_up.is_zero() {
-        run_phase(load(), Pace::lasting(plan.warm_up, plan.rate), "warm up", format).await;
+        run_phase(load(), Throttle::lasting(plan.warm_up, plan.rate), "warm up", format).await;
         wait_until_told(plan, &event_counts).await;
     }
     event_counts.borrow_mut().begin();
     meter.start().map_err(Failure::error)?;
     let started = Instant::now();
-    let puts = run_phase(load(), Pace::of(plan), plan.kind.name(), format).await;
+    let puts = run_phase(load(), Throttle::of(plan), plan.kind.name(), format).await;
     let put_for = started.elapsed();
     wait_until_told(plan, &event_counts).await;
     let usage = meter.stop();
     streams.shutdown().await;
     let event_counts = event_counts.borrow();
-    Ok(Figures {
+    Ok(Stats {
         plan: plan.clone(),
         endpoints: session.endpoints.clone(),
         opened_in,
@@ -114,11 +114,11 @@ async fn open(
     if plan.watch.watchers + plan.watch.idle_watchers == 0 {
         return Ok(streams);
     }
-    let lanes = connect(plan.watch.connections, session).await?;
+    let channels = connect(plan.watch.connections, session).await?;
     let served = Rc::new(tokio::sync::Semaphore::new(0));
     for number in 0..plan.watch.streams {
-        let lane = lanes[number % lanes.len()].clone();
-        let stream = Stream::new(&plan.watch, number, lane, event_counts.clone());
+        let channel = channels[number % channels.len()].clone();
+        let stream = Stream::new(&plan.watch, number, channel, event_counts.clone());
         streams.spawn_local(stream.run(served.clone()));
     }
     let count = u32::try_from(plan.watch.streams).unwrap_or(u32::MAX);

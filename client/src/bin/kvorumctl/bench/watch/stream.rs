@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::watcher::EventCounts;
 use crate::bench::plan::WatchPlan;
-use crate::bench::transport::{CallError, Lane, next_message};
+use crate::bench::transport::{CallError, Channel, next_message};
 use crate::bench::work::{Method, frame};
 
 /// Pause before a broken stream is opened again.
@@ -25,7 +25,7 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(10);
 
 /// A stream and its share of the watchers.
 pub struct Stream {
-    lane: Rc<Lane>,
+    channel: Rc<Channel>,
     event_counts: Rc<RefCell<EventCounts>>,
     prefix: Bytes,
     /// Watchers of the prefix, numbered over all streams.
@@ -43,7 +43,7 @@ impl Stream {
     pub fn new(
         plan: &WatchPlan,
         number: usize,
-        lane: Rc<Lane>,
+        channel: Rc<Channel>,
         event_counts: Rc<RefCell<EventCounts>>,
     ) -> Stream {
         let share = |count: usize| {
@@ -51,7 +51,7 @@ impl Stream {
             at(number)..at(number + 1)
         };
         Stream {
-            lane,
+            channel,
             event_counts,
             prefix: Bytes::copy_from_slice(plan.prefix.as_bytes()),
             watchers: share(plan.watchers),
@@ -76,10 +76,10 @@ impl Stream {
 
     /// Opens the stream once, and reads it to its end.
     async fn watch(&mut self, served: &Semaphore) -> Result<Status, String> {
-        let mut sender = self.lane.sender().await?;
+        let mut sender = self.channel.sender().await?;
         match self.watch_on(&mut sender, served).await {
             Ok(status) => Ok(status),
-            Err(error) => Err(self.lane.failed(&sender, &error).await),
+            Err(error) => Err(self.channel.failed(&sender, &error).await),
         }
     }
 
@@ -88,7 +88,7 @@ impl Stream {
         sender: &mut crate::bench::transport::Sender,
         served: &Semaphore,
     ) -> Result<Status, CallError> {
-        let (mut requests, answer) = self.lane.open(sender, Method::Watch).await?;
+        let (mut requests, answer) = self.channel.open(sender, Method::Watch).await?;
         for watcher in 0..self.watcher_count() {
             requests.send_data(self.create(watcher), false)?;
         }

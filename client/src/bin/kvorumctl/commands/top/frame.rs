@@ -5,8 +5,8 @@ use std::fmt::Write;
 use kvorum_client::metrics::Page;
 
 use super::changes::Changes;
-use super::figures::{Busy, Figures, addresses, clients, methods};
 use super::sample::{Answers, Sample};
+use super::stats::{Busy, Stats, addresses, clients, methods};
 use crate::go::quote::quoted;
 use crate::go::size;
 use crate::output::grid::{self, text};
@@ -28,7 +28,7 @@ pub fn render(before: Option<&Sample>, now: &Sample, changes: Option<&Changes>) 
     frame.push_str("\n\n");
     let rows = now.answers.iter().map(|answers| {
         let before = before.and_then(|before| before.of(&answers.endpoint));
-        member(now, answers, &Figures::of(before, answers))
+        member(now, answers, &Stats::of(before, answers))
     });
     frame.push_str(&grid(&MEMBERS, 3, &rows.collect::<Vec<_>>()));
     for answers in &now.answers {
@@ -86,7 +86,7 @@ pub fn backups(sample: &Sample) -> Option<String> {
     with("kvorum_backup_configured")?;
     let uploader = with("kvorum_backup_uploader");
     let restorable = |page: &Page| page.sum("kvorum_backup_restorable_revision", &[]);
-    // Up to 0.3.0, only the uploader has figures.
+    // Up to 0.3.0, only the uploader has stats.
     let informed = || {
         pages().find(|page| {
             page.sum("kvorum_backup_configured", &[]) == Some(1.0) && restorable(page).is_some()
@@ -114,11 +114,11 @@ fn name_of(sample: &Sample, id: u64) -> String {
     name.map_or_else(|| format!("{id:x}"), |name| text(name))
 }
 
-fn member(sample: &Sample, answers: &Answers, figures: &Figures) -> Vec<Option<String>> {
+fn member(sample: &Sample, answers: &Answers, stats: &Stats) -> Vec<Option<String>> {
     let status = answers.status.as_ref().ok();
     let bytes =
         |count: Option<i64>| count.and_then(|count| u64::try_from(count).ok()).map(size::format);
-    let [median, highest] = figures.latency.map(|latency| latency.map(time));
+    let [median, highest] = stats.latency.map(|latency| latency.map(time));
     vec![
         Some(answers.member_id().map_or_else(|| text(&answers.endpoint), |id| name_of(sample, id))),
         Some(answers.role().to_owned()),
@@ -126,17 +126,17 @@ fn member(sample: &Sample, answers: &Answers, figures: &Figures) -> Vec<Option<S
             Some(version) => Some(format!("kvorum {}", text(version))),
             None => status.map(|status| text(&status.version)),
         },
-        figures.calls.map(rate),
-        figures.puts.map(rate),
-        figures.reads.map(rate),
+        stats.calls.map(rate),
+        stats.puts.map(rate),
+        stats.reads.map(rate),
         median,
         highest,
-        figures.sync.map(time),
-        figures.processors.map(|count| format!("{:.0}%", count * 100.0)),
-        bytes(figures.resident_bytes.map(|count| count as i64)),
+        stats.sync.map(time),
+        stats.processors.map(|count| format!("{:.0}%", count * 100.0)),
+        bytes(stats.resident_bytes.map(|count| count as i64)),
         bytes(status.map(|status| status.db_size)),
         bytes(status.map(|status| status.db_size_in_use)),
-        figures.watchers.map(|count| format!("{count:.0}")),
+        stats.watchers.map(|count| format!("{count:.0}")),
         status.map(|status| sample.entries_behind(status).to_string()),
     ]
 }
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_shown_without_the_figures_that_no_server_gives() {
+    fn members_are_shown_without_the_stats_that_no_server_gives() {
         let mut last = answers("c:1", 3, 1, 5);
         last.status = Err("connection refused".into());
         let names = [(1, "one"), (2, "two"), (3, "three")].map(|(id, name)| (id, name.to_owned()));

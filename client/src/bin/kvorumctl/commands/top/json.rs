@@ -1,9 +1,9 @@
 //! One frame as a line of JSON. Unknown numbers are left out, and prefixes are in base64.
 
 use super::changes::Changes;
-use super::figures::{Busy, Figures, addresses, clients, methods};
 use super::frame::{ROWS_MAX, backups};
 use super::sample::{Answers, Sample};
+use super::stats::{Busy, Stats, addresses, clients, methods};
 use crate::go::json::{Object, array, string};
 
 /// Renders a frame, with rates since `before`.
@@ -22,8 +22,8 @@ pub fn render(before: &Sample, now: &Sample, changes: &Changes) -> String {
 fn member(before: &Sample, now: &Sample, answers: &Answers) -> String {
     let name = answers.member_id().and_then(|id| now.names.get(&id));
     let status = answers.status.as_ref().ok();
-    let figures = Figures::of(before.of(&answers.endpoint), answers);
-    let [median, p99] = figures.latency;
+    let stats = Stats::of(before.of(&answers.endpoint), answers);
+    let [median, p99] = stats.latency;
     Object::new()
         .text("endpoint", &answers.endpoint)
         .optional("member_id", answers.member_id())
@@ -36,15 +36,15 @@ fn member(before: &Sample, now: &Sample, answers: &Answers) -> String {
         .optional("entries_behind", status.map(|status| now.entries_behind(status)))
         .optional("db_bytes", status.map(|status| status.db_size))
         .optional("in_use_bytes", status.map(|status| status.db_size_in_use))
-        .optional("calls_per_second", finite(figures.calls))
-        .optional("puts_per_second", finite(figures.puts))
-        .optional("reads_per_second", finite(figures.reads))
+        .optional("calls_per_second", finite(stats.calls))
+        .optional("puts_per_second", finite(stats.puts))
+        .optional("reads_per_second", finite(stats.reads))
         .optional("median_seconds", finite(median))
         .optional("p99_seconds", finite(p99))
-        .optional("sync_p99_seconds", finite(figures.sync))
-        .optional("cpu_cores", finite(figures.processors))
-        .optional("resident_bytes", finite(figures.resident_bytes))
-        .optional("watcher_count", finite(figures.watchers))
+        .optional("sync_p99_seconds", finite(stats.sync))
+        .optional("cpu_cores", finite(stats.processors))
+        .optional("resident_bytes", finite(stats.resident_bytes))
+        .optional("watcher_count", finite(stats.watchers))
         .list("errors", answers.errors().iter().map(|error| string(error)))
         .finish()
 }

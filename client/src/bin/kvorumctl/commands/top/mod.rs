@@ -8,11 +8,11 @@
 //! A figure that no server gives is left out. Names and keys may hold any bytes, and are shown as text.
 
 mod changes;
-mod figures;
 mod frame;
 mod json;
 mod sample;
 mod screen;
+mod stats;
 
 use std::io::Write;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use kvorum_client::api::etcdserverpb::StatusResponse;
 
 use kvorum_client::metrics::{Page, fetch};
 
-/// Time limit for the answers of one endpoint, so that a lost member does not stop the others' figures.
+/// Time limit for the answers of one endpoint, so that a lost member does not stop the others' stats.
 pub const TIME_MAX: Duration = Duration::from_secs(2);
 
 /// An endpoint, with a client for it alone.

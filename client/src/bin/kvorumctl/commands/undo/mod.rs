@@ -17,7 +17,7 @@ use kvorum_client::api::etcdserverpb::RangeRequest;
 use kvorum_client::{Client, Error, EtcdError, prefix_request, times};
 
 use self::listing::{Listing, When};
-use self::step::{Outcome, Rules, Step};
+use self::step::{Options, Outcome, Step};
 use super::{bytes, output};
 use crate::failure::{Failure, Result};
 use crate::flags::{self, Flags};
@@ -79,31 +79,31 @@ pub async fn run(matches: &ArgMatches) -> Result {
     if let When::Time(time) = when {
         errln!("At {}: revision {}", times::format(&time), earlier.revision);
     }
-    let rules = Rules {
+    let options = Options {
         writes: matches.is_on("yes"),
         deletes_newer: matches.is_on("delete-newer"),
         drops_leases: matches.is_on("without-lease"),
         unchanged_since: matches.integer("unchanged-since"),
     };
     let prefix = bytes(prefix);
-    if let Some(revision) = rules.unchanged_since {
+    if let Some(revision) = options.unchanged_since {
         check_readable(&client, prefix.clone(), revision).await?;
     }
     // A compaction of the present revision takes the older one of `--unchanged-since` too.
-    let advice = if rules.unchanged_since.is_some() { REPEAT_PREVIEW } else { REPEAT };
+    let advice = if options.unchanged_since.is_some() { REPEAT_PREVIEW } else { REPEAT };
     let present = Listing::of_present(&client, prefix, advice).await?;
     let to = earlier.revision;
     let at = present.revision;
-    let Walked { counts, output_error } = walk(&client, printer, rules, earlier, present).await?;
+    let Walked { counts, output_error } = walk(&client, printer, options, earlier, present).await?;
     if let Some(error) = output_error {
         return Err(error.into());
     }
     if printer.is_json() {
-        writeln!(output(), "{}", summary_json(to, at, &counts, rules))?;
+        writeln!(output(), "{}", summary_json(to, at, &counts, options))?;
     } else {
-        writeln!(output(), "Revision {to} against revision {at}: {}.", summary(&counts, rules))?;
+        writeln!(output(), "Revision {to} against revision {at}: {}.", summary(&counts, options))?;
     }
-    if rules.writes {
+    if options.writes {
         return check_skipped(&counts);
     }
     if !printer.is_json() && counts.keys().any(|outcome| outcome.is_write()) {
@@ -137,22 +137,22 @@ async fn check_readable(client: &Client, prefix: Bytes, revision: i64) -> Result
     Ok(())
 }
 
-fn summary(counts: &BTreeMap<Outcome, u64>, rules: Rules) -> String {
+fn summary(counts: &BTreeMap<Outcome, u64>, options: Options) -> String {
     let parts: Vec<String> = counts
         .iter()
-        .map(|(outcome, count)| format!("{count} {}", outcome.text(rules.writes)))
+        .map(|(outcome, count)| format!("{count} {}", outcome.text(options.writes)))
         .collect();
     if parts.is_empty() { "nothing differs".to_owned() } else { parts.join(", ") }
 }
 
-fn summary_json(to: i64, at: i64, counts: &BTreeMap<Outcome, u64>, rules: Rules) -> String {
+fn summary_json(to: i64, at: i64, counts: &BTreeMap<Outcome, u64>, options: Options) -> String {
     let counts = counts
         .iter()
         .fold(Object::new(), |all, (outcome, count)| all.number(outcome.name(), *count));
     Object::new()
         .number("to_revision", to)
         .number("revision", at)
-        .always("is_preview", !rules.writes)
+        .always("is_preview", !options.writes)
         .object("counts", Some(counts))
         .finish()
 }
@@ -184,7 +184,7 @@ fn when(text: &str) -> Result<When> {
 async fn walk(
     client: &Client,
     printer: Printer,
-    rules: Rules,
+    options: Options,
     mut earlier: Listing,
     mut present: Listing,
 ) -> Result<Walked> {
@@ -195,7 +195,7 @@ async fn walk(
         while !is_listed && steps.len() < WRITES_MAX {
             match listing::next_pair(&mut earlier, &mut present).await? {
                 Some((was, is)) => {
-                    steps.extend(Step::between(was, is).map(|step| step.run(client, rules)))
+                    steps.extend(Step::between(was, is).map(|step| step.run(client, options)))
                 }
                 None => is_listed = true,
             }
@@ -208,7 +208,7 @@ async fn walk(
                 let line = if printer.is_json() {
                     Object::new().bytes("key", &key).text("outcome", outcome.name()).finish()
                 } else {
-                    format!("{}: {}", quoted(&key), outcome.text(rules.writes))
+                    format!("{}: {}", quoted(&key), outcome.text(options.writes))
                 };
                 let printed = writeln!(output(), "{line}");
                 walked.output_error = walked.output_error.or(printed.err());

@@ -6,7 +6,7 @@ use kvorum_client::api::mvccpb::KeyValue;
 use kvorum_client::{Client, Error, txn};
 
 #[derive(Clone, Copy)]
-pub struct Rules {
+pub struct Options {
     /// False for a preview.
     pub writes: bool,
     pub deletes_newer: bool,
@@ -77,16 +77,16 @@ impl Step {
         (content(&was) != content(&is)).then_some(Step { key, was, is })
     }
 
-    pub async fn run(self, client: &Client, rules: Rules) -> (Bytes, Result<Outcome, Error>) {
-        (self.key.clone(), self.carry_out(client, rules).await)
+    pub async fn run(self, client: &Client, options: Options) -> (Bytes, Result<Outcome, Error>) {
+        (self.key.clone(), self.carry_out(client, options).await)
     }
 
-    async fn carry_out(&self, client: &Client, rules: Rules) -> Result<Outcome, Error> {
-        let (mut outcome, write) = self.choose(client, rules).await?;
-        if outcome.is_write() && self.has_changed(client, rules.unchanged_since).await? {
+    async fn carry_out(&self, client: &Client, options: Options) -> Result<Outcome, Error> {
+        let (mut outcome, write) = self.choose(client, options).await?;
+        if outcome.is_write() && self.has_changed(client, options.unchanged_since).await? {
             outcome = Outcome::Changed;
         }
-        if rules.writes && outcome.is_write() {
+        if options.writes && outcome.is_write() {
             let seen = txn::key(self.key.clone())
                 .is_at_revision(self.is.as_ref().map_or(0, |is| is.mod_revision));
             if !txn::when(seen).then(write).commit(client).await?.succeeded {
@@ -96,9 +96,13 @@ impl Step {
         Ok(outcome)
     }
 
-    async fn choose(&self, client: &Client, rules: Rules) -> Result<(Outcome, RequestOp), Error> {
+    async fn choose(
+        &self,
+        client: &Client,
+        options: Options,
+    ) -> Result<(Outcome, RequestOp), Error> {
         let Some(was) = &self.was else {
-            let outcome = if rules.deletes_newer { Outcome::Deleted } else { Outcome::Newer };
+            let outcome = if options.deletes_newer { Outcome::Deleted } else { Outcome::Newer };
             return Ok((outcome, txn::delete(self.key.clone()).into()));
         };
         let put = txn::put(self.key.clone(), was.value.clone());
@@ -109,7 +113,7 @@ impl Step {
         let outcome = match &self.is {
             // Its owner has written it again under a new lease, or an earlier undo has.
             Some(is) if is.value == was.value => Outcome::Same,
-            _ if rules.drops_leases => Outcome::WithoutLease,
+            _ if options.drops_leases => Outcome::WithoutLease,
             _ => Outcome::LeaseGone,
         };
         Ok((outcome, put.into()))

@@ -1,7 +1,7 @@
 //! The Heap service: the allocator and memory limits of this one member. Works without a leader.
 
 use bytes::Bytes;
-use kvorum_heap::{ArenaReading, Settings, Target};
+use kvorum_heap::{ArenaStats, Settings, Target};
 use kvorum_proto::admin as wire;
 use tokio::task::spawn_blocking;
 
@@ -111,13 +111,13 @@ fn to_proto(settings: &Settings) -> wire::Settings {
 }
 
 fn policy(state: &State) -> wire::PolicyResponse {
-    let (effective, readings) = (&state.effective, &state.readings);
+    let (effective, heap) = (&state.effective, &state.heap);
     let in_force = Settings {
         policy: Some(effective.policy),
-        background_threads: Some(readings.background_threads),
-        dirty_decay_ms: Some(readings.dirty_decay_ms),
-        muzzy_decay_ms: Some(readings.muzzy_decay_ms),
-        profiling: Some(readings.profiling.active),
+        background_threads: Some(heap.background_threads),
+        dirty_decay_ms: Some(heap.dirty_decay_ms),
+        muzzy_decay_ms: Some(heap.muzzy_decay_ms),
+        profiling: Some(heap.profiling.active),
         arenas: state.settings.arenas,
         thread_cache_bytes: state.settings.thread_cache_bytes,
         quiet_purge_ms: Some(effective.quiet_purge.map_or(0, |time| time.as_millis() as u64)),
@@ -132,24 +132,24 @@ fn policy(state: &State) -> wire::PolicyResponse {
 }
 
 fn stats_to_proto(state: State, with_arenas: bool) -> wire::StatsResponse {
-    let State { readings, memory_limit, purges, .. } = state;
+    let State { heap, memory_limit, purges, .. } = state;
     wire::StatsResponse {
-        allocated_bytes: readings.allocated_bytes,
-        active_bytes: readings.active_bytes,
-        metadata_bytes: readings.metadata_bytes,
-        resident_bytes: readings.resident_bytes,
-        mapped_bytes: readings.mapped_bytes,
-        retained_bytes: readings.retained_bytes,
-        purgeable_bytes: readings.purgeable_bytes(),
-        background_threads: readings.background_threads,
-        background_thread_count: readings.background_thread_count,
-        dirty_decay_ms: readings.dirty_decay_ms,
-        muzzy_decay_ms: readings.muzzy_decay_ms,
-        arena_limit: readings.arena_limit,
-        thread_cache_bytes_max: readings.thread_cache_bytes_max,
-        profiling_available: readings.profiling.available,
-        profiling_active: readings.profiling.active,
-        profiling_sample_bytes: readings.profiling.sample_bytes,
+        allocated_bytes: heap.allocated_bytes,
+        active_bytes: heap.active_bytes,
+        metadata_bytes: heap.metadata_bytes,
+        resident_bytes: heap.resident_bytes,
+        mapped_bytes: heap.mapped_bytes,
+        retained_bytes: heap.retained_bytes,
+        purgeable_bytes: heap.purgeable_bytes(),
+        background_threads: heap.background_threads,
+        background_thread_count: heap.background_thread_count,
+        dirty_decay_ms: heap.dirty_decay_ms,
+        muzzy_decay_ms: heap.muzzy_decay_ms,
+        arena_limit: heap.arena_limit,
+        thread_cache_bytes_max: heap.thread_cache_bytes_max,
+        profiling_available: heap.profiling.available,
+        profiling_active: heap.profiling.active,
+        profiling_sample_bytes: heap.profiling.sample_bytes,
         process_resident_bytes: memory_limit.resident_bytes,
         promised_bytes: memory_limit.promised_bytes,
         at_hard_limit: memory_limit.is_refusing,
@@ -162,11 +162,11 @@ fn stats_to_proto(state: State, with_arenas: bool) -> wire::StatsResponse {
             failed: purges.failed,
             given_back_bytes: purges.given_back_bytes,
         }),
-        arenas: with_arenas.then_some(readings.arenas).into_iter().flatten().map(arena).collect(),
+        arenas: with_arenas.then_some(heap.arenas).into_iter().flatten().map(arena).collect(),
     }
 }
 
-fn arena(arena: ArenaReading) -> wire::Arena {
+fn arena(arena: ArenaStats) -> wire::Arena {
     wire::Arena {
         index: arena.index,
         thread_count: arena.thread_count,

@@ -41,7 +41,7 @@ pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
     context.admit_read(request.serializable).await?;
     let (view, user) = (context.view(&call.permit)?, call.permit.admitted());
     // The rules are then not older than the view.
-    let rules = context.reader().auth().rules();
+    let rules = context.reader().auth().state();
     let size = walk_size(&view, &request.prefix);
     let usage_log = context.maintenance(&call.permit).usage_log.clone();
     let turn = context.turns.read(call.account().client(), size).await?;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_machine::{AlarmKind, PartialReply, Reply, level, range, txn, validate};
+use kvorum_machine::{AlarmKind, PartialReply, Reply, cluster_version, range, txn, validate};
 use kvorum_mvcc::View;
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use kvorum_proto::errors::EtcdError;
@@ -125,7 +125,7 @@ pub(crate) async fn txn(mut call: Call<'_>) -> Result<Answered, CallError> {
         }
     }
     // Older members would apply some transactions differently, so the cluster version is raised first.
-    let version = level::of_txn(&request);
+    let version = cluster_version::of_txn(&request);
     if version > context.reader().cluster_version() {
         let raise = RaiseLevel { level: version, ..RaiseLevel::default() }.encode_to_vec();
         context.propose(&call.permit, CommandKind::RaiseLevel, raise.into()).await?;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_auth::Rules;
+use kvorum_auth::AuthState;
 use kvorum_proto::errors::EtcdError;
 use kvorum_proto::wire::{RangeRequest, WatchCreateRequest};
 use kvorum_watch::Reply;
@@ -37,7 +37,7 @@ pub(super) struct WatchGuard {
 struct State {
     /// One for each create request that the hub has not answered yet, with the rules that allow it. `None` if it was refused,
     /// or needed no permission.
-    requested: VecDeque<Option<(Checked, Arc<Rules>)>>,
+    requested: VecDeque<Option<(Checked, Arc<AuthState>)>>,
     /// The watchers that were checked, by watch id.
     checked: BTreeMap<i64, Checked>,
     /// The watchers created while authentication was off, or while the cluster followed an etcd.
@@ -45,7 +45,7 @@ struct State {
     /// Watchers that have ended here, and whose end the hub has not confirmed yet.
     ended: BTreeSet<i64>,
     /// The rules that all watchers were checked against. `None` if they must be checked again.
-    rules: Option<Arc<Rules>>,
+    rules: Option<Arc<AuthState>>,
     /// The version of this member's rules when the call was last seen to run under those of an etcd.
     followed: Option<RulesVersion>,
 }
@@ -53,7 +53,7 @@ struct State {
 /// The auth revision, and true if authentication is enabled: enabling it does not raise the revision.
 type RulesVersion = (u64, bool);
 
-fn version(rules: &Rules) -> RulesVersion {
+fn version(rules: &AuthState) -> RulesVersion {
     (rules.revision(), rules.is_enabled())
 }
 
@@ -94,7 +94,7 @@ impl WatchGuard {
         match permitted {
             Ok(permit) => {
                 if permit.is_relayed() {
-                    state.followed = Some(version(&context.reader().auth().rules()));
+                    state.followed = Some(version(&context.reader().auth().state()));
                 }
                 Ok(Ok(permit))
             }
@@ -122,7 +122,7 @@ impl WatchGuard {
         if !is_enabled {
             return Ok(());
         }
-        let rules = auth.rules();
+        let rules = auth.state();
         if context.phase().is_replaying {
             state.followed = Some(version(&rules));
             return Ok(());
@@ -184,7 +184,7 @@ impl State {
     }
 
     /// Notes a new watcher. The rules may have changed since its check, and all others may have been checked again without it.
-    fn add(&mut self, id: i64, requested: Option<(Checked, Arc<Rules>)>) {
+    fn add(&mut self, id: i64, requested: Option<(Checked, Arc<AuthState>)>) {
         let Some((checked, allowing)) = requested else {
             self.unchecked.insert(id);
             self.rules = None;
@@ -236,7 +236,7 @@ mod tests {
     /// All other watchers were checked under the new rules while this one was on its way.
     #[test]
     fn a_watcher_that_was_allowed_by_older_rules_is_checked_again() {
-        let (old, new) = (Arc::new(Rules::default()), Arc::new(Rules::default()));
+        let (old, new) = (Arc::new(AuthState::default()), Arc::new(AuthState::default()));
         for (requested, is_checked_again) in [
             (Some((checked(), new.clone())), false),
             (Some((checked(), old)), true),

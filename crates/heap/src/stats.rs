@@ -2,9 +2,9 @@
 
 use crate::mallctl::{self, MallctlError};
 
-/// All readings, taken at the same time.
+/// All stats, taken at the same time.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Readings {
+pub struct HeapStats {
     /// Bytes allocated by the program.
     pub allocated_bytes: u64,
     /// Bytes in pages that hold allocations: at least `allocated_bytes`.
@@ -33,7 +33,7 @@ pub struct Readings {
     /// The state of the profiler.
     pub profiling: Profiling,
     /// All arenas in use, by index.
-    pub arenas: Vec<ArenaReading>,
+    pub arenas: Vec<ArenaStats>,
 }
 
 /// The state of the profiler.
@@ -47,9 +47,9 @@ pub struct Profiling {
     pub sample_bytes: u64,
 }
 
-/// The readings of one arena.
+/// The stats of one arena.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct ArenaReading {
+pub struct ArenaStats {
     /// The arena's index.
     pub index: u32,
     /// Number of threads that allocate from it.
@@ -72,18 +72,18 @@ pub struct ArenaReading {
     pub mapped_bytes: u64,
     /// Bytes of addresses that are kept although their pages were given back.
     pub retained_bytes: u64,
-    /// As [`Readings::dirty_decay_ms`], for this arena.
+    /// As [`HeapStats::dirty_decay_ms`], for this arena.
     pub dirty_decay_ms: i64,
-    /// As [`Readings::muzzy_decay_ms`], for this arena.
+    /// As [`HeapStats::muzzy_decay_ms`], for this arena.
     pub muzzy_decay_ms: i64,
 }
 
-impl Readings {
-    /// Takes all readings. This locks one arena after the other, so it does not belong on a hot path.
-    pub(crate) fn take() -> Result<Readings, MallctlError> {
+impl HeapStats {
+    /// Takes all stats. This locks one arena after the other, so it does not belong on a hot path.
+    pub(crate) fn take() -> Result<HeapStats, MallctlError> {
         let arenas = mallctl::initialised_arenas()?.into_iter();
         let page_bytes = mallctl::read_size("arenas.page")?;
-        Ok(Readings {
+        Ok(HeapStats {
             allocated_bytes: mallctl::read_size("stats.allocated")?,
             active_bytes: mallctl::read_size("stats.active")?,
             metadata_bytes: mallctl::read_size("stats.metadata")?,
@@ -98,7 +98,7 @@ impl Readings {
             thread_cache_bytes_max: thread_cache_bytes_max()?,
             profiling: Profiling::take()?,
             arenas: arenas
-                .map(|index| ArenaReading::take(index, page_bytes))
+                .map(|index| ArenaStats::take(index, page_bytes))
                 .collect::<Result<_, _>>()?,
         })
     }
@@ -123,14 +123,14 @@ impl Profiling {
     }
 }
 
-impl ArenaReading {
-    fn take(index: u32, page_bytes: u64) -> Result<ArenaReading, MallctlError> {
+impl ArenaStats {
+    fn take(index: u32, page_bytes: u64) -> Result<ArenaStats, MallctlError> {
         let size = |name: &str| mallctl::read_size(&format!("stats.arenas.{index}.{name}"));
         let pages = |name: &str| Ok::<u64, MallctlError>(size(name)? * page_bytes);
         let decay = |name: &str| {
             Ok::<i64, MallctlError>(mallctl::read_signed(&format!("arena.{index}.{name}"))? as i64)
         };
-        Ok(ArenaReading {
+        Ok(ArenaStats {
             index,
             thread_count: mallctl::read_count(&format!("stats.arenas.{index}.nthreads"))?,
             small_bytes: size("small.allocated")?,

@@ -1,4 +1,4 @@
-//! The rules at one auth revision, and the checks against them.
+//! The auth state at one auth revision, and the checks against it.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::spans::Spans;
 use crate::user::{Grants, Secret, User};
 
 /// The most memory that users, roles and permissions may take, roughly.
-pub const RULES_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const AUTH_STATE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The auth revision of a cluster that never had users. etcd's begins with it too.
 pub(crate) const FIRST_REVISION: u64 = 1;
@@ -19,9 +19,9 @@ pub(crate) const FIRST_REVISION: u64 = 1;
 /// Users, roles, and permissions. A clone shares everything, and costs the same however many users there are.
 ///
 /// - While authentication is enabled there is a user `root` with the role `root`.
-/// - A user's compiled permissions are those of its roles in these rules.
+/// - A user's compiled permissions are those of its roles in this auth state.
 #[derive(Clone, Debug)]
-pub struct Rules {
+pub struct AuthState {
     pub(crate) is_enabled: bool,
     pub(crate) revision: u64,
     pub(crate) users: OrdMap<Arc<str>, Arc<User>>,
@@ -33,10 +33,10 @@ pub struct Rules {
     pub(crate) bytes: usize,
 }
 
-impl Default for Rules {
-    /// The rules of a new cluster: everybody may do everything.
-    fn default() -> Rules {
-        Rules {
+impl Default for AuthState {
+    /// The auth state of a new cluster: everybody may do everything.
+    fn default() -> AuthState {
+        AuthState {
             is_enabled: false,
             revision: FIRST_REVISION,
             users: OrdMap::new(),
@@ -97,10 +97,10 @@ fn check(spans: Option<&Spans>, key: &[u8], range_end: &[u8]) -> Result<(), Auth
     }
 }
 
-impl Rules {
-    /// Rules under which nobody may do anything, for a member that does not know the real ones yet.
-    pub fn closed() -> Rules {
-        Rules { is_enabled: true, revision: u64::MAX, ..Rules::default() }
+impl AuthState {
+    /// An auth state under which nobody may do anything, for a member that does not know the real one yet.
+    pub fn closed() -> AuthState {
+        AuthState { is_enabled: true, revision: u64::MAX, ..AuthState::default() }
     }
 
     /// True if requests need permissions.
@@ -108,7 +108,7 @@ impl Rules {
         self.is_enabled
     }
 
-    /// True if nobody has ever changed anything, so that the rules need not be stored.
+    /// True if nobody has ever changed anything, so that the auth state need not be stored.
     pub fn is_untouched(&self) -> bool {
         self.revision == FIRST_REVISION && !self.is_enabled && self.token_key.is_none()
     }
@@ -123,9 +123,9 @@ impl Rules {
         self.token_key.as_ref()
     }
 
-    /// Returns these rules without the key that signs tokens. A backup must not let its owner make tokens.
-    pub fn without_token_key(&self) -> Rules {
-        Rules { token_key: None, ..self.clone() }
+    /// Returns this auth state without the key that signs tokens. A backup must not let its owner make tokens.
+    pub fn without_token_key(&self) -> AuthState {
+        AuthState { token_key: None, ..self.clone() }
     }
 
     /// The user with this name.
@@ -148,7 +148,7 @@ impl Rules {
         self.roles.iter().map(|(name, permissions)| (name.as_ref(), permissions.as_slice()))
     }
 
-    /// The keys that the user of a request may read and write. An error if there is no such user, or if the rules have
+    /// The keys that the user of a request may read and write. An error if there is no such user, or if the auth state has
     /// changed since the request was admitted.
     pub fn key_access(&self, claim: Claim<'_>) -> Result<KeyAccess<'_>, AuthError> {
         if !self.is_enabled {

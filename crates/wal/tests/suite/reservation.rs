@@ -1,4 +1,4 @@
-//! Tests of reserving room before an append: on a full disk entries are refused, but votes are not.
+//! Tests of reserving space before an append: on a full disk entries are refused, but votes are not.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -7,13 +7,13 @@ use crate::harness::{Harness, entries, entry, small, vote};
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_random::Random;
 use kvorum_types::Position;
-use kvorum_wal::{Options, Reservation, Room};
+use kvorum_wal::{Options, Reservation, ReserveOutcome};
 
 /// The number of votes that fit into the reserve of a small segment.
 const VOTES: u64 = 5;
 
-/// Creates a disk with room for this many segments.
-fn with_room_for(segments: u64) -> FaultyDisk {
+/// Creates a disk with space for this many segments.
+fn with_space_for(segments: u64) -> FaultyDisk {
     let disk = FaultyDisk::new();
     disk.set_capacity(Some(segments * small().segment_bytes + 500));
     disk
@@ -23,7 +23,7 @@ fn with_room_for(segments: u64) -> FaultyDisk {
 fn fill(harness: &mut Harness, mut next: u64) -> u64 {
     loop {
         match harness.log().reserve(1, 100) {
-            Room::Reserved(reservation) => {
+            ReserveOutcome::Reserved(reservation) => {
                 harness.append(vec![entry(1, next, &[7; 100])]);
                 drop(reservation);
                 next += 1;
@@ -32,11 +32,11 @@ fn fill(harness: &mut Harness, mut next: u64) -> u64 {
                     harness.write_all();
                 }
             }
-            Room::Later => {
+            ReserveOutcome::Later => {
                 harness.write_all();
                 harness.keep_up();
             }
-            Room::Full => {
+            ReserveOutcome::Full => {
                 harness.write_all();
                 return next;
             }
@@ -45,8 +45,8 @@ fn fill(harness: &mut Harness, mut next: u64) -> u64 {
 }
 
 #[test]
-fn votes_truncations_and_purges_have_room_when_entries_have_none() {
-    let mut harness = Harness::on(with_room_for(3), small());
+fn votes_truncations_and_purges_have_space_when_entries_have_none() {
+    let mut harness = Harness::on(with_space_for(3), small());
     let end = fill(&mut harness, 0);
     assert!(end > 50, "{end}");
     assert!(harness.log().is_full());
@@ -59,13 +59,13 @@ fn votes_truncations_and_purges_have_room_when_entries_have_none() {
     harness.truncate_after(Some(end - 3));
     harness.write_all();
     assert_eq!(harness.reports.take_successes(), [end - 3]);
-    assert!(matches!(harness.log().reserve(1, 1), Room::Full));
+    assert!(matches!(harness.log().reserve(1, 1), ReserveOutcome::Full));
     // This purge frees disk space.
     harness.log().purge(Position::new(1, end - 5));
     harness.write_all();
     harness.keep_up();
     assert!(!harness.log().is_full());
-    assert!(matches!(harness.log().reserve(1, 100), Room::Reserved(_)));
+    assert!(matches!(harness.log().reserve(1, 100), ReserveOutcome::Reserved(_)));
 
     let harness = harness.reopen_after_power_loss();
     assert_eq!(harness.log().vote(), Some(vote(VOTES - 1)));
@@ -75,7 +75,7 @@ fn votes_truncations_and_purges_have_room_when_entries_have_none() {
 
 #[test]
 fn entries_are_accepted_again_when_there_is_space() {
-    let mut harness = Harness::on(with_room_for(2), small());
+    let mut harness = Harness::on(with_space_for(2), small());
     let end = fill(&mut harness, 0);
     harness.save_vote(vote(9));
     harness.write_all();
@@ -89,19 +89,19 @@ fn entries_are_accepted_again_when_there_is_space() {
 }
 
 #[test]
-fn promised_room_stays_reserved_until_the_promise_is_dropped() {
-    let mut harness = Harness::on(with_room_for(1), small());
+fn promised_space_stays_reserved_until_the_promise_is_dropped() {
+    let mut harness = Harness::on(with_space_for(1), small());
     harness.write_all();
     let promised = harness.log().reserve(1, 1000);
-    assert!(matches!(promised, Room::Reserved(_)));
+    assert!(matches!(promised, ReserveOutcome::Reserved(_)));
     let second = harness.log().reserve(1, 1000);
-    assert!(matches!(second, Room::Reserved(_)));
+    assert!(matches!(second, ReserveOutcome::Reserved(_)));
     // The log has not tried to create another segment yet, so it cannot tell whether the disk is full.
-    assert!(matches!(harness.log().reserve(1, 1000), Room::Later));
+    assert!(matches!(harness.log().reserve(1, 1000), ReserveOutcome::Later));
     harness.keep_up();
-    assert!(matches!(harness.log().reserve(1, 1000), Room::Full));
+    assert!(matches!(harness.log().reserve(1, 1000), ReserveOutcome::Full));
     drop(second);
-    assert!(matches!(harness.log().reserve(1, 1000), Room::Reserved(_)));
+    assert!(matches!(harness.log().reserve(1, 1000), ReserveOutcome::Reserved(_)));
     drop(promised);
 }
 
@@ -109,11 +109,11 @@ fn promised_room_stays_reserved_until_the_promise_is_dropped() {
 fn an_entry_longer_than_a_segment_is_promised_once_nothing_waits() {
     let mut harness = Harness::new(small());
     harness.append(entries(1, 0..1));
-    assert!(matches!(harness.log().reserve(1, 10_000), Room::Later));
+    assert!(matches!(harness.log().reserve(1, 10_000), ReserveOutcome::Later));
     harness.write_all();
     let reservation = harness.log().reserve(1, 10_000);
-    assert!(matches!(reservation, Room::Reserved(_)));
-    assert!(matches!(harness.log().reserve(1, 10_000), Room::Later));
+    assert!(matches!(reservation, ReserveOutcome::Reserved(_)));
+    assert!(matches!(harness.log().reserve(1, 10_000), ReserveOutcome::Later));
     harness.append(vec![entry(1, 1, &[1; 10_000])]);
     drop(reservation);
     // Allocations: the segment, its extension, and then the segment after it.
@@ -121,17 +121,17 @@ fn an_entry_longer_than_a_segment_is_promised_once_nothing_waits() {
     harness.write_all();
     assert_eq!(harness.log().durable_index(), Some(1));
     assert!(harness.log().is_full());
-    assert!(matches!(harness.log().reserve(1, 10_000), Room::Full));
+    assert!(matches!(harness.log().reserve(1, 10_000), ReserveOutcome::Full));
 }
 
 #[test]
-fn a_failed_log_promises_room_so_that_appends_report_the_failure() {
-    let mut harness = Harness::on(with_room_for(1), small());
+fn a_failed_log_promises_space_so_that_appends_report_the_failure() {
+    let mut harness = Harness::on(with_space_for(1), small());
     fill(&mut harness, 0);
     harness.disk.fail_nth(Some(OpKind::Write), 1, ErrorKind::Other);
     harness.save_vote(vote(2));
     harness.step().expect_err("the disk failed");
-    assert!(matches!(harness.log().reserve(1, 100), Room::Reserved(_)));
+    assert!(matches!(harness.log().reserve(1, 100), ReserveOutcome::Reserved(_)));
 }
 
 /// Creates a log of a dozen segments and purges all but the last two. Returns its next index as well.
@@ -228,7 +228,7 @@ fn run(seed: u64) {
                 let lengths = (0..1 + random.below(4)).map(|_| random.below(400) as usize);
                 let lengths = lengths.collect::<Vec<_>>();
                 let asked = harness.log().reserve(lengths.len(), lengths.iter().sum());
-                if let Room::Reserved(reservation) = asked {
+                if let ReserveOutcome::Reserved(reservation) = asked {
                     promises.push((reservation, lengths));
                     votes_left = VOTES;
                 }
@@ -245,12 +245,12 @@ fn run(seed: u64) {
             7 => drop(harness.step().expect("the disk works")),
             8 => drop(harness.wal.reader.step(Duration::MAX)),
             9 => {
-                let room = random.below(6) * 4096;
+                let space = random.below(6) * 4096;
                 harness.disk.set_capacity(None);
                 let total = 1 << 40;
                 let free = kvorum_disk::Disk::available_bytes(&harness.disk, "/wal".as_ref());
                 let used = total - free.expect("it works");
-                harness.disk.set_capacity(Some(used + room));
+                harness.disk.set_capacity(Some(used + space));
             }
             10 if votes_left > 0 => {
                 votes_left -= 1;

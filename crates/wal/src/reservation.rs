@@ -1,4 +1,4 @@
-//! Reserves room in the log before entries are appended.
+//! Reserves space in the log before entries are appended.
 //!
 //! Everything is written in the order of submission. So an append that finds the disk full holds up every vote behind
 //! it, and a member that cannot vote keeps its cluster from electing a leader. Callers that append on behalf of others
@@ -34,16 +34,16 @@ const ENTRY_OVERHEAD_BYTES: u64 = stored_bytes(ENTRY_PREFIX_BYTES + 1) as u64;
 const UNIT_OVERHEAD_BYTES: u64 = BATCH_OVERHEAD_BYTES as u64;
 
 /// The result of [`crate::Log::reserve`].
-pub enum Room {
-    /// There is room, reserved until the [`Reservation`] is dropped.
+pub enum ReserveOutcome {
+    /// There is space, reserved until the [`Reservation`] is dropped.
     Reserved(Reservation),
-    /// No room yet, but other writes or the next segment are about to be finished. Retry soon.
+    /// No space yet, but other writes or the next segment are about to be finished. Retry soon.
     Later,
     /// The disk is full. Retry from time to time.
     Full,
 }
 
-/// Reserved room in the log, released on drop. Drop it once the entries are appended or given up.
+/// Reserved space in the log, released on drop. Drop it once the entries are appended or given up.
 pub struct Reservation {
     shared: Arc<Shared>,
     bytes: u64,
@@ -55,8 +55,8 @@ impl Drop for Reservation {
     }
 }
 
-/// Reserves room for entries with a total payload of `payload_bytes`.
-pub fn reserve(shared: &Arc<Shared>, entry_count: usize, payload_bytes: usize) -> Room {
+/// Reserves space for entries with a total payload of `payload_bytes`.
+pub fn reserve(shared: &Arc<Shared>, entry_count: usize, payload_bytes: usize) -> ReserveOutcome {
     let mut state = shared.lock();
     let bytes = payload_bytes as u64
         + entry_count as u64 * ENTRY_OVERHEAD_BYTES
@@ -70,19 +70,19 @@ pub fn reserve(shared: &Arc<Shared>, entry_count: usize, payload_bytes: usize) -
     // If everything fits into the rest of one segment, it also fits into that rest followed by the other segment.
     let fits = before + needed <= state.space.active.max(state.space.next) && !state.is_blocked;
     let is_too_long = needed + FIRST_RECORD_OFFSET + UNIT_OVERHEAD_BYTES > segment_bytes;
-    let may_be_tried = is_too_long && before == 0 && !state.lacks_room();
+    let may_be_tried = is_too_long && before == 0 && !state.lacks_space();
     // A failed log writes nothing more, and the append itself returns the failure.
     if fits || may_be_tried || state.failure.is_some() {
         state.space.promised += bytes;
-        return Room::Reserved(Reservation { shared: shared.clone(), bytes });
+        return ReserveOutcome::Reserved(Reservation { shared: shared.clone(), bytes });
     }
-    let (is_full, lacks_next) = (state.lacks_room(), state.space.next == 0);
+    let (is_full, lacks_next) = (state.lacks_space(), state.space.next == 0);
     drop(state);
     if is_full {
-        return Room::Full;
+        return ReserveOutcome::Full;
     }
     if lacks_next {
         shared.wake_reader();
     }
-    Room::Later
+    ReserveOutcome::Later
 }

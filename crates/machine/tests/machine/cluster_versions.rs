@@ -1,13 +1,13 @@
 //! Tests of the cluster's feature level: raising it, storing it, and the error of a version that is too old for it.
 
-use kvorum_machine::level::{LEVEL, first_version};
+use kvorum_machine::cluster_version::{CLUSTER_VERSION_MAX, first_version};
 use kvorum_machine::{Outcome, Reply};
 use kvorum_proto::entry::{CommandKind, RaiseLevel};
 use prost::Message;
 
 use crate::fixture::{Fixture, commands, member_dir, position, receive, transfer};
 
-/// The offsets of a checkpoint's small state and of its length.
+/// The offsets of a checkpoint's metadata and of its length.
 const STATE_OFFSET: usize = 48;
 const STATE_LENGTH_OFFSET: usize = 12;
 const CRC_BYTES: usize = 4;
@@ -29,23 +29,23 @@ fn checkpoint_bytes(fixture: &mut Fixture) -> Vec<u8> {
 fn a_raised_level_outlives_restart_and_snapshot_and_never_falls() {
     let mut fixture = Fixture::new();
     fixture.put("a", "1").unwrap();
-    assert_eq!(fixture.machine.reader().level(), 0);
+    assert_eq!(fixture.machine.reader().cluster_version(), 0);
     assert_eq!(raise(&mut fixture, 1), Ok(Reply::LevelRaised));
     assert_eq!(raise(&mut fixture, 0), Ok(Reply::LevelRaised));
-    assert_eq!(fixture.machine.reader().level(), 1);
+    assert_eq!(fixture.machine.reader().cluster_version(), 1);
     fixture.maintain();
     let info = fixture.checkpoint().unwrap();
 
     let mut other = Fixture::new();
     let sent = transfer(&fixture.checkpoints, &info, &other.checkpoints, 1000).unwrap();
     other.machine.install(sent).unwrap();
-    assert_eq!(other.machine.reader().level(), 1);
+    assert_eq!(other.machine.reader().cluster_version(), 1);
 
     let fixture = fixture.restart().unwrap();
-    assert_eq!(fixture.machine.reader().level(), 1, "{:?}", fixture.origin);
+    assert_eq!(fixture.machine.reader().cluster_version(), 1, "{:?}", fixture.origin);
 }
 
-/// Version 0.1.0 reads format version 1 of the small state and refuses any other.
+/// Version 0.1.0 reads format version 1 of the metadata and refuses any other.
 #[test]
 fn the_small_state_changes_only_when_the_level_rises() {
     let mut fixture = Fixture::new();
@@ -60,7 +60,7 @@ fn the_small_state_changes_only_when_the_level_rises() {
 #[test]
 fn a_level_that_this_version_does_not_understand_stops_the_machine() {
     let mut fixture = Fixture::new();
-    let request = request(LEVEL + 1).encode_to_vec().into();
+    let request = request(CLUSTER_VERSION_MAX + 1).encode_to_vec().into();
     let payload = commands([(CommandKind::RaiseLevel, request)]);
     let error = fixture.machine.apply(position(0), payload, None).unwrap_err().to_string();
     assert!(error.contains("needs kvorum 9.8.7 or newer"), "{error}");
@@ -70,12 +70,12 @@ fn a_level_that_this_version_does_not_understand_stops_the_machine() {
 #[test]
 fn a_checkpoint_of_a_later_level_is_refused_and_names_the_version_it_needs() {
     let mut fixture = Fixture::new();
-    raise(&mut fixture, LEVEL).unwrap();
+    raise(&mut fixture, CLUSTER_VERSION_MAX).unwrap();
     let info = fixture.checkpoint().unwrap();
     let (mut snapshot, mut bytes) =
         (fixture.snapshot(), fixture.disk.contents(&info.path).unwrap());
-    set_level(&mut snapshot, LEVEL + 1);
-    set_level(&mut bytes, LEVEL + 1);
+    set_cluster_version(&mut snapshot, CLUSTER_VERSION_MAX + 1);
+    set_cluster_version(&mut bytes, CLUSTER_VERSION_MAX + 1);
     fixture.disk.set_contents(&info.path, &bytes).unwrap();
 
     let other = Fixture::new();
@@ -92,11 +92,11 @@ fn a_checkpoint_of_a_later_level_is_refused_and_names_the_version_it_needs() {
 }
 
 /// Writes another level into a checkpoint and corrects its checksums.
-fn set_level(bytes: &mut [u8], level: u32) {
+fn set_cluster_version(bytes: &mut [u8], level: u32) {
     let length = bytes[STATE_LENGTH_OFFSET..][..4].try_into().unwrap();
     let end = STATE_OFFSET + u32::from_le_bytes(length) as usize;
     // Field 9, a number, followed by the tag of field 10, a string.
-    let field = [0x48, LEVEL as u8, 0x52];
+    let field = [0x48, CLUSTER_VERSION_MAX as u8, 0x52];
     let state = &mut bytes[STATE_OFFSET..end];
     let at = state.windows(field.len()).position(|found| found == field).expect("it has a level");
     state[at + 1] = u8::try_from(level).unwrap();
@@ -110,7 +110,7 @@ fn set_level(bytes: &mut [u8], level: u32) {
 #[test]
 fn every_level_has_a_first_version() {
     assert_eq!(first_version(0), "0.1.0");
-    for level in 1..=LEVEL {
+    for level in 1..=CLUSTER_VERSION_MAX {
         assert_ne!(first_version(level), first_version(level - 1));
     }
 }

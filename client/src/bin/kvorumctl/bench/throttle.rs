@@ -9,7 +9,7 @@ use super::plan::Plan;
 
 /// Schedule of a run: the start of each operation, and the end.
 #[derive(Debug)]
-pub struct Pace {
+pub struct Throttle {
     end: End,
     /// Limit of operations per second; `None` for no limit.
     rate: Option<u64>,
@@ -24,29 +24,29 @@ enum End {
     At(Instant),
 }
 
-impl Pace {
-    /// The pace of the measured phase.
-    pub fn of(plan: &Plan) -> Pace {
+impl Throttle {
+    /// The throttle of the measured phase.
+    pub fn of(plan: &Plan) -> Throttle {
         match plan.duration {
-            Some(duration) => Pace::lasting(duration, plan.rate),
-            None => Pace::new(End::After(plan.total), plan.rate),
+            Some(duration) => Throttle::lasting(duration, plan.rate),
+            None => Throttle::new(End::After(plan.total), plan.rate),
         }
     }
 
-    /// The pace of a phase with this duration.
-    pub fn lasting(duration: Duration, rate: Option<u64>) -> Pace {
-        let mut pace = Pace::new(End::After(0), rate);
-        pace.end = End::At(pace.started + duration);
-        pace
+    /// The throttle of a phase with this duration.
+    pub fn lasting(duration: Duration, rate: Option<u64>) -> Throttle {
+        let mut throttle = Throttle::new(End::After(0), rate);
+        throttle.end = End::At(throttle.started + duration);
+        throttle
     }
 
-    /// The pace of a phase with this number of operations, without a rate limit.
-    pub fn counting(operations: u64) -> Pace {
-        Pace::new(End::After(operations), None)
+    /// The throttle of a phase with this number of operations, without a rate limit.
+    pub fn counting(operations: u64) -> Throttle {
+        Throttle::new(End::After(operations), None)
     }
 
-    fn new(end: End, rate: Option<u64>) -> Pace {
-        Pace { end, rate, started: Instant::now(), begun: Cell::new(0) }
+    fn new(end: End, rate: Option<u64>) -> Throttle {
+        Throttle { end, rate, started: Instant::now(), begun: Cell::new(0) }
     }
 
     /// Progress and total of the run, in operations or in milliseconds.
@@ -90,38 +90,38 @@ impl Pace {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::{End, Pace};
+    use super::{End, Throttle};
 
     #[tokio::test]
     async fn a_run_ends_after_its_total() {
-        let pace = Pace::new(End::After(3), None);
+        let throttle = Throttle::new(End::After(3), None);
         for _ in 0..3 {
-            assert!(pace.next().await.is_some());
+            assert!(throttle.next().await.is_some());
         }
-        assert!(pace.next().await.is_none());
-        assert_eq!(pace.progress(2), (2, 3));
+        assert!(throttle.next().await.is_none());
+        assert_eq!(throttle.progress(2), (2, 3));
     }
 
     #[tokio::test]
     async fn a_run_ends_after_its_duration() {
-        let over = Pace::new(End::At(Instant::now()), None);
+        let over = Throttle::new(End::At(Instant::now()), None);
         assert!(over.next().await.is_none());
-        let hour = Pace::lasting(Duration::from_secs(3600), None);
+        let hour = Throttle::lasting(Duration::from_secs(3600), None);
         assert!(hour.next().await.is_some());
         assert_eq!(hour.progress(9).1, 3_600_000);
         // The second operation would begin after the end.
-        let slow = Pace::lasting(Duration::from_millis(500), Some(1));
+        let slow = Throttle::lasting(Duration::from_millis(500), Some(1));
         assert!(slow.next().await.is_some());
         assert!(slow.next().await.is_none());
     }
 
     #[tokio::test]
     async fn a_late_operation_counts_from_its_scheduled_start() {
-        let mut pace = Pace::new(End::After(10), Some(1000));
-        pace.started = Instant::now() - Duration::from_secs(5);
-        let first = pace.next().await.unwrap();
-        let second = pace.next().await.unwrap();
-        assert_eq!(first, pace.started);
-        assert_eq!(second, pace.started + Duration::from_millis(1));
+        let mut throttle = Throttle::new(End::After(10), Some(1000));
+        throttle.started = Instant::now() - Duration::from_secs(5);
+        let first = throttle.next().await.unwrap();
+        let second = throttle.next().await.unwrap();
+        assert_eq!(first, throttle.started);
+        assert_eq!(second, throttle.started + Duration::from_millis(1));
     }
 }

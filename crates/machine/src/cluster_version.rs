@@ -1,40 +1,39 @@
-//! Feature levels: the commands and peer messages that each version of kvorum supports.
+//! Cluster versions: the commands and peer messages that each release of kvorum supports.
 //!
-//! A cluster is upgraded one member at a time, so members of two versions work together for a while. The **level** of a
-//! version is the newest set of commands and messages that it supports. Members announce their levels to each other.
+//! A cluster is upgraded one member at a time, so members of two releases work together for a while. A **cluster version**
+//! is a set of commands and messages. Each member announces the newest one that it supports.
 //!
-//! | level | first version | adds |
+//! | cluster version | first release | adds |
 //! |---|---|---|
 //! | 0 | 0.1.0 | everything up to the command DOWNGRADE |
-//! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the level in the small state, users and roles, transactions nested deeper than 48 |
+//! | 1 | 0.2.0 | the commands RAISE_LEVEL and AUTH, the cluster version in the metadata, users and roles, transactions nested deeper than 48 |
 //! | 2 | 0.3.0 | the commands MEMBER_OBSERVE and QUOTA; the peer messages of reversed connections, repairs, joins and reports, and records of first starts |
 //!
-//! The **level of the cluster** is part of the replicated state. It starts at 0 and is raised by the command
-//! RAISE_LEVEL, which is proposed when a command of a higher level is first needed and every member has announced
-//! support for it. No command above the cluster's level is proposed. While the level is 0, version 0.1.0 can read the
-//! log, the store and the checkpoints.
+//! The version that a cluster uses is part of the replicated state. It starts at 0 and is raised by the command
+//! RAISE_LEVEL, which is proposed when a newer command is first needed and every member has announced support for it.
+//! Until then no such command is proposed. At cluster version 0, release 0.1.0 can read the log, the store and the checkpoints.
 //!
-//! A new command or message gets the newest level here; the first one after a release starts a new level. The compiler
-//! asks for the level of each new kind.
+//! A new command or message gets the newest cluster version here; the first one after a release starts a new one. The
+//! compiler asks for the cluster version of each new kind.
 
 use kvorum_proto::entry::CommandKind;
 use kvorum_proto::peer::message::Body;
 use kvorum_proto::wire::TxnRequest;
 use kvorum_proto::wire::request_op::Request;
 
-/// The newest level that this version supports.
-pub const LEVEL: u32 = 2;
+/// The newest cluster version that this release supports.
+pub const CLUSTER_VERSION_MAX: u32 = 2;
 
-/// The first version that supports each level, starting with level 0.
-const FIRST_VERSIONS: [&str; LEVEL as usize + 1] = ["0.1.0", "0.2.0", "0.3.0"];
+/// The first release that supports each cluster version, starting with 0.
+const FIRST_VERSIONS: [&str; CLUSTER_VERSION_MAX as usize + 1] = ["0.1.0", "0.2.0", "0.3.0"];
 
-/// The first version of kvorum that supports a level. For an unknown level this is the current version.
-pub fn first_version(level: u32) -> &'static str {
-    let known = usize::try_from(level.min(LEVEL)).unwrap_or_default();
+/// The first release that supports a cluster version. For an unknown one this is the current release.
+pub fn first_version(cluster_version: u32) -> &'static str {
+    let known = usize::try_from(cluster_version.min(CLUSTER_VERSION_MAX)).unwrap_or_default();
     FIRST_VERSIONS[known]
 }
 
-/// The level that first supports a kind of command, in the format version that this version proposes.
+/// The cluster version that first supports a kind of command, in the format version that this release proposes.
 pub fn of_command(kind: CommandKind) -> u32 {
     match kind {
         CommandKind::Unspecified
@@ -61,7 +60,7 @@ pub fn of_command(kind: CommandKind) -> u32 {
 /// The deepest nesting of transactions that version 0.1.0 can decode, with some margin.
 const NESTING_MAX_AT_0: usize = 48;
 
-/// The level that first supports a transaction.
+/// The cluster version that first supports a transaction.
 pub fn of_txn(request: &TxnRequest) -> u32 {
     u32::from(nesting(request) > NESTING_MAX_AT_0)
 }
@@ -83,7 +82,7 @@ pub fn nesting(request: &TxnRequest) -> usize {
     deepest
 }
 
-/// The level that first supports a peer message. A member that does not know a message closes the connection.
+/// The cluster version that first supports a peer message. A member that does not know a message closes the connection.
 pub fn of_message(body: &Body) -> u32 {
     match body {
         Body::VoteRequest(_)

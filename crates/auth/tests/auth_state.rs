@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_auth::{
-    Access, AuthError, Change, Claim, DecodeError, Permission, RULES_BYTES_MAX, Rules, Secret,
+    AUTH_STATE_BYTES_MAX, Access, AuthError, AuthState, Change, Claim, DecodeError, Permission,
+    Secret,
 };
 use kvorum_random::Random;
 
@@ -34,18 +35,18 @@ fn revoke(role: &str, key: &str, end: &str) -> Change {
 }
 
 /// Rules after these changes, which must all succeed.
-fn rules(changes: impl IntoIterator<Item = Change>) -> Rules {
-    let mut rules = Rules::default();
+fn auth_state(changes: impl IntoIterator<Item = Change>) -> AuthState {
+    let mut auth_state = AuthState::default();
     for change in changes {
         let shown = format!("{change:?}");
-        rules.apply(change).unwrap_or_else(|error| panic!("{shown}: {error}"));
+        auth_state.apply(change).unwrap_or_else(|error| panic!("{shown}: {error}"));
     }
-    rules
+    auth_state
 }
 
 /// Enabled rules with the user `root`, and a user `ada` with the role `app`.
-fn enabled() -> Rules {
-    rules([
+fn enabled() -> AuthState {
+    auth_state([
         add_user("root"),
         grant_role("root", "root"),
         add_user("ada"),
@@ -55,13 +56,13 @@ fn enabled() -> Rules {
     ])
 }
 
-fn claim<'a>(rules: &Rules, user: &'a str) -> Claim<'a> {
-    Claim { user, revision: rules.revision() }
+fn claim<'a>(auth_state: &AuthState, user: &'a str) -> Claim<'a> {
+    Claim { user, revision: auth_state.revision() }
 }
 
 #[test]
 fn refused_changes_have_etcds_errors_and_change_nothing() {
-    let mut rules = Rules::default();
+    let mut auth_state = AuthState::default();
     let name = |name: &str| name.to_owned();
     for (change, error) in [
         (Change::Enable, AuthError::NoRootUser),
@@ -76,20 +77,20 @@ fn refused_changes_have_etcds_errors_and_change_nothing() {
         (grant("app", Access::Read, "b", "a"), AuthError::InvalidManagement),
         (revoke("app", "a", ""), AuthError::UnknownRole),
     ] {
-        assert_eq!(rules.apply(change), Err(error));
+        assert_eq!(auth_state.apply(change), Err(error));
     }
-    assert!(rules.is_untouched());
-    rules.apply(add_user("root")).unwrap();
-    assert_eq!(rules.apply(Change::Enable), Err(AuthError::NoRootRole));
-    assert_eq!(rules.apply(add_user("root")), Err(AuthError::UserExists));
-    assert_eq!(rules.apply(grant_role("root", "app")), Err(AuthError::UnknownRole));
-    assert_eq!(rules.apply(revoke_role("root", "app")), Err(AuthError::RoleNotGranted));
-    assert_eq!(rules.revision(), 2);
+    assert!(auth_state.is_untouched());
+    auth_state.apply(add_user("root")).unwrap();
+    assert_eq!(auth_state.apply(Change::Enable), Err(AuthError::NoRootRole));
+    assert_eq!(auth_state.apply(add_user("root")), Err(AuthError::UserExists));
+    assert_eq!(auth_state.apply(grant_role("root", "app")), Err(AuthError::UnknownRole));
+    assert_eq!(auth_state.apply(revoke_role("root", "app")), Err(AuthError::RoleNotGranted));
+    assert_eq!(auth_state.revision(), 2);
 }
 
 #[test]
 fn the_last_way_to_manage_the_rules_cannot_be_closed_while_they_are_enabled() {
-    let mut rules = enabled();
+    let mut auth_state = enabled();
     let root = || "root".to_owned();
     let last = [
         Change::DeleteUser { name: root() },
@@ -97,18 +98,18 @@ fn the_last_way_to_manage_the_rules_cannot_be_closed_while_they_are_enabled() {
         revoke_role("root", "root"),
     ];
     for change in last.clone() {
-        assert_eq!(rules.apply(change), Err(AuthError::InvalidManagement));
+        assert_eq!(auth_state.apply(change), Err(AuthError::InvalidManagement));
     }
-    rules.apply(Change::Disable).unwrap();
+    auth_state.apply(Change::Disable).unwrap();
     let [user, ..] = last;
-    rules.apply(user).unwrap();
-    assert_eq!(rules.apply(Change::Enable), Err(AuthError::NoRootUser));
+    auth_state.apply(user).unwrap();
+    assert_eq!(auth_state.apply(Change::Enable), Err(AuthError::NoRootUser));
 }
 
 #[test]
 fn the_revision_rises_as_in_etcd() {
-    let mut rules = enabled();
-    assert_eq!(rules.revision(), 6, "enabling does not count");
+    let mut auth_state = enabled();
+    assert_eq!(auth_state.revision(), 6, "enabling does not count");
     for (change, revision) in [
         (Change::Enable, 6),
         (grant_role("ada", "app"), 6),
@@ -117,67 +118,74 @@ fn the_revision_rises_as_in_etcd() {
         (Change::Disable, 9),
         (Change::Disable, 9),
     ] {
-        rules.apply(change).unwrap();
-        assert_eq!(rules.revision(), revision);
+        auth_state.apply(change).unwrap();
+        assert_eq!(auth_state.revision(), revision);
     }
 }
 
 #[test]
 fn a_request_needs_a_user_that_exists_and_the_newest_rules() {
-    let mut rules = enabled();
-    let before = claim(&rules, "ada");
-    assert_eq!(rules.key_access(Claim::NOBODY).map(drop), Err(AuthError::NoUserName));
-    assert_eq!(rules.key_access(claim(&rules, "bob")).map(drop), Err(AuthError::PermissionDenied));
-    assert!(rules.key_access(claim(&rules, "root")).unwrap().is_all());
-    assert!(!rules.key_access(before).unwrap().is_all());
-    assert_eq!(rules.check_root(""), Err(AuthError::NoUserName));
-    assert_eq!(rules.check_root("bob"), Err(AuthError::UnknownUser));
-    assert_eq!(rules.check_root("ada"), Err(AuthError::PermissionDenied));
-    assert_eq!(rules.check_root("root"), Ok(()));
-    rules.apply(add_user("bob")).unwrap();
-    assert_eq!(rules.key_access(before).map(drop), Err(AuthError::OldRevision));
-    rules.apply(Change::Disable).unwrap();
-    assert!(rules.key_access(Claim::NOBODY).unwrap().is_all());
-    assert_eq!(rules.check_root(""), Ok(()));
-    let closed = Rules::closed();
+    let mut auth_state = enabled();
+    let before = claim(&auth_state, "ada");
+    assert_eq!(auth_state.key_access(Claim::NOBODY).map(drop), Err(AuthError::NoUserName));
+    assert_eq!(
+        auth_state.key_access(claim(&auth_state, "bob")).map(drop),
+        Err(AuthError::PermissionDenied)
+    );
+    assert!(auth_state.key_access(claim(&auth_state, "root")).unwrap().is_all());
+    assert!(!auth_state.key_access(before).unwrap().is_all());
+    assert_eq!(auth_state.check_root(""), Err(AuthError::NoUserName));
+    assert_eq!(auth_state.check_root("bob"), Err(AuthError::UnknownUser));
+    assert_eq!(auth_state.check_root("ada"), Err(AuthError::PermissionDenied));
+    assert_eq!(auth_state.check_root("root"), Ok(()));
+    auth_state.apply(add_user("bob")).unwrap();
+    assert_eq!(auth_state.key_access(before).map(drop), Err(AuthError::OldRevision));
+    auth_state.apply(Change::Disable).unwrap();
+    assert!(auth_state.key_access(Claim::NOBODY).unwrap().is_all());
+    assert_eq!(auth_state.check_root(""), Ok(()));
+    let closed = AuthState::closed();
     assert!(closed.key_access(claim(&closed, "root")).is_err(), "nobody may do anything");
     assert!(closed.check_root("root").is_err());
 }
 
 #[test]
 fn a_permission_for_the_same_range_is_replaced() {
-    let mut rules = enabled();
+    let mut auth_state = enabled();
     for access in [Access::Read, Access::ReadWrite, Access::Read] {
-        rules.apply(grant("app", Access::Read, "a", "b")).unwrap();
-        rules.apply(grant("app", access, "a", "c")).unwrap();
-        let key_access = rules.key_access(claim(&rules, "ada")).unwrap();
+        auth_state.apply(grant("app", Access::Read, "a", "b")).unwrap();
+        auth_state.apply(grant("app", access, "a", "c")).unwrap();
+        let key_access = auth_state.key_access(claim(&auth_state, "ada")).unwrap();
         assert_eq!(key_access.check_write(b"a", b"c").is_ok(), access == Access::ReadWrite);
         assert_eq!(key_access.check_read(b"a", b"c"), Ok(()));
-        assert_eq!(rules.role("app").unwrap().len(), 2, "{access:?}");
+        assert_eq!(auth_state.role("app").unwrap().len(), 2, "{access:?}");
     }
-    rules.apply(revoke("app", "a", "c")).unwrap();
-    assert_eq!(rules.apply(revoke("app", "a", "c")), Err(AuthError::PermissionNotGranted));
-    assert!(rules.key_access(claim(&rules, "ada")).unwrap().check_read(b"b", b"").is_err());
+    auth_state.apply(revoke("app", "a", "c")).unwrap();
+    assert_eq!(auth_state.apply(revoke("app", "a", "c")), Err(AuthError::PermissionNotGranted));
+    assert!(
+        auth_state.key_access(claim(&auth_state, "ada")).unwrap().check_read(b"b", b"").is_err()
+    );
 }
 
 #[test]
 fn permissions_of_several_roles_add_up_and_end_with_them() {
-    let mut rules = enabled();
+    let mut auth_state = enabled();
     for change in [
         grant("app", Access::ReadWrite, "a", "k"),
         add_role("more"),
         grant("more", Access::Read, "k", "\0"),
         grant_role("ada", "more"),
     ] {
-        rules.apply(change).unwrap();
+        auth_state.apply(change).unwrap();
     }
-    let older = rules.clone();
-    let key_access = rules.key_access(claim(&rules, "ada")).unwrap();
+    let older = auth_state.clone();
+    let key_access = auth_state.key_access(claim(&auth_state, "ada")).unwrap();
     assert_eq!(key_access.check_read(b"a", b"\0"), Ok(()));
     assert!(key_access.check_write(b"a", b"\0").is_err());
-    rules.apply(Change::DeleteRole { name: "more".to_owned() }).unwrap();
-    assert!(rules.key_access(claim(&rules, "ada")).unwrap().check_read(b"a", b"\0").is_err());
-    let roles = rules.user("ada").unwrap().roles().iter().map(|role| role.as_ref());
+    auth_state.apply(Change::DeleteRole { name: "more".to_owned() }).unwrap();
+    assert!(
+        auth_state.key_access(claim(&auth_state, "ada")).unwrap().check_read(b"a", b"\0").is_err()
+    );
+    let roles = auth_state.user("ada").unwrap().roles().iter().map(|role| role.as_ref());
     assert_eq!(roles.collect::<Vec<&str>>(), ["app"]);
     // Readers of older rules are not disturbed.
     assert!(older.key_access(claim(&older, "ada")).unwrap().check_read(b"a", b"\0").is_ok());
@@ -185,70 +193,77 @@ fn permissions_of_several_roles_add_up_and_end_with_them() {
 
 #[test]
 fn tokens_are_older_than_a_new_password_or_a_user_added_again() {
-    let mut rules = enabled();
-    let since = |rules: &Rules| rules.user("ada").unwrap().since();
-    let first = since(&rules);
+    let mut auth_state = enabled();
+    let since = |auth_state: &AuthState| auth_state.user("ada").unwrap().since();
+    let first = since(&auth_state);
     let password = || Secret::new(&b"other"[..]);
-    rules.apply(Change::ChangePassword { name: "ada".to_owned(), password: password() }).unwrap();
-    let second = since(&rules);
+    auth_state
+        .apply(Change::ChangePassword { name: "ada".to_owned(), password: password() })
+        .unwrap();
+    let second = since(&auth_state);
     assert!(second > first);
-    rules.apply(Change::DeleteUser { name: "ada".to_owned() }).unwrap();
-    rules.apply(Change::AddUser { name: "ada".to_owned(), password: None }).unwrap();
-    assert!(since(&rules) > second);
+    auth_state.apply(Change::DeleteUser { name: "ada".to_owned() }).unwrap();
+    auth_state.apply(Change::AddUser { name: "ada".to_owned(), password: None }).unwrap();
+    assert!(since(&auth_state) > second);
     // A user without a password does not get one.
-    rules.apply(Change::ChangePassword { name: "ada".to_owned(), password: password() }).unwrap();
-    assert_eq!(rules.user("ada").unwrap().password(), None);
+    auth_state
+        .apply(Change::ChangePassword { name: "ada".to_owned(), password: password() })
+        .unwrap();
+    assert_eq!(auth_state.user("ada").unwrap().password(), None);
 }
 
 #[test]
 fn the_token_key_is_set_once_and_ends_with_authentication() {
-    let mut rules = enabled();
+    let mut auth_state = enabled();
     let key = |byte: u8| Change::SetTokenKey { key: Secret::new(vec![byte; 32]) };
-    rules.apply(key(1)).unwrap();
-    rules.apply(key(2)).unwrap();
-    assert_eq!(rules.token_key(), Some(&Secret::new(vec![1; 32])));
-    assert_eq!(rules.without_token_key().token_key(), None);
-    rules.apply(Change::Disable).unwrap();
-    assert_eq!(rules.token_key(), None);
+    auth_state.apply(key(1)).unwrap();
+    auth_state.apply(key(2)).unwrap();
+    assert_eq!(auth_state.token_key(), Some(&Secret::new(vec![1; 32])));
+    assert_eq!(auth_state.without_token_key().token_key(), None);
+    auth_state.apply(Change::Disable).unwrap();
+    assert_eq!(auth_state.token_key(), None);
 }
 
 /// Regression test for CVE-2021-28235: passwords could be seen in debug output.
 #[test]
 fn cve_2021_28235_secrets_are_not_shown() {
     let canary = || Secret::new(&b"canary"[..]);
-    let mut rules = enabled();
+    let mut auth_state = enabled();
     let change = Change::AddUser { name: "bob".to_owned(), password: Some(canary()) };
     let mut shown = format!("{change:?}");
-    rules.apply(change).unwrap();
-    rules.apply(Change::SetTokenKey { key: canary() }).unwrap();
-    shown += &format!("{rules:?}");
+    auth_state.apply(change).unwrap();
+    auth_state.apply(Change::SetTokenKey { key: canary() }).unwrap();
+    shown += &format!("{auth_state:?}");
     assert!(!shown.contains("canary") && !shown.contains("99, 97, 110"), "{shown}");
 }
 
 #[test]
 fn rules_have_a_limit() {
-    let mut rules = enabled();
+    let mut auth_state = enabled();
     let (mut count, long) = (0, "k".repeat(1024 * 1024));
     let refused = loop {
         let key = format!("{count}{long}");
-        match rules.apply(grant("app", Access::Read, &key, "")) {
+        match auth_state.apply(grant("app", Access::Read, &key, "")) {
             Ok(()) => count += 1,
             Err(error) => break error,
         }
     };
-    assert_eq!((refused, count), (AuthError::TooLarge, RULES_BYTES_MAX / (1024 * 1024) - 1));
-    rules.apply(Change::DeleteRole { name: "app".to_owned() }).unwrap();
-    rules.apply(add_role("app")).unwrap();
+    assert_eq!((refused, count), (AuthError::TooLarge, AUTH_STATE_BYTES_MAX / (1024 * 1024) - 1));
+    auth_state.apply(Change::DeleteRole { name: "app".to_owned() }).unwrap();
+    auth_state.apply(add_role("app")).unwrap();
 }
 
 #[test]
 fn other_encodings_are_refused() {
-    assert!(matches!(Rules::decode(&[0xff]), Err(DecodeError::Malformed(_))));
-    assert_eq!(Rules::decode(&[8, 9]).unwrap_err(), DecodeError::UnknownFormatVersion { found: 9 });
+    assert!(matches!(AuthState::decode(&[0xff]), Err(DecodeError::Malformed(_))));
+    assert_eq!(
+        AuthState::decode(&[8, 9]).unwrap_err(),
+        DecodeError::UnknownFormatVersion { found: 9 }
+    );
     let whole = enabled().encode();
     for length in 0..whole.len() {
         // A cut message is refused or gives other rules, and never panics.
-        let _ = Rules::decode(&whole[..length]);
+        let _ = AuthState::decode(&whole[..length]);
     }
 }
 
@@ -320,7 +335,7 @@ fn random_changes_agree_with_a_plain_model() {
     let keys = ["a", "b", "c", "d", "e"];
     let mut random = Random::new(30);
     let mut pick = |count: usize| random.below(count as u64) as usize;
-    let (mut rules, mut model) = (enabled(), Model::default());
+    let (mut auth_state, mut model) = (enabled(), Model::default());
     for change in [
         add_user("root"),
         grant_role("root", "root"),
@@ -344,16 +359,16 @@ fn random_changes_agree_with_a_plain_model() {
             7 => revoke(role, key, end),
             _ => grant(role, access, key, end),
         };
-        if rules.apply(change.clone()).is_ok() {
+        if auth_state.apply(change.clone()).is_ok() {
             model.apply(&change);
         }
         if step % 50 == 0 {
-            let encoded = rules.encode();
-            rules = Rules::decode(&encoded).unwrap();
-            assert_eq!(rules.encode(), encoded);
+            let encoded = auth_state.encode();
+            auth_state = AuthState::decode(&encoded).unwrap();
+            assert_eq!(auth_state.encode(), encoded);
         }
         for user in users {
-            let key_access = rules.key_access(claim(&rules, user));
+            let key_access = auth_state.key_access(claim(&auth_state, user));
             for key in keys {
                 let check = |writes| match &key_access {
                     Ok(key_access) if writes => key_access.check_write(key.as_bytes(), b"").is_ok(),

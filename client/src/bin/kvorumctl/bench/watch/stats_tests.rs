@@ -1,11 +1,11 @@
 use std::time::{Duration, Instant};
 
-use super::{Faults, Figures};
+use super::{Faults, Stats};
 use crate::bench::plan::{Plan, command};
 use crate::bench::process::{ServerUsage, Usage};
 use crate::bench::recorder::Recorder;
 
-fn figures(faults: Faults) -> Figures {
+fn stats(faults: Faults) -> Stats {
     let matches = command().try_get_matches_from(["bench", "watch", "--watchers=2"]).unwrap();
     let (kind, matches) = matches.subcommand().unwrap();
     let record = |name, count| {
@@ -23,7 +23,7 @@ fn figures(faults: Faults) -> Figures {
         resident_bytes: 3_000_000,
         resident_bytes_max: 4_000_000,
     };
-    Figures {
+    Stats {
         plan: Plan::read(kind, matches).unwrap(),
         endpoints: vec!["127.0.0.1:2379".into()],
         opened_in: Duration::from_millis(7),
@@ -39,7 +39,7 @@ fn figures(faults: Faults) -> Figures {
 
 #[test]
 fn text_has_latencies_and_faults() {
-    let text = figures(Faults::default()).text();
+    let text = stats(Faults::default()).text();
     let lines: Vec<&str> = text.lines().collect();
     let expected = [
         "watch    4 events in 500ms, 2 watchers, 0 idle watchers, 1 streams, 1 connections",
@@ -62,9 +62,9 @@ fn text_has_latencies_and_faults() {
 #[test]
 fn json_has_the_same_data() {
     let faults = Faults { missed: 1, duplicated: 2, out_of_order: 3 };
-    let figures = figures(faults);
-    assert!(!figures.is_faultless());
-    let json = figures.json();
+    let stats = stats(faults);
+    assert!(!stats.is_faultless());
+    let json = stats.json();
     for part in [
         r#"{"work":"watch","endpoints":["127.0.0.1:2379"],"watchers":2,"idle_watchers":0,"streams":1,"watch_connections":1,"clients":1,"connections":1,"value_bytes":256,"seconds":0.500000,"events":4,"rate":8.0,"delivery_us":{"mean":"#,
         r#","missed":1,"duplicated":2,"out_of_order":3,"put_seconds":0.250000,"puts":2,"put_rate":8.0,"put_latency_us":{"#,

@@ -12,7 +12,7 @@ use crate::go::json::{Object, string};
 use crate::go::{duration, size};
 
 /// A run and its results.
-pub struct Figures {
+pub struct Stats {
     pub plan: Plan,
     pub endpoints: Vec<String>,
     /// Time until all watchers were created.
@@ -29,7 +29,7 @@ pub struct Figures {
     pub resident_bytes_before: u64,
 }
 
-impl Figures {
+impl Stats {
     /// True if every watcher received every event once and in order.
     pub fn is_faultless(&self) -> bool {
         self.faults == Faults::default()
@@ -187,5 +187,5 @@ fn micros_each(cpu: Duration, count: u64) -> f64 {
 }
 
 #[cfg(test)]
-#[path = "figures_tests.rs"]
+#[path = "stats_tests.rs"]
 mod tests;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::harness::{Harness, Reports, entries, entry, open_on, small, vote};
 use kvorum_disk::{FaultyDisk, OpKind};
 use kvorum_types::Position;
-use kvorum_wal::{Room, Wal};
+use kvorum_wal::{ReserveOutcome, Wal};
 
 /// A flag in the labels of votes, which tells them from entries.
 const VOTE_LABEL: u64 = 1 << 32;
@@ -153,7 +153,7 @@ fn a_log_without_space_for_a_batch_serves_reads_and_continues_later() {
         harness.keep_up();
         assert_eq!(harness.reports.take(), [], "nothing is reported");
         assert!(harness.log().is_full() && harness.log().stats().is_full);
-        assert!(matches!(harness.log().reserve(1, 10), Room::Full));
+        assert!(matches!(harness.log().reserve(1, 10), ReserveOutcome::Full));
         assert_eq!(harness.segment_files().len(), segments - 1, "the next segment gave way");
         assert_eq!(harness.read_from(0), entries(1, 0..6));
 
@@ -163,7 +163,7 @@ fn a_log_without_space_for_a_batch_serves_reads_and_continues_later() {
         harness.keep_up();
         assert_eq!(harness.reports.take_successes(), [5, 2, 6]);
         assert!(!harness.log().is_full());
-        assert!(matches!(harness.log().reserve(1, 10), Room::Reserved(_)));
+        assert!(matches!(harness.log().reserve(1, 10), ReserveOutcome::Reserved(_)));
         let harness = harness.reopen_after_power_loss();
         assert_eq!(harness.read_from(0), entries(1, 0..7));
         assert_eq!(harness.log().vote(), Some(vote(2)));

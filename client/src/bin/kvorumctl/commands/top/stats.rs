@@ -11,9 +11,9 @@ const KV_CALLS: [&str; 2] = [r#"grpc_type="unary""#, r#"grpc_service="etcdserver
 const CALLS: &str = "grpc_server_handled_total";
 const CALL_SECONDS: &str = "grpc_server_handling_seconds";
 
-/// Figures of one member. `None` where its server gives none.
+/// Stats of one member. `None` where its server gives none.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Figures {
+pub struct Stats {
     /// gRPC calls that ended, per second.
     pub calls: Option<f64>,
     /// Puts that were applied, per second.
@@ -30,19 +30,19 @@ pub struct Figures {
     pub watchers: Option<f64>,
 }
 
-impl Figures {
-    /// The figures of a member now, with rates since `before`.
-    pub fn of(before: Option<&Answers>, now: &Answers) -> Figures {
-        let Some(page) = &now.page else { return Figures::default() };
-        let current = Figures {
+impl Stats {
+    /// The stats of a member now, with rates since `before`.
+    pub fn of(before: Option<&Answers>, now: &Answers) -> Stats {
+        let Some(page) = &now.page else { return Stats::default() };
+        let current = Stats {
             resident_bytes: page.sum("process_resident_memory_bytes", &[]),
             watchers: page.sum("etcd_debugging_mvcc_watcher_total", &[]),
-            ..Figures::default()
+            ..Stats::default()
         };
         let Some(pair) = Pair::of(before, now) else { return current };
         let [median, highest] =
             [0.5, 0.99].map(|share| pair.quantile(CALL_SECONDS, &KV_CALLS, share));
-        Figures {
+        Stats {
             calls: pair.rate(CALLS),
             puts: pair.rate("etcd_mvcc_put_total"),
             reads: pair.rate("etcd_mvcc_range_total"),
@@ -175,14 +175,14 @@ mod tests {
              {CALLS}{{grpc_method=\"Txn\",grpc_code=\"OK\"}} 40\n{CALLS}{{grpc_method=\"Auth\",grpc_code=\"OK\"}} 0\n"
         );
         let now = sample(later, &now);
-        let figures = Figures::of(before.answers.first(), &now.answers[0]);
-        let expected = Figures {
+        let stats = Stats::of(before.answers.first(), &now.answers[0]);
+        let expected = Stats {
             calls: Some(13.0),
             puts: Some(10.0),
             resident_bytes: Some(7.0),
-            ..Figures::default()
+            ..Stats::default()
         };
-        assert_eq!(figures, expected);
+        assert_eq!(stats, expected);
         let busy = |name: &str, per_second, failed| Busy {
             name: name.into(),
             per_second,
@@ -198,6 +198,6 @@ mod tests {
         let before = sample(start, "process_start_time_seconds 5\netcd_mvcc_put_total 100\n");
         let later = start + Duration::from_secs(1);
         let now = sample(later, "process_start_time_seconds 9\netcd_mvcc_put_total 101\n");
-        assert_eq!(Figures::of(before.answers.first(), &now.answers[0]), Figures::default());
+        assert_eq!(Stats::of(before.answers.first(), &now.answers[0]), Stats::default());
     }
 }
