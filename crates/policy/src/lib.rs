@@ -1,5 +1,32 @@
 //! Internal to kvorum: everything that it decides by itself, as functions of facts and time.
 //! This crate must never read a clock, a socket or a file: the server and the simulation gather the facts, and act.
+//!
+//! ```text
+//!  member or simulation --facts, time--> policy --action, reason--> member or simulation
+//! ```
+//!
+//! So a decision is read on one page, is tested by a table, and meets every fault of the simulation.
+//!
+//! | module | decides | carried out in |
+//! |---|---|---|
+//! | [`leadership`] | who leads, after a failure or by a handover | `consensus/src/elections` |
+//! | [`membership`] | who joins, votes, is replaced or removed | `consensus/src/membership` |
+//! | [`compaction`] | which history is dropped | `server/src/tasks` |
+//! | [`hashes`] | whose data is right when members differ | `server/src/tasks`, `server/src/doctor` |
+//! | [`migration`] | whether this cluster or an etcd takes writes | `server/src/migration/live` |
+//! | [`doctor`] | what is wrong, and how an operator mends it | `kvorumctl doctor`, the console |
+//!
+//! # Rules
+//!
+//! - A step that cannot be taken back rests on a verified fact, such as a committed entry or a quorum's answer.
+//! - The last copy of an acknowledged write is never given up without a person.
+//! - In doubt, a member waits and says why.
+//!
+//! # Not decided here
+//!
+//! Three decisions stay with the data structures that they walk: which backups expire (`backup/src/retention.rs`), which are
+//! restored (`backup/src/plan.rs`), and when a lease ends (`lease/src/lib.rs`). The schedules of scrubs and erasures change nothing
+//! that a client can read, and are in `server/src/tasks`.
 
 pub mod compaction;
 pub mod doctor;
