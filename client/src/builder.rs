@@ -97,14 +97,15 @@ impl ClientBuilder {
     /// Pings a connection with open calls once in each `interval`, and closes it if the answer takes longer than
     /// `timeout`. Default: 30 and 10 seconds. Servers may refuse an interval of less than 5 seconds.
     pub fn keep_alive(mut self, interval: Duration, timeout: Duration) -> ClientBuilder {
-        (self.config.keep_alive_interval, self.config.keep_alive_timeout) =
-            (Some(interval), timeout);
+        self.config.keep_alive_interval = Some(interval);
+        self.config.keep_alive_timeout = timeout;
         self
     }
 
     /// Sets the size limits of a request and of a response, in bytes. A larger one fails. Default: 2 MiB and 2 GiB - 1.
     pub fn size_limits(mut self, request: usize, response: usize) -> ClientBuilder {
-        (self.config.request_bytes_max, self.config.response_bytes_max) = (request, response);
+        self.config.request_bytes_max = request;
+        self.config.response_bytes_max = response;
         self
     }
 

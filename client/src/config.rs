@@ -85,7 +85,8 @@ impl Config {
             return Err(Error::NoEndpoints);
         }
         let is_secure = tls.is_some_and(|tls| tls.without_scheme);
-        let (mut targets, mut loaded) = (Vec::new(), None);
+        let mut targets = Vec::new();
+        let mut loaded = None;
         for endpoint in &self.endpoints {
             let invalid = |reason| Error::InvalidEndpoint { endpoint: endpoint.clone(), reason };
             let (uri, transport) =

@@ -258,7 +258,8 @@ impl State {
     fn fail(&mut self) -> Instant {
         let backoff = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(BACKOFF_MAX);
         let until = Instant::now() + backoff;
-        (self.failures, self.retry_at) = (self.failures.saturating_add(1), Some(until));
+        self.failures = self.failures.saturating_add(1);
+        self.retry_at = Some(until);
         until
     }
 }

@@ -87,8 +87,8 @@ impl Pages {
         let Some(request) = &self.next else { return Poll::Ready(None) };
         let reading = self.reading.get_or_insert_with(|| {
             let limit = self.keys_left.map_or(self.page_keys, |left| left.min(self.page_keys));
-            let (client, request) =
-                (self.client.clone(), RangeRequest { limit, ..request.clone() });
+            let client = self.client.clone();
+            let request = RangeRequest { limit, ..request.clone() };
             Box::pin(async move { client.range(request).await })
         });
         let page = ready!(reading.as_mut().poll(cx));

@@ -69,7 +69,9 @@ impl Client {
         key: impl Into<Bytes>,
         range_end: impl Into<Bytes>,
     ) -> Result<AuthRoleRevokePermissionResponse, Error> {
-        let (role, key, range_end) = (role.into(), key.into(), range_end.into());
+        let role = role.into();
+        let key = key.into();
+        let range_end = range_end.into();
         let request = AuthRoleRevokePermissionRequest { role, key, range_end };
         self.unary(Class::Once, AuthClient::new, AuthClient::role_revoke_permission, request).await
     }

@@ -127,7 +127,8 @@ fn has_trailer(end: &[u8], covered: u64) -> bool {
 /// The length of everything before a trailer. None if it does not begin like one.
 fn stream_length(trailer: &[u8]) -> Option<u64> {
     let mut trailer = ByteCursor::new(trailer);
-    let (zero, _chunk_count) = (trailer.take_u32().ok()?, trailer.take_u32().ok()?);
+    let zero = trailer.take_u32().ok()?;
+    let _chunk_count = trailer.take_u32().ok()?;
     let length = trailer.take_u64().ok()?;
     (zero == 0).then_some(length)
 }

@@ -60,7 +60,8 @@ impl Reconnector {
 
     /// Signs in if necessary, and connects to the next reachable endpoint.
     pub(crate) fn connect(&self) -> impl Future<Output = Result<Connection, Error>> + 'static {
-        let (client, limit) = (self.client.clone(), self.response_timeout);
+        let client = self.client.clone();
+        let limit = self.response_timeout;
         async move {
             let signed_in = timeout(limit, client.session.start(&client)).await;
             signed_in.unwrap_or(Err(Error::DeadlineExceeded))?;
@@ -97,7 +98,8 @@ impl Reconnector {
 
     /// Replaces the token that a server refused.
     pub(crate) fn renew_token(&self) -> impl Future<Output = Result<(), Error>> + 'static {
-        let (client, limit) = (self.client.clone(), self.response_timeout);
+        let client = self.client.clone();
+        let limit = self.response_timeout;
         async move {
             let deadline = Instant::now() + limit;
             let refused = client.session.token();

@@ -12,7 +12,8 @@ use kvorum_types::{BadDuration, parse_duration};
 /// | `2026-12-26 10:05`, also with `T` or seconds; `2026-12-26` | that day |
 /// | `2026-12-26T10:05:00+01:00` | RFC 3339 |
 pub fn parse<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTime<Zone>, String> {
-    let (text, zone) = (text.trim(), now.timezone());
+    let text = text.trim();
+    let zone = now.timezone();
     let time = if let Some(age) = text.strip_suffix("ago") {
         let age = parse_duration(age.trim_end()).map_err(|error| format!("{text:?}: {error}"))?;
         let age = TimeDelta::from_std(age).ok();

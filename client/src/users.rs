@@ -124,7 +124,8 @@ impl Client {
         name: impl Into<String>,
         password: impl Into<String>,
     ) -> Result<AuthUserChangePasswordResponse, Error> {
-        let (name, password) = (name.into(), password.into());
+        let name = name.into();
+        let password = password.into();
         let request = AuthUserChangePasswordRequest { name, password, ..Default::default() };
         self.unary(Class::Once, AuthClient::new, AuthClient::user_change_password, request).await
     }

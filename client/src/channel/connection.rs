@@ -75,7 +75,8 @@ impl Channel {
         let ping_pong = connection.ping_pong();
         // If the connection breaks, this ends with an error, which the calls report too.
         let task = tokio::spawn(async move { drop(connection.await) });
-        let (connection, calls) = (task.abort_handle(), OpenCalls::default());
+        let connection = task.abort_handle();
+        let calls = OpenCalls::default();
         if let (Some(ping_pong), Some((interval, time_max))) = (ping_pong, pings) {
             tokio::spawn(keep_alive(task, ping_pong, calls.clone(), interval, time_max));
         }
@@ -108,7 +109,8 @@ impl Service<Request<Body>> for Channel {
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         self.complete(&mut request);
-        let (sender, call) = (self.sender.clone(), self.calls.add());
+        let sender = self.sender.clone();
+        let call = self.calls.add();
         Box::pin(async move {
             let (response, upload) = send(sender, request).await?;
             let response = response.await.map_err(broken)?;

@@ -132,7 +132,8 @@ impl Client {
     }
 
     fn check_size(&self, message: &impl Message) -> Result<(), Error> {
-        let (bytes, max) = (message.encoded_len(), self.config.request_bytes_max);
+        let bytes = message.encoded_len();
+        let max = self.config.request_bytes_max;
         if bytes <= max {
             return Ok(());
         }

@@ -86,7 +86,8 @@ impl Drop for Attempt {
     fn drop(&mut self) {
         self.end();
         if self.session.is_alive() && self.session.claims().needs_task(&self.key) {
-            let (session, key) = (self.session.downgrade(), self.key.clone());
+            let session = self.session.downgrade();
+            let key = self.key.clone();
             self.session.runtime().spawn(clean(self.session.clone(), session, key));
         }
     }

@@ -84,7 +84,8 @@ impl Place {
     async fn put_until_safe(&mut self) -> Result<(), Error> {
         loop {
             self.put().await?;
-            let (session, key) = (self.attempt.session(), self.attempt.key());
+            let session = self.attempt.session();
+            let key = self.attempt.key();
             if !session.claims().is_doubtful(key, self.revision) {
                 return Ok(());
             }

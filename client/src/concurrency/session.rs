@@ -112,7 +112,8 @@ impl Session {
         let (ends, end) = watch::channel(None);
         let task = tokio::spawn(drain(kept, ends.clone())).abort_handle();
         let client = client.clone();
-        let (runtime, claims) = (Handle::current(), Claims::default());
+        let runtime = Handle::current();
+        let claims = Claims::default();
         let inner = Inner { client, lease, ttl, listener, end, ends, task, runtime, claims };
         Ok(Session { inner: Arc::new(inner) })
     }

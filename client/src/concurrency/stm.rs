@@ -239,7 +239,8 @@ enum Commit {
 
 impl Stm {
     fn new(client: Client, isolation: Isolation, known: Reads) -> Stm {
-        let (reads, writes) = (tokio::sync::Mutex::new(known), Mutex::default());
+        let reads = tokio::sync::Mutex::new(known);
+        let writes = Mutex::default();
         Stm { attempt: Arc::new(Attempt { client, isolation, reads, writes }) }
     }
 

@@ -50,10 +50,12 @@ pub(super) async fn run(client: Client, range: Range, store: Arc<Store>) {
 
 /// Lists the range, and applies all changes after that until the watch fails.
 async fn follow(client: &Client, range: &Range, store: &Store) -> Result<Infallible, Error> {
-    let (key, range_end) = (range.key.clone(), range.range_end.clone());
+    let key = range.key.clone();
+    let range_end = range.range_end.clone();
     let request = RangeRequest { key, range_end, ..Default::default() };
     let mut pages = client.pages(request, range.page_keys);
-    let (mut kvs, mut revision) = (Vec::new(), 0);
+    let mut kvs = Vec::new();
+    let mut revision = 0;
     while let Some(page) = pages.next().await {
         let page = page?;
         if revision == 0 {

@@ -78,7 +78,8 @@ impl Informer {
         let range_end = options.range_end.unwrap_or(prefix_end);
         let range = Range { key, range_end, page_keys: options.page_keys };
         let task = tokio::spawn(follow::run(client.clone(), range, store.clone())).abort_handle();
-        let (runtime, handler_count) = (Handle::current(), Arc::default());
+        let runtime = Handle::current();
+        let handler_count = Arc::default();
         Informer { inner: Arc::new(Inner { store, task, runtime, handler_count }) }
     }
 

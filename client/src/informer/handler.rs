@@ -46,8 +46,8 @@ impl Registration {
 
     /// Waits until the handler has returned from its first event, or was removed before.
     pub async fn synced(&self) {
-        let (mut synced, mut removed) =
-            (self.state.synced.subscribe(), self.state.removed.subscribe());
+        let mut synced = self.state.synced.subscribe();
+        let mut removed = self.state.removed.subscribe();
         tokio::select! {
             _ = synced.wait_for(|synced| *synced) => {}
             _ = removed.wait_for(|removed| *removed) => {}

@@ -108,7 +108,8 @@ impl Store {
             };
             state.keys.insert(kv.key.clone(), kv);
         }
-        (state.revision, state.last_error) = (revision, None);
+        state.revision = revision;
+        state.last_error = None;
         if std::mem::replace(&mut state.has_synced, true) {
             put.sort_by_key(Event::revision);
             let gone = gone.into_values().map(|kv| Event::Deleted { kv, revision });
@@ -217,7 +218,8 @@ impl State {
     }
 
     fn listing(&mut self) -> Listing {
-        let (keys, revision) = (&self.keys, self.revision);
+        let keys = &self.keys;
+        let revision = self.revision;
         let listing = self
             .listing
             .get_or_insert_with(|| Listing { revision, kvs: keys.values().cloned().collect() });

@@ -162,7 +162,8 @@ fn readers_share_a_lease_until_the_last_one_is_gone() {
 #[test]
 fn a_refused_lease_does_not_end_others() {
     let mut schedule = Schedule::new(at(5000), 2);
-    let (mine, other) = (granted(&mut schedule, 1), granted(&mut schedule, 2));
+    let mine = granted(&mut schedule, 1);
+    let other = granted(&mut schedule, 2);
     let denied = Error::Etcd(EtcdError::PermissionDenied);
     assert_eq!(schedule.next_request(at(3000)), Some(1));
     assert_eq!(schedule.next_request(at(3000)), Some(2));

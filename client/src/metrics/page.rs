@@ -96,14 +96,16 @@ impl Buckets {
             return None;
         }
         let wanted = total * share;
-        let (mut lower, mut below) = (0.0, 0.0);
+        let mut lower = 0.0;
+        let mut below = 0.0;
         for (bound, count) in self.0.iter().map(since) {
             if count >= wanted && count > below {
                 let part = (wanted - below) / (count - below);
                 let is_last = bound.is_infinite();
                 return Some(if is_last { lower } else { lower + (bound - lower) * part });
             }
-            (lower, below) = (bound, count);
+            lower = bound;
+            below = count;
         }
         None
     }

@@ -70,7 +70,8 @@ impl Position {
     pub(super) fn measured(&mut self, latest: i64, asked_at: Instant) {
         self.latest = self.latest.max(latest);
         if self.mirrored >= latest {
-            (self.complete_at, self.awaited) = (asked_at, None);
+            self.complete_at = asked_at;
+            self.awaited = None;
         } else {
             self.awaited.get_or_insert((latest, asked_at));
         }

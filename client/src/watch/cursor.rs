@@ -42,7 +42,8 @@ pub(super) enum Taken {
 
 impl Cursor {
     pub(super) fn new(request: WatchCreateRequest) -> Cursor {
-        let (next, awaits_state) = (request.start_revision, request.with_state);
+        let next = request.start_revision;
+        let awaits_state = request.with_state;
         Cursor { request, next, parts: Vec::new(), awaits_state }
     }
 

@@ -149,7 +149,9 @@ impl Queue {
     pub(crate) fn finish(&self, error: Error, header: ResponseHeader) {
         self.change(|state| {
             if !state.has_ended {
-                (state.end, state.has_ended, state.header) = (Some(error), true, header);
+                state.end = Some(error);
+                state.has_ended = true;
+                state.header = header;
             }
         });
     }
@@ -189,7 +191,8 @@ impl Queue {
     /// Records that the reader is gone, and drops the unread updates.
     pub(super) fn close(&self) {
         let mut state = self.lock();
-        (state.closed, state.bytes) = (true, 0);
+        state.closed = true;
+        state.bytes = 0;
         let updates = std::mem::take(&mut state.updates);
         drop(state);
         drop(updates);

@@ -34,7 +34,8 @@ impl Client {
         let registry = self.registry::<Registry>();
         let (watch, new_stream) = registry.add(key.into(), &options, view, self.require_leader);
         if let Some(mailbox) = new_stream {
-            let (reconnector, watches) = (Reconnector::new(self.clone()), Multiplexer::new());
+            let reconnector = Reconnector::new(self.clone());
+            let watches = Multiplexer::new();
             tokio::spawn(Task { reconnector, mailbox, watches }.run());
         }
         watch

@@ -48,7 +48,8 @@ impl WorkQueueOptions {
 
     /// Sets the pause after the first failure of a key, and its upper limit. Neither is longer than a day.
     pub fn pauses(self, first: Duration, longest: Duration) -> WorkQueueOptions {
-        let (pause_min, pause_max) = (first.min(PAUSE_LIMIT), longest.max(first).min(PAUSE_LIMIT));
+        let pause_min = first.min(PAUSE_LIMIT);
+        let pause_max = longest.max(first).min(PAUSE_LIMIT);
         WorkQueueOptions { pause_min, pause_max, ..self }
     }
 

@@ -195,7 +195,8 @@ impl AuthState {
         change: impl FnOnce(&mut User) -> Result<(), AuthError>,
     ) -> Result<(), AuthError> {
         let (name_kept, user) = self.users.get_key_value(name).ok_or(AuthError::UnknownUser)?;
-        let (name_kept, mut changed) = (name_kept.clone(), User::clone(user));
+        let name_kept = name_kept.clone();
+        let mut changed = User::clone(user);
         let before = changed.bytes(name);
         change(&mut changed)?;
         let after = changed.bytes(name);
@@ -239,7 +240,8 @@ impl AuthState {
             return Err(AuthError::InvalidManagement);
         }
         let permissions = self.roles.get(role).ok_or(AuthError::UnknownRole)?;
-        let (key, range_end) = (&permission.key, &permission.range_end);
+        let key = &permission.key;
+        let range_end = &permission.range_end;
         let found = permissions.iter().position(|one| one.is_for(key, range_end));
         let mut changed = Vec::clone(permissions);
         match found.and_then(|place| changed.get_mut(place)) {

@@ -144,7 +144,8 @@ impl TryFrom<EncodedPermission> for Permission {
         let access =
             Access::from_number(access).ok_or(DecodeError::UnknownAccess { found: access })?;
         // Copied, so that a single key does not keep the whole message in memory.
-        let (key, range_end) = (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&range_end));
+        let key = Bytes::copy_from_slice(&key);
+        let range_end = Bytes::copy_from_slice(&range_end);
         Ok(Permission { access, key, range_end })
     }
 }

@@ -71,7 +71,9 @@ pub(crate) struct Changes {
 impl Changes {
     /// The changes after a revision. Without the baseline of that state, leases, users and quotas are whole.
     pub(crate) fn of(pin: &Pin, revision: i64, baseline: Option<&Baseline>) -> Changes {
-        let (view, leases, auth) = (pin.view(), pin.leases(), pin.auth());
+        let view = pin.view();
+        let leases = pin.leases();
+        let auth = pin.auth();
         // The time that remains of a lease does not count: a restored one has its whole TTL.
         let granted = leases.iter().filter(|(id, lease)| {
             baseline.and_then(|it| it.leases.get(*id)).is_none_or(|before| before.ttl != lease.ttl)

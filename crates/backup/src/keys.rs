@@ -151,8 +151,8 @@ mod tests {
 
     #[test]
     fn post_quantum_keys_work_but_not_beside_others() {
-        let (key, classic) =
-            (pq::Identity::generate(), x25519::Identity::generate().to_public().to_string());
+        let key = pq::Identity::generate();
+        let classic = x25519::Identity::generate().to_public().to_string();
         assert!(Identities::parse(key.to_string().expose_secret()).is_ok());
         assert!(Recipients::parse(&[key.to_public().to_string()]).is_ok());
         assert!(Recipients::parse(&[key.to_public().to_string(), classic]).is_err());

@@ -185,7 +185,8 @@ pub(crate) mod tests {
     /// An object of the first generation whose revisions and times equal its indexes.
     pub(crate) fn object(kind: Kind, from: u64, to: u64) -> Object {
         let point = |index: u64| Point { index, revision: index.cast_signed() };
-        let (line, stamp) = (LineId::default(), Stamp { seconds: to, uptime: to });
+        let line = LineId::default();
+        let stamp = Stamp { seconds: to, uptime: to };
         Object { line, kind, from: point(from), to: point(to), stamp, generation: 1, bytes: 100 }
     }
 

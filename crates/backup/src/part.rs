@@ -155,7 +155,8 @@ impl<R: Read> Parts<R> {
                 && it.index <= to.index
         });
         let header = header.ok_or_else(|| self.damaged("its content does not match its name"))?;
-        (self.index, self.frame_left) = (Some(header.index), Some(0));
+        self.index = Some(header.index);
+        self.frame_left = Some(0);
         Ok(Some(header))
     }
 
@@ -166,7 +167,8 @@ impl<R: Read> Parts<R> {
         identities: &Identities,
         read: impl FnOnce(&mut dyn Read) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let (name, mut body) = (self.object.to_string(), Body(self));
+        let name = self.object.to_string();
+        let mut body = Body(self);
         let decompress = |input: &mut dyn Read| read(&mut zstd::Decoder::new(input)?);
         let result = if header.is_encrypted {
             let keys = identities.keys.iter().map(|it| &**it as _);
@@ -296,7 +298,8 @@ pub(crate) mod tests {
     }
 
     fn bodies(object: &Object, bytes: &[u8], identities: &Identities) -> Result<Vec<u8>, Error> {
-        let (mut parts, mut all) = (Parts::new(object, bytes), Vec::new());
+        let mut parts = Parts::new(object, bytes);
+        let mut all = Vec::new();
         while let Some(header) = parts.next()? {
             parts.read_body(&header, identities, |body| Ok(body.read_to_end(&mut all)?))?;
         }

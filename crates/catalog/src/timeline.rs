@@ -54,7 +54,8 @@ pub(crate) fn revision_near(
         return end_of_run(source, run, next, second).ok();
     }
     let mut marks = source.marks_after(hint.max(oldest) - 1, 2).into_iter();
-    let (run, next) = (marks.next()?, marks.next());
+    let run = marks.next()?;
+    let next = marks.next();
     let is_confirmed = is_by(run, second) && !next.is_some_and(|next| is_by(next, second));
     is_confirmed.then(|| end_of_run(source, run, next, second).ok())?
 }

@@ -25,7 +25,8 @@ pub struct UsageSample {
 }
 
 pub(crate) fn record(database: &Database, sample: &UsageSample) -> Result<(), Failure> {
-    let (now, mut batch) = (sample.unix_seconds, Batch::default());
+    let now = sample.unix_seconds;
+    let mut batch = Batch::default();
     for (kind, interval, retention) in KINDS {
         if database.range(key(kind, now - now % interval)..=key(kind, now)).next().is_none() {
             batch.insert(key(kind, now), to_row(sample));
@@ -40,7 +41,8 @@ pub(crate) fn record(database: &Database, sample: &UsageSample) -> Result<(), Fa
 }
 
 pub(crate) fn at(database: &Database, second: u64) -> Result<Option<UsageSample>, Failure> {
-    let (mut before, mut after) = (Vec::new(), Vec::new());
+    let mut before = Vec::new();
+    let mut after = Vec::new();
     for (kind, ..) in KINDS {
         before.extend(database.range(key(kind, 0)..=key(kind, second)).next_back().transpose()?);
         after.extend(database.range(key(kind, second)..=key(kind, u64::MAX)).next().transpose()?);
@@ -91,7 +93,8 @@ fn to_row(sample: &UsageSample) -> Vec<u8> {
 
 fn from_row(unix_seconds: u64, row: &[u8]) -> Result<UsageSample, UnexpectedEnd> {
     let mut cursor = ByteCursor::new(row);
-    let (omitted_bytes_max, mut folders) = (cursor.take_u64()?, Vec::new());
+    let omitted_bytes_max = cursor.take_u64()?;
+    let mut folders = Vec::new();
     while !cursor.is_at_end() {
         let mut number = || cursor.take_u64();
         let usage = Usage { key_count: number()?, live_bytes: number()?, history_bytes: number()? };

@@ -144,8 +144,10 @@ impl Worker {
 
     /// Starts a thread. After a `failure` of the last one, it first discards the directory.
     fn spawn(&self, failure: Option<Failure>) -> Result<Thread, Unavailable> {
-        let ((jobs, queue), (runs, running)) = (sync_channel(JOBS_MAX), sync_channel(0));
-        let (shared, activity) = (self.shared.clone(), Arc::<Activity>::default());
+        let (jobs, queue) = sync_channel(JOBS_MAX);
+        let (runs, running) = sync_channel(0);
+        let shared = self.shared.clone();
+        let activity = Arc::<Activity>::default();
         let thread = Thread { jobs, activity: activity.clone(), running };
         let builder = thread::Builder::new().name(shared.options.thread_name.clone());
         let spawned = builder.spawn(move || {

@@ -255,7 +255,8 @@ impl DiskFile for RealFile {
     }
 
     fn read_cached_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        let (length, parts) = (into.len(), &mut [IoSliceMut::new(into)]);
+        let length = into.len();
+        let parts = &mut [IoSliceMut::new(into)];
         match rustix::io::preadv2(&self.file, parts, offset, ReadWriteFlags::NOWAIT) {
             Ok(count) if count == length => Ok(count),
             // Only a read that may wait tells the end of the file, or a failure, from bytes that are not cached.

@@ -196,7 +196,8 @@ fn digests(
     file_bytes: u64,
 ) -> std::io::Result<([u8; DIGEST_BYTES], [u8; DIGEST_BYTES])> {
     let covered = file_bytes.saturating_sub(DIGEST_BYTES as u64);
-    let (mut digest, mut offset) = (Sha256::new(), 0);
+    let mut digest = Sha256::new();
+    let mut offset = 0;
     let mut piece = vec![0; READ_BYTES];
     while offset < covered {
         piece.truncate(usize::try_from(covered - offset).unwrap_or(READ_BYTES));

@@ -365,7 +365,8 @@ impl EtcdChanges<'_> {
     fn end(&mut self) -> Option<Result<EtcdChange, DataError>> {
         let orphans = std::mem::take(&mut self.orphans);
         let (key, lease) = orphans.into_iter().min()?;
-        let (path, key) = (self.data.path().to_owned(), String::from_utf8_lossy(&key).into_owned());
+        let path = self.data.path().to_owned();
+        let key = String::from_utf8_lossy(&key).into_owned();
         Some(Err(DataError::LeaseMissing { path, key, lease }))
     }
 }

@@ -101,7 +101,8 @@ impl Database {
             let missing = || content(path, name, "it is missing: this is no database of etcd");
             Bucket::find(&file, name.as_bytes())?.ok_or_else(missing)
         };
-        let (keys, meta) = (bucket("key")?, bucket("meta")?);
+        let keys = bucket("key")?;
+        let meta = bucket("meta")?;
         let number = |name: &str| match meta.get(&file, name.as_bytes())? {
             None => Ok(None),
             Some(value) => {
@@ -191,7 +192,9 @@ impl Database {
     /// The checksum over all buckets that etcdutl shows, and the number of live keys. Reads the whole file.
     pub(crate) fn hash(&self) -> Result<(u32, u64), DataError> {
         // A number for each live key, since all keys may not fit into memory.
-        let (mut hash, mut live, numbers) = (0, HashSet::new(), RandomState::new());
+        let mut hash = 0;
+        let mut live = HashSet::new();
+        let numbers = RandomState::new();
         for name in Bucket::Pages(self.file.root()).buckets(&self.file)? {
             hash = crc32c::crc32c_append(hash, &name);
             let Some(bucket) = Bucket::find(&self.file, &name)? else { continue };
@@ -253,7 +256,8 @@ impl Iterator for StoredChanges<'_> {
 }
 
 fn put_of_empty_key(main: i64) -> Bytes {
-    let (create_revision, mod_revision) = (main, main);
+    let create_revision = main;
+    let mod_revision = main;
     let put = mvccpb::KeyValue { create_revision, mod_revision, version: 1, ..Default::default() };
     put.encode_to_vec().into()
 }

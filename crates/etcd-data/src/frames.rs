@@ -72,7 +72,8 @@ impl Frames {
         let io = DataError::io(path);
         let file = disk.open(path, OpenMode::Read).map_err(&io)?;
         let file_bytes = file.len().map_err(&io)?;
-        let (path, window) = (path.to_owned(), Bytes::new());
+        let path = path.to_owned();
+        let window = Bytes::new();
         Ok(Frames { file, path, file_bytes, offset: 0, crc, window, window_start: 0 })
     }
 
@@ -202,7 +203,8 @@ impl Frames {
         let mut bytes = vec![0; count.max(WINDOW_BYTES).min(left)];
         let read = self.file.read_at(offset, &mut bytes).map_err(DataError::io(&self.path))?;
         bytes.truncate(read);
-        (self.window, self.window_start) = (bytes.into(), offset);
+        self.window = bytes.into();
+        self.window_start = offset;
         match self.window.get(..count) {
             Some(_) => Ok(self.window.slice(..count)),
             None => Err(self.damaged("the file has become shorter")),

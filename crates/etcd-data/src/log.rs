@@ -120,8 +120,8 @@ impl Log {
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, applied: u64) -> Result<Log, DataError> {
         let files = files_from(&*disk, dir, applied.saturating_add(1))?;
         let dir = dir.to_owned();
-        let (places, committed, member) = Default::default();
-        let mut log = Log { disk, dir, files, places, committed, member, base: applied };
+        let mut log =
+            Log { disk, dir, files, places: Vec::new(), committed: 0, member: 0, base: applied };
         let mut crc = None;
         for number in 0..log.files.len() {
             crc = log.read(number, crc)?;
@@ -253,7 +253,8 @@ pub(crate) fn files_from(
     let mut last: Option<u64> = None;
     for (number, _, path) in &files {
         if last.is_some_and(|last| last.saturating_add(1) != *number) {
-            let (path, what) = (path.clone(), "the file before this one is missing");
+            let path = path.clone();
+            let what = "the file before this one is missing";
             return Err(DataError::Log { path, offset: 0, what });
         }
         last = Some(*number);

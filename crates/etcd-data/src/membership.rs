@@ -66,7 +66,8 @@ impl Membership {
         for entry in log.entries() {
             let Entry { index, changes_members, data } = entry?;
             if changes_members {
-                let (dir, what) = (log.dir().to_owned(), "its change of members cannot be decoded");
+                let dir = log.dir().to_owned();
+                let what = "its change of members cannot be decoded";
                 let applied =
                     MemberChange::decode(data).ok().and_then(|change| self.apply(&change));
                 applied.ok_or(DataError::Entry { dir, index, what })?;
@@ -115,7 +116,8 @@ impl Membership {
         if !self.has_url_of(&updated)
             && let Some(member) = self.members.get_mut(&updated.id)
         {
-            (member.peer_urls, member.is_learner) = (updated.peer_urls, updated.is_learner);
+            member.peer_urls = updated.peer_urls;
+            member.is_learner = updated.is_learner;
         }
     }
 
@@ -132,8 +134,11 @@ mod tests {
 
     /// The members after some changes, each of a kind, an id, a port, and further fields of its context.
     fn after(changes: &[(i32, u64, u16, &str)]) -> Vec<String> {
-        let (members, removed) = Default::default();
-        let mut membership = Membership { members, removed, learner_count_max: 1 };
+        let mut membership = Membership {
+            members: BTreeMap::default(),
+            removed: BTreeSet::default(),
+            learner_count_max: 1,
+        };
         for (kind, id, port, more) in changes {
             let context = format!(r#"{{"id":{id},"peerURLs":[":{port}"]{more}}}"#).into();
             membership.apply(&MemberChange { kind: *kind, member: *id, context }).unwrap();

@@ -143,7 +143,8 @@ impl Page {
     }
 
     fn partition(&self, is_before: impl Fn(usize) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.count);
+        let mut low = 0;
+        let mut high = self.count;
         while low < high {
             let middle = low.midpoint(high);
             match is_before(middle) {

@@ -123,7 +123,8 @@ impl<'a> Replay<'a> {
             Request::DeleteRange(delete) => self.delete(&delete.key, &delete.range_end),
             Request::Txn(txn) => self.txn(txn)?,
             Request::Compaction(compaction) => {
-                let (last, wanted) = (self.compact_revision, compaction.revision);
+                let last = self.compact_revision;
+                let wanted = compaction.revision;
                 if wanted > last && wanted <= self.revision {
                     self.compact_revision = wanted;
                 }

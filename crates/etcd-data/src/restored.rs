@@ -16,7 +16,8 @@ pub fn is_just_restored(disk: &dyn Disk, log_dir: &Path) -> Result<bool, DataErr
     let files = files_from(disk, log_dir, 0)?;
     let [file] = files.as_slice() else { return Ok(false) };
     let mut frames = Frames::open(disk, file, None)?;
-    let (mut last, mut snapshot) = (0_u64, 0);
+    let mut last = 0_u64;
+    let mut snapshot = 0;
     while let Frame::Record(record, _) = frames.next(true)? {
         match Outline::of(&record) {
             Some(Outline::MemberChange { term: 1, index }) if index == last.saturating_add(1) => {

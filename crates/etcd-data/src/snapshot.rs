@@ -122,7 +122,8 @@ fn parse(index: u64, content: Bytes) -> Option<Snapshot> {
     let parse_id = |id: &str| u64::from_str_radix(id, 16).ok();
     let mut members = BTreeMap::new();
     for (id, member) in cluster.members.children? {
-        let (id, StoredMember { raft_attributes, attributes }) = (parse_id(&id)?, member.children?);
+        let id = parse_id(&id)?;
+        let StoredMember { raft_attributes, attributes } = member.children?;
         let attributes = attributes.as_ref().map(|leaf| leaf.value.as_str());
         members.insert(id, parse_stored_member(id, &raft_attributes.value, attributes)?);
     }

@@ -137,7 +137,9 @@ impl TreeWriter {
         value: Value,
     ) -> io::Result<()> {
         // A full page becomes an element of the level above, which may fill that one.
-        let (mut key, mut stored, mut value) = (key.to_vec(), stored, value);
+        let mut key = key.to_vec();
+        let mut stored = stored;
+        let mut value = value;
         for level in 0.. {
             if level == self.levels.len() {
                 self.levels.push(OpenPage::default());
@@ -191,7 +193,8 @@ impl OpenPage {
     fn write(self, pages: &mut PageFile) -> io::Result<u64> {
         let table_bytes = self.elements.len() * ELEMENT_BYTES;
         let mut content = Vec::with_capacity(table_bytes + self.data.len());
-        let (mut data_offset, mut kind) = (0, LEAF);
+        let mut data_offset = 0;
+        let mut kind = LEAF;
         for (place, element) in self.elements.iter().enumerate() {
             // Counted from the element itself.
             let offset = narrow(table_bytes - place * ELEMENT_BYTES + data_offset)?.to_le_bytes();

@@ -122,7 +122,8 @@ fn write_leases(pages: &mut PageFile, leases: &[(LeaseId, EtcdLease)]) -> io::Re
     leases.sort_unstable_by_key(|(id, _)| *id);
     let mut tree = TreeWriter::default();
     for (id, EtcdLease { ttl, remaining }) in leases {
-        let (id, key) = (i64::from_be_bytes(id), id);
+        let key = id;
+        let id = i64::from_be_bytes(key);
         let lease = EncodedLease { id, ttl: *ttl, remaining: *remaining };
         tree.push(pages, &key, &lease.encode_to_vec())?;
     }

@@ -60,7 +60,8 @@ impl Startup {
     /// Merges these settings into the value `given` of the variable. Options that an operator has set there are kept.
     pub fn merge(&self, given: Option<&str>) -> Merged {
         let given = given.unwrap_or_default();
-        let (mut added, mut overridden) = (Vec::new(), Vec::new());
+        let mut added = Vec::new();
+        let mut overridden = Vec::new();
         for (name, value) in self.options() {
             if !given.split(',').any(|option| option.split(':').next() == Some(name)) {
                 added.push(format!("{name}:{value}"));

@@ -48,8 +48,8 @@ impl<S: Service> Session<S> {
     /// 6.9.2), so this is done once in a turn, however many settings it has brought.
     pub(crate) fn apply_initial_window(&mut self) -> Result<(), Violation> {
         let change = self.pending_window_change();
-        (self.initial_send_window, self.next_initial_window) =
-            (self.initial_send_window + change, None);
+        self.initial_send_window += change;
+        self.next_initial_window = None;
         if change == 0 {
             return Ok(());
         }

@@ -75,7 +75,9 @@ impl Output {
         while block.len() > PAYLOAD_BYTES_MAX {
             let (first, rest) = block.split_at(PAYLOAD_BYTES_MAX);
             self.frame(kind, flags, stream, first);
-            (kind, flags, block) = (kind::CONTINUATION, 0, rest);
+            kind = kind::CONTINUATION;
+            flags = 0;
+            block = rest;
         }
         self.frame(kind, flags | flag::END_HEADERS, stream, block);
     }
@@ -111,7 +113,8 @@ impl Output {
             self.needs_flush = true;
         }
         if self.peak_bytes > IDLE_BYTES_MAX {
-            (self.tail, self.peak_bytes) = (BytesMut::new(), 0);
+            self.tail = BytesMut::new();
+            self.peak_bytes = 0;
         }
         if self.needs_flush {
             ready!(Pin::new(socket).poll_flush(cx))?;

@@ -72,7 +72,8 @@ impl Silence {
     }
 
     pub(crate) fn note_data(&mut self, now: Instant) {
-        (self.heard_at, self.is_pinged) = (now, false);
+        self.heard_at = now;
+        self.is_pinged = false;
     }
 
     pub(crate) fn check(&mut self, now: Instant) -> Due {

@@ -61,7 +61,9 @@ impl<S: Service> Session<S> {
     }
 
     fn receive_data(&mut self, frame: &Frame<'_>) -> Result<(), Violation> {
-        let (id, data, frame_bytes) = (frame.stream, frame.unpadded()?, frame.payload.len());
+        let id = frame.stream;
+        let data = frame.unpadded()?;
+        let frame_bytes = frame.payload.len();
         if !self.receive_window.take(frame_bytes) {
             return Err(ErrorCode::FlowControl.because("data exceeds the connection's window"));
         }
@@ -97,14 +99,16 @@ impl<S: Service> Session<S> {
     }
 
     fn receive_headers(&mut self, frame: &Frame<'_>) -> Result<(), Violation> {
-        let (stream, ends_stream) = (frame.stream, frame.has(flag::END_STREAM));
+        let stream = frame.stream;
+        let ends_stream = frame.has(flag::END_STREAM);
         let mut start = BlockStart { stream, ends_stream, is_circular: false };
         let mut block = frame.unpadded()?;
         if frame.has(flag::PRIORITY) {
             let short = ErrorCode::FrameSize.because("a HEADERS frame lacks its priority");
             let ([parent @ .., _], rest) =
                 block.split_first_chunk::<PRIORITY_BYTES>().ok_or(short)?;
-            (start.is_circular, block) = (frame::u31(*parent) == stream, rest);
+            start.is_circular = frame::u31(*parent) == stream;
+            block = rest;
         }
         if frame.has(flag::END_HEADERS) {
             return self.receive_block(start, block);

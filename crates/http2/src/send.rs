@@ -109,7 +109,8 @@ impl<S: Service> Session<S> {
         };
         let poll = || poll_stream(&self.service, stream, waker.get(), &mut sender);
         let polled = catch_unwind(AssertUnwindSafe(poll));
-        let (id, inbound) = (stream.id, &mut stream.inbound);
+        let id = stream.id;
+        let inbound = &mut stream.inbound;
         let freed_bytes = inbound.take_freed();
         self.receive_window.free(freed_bytes, 0, &mut self.output);
         inbound.give_space(freed_bytes, id, &mut self.output);

@@ -135,7 +135,9 @@ impl<S: Service> Session<S> {
 
     /// Checks the invariants of this type, which hold whatever the client has sent.
     pub(crate) fn check_invariants(&self) {
-        let (unstarted, open, max) = (self.unstarted_count, self.streams.count(), self.streams_max);
+        let unstarted = self.unstarted_count;
+        let open = self.streams.count();
+        let max = self.streams_max;
         debug_assert!(unstarted <= open && open <= max, "{unstarted} unstarted, {open} of {max}");
         let window = self.send_window;
         debug_assert!((0..=U31_MAX.into()).contains(&window), "a send window of {window}");

@@ -127,7 +127,8 @@ impl<S: Service> Streams<S> {
             self.slots.shrink_to_fit();
             self.free = (0..IDLE_SLOTS_MAX).rev().collect();
         }
-        let (open, free) = (self.slots_by_id.len(), self.free.len());
+        let open = self.slots_by_id.len();
+        let free = self.free.len();
         debug_assert_eq!(open + free, self.slots.len(), "{open} open and {free} free slots");
     }
 }

@@ -116,7 +116,8 @@ impl Decoder {
     /// Decodes the next chunk. Returns true if it was the last one.
     pub fn push(&mut self, chunk: &[u8]) -> Result<bool, ChunkError> {
         let mut cursor = ByteCursor::new(chunk);
-        let (version, place) = (cursor.take_u8()?, cursor.take_u8()?);
+        let version = cursor.take_u8()?;
+        let place = cursor.take_u8()?;
         if version != FORMAT_VERSION {
             return Err(ChunkError::UnknownFormatVersion { found: version });
         }
@@ -128,7 +129,8 @@ impl Decoder {
         }
         while !cursor.is_at_end() {
             let id = LeaseId(cursor.take_i64()?);
-            let (ttl, granted) = (cursor.take_i64()?, cursor.take_u64()?);
+            let ttl = cursor.take_i64()?;
+            let granted = cursor.take_u64()?;
             let remaining = cursor.take_i64()?;
             let is_lease = id != LeaseId::NONE && ttl >= 1 && (0..=ttl).contains(&remaining);
             if !is_lease || Some(id) <= self.last {

@@ -111,7 +111,8 @@ impl Table {
         let key = match self.of_key.get_key_value(key) {
             Some((_, of)) if *of == id => return,
             Some((shared, of)) => {
-                let (shared, of) = (shared.clone(), *of);
+                let shared = shared.clone();
+                let of = *of;
                 self.view.keys.remove(&(of, shared.clone()));
                 shared
             }

@@ -138,8 +138,8 @@ fn change_of(encoded: EncodedChange) -> Option<Change> {
         EncodedChange::GrantPermission(AuthPermission { role, access, key, range_end }) => {
             let access = Access::from_number(access)?;
             // Copied, so that a key does not keep its whole entry in memory.
-            let (key, range_end) =
-                (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&range_end));
+            let key = Bytes::copy_from_slice(&key);
+            let range_end = Bytes::copy_from_slice(&range_end);
             Change::GrantPermission { role, permission: Permission { access, key, range_end } }
         }
         EncodedChange::RevokePermission(AuthPermission { role, key, range_end, .. }) => {

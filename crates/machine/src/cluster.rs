@@ -35,7 +35,8 @@ fn apply_to_members(
     match kind {
         CommandKind::MemberAttributes => {
             let attributes = MemberAttributes::decode(request)?;
-            let (is_first, mark) = (members.is_unannounced(), attributes.history_mark);
+            let is_first = members.is_unannounced();
+            let mark = attributes.history_mark;
             members.set_attributes(attributes)?;
             if is_first && state.history == 0 {
                 state.history = mark;

@@ -104,7 +104,8 @@ pub(crate) fn apply_entry(
 }
 
 fn begin_batch(target: &mut Target<'_>, batch: &Batch, is_own: bool, cursor: &mut Cursor) {
-    let (incarnation, sequence) = (Incarnation(batch.incarnation), batch.sequence);
+    let incarnation = Incarnation(batch.incarnation);
+    let sequence = batch.sequence;
     if incarnation == FORCED {
         target.state.branch_history(target.position, MemberId(batch.origin));
     }
@@ -112,7 +113,8 @@ fn begin_batch(target: &mut Target<'_>, batch: &Batch, is_own: bool, cursor: &mu
         let outcomes = Vec::with_capacity(batch.commands.len());
         cursor.outcomes.push(BatchOutcome { incarnation, sequence, outcomes });
     }
-    (cursor.batch_count, cursor.command_count) = (cursor.batch_count + 1, 0);
+    cursor.batch_count += 1;
+    cursor.command_count = 0;
 }
 
 /// Adds the reads of the last command to its reply.
@@ -251,7 +253,8 @@ fn apply_put(
     let request = PutRequest::decode(request)?;
     validate::put(&request)?;
     let table = &mut target.leases.table;
-    let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
+    let mut txn = target.store.begin();
+    let mut attachments = Attachments::new(table);
     put::check(&txn, table, &request)?;
     let reads = answers.then_some(&mut target.reads);
     let response = put::execute(&mut txn, &mut attachments, &request, reads)?;
@@ -268,7 +271,8 @@ fn apply_delete_range(
     let request = DeleteRangeRequest::decode(request)?;
     validate::delete_range(&request)?;
     let table = &mut target.leases.table;
-    let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
+    let mut txn = target.store.begin();
+    let mut attachments = Attachments::new(table);
     let reads = answers.then_some(&mut target.reads);
     let response = delete_range::execute(&mut txn, &mut attachments, &request, reads);
     target.counts.add(&target.quotas.commit(txn)?);
@@ -284,7 +288,8 @@ fn apply_txn(
     let request = TxnRequest::decode(request)?;
     validate::txn(&request, usize::MAX)?;
     let table = &mut target.leases.table;
-    let (mut txn, mut attachments) = (target.store.begin(), Attachments::new(table));
+    let mut txn = target.store.begin();
+    let mut attachments = Attachments::new(table);
     let reads = answers.then_some(&mut target.reads);
     let response = txn::execute(&mut txn, table, &mut attachments, &request, reads)?;
     let committed = target.quotas.commit(txn)?;

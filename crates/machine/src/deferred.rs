@@ -131,7 +131,8 @@ pub(crate) fn complete_batch(
 
 /// The responses of all ranges, puts and deletes, also of nested transactions, in their order.
 fn operations(txn: &mut TxnResponse) -> Vec<&mut Response> {
-    let (mut found, mut open) = (Vec::new(), vec![txn.responses.iter_mut()]);
+    let mut found = Vec::new();
+    let mut open = vec![txn.responses.iter_mut()];
     while let Some(responses) = open.last_mut() {
         match responses.next().map(|operation| operation.response.as_mut()) {
             Some(Some(Response::ResponseTxn(nested))) => open.push(nested.responses.iter_mut()),

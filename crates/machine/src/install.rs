@@ -30,7 +30,8 @@ impl Machine {
             return Err(FatalError::OutOfOrder { expected: applied.index + 1, found });
         }
         let (Loaded { store, mut state, leases }, installing) = checkpoint.into_parts();
-        let (own, offered) = (self.store.revision(), store.store.revision());
+        let own = self.store.revision();
+        let offered = store.store.revision();
         if offered < own {
             self.stopped = true;
             installing.discard();

@@ -100,7 +100,8 @@ impl Leases {
         if request.ttl > TTL_MAX {
             return Err(CommandError::LeaseTtlTooLarge);
         }
-        let (ttl, granted) = (request.ttl.max(1), position.index);
+        let ttl = request.ttl.max(1);
+        let granted = position.index;
         self.table.grant(id, ttl, granted).map_err(|_| CommandError::LeaseExists)?;
         self.queue_event(Event::Granted { id, ttl, granted });
         Ok(Executed { granted: Some((id, ttl)), has_changed: true, ..Executed::default() })
@@ -133,7 +134,8 @@ impl Leases {
             return executed;
         }
         for lease in &request.leases {
-            let (id, granted) = (LeaseId(lease.id), lease.granted);
+            let id = LeaseId(lease.id);
+            let granted = lease.granted;
             if self.table.checkpoint(id, granted, lease.remaining) {
                 executed.has_changed = true;
                 let remaining = self.table.lease(id).map_or(0, |lease| lease.remaining);

@@ -95,22 +95,22 @@ impl Published {
 impl Machine {
     pub(crate) fn new(loaded: Loaded) -> (Machine, Maintainer) {
         let Loaded { store: opened, mut state, leases } = loaded;
-        let (store, leases) = (opened.store, Leases::new(leases));
+        let store = opened.store;
+        let leases = Leases::new(leases);
         let published = Published::of(&mut state);
         let reader = MachineReader::new(store.reader(), &state, leases.view());
         reader.auth().publish(&state.auth);
-        let (counts, observer, stopped, suspended) = Default::default();
         let machine = Machine {
             quotas: QuotaCounts::new(&state.quotas, &store.reader().view()),
             store,
             state,
             leases,
-            counts,
+            counts: Counts::default(),
             published,
             reader,
-            observer,
-            stopped,
-            suspended,
+            observer: None,
+            stopped: false,
+            suspended: None,
         };
         (machine, opened.maintainer)
     }
@@ -158,7 +158,8 @@ impl Machine {
         match self.try_apply(position, payload, mine)? {
             Applying::Done(outcomes) => Ok(outcomes),
             Applying::Suspended(revision) => {
-                (self.stopped, self.suspended) = (true, None);
+                self.stopped = true;
+                self.suspended = None;
                 Err(FatalError::Store(ReadError::Damaged { revision }))
             }
         }
@@ -236,7 +237,8 @@ impl Machine {
 
     fn apply_commands(&mut self, mut entry: Unfinished) -> Result<Applying, FatalError> {
         let Machine { store, state, leases, counts, quotas, observer, .. } = self;
-        let (position, reads) = (entry.position, ReadList::default());
+        let position = entry.position;
+        let reads = ReadList::default();
         let target = Target { store, state, leases, counts, quotas, position, observer, reads };
         let applied =
             command::apply_entry(target, entry.bytes.clone(), entry.mine, &mut entry.cursor);
@@ -281,7 +283,8 @@ impl Machine {
     /// Pins the last published state, for a backup. None before the first entry is applied.
     pub fn pin(&self) -> Option<Pin> {
         let Published { position, metadata, auth } = self.published.clone();
-        let (view, leases) = (self.reader.store().view().kept(), self.reader.leases());
+        let view = self.reader.store().view().kept();
+        let leases = self.reader.leases();
         position.map(|position| Pin { view, position, state: metadata.encode(), leases, auth })
     }
 
@@ -290,7 +293,8 @@ impl Machine {
     pub fn checkpoint(&mut self, wake: Wake) -> Option<PendingCheckpoint> {
         let Published { position, metadata, auth } = self.published.clone();
         let position = position.filter(|_| !self.stopped)?;
-        let (state, leases) = (metadata.encode(), self.reader.leases());
+        let state = metadata.encode();
+        let leases = self.reader.leases();
         let contents = Contents { position, state, leases, auth };
         Some(PendingCheckpoint { contents, sealing: self.store.seal(wake) })
     }

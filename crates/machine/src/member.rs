@@ -85,7 +85,8 @@ impl Members {
         if add.is_learner && learners.count() >= learners_max {
             return Err(CommandError::TooManyLearners);
         }
-        let (peer_urls, is_learner) = (add.peer_urls, add.is_learner);
+        let peer_urls = add.peer_urls;
+        let is_learner = add.is_learner;
         let member = Member { id, peer_urls, is_learner, ..Member::default() };
         Arc::make_mut(&mut self.current).insert(place, member);
         Ok(())
@@ -116,7 +117,8 @@ impl Members {
     /// Promotes a learner to a voting member. An observer is promoted only when it is forced to form a new cluster.
     pub(crate) fn promote(&mut self, promote: MemberPromote) -> Result<(), CommandError> {
         let learner = self.learner(MemberId(promote.member_id))?;
-        (learner.is_learner, learner.is_observer) = (false, false);
+        learner.is_learner = false;
+        learner.is_observer = false;
         Ok(())
     }
 

@@ -110,8 +110,8 @@ pub fn write_checkpoint(
     // An interrupted attempt may have left it.
     let _ = disk.remove(&temporary);
     let mut reader = checkpoints.read(&info, None)?;
-    let (needed_bytes, available_bytes) =
-        (reader.bytes(), checkpoints.available_bytes().unwrap_or(u64::MAX));
+    let needed_bytes = reader.bytes();
+    let available_bytes = checkpoints.available_bytes().unwrap_or(u64::MAX);
     if available_bytes < needed_bytes {
         return Err(OpenError::NoSpaceForOldLayout { dir, needed_bytes, available_bytes });
     }

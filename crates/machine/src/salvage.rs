@@ -233,7 +233,8 @@ impl Salvage {
     }
 
     fn copy_manifest(&mut self, manifest: &Manifest) -> Result<(Loaded, Losses), CheckpointError> {
-        let (path, to) = (&manifest.info.path, self.scratch.segments());
+        let path = &manifest.info.path;
+        let to = self.scratch.segments();
         let options = mvcc::Config::default();
         let from = mvcc::SegmentDirectory::open(self.disk.clone(), &self.member.state(), options);
         let from = from.map_err(CheckpointError::store(path))?;

@@ -54,7 +54,9 @@ impl<R: Read> Chunks<R> {
         validate::range_stream(&request)?;
         let keys = KeyRange::from_wire(request.key.clone(), request.range_end.clone());
         let limit = range::limit_of(&request);
-        let (sent_count, done, chunk_keys) = (0, false, FIRST_CHUNK_KEYS);
+        let sent_count = 0;
+        let done = false;
+        let chunk_keys = FIRST_CHUNK_KEYS;
         Ok(Chunks { view, request, keys, limit, chunk_keys, chunk_bytes, sent_count, done })
     }
 

@@ -151,7 +151,8 @@ impl<M> Rows<M> {
 
     fn find(&self, hash: u64, values: &[&str]) -> Option<&Row<M>> {
         let bucket = (hash >> (u64::BITS - self.bits)) as usize;
-        let (start, end) = (self.starts[bucket], self.starts[bucket + 1]);
+        let start = self.starts[bucket];
+        let end = self.starts[bucket + 1];
         let rows = &self.sorted[start as usize..end as usize];
         let same = rows.iter().filter(|(other, _)| *other == hash);
         same.map(|(_, row)| &**row).find(|row| row.has(values))

@@ -27,12 +27,14 @@ impl View {
     /// beyond the view's revision, the result is empty.
     pub fn changes(&self, from: Revision, bytes_max: usize) -> Result<Changes, ReadError> {
         let state = self.pinned();
-        let (content, mut changes) = (&state.content, Vec::new());
+        let content = &state.content;
+        let mut changes = Vec::new();
         if from.main > state.revision {
             return Ok(Changes { changes, next: None });
         }
         check_revision(self, from.main.max(1))?;
-        let (mut next, mut bytes) = (content.change_at(from), 0);
+        let mut next = content.change_at(from);
+        let mut bytes = 0;
         while bytes < bytes_max || changes.is_empty() {
             let mut taken_bytes = None;
             let run = content.run(next, |slot: &Slot| {
@@ -62,7 +64,8 @@ impl View {
     /// The record of the change at exactly this revision, even if a compaction has made it superfluous. None if it is
     /// not stored.
     pub fn record_at(&self, revision: Revision) -> Result<Option<Record>, ReadError> {
-        let (content, mut found) = (&self.pinned().content, None);
+        let content = &self.pinned().content;
+        let mut found = None;
         let run = content.run(content.change_at(revision), |slot| slot.revision == revision);
         content.read(&run, |stored| found = Some(stored.record))?;
         Ok(found)

@@ -43,7 +43,8 @@ pub struct MissingRecord {
 impl fmt::Display for MissingRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (shown, rest) = self.key.split_at(self.key.len().min(SHOWN_KEY_BYTES_MAX));
-        let (key, cut) = (shown.escape_ascii(), if rest.is_empty() { "" } else { "..." });
+        let key = shown.escape_ascii();
+        let cut = if rest.is_empty() { "" } else { "..." };
         match shown.is_empty() {
             true => write!(f, "the record at revision {}", self.revision.main),
             false => {
@@ -112,7 +113,8 @@ struct Entries {
 impl Damage {
     /// Notes that a record cannot be read from a file. Returns it if it was mended.
     pub fn report(&self, file: &Arc<SegmentFile>, slot: &Slot) -> Result<Record, ReadError> {
-        let (revision, entries) = (slot.revision, &mut *self.entries.lock());
+        let revision = slot.revision;
+        let entries = &mut *self.entries.lock();
         if !file.is_damaged() {
             self.report_file(file);
         }

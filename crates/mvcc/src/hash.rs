@@ -77,7 +77,8 @@ impl View {
         is_wanted: impl Fn() -> bool,
     ) -> Result<Option<HashResult>, ReadError> {
         let state = self.pinned();
-        let (current, compact_revision) = (state.revision, state.compact_revision);
+        let current = state.revision;
+        let compact_revision = state.compact_revision;
         if revision > current {
             return Err(ReadError::Future { wanted: revision, current });
         }
@@ -123,7 +124,8 @@ impl Input {
     fn checksums(&mut self, segment: &Segment) -> Option<&Checksums> {
         let Input::KeyTables { serial, checksums } = self else { return None };
         if *serial != Some(segment.file.serial) {
-            (*serial, *checksums) = (Some(segment.file.serial), Checksums::read(segment));
+            *serial = Some(segment.file.serial);
+            *checksums = Checksums::read(segment);
         }
         checksums.as_ref()
     }
@@ -240,7 +242,9 @@ fn versions_at(
     last: i64,
     steps: &mut Steps<impl Fn() -> bool>,
 ) -> Option<(Vec<u64>, bool)> {
-    let (mut changes, mut is_any_live, mut is_wanted) = (Vec::new(), false, true);
+    let mut changes = Vec::new();
+    let mut is_any_live = false;
+    let mut is_wanted = true;
     state.tree.visit(&KeyRange::all(), |_, head| {
         let found = state.history.at(head, revision).filter(|head| !head.is_tombstone());
         if let Some(found) = found {

@@ -41,8 +41,8 @@ impl Loader {
     /// Reads and checks the key tables of a listing.
     pub fn load(directory: &SegmentDirectory, listing: &Listing) -> Result<Loader, FileError> {
         let Listing { revisions, next_change, .. } = *listing;
-        let (mut loader, mut serials) =
-            (Loader { revisions, next_change, ..Loader::default() }, BTreeSet::new());
+        let mut loader = Loader { revisions, next_change, ..Loader::default() };
+        let mut serials = BTreeSet::new();
         for seal in &listing.segments {
             if !serials.insert(seal.serial) {
                 return Err(FileError::corrupt(format!("segment {} is listed twice", seal.serial)));
@@ -67,7 +67,8 @@ impl Loader {
         let KeyEntry { slot, fields, .. } = entry;
         self.check(slot)?;
         self.note_lease(fields);
-        let (main, compacted) = (slot.revision.main, self.revisions.compact_revision);
+        let main = slot.revision.main;
+        let compacted = self.revisions.compact_revision;
         let old = if slot.is_tombstone && main < compacted {
             self.garbage.mark(segment, slot);
             let old = self.tree.get(fields.key).copied();

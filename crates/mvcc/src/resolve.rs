@@ -41,7 +41,8 @@ impl Content {
         meter: Option<&dyn Meter>,
         mut visit: impl FnMut(usize, Record),
     ) -> Result<(), ReadError> {
-        let (mut cached, mut missed) = (self.source.cache.cursor(), Vec::new());
+        let mut cached = self.source.cache.cursor();
+        let mut missed = Vec::new();
         for (index, change) in changes.enumerate() {
             let in_tail = self.tail.get(change).map(|new| Record::from_checked(new.record.clone()));
             match in_tail.or_else(|| cached.get(change)) {
@@ -62,7 +63,8 @@ impl Content {
     ) -> Result<(), ReadError> {
         let cache = &self.source.cache;
         let is_admitted = cache.admits_read();
-        let (mut changes, mut indexes) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut indexes = Vec::new();
         for misses in missed.chunk_by(|one, next| one.group_number() == next.group_number()) {
             let number = misses[0].group_number();
             let is_packed = is_admitted && cache.is_worth_packing(number, misses.len());
@@ -80,7 +82,8 @@ impl Content {
                 cache.insert_group(number, group.unused());
             }
         }
-        let (is_alone, mut indexes) = (changes.len() == 1, indexes.into_iter());
+        let is_alone = changes.len() == 1;
+        let mut indexes = indexes.into_iter();
         self.read_sealed(&changes, meter, |slot, mut record| {
             if !is_alone {
                 // A record must not keep its neighbours in memory.
@@ -143,7 +146,8 @@ impl Content {
         meter: Option<&dyn Meter>,
         mut visit: impl FnMut(&Slot, Record),
     ) -> Result<(), ReadError> {
-        let (mut slots, mut outcome) = (Vec::new(), Ok(()));
+        let mut slots = Vec::new();
+        let mut outcome = Ok(());
         while let Some(&first) = changes.first() {
             let segment = self.segments.reaching(first).ok_or_else(|| lost(first))?;
             let last = segment.slots.last().change;

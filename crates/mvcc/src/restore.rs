@@ -89,7 +89,8 @@ impl Restore {
 
     pub(crate) fn push_change(&mut self, change: Change, second: u64) -> Result<(), RestoreError> {
         if !change.can_follow(self.last) {
-            let (revision, last) = (change.revision, self.last);
+            let revision = change.revision;
+            let last = self.last;
             let what = format!("the record of revision {revision} does not fit after {last}");
             return Err(RestoreError::Invalid { what });
         }

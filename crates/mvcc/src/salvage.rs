@@ -39,7 +39,8 @@ impl Restore {
         seal: &Seal,
         losses: &mut Losses,
     ) -> Result<(), RestoreError> {
-        let (mut dropped_count, mut outcome) = (u64::from(seal.record_count), Ok(()));
+        let mut dropped_count = u64::from(seal.record_count);
+        let mut outcome = Ok(());
         if let Some(file) = from.file(seal.serial)? {
             if let Ok((segment, table)) = Segment::load(file.clone(), seal, None) {
                 return self.salvage_records(&segment, &table, from, losses);
@@ -63,7 +64,9 @@ impl Restore {
         from: &SegmentDirectory,
         losses: &mut Losses,
     ) -> Result<(), RestoreError> {
-        let (mut entries, mut next, decompressors) = (table.entries(), 0, Decompressors::default());
+        let mut entries = table.entries();
+        let mut next = 0;
+        let decompressors = Decompressors::default();
         loop {
             let batch = up_to_bytes(from.config().batch_bytes);
             let slots: Vec<Slot> = segment.slots.starting_at(next).take_while(batch).collect();

@@ -53,8 +53,10 @@ impl Scrub {
     /// Checks the next batch of records, and the rest of their segment if they are its last.
     pub fn step(&mut self) -> Scrubbed {
         let view = self.store.view();
-        let (content, mut done) = (&view.pinned().content, Scrubbed::default());
-        let (source, found) = (&content.source, content.segments.first_at(self.next));
+        let content = &view.pinned().content;
+        let mut done = Scrubbed::default();
+        let source = &content.source;
+        let found = content.segments.first_at(self.next);
         let Some((segment, first)) = found.filter(|(_, slot)| slot.revision.main <= self.last)
         else {
             return Scrubbed { is_done: true, ..done };

@@ -54,7 +54,8 @@ impl fmt::Debug for Store {
 impl Store {
     pub(crate) fn new(hub: Arc<Hub>, engine: Arc<Engine>) -> Store {
         let state = engine.state();
-        let (revision, compact_revision) = (state.revision, state.compact_revision);
+        let revision = state.revision;
+        let compact_revision = state.compact_revision;
         Store { hub, engine, batch: None, revision, compact_revision, second: 0 }
     }
 
@@ -136,7 +137,8 @@ impl Store {
         if let (Some(uncut), Some(observer)) = (uncut, &*self.hub.compaction_observer.load()) {
             observer(state.compact_revision, uncut);
         }
-        (self.revision, self.compact_revision) = (writer.revision, writer.compact_revision);
+        self.revision = writer.revision;
+        self.compact_revision = writer.compact_revision;
         writer.reuse_pending(pending);
         let is_wanted = self.engine.writer.put_back(writer);
         let is_due =

@@ -209,7 +209,8 @@ impl StoreReader {
     pub fn sizes(&self) -> Sizes {
         let engine = self.hub.engine.load();
         let state = engine.state();
-        let (segments, tail_bytes) = (&state.content.segments, state.content.tail.bytes());
+        let segments = &state.content.segments;
+        let tail_bytes = state.content.tail.bytes();
         let segment_count = segments.sealed().len() as u64 + u64::from(segments.open().is_some());
         #[allow(deprecated, reason = "programs written for 0.2.0 read `block_count`")]
         Sizes {

@@ -170,7 +170,8 @@ impl Tail {
 
     /// The number of the first change at or after a revision.
     pub fn change_at(&self, revision: Revision) -> u64 {
-        let (mut low, mut high) = (self.start, self.end);
+        let mut low = self.start;
+        let mut high = self.end;
         while low < high {
             let middle = low.midpoint(high);
             match self.get(middle) {

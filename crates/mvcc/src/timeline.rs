@@ -27,7 +27,8 @@ pub struct TimeMark {
 impl TimeMark {
     /// Encodes marks whose revisions ascend, each by its difference from the one before.
     pub fn encode_all(marks: &[TimeMark]) -> Vec<u8> {
-        let (mut bytes, mut last) = (Vec::new(), TimeMark { revision: 0, seconds: 0 });
+        let mut bytes = Vec::new();
+        let mut last = TimeMark { revision: 0, seconds: 0 };
         for mark in marks {
             let passed = mark.seconds.wrapping_sub(last.seconds).cast_signed();
             varint::put(&mut bytes, mark.revision.abs_diff(last.revision));
@@ -39,7 +40,8 @@ impl TimeMark {
 
     /// Decodes what [`TimeMark::encode_all`] wrote. None if it is malformed.
     pub fn decode_all(mut bytes: &[u8]) -> Option<Vec<TimeMark>> {
-        let (mut marks, mut last) = (Vec::new(), TimeMark { revision: 0, seconds: 0 });
+        let mut marks = Vec::new();
+        let mut last = TimeMark { revision: 0, seconds: 0 };
         while !bytes.is_empty() {
             last.revision = last.revision.checked_add_unsigned(varint::take(&mut bytes)?)?;
             let zigzag = varint::take(&mut bytes)?;

@@ -80,7 +80,8 @@ pub(crate) fn visit_usage(
     range: &KeyRange,
     mut visit: impl FnMut(KeyUsage<'_>) -> ControlFlow<()>,
 ) {
-    let (history, compact_revision) = (lookup.history(), lookup.oldest_revision());
+    let history = lookup.history();
+    let compact_revision = lookup.oldest_revision();
     lookup.tree().visit(range, |key, &head| {
         if head.is_tombstone() && head.main <= compact_revision {
             return ControlFlow::Continue(());
@@ -90,6 +91,7 @@ pub(crate) fn visit_usage(
 }
 
 fn live_usage(key: &[u8], head: &Head) -> Usage {
-    let (key_count, bytes) = (head.live_count(), key.len() as u64 + u64::from(head.value_bytes));
+    let key_count = head.live_count();
+    let bytes = key.len() as u64 + u64::from(head.value_bytes);
     Usage { key_count, live_bytes: key_count * bytes, history_bytes: 0 }
 }

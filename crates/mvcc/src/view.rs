@@ -108,7 +108,9 @@ impl View {
         if limit > 0 {
             key_count = key_count.min(limit);
         }
-        let (mut visited_count, mut sampled_count, mut sampled_bytes) = (0, 0, 0);
+        let mut visited_count = 0;
+        let mut sampled_count = 0;
+        let mut sampled_bytes = 0;
         self.state.tree.visit(range, |key, head| {
             if visited_count == SAMPLED_KEYS || sampled_count == key_count {
                 return ControlFlow::Break(());

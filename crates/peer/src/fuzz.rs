@@ -72,7 +72,8 @@ pub async fn discover_reply(bytes: &[u8], bytes_max: u32) -> io::Result<Discover
 
 /// Both ends of a connection on which `bytes` arrive.
 fn called_with(bytes: &[u8]) -> (Tx, Rx) {
-    let (pool, bytes) = (BufferPool::new(1 << 20), Cursor::new(bytes.to_vec()));
+    let pool = BufferPool::new(1 << 20);
+    let bytes = Cursor::new(bytes.to_vec());
     let rx = FrameReader::new(bytes, pool, HANDSHAKE_BYTES_MAX);
     (Tx(FrameWriter::new(sink(), HANDSHAKE_BYTES_MAX)), Rx(rx))
 }

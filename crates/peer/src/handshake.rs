@@ -163,7 +163,8 @@ pub(crate) async fn call<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         }
         reply => reply?,
     };
-    let (found, found_cluster) = (MemberId(reply.member_id), ClusterId(reply.cluster_id));
+    let found = MemberId(reply.member_id);
+    let found_cluster = ClusterId(reply.cluster_id);
     if found != to || found_cluster != local.cluster {
         return Err(HandshakeError::WrongCallee { wanted: to, found, found_cluster });
     }

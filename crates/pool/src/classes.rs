@@ -72,7 +72,8 @@ impl Shared {
             self.classless.misses.fetch_add(1, Ordering::Relaxed);
             return Vec::with_capacity(capacity);
         };
-        let (class, class_bytes) = (&self.classes[class], CLASS_BYTES[class]);
+        let class_bytes = CLASS_BYTES[class];
+        let class = &self.classes[class];
         if let Some(idle) = class.idle.try_pull() {
             self.note_taken(class, class_bytes);
             class.counts.hits.fetch_add(1, Ordering::Relaxed);

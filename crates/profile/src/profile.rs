@@ -178,7 +178,8 @@ impl Profile {
     }
 
     fn function(&mut self, name: &str, file: &str) -> u64 {
-        let (name, filename) = (self.text(&names::with_module(name, file)), self.text(file));
+        let name = self.text(&names::with_module(name, file));
+        let filename = self.text(file);
         let next = self.functions.len() as u64 + 1;
         let id = *self.functions.entry((name, filename)).or_insert(next);
         if id == next {

@@ -272,7 +272,8 @@ impl Cluster {
         let member = &mut self.members[member];
         // Use a new connection: an old one would first have to notice that the dead member is gone.
         member.endpoint = Some(Endpoint::new(&member.clients.url()));
-        (member.running, member.is_paused) = (running, false);
+        member.running = running;
+        member.is_paused = false;
     }
 
     /// Starts a dead member again on its data and at its addresses, and waits until it is ready.
@@ -403,7 +404,8 @@ impl Cluster {
             None => builder,
         };
         let builder = if member.is_observer { builder.observer() } else { builder };
-        let (clock, wall_time) = (member.clock.clone(), member.wall_time.clone());
+        let clock = member.clock.clone();
+        let wall_time = member.wall_time.clone();
         let builder = builder.wall_clock(move || {
             wall_time.lock().ok().and_then(|time| *time).unwrap_or_else(SystemTime::now)
         });
@@ -417,7 +419,8 @@ impl Cluster {
 
     fn arguments(&self, number: usize) -> Vec<String> {
         let member = &self.members[number];
-        let (clients, peers) = (member.clients.url(), member.peers.url());
+        let clients = member.clients.url();
+        let peers = member.peers.url();
         let state = match self.initial_state(number) {
             ClusterState::New => "new",
             ClusterState::Existing => "existing",

@@ -147,7 +147,8 @@ async fn connect(
         // The proxy must not add a delay of its own.
         let _ = (from.set_nodelay(true), to.set_nodelay(true));
         to.write_all(&[&magic[..], &frame].concat()).await?;
-        let ((from_rx, from_tx), (to_rx, to_tx)) = (from.split(), to.split());
+        let (from_rx, from_tx) = from.split();
+        let (to_rx, to_tx) = to.split();
         let requests = pass_requests((from_rx, to_tx), handshake.from, cut.clone());
         let replies = pass_replies((to_rx, from_tx), cut.clone());
         tokio::select! {
@@ -166,7 +167,8 @@ async fn pass_replies(
 ) -> io::Result<()> {
     let mut buffer = vec![0; 8 << 10];
     loop {
-        let (bytes, delay) = (from.read(&mut buffer).await?, cut.borrow().delay);
+        let bytes = from.read(&mut buffer).await?;
+        let delay = cut.borrow().delay;
         if bytes == 0 {
             return to.shutdown().await;
         }

@@ -132,7 +132,8 @@ impl Cluster {
     pub async fn move_member(&mut self, member: usize) {
         let id = self.id(member).await;
         let port = Port::reserve();
-        let (url, asked) = (port.url(), self.some_endpoint(member));
+        let url = port.url();
+        let asked = self.some_endpoint(member);
         retried("an address to change", async || asked.member_update(id, &url).await).await;
         self.stop(member).await;
         self.members[member].peers = port;
@@ -147,7 +148,8 @@ impl Cluster {
 
     /// Returns a member's id, which is found by its peer URL. This also works for dead members.
     pub async fn id(&self, member: usize) -> u64 {
-        let (url, endpoints) = (self.peer_url(member), self.endpoints());
+        let url = self.peer_url(member);
+        let endpoints = self.endpoints();
         eventually(&format!("member {member} in the list"), async || {
             let mut seen = Vec::new();
             // Ask each member in turn, since a learner cannot answer.

@@ -93,7 +93,8 @@ impl Cluster {
                 Running::Process(_) => {
                     let endpoint = self.endpoint(number);
                     if let Ok(Ok(status)) = timeout(ANSWER_TIME_MAX, endpoint.status()).await {
-                        let (leader, applied_index) = (status.leader, status.raft_applied_index);
+                        let leader = status.leader;
+                        let applied_index = status.raft_applied_index;
                         known.push(Progress { member: number, leader, applied_index });
                     }
                 }

@@ -230,7 +230,8 @@ async fn write(shared: &Shared, member: &Endpoint, client: usize, register: &mut
 async fn read(shared: &Shared, member: &Endpoint, client: usize, prefix: &str) -> bool {
     let before = shared.current[client].load(Ordering::SeqCst);
     let floor = shared.revision_floor.load(Ordering::SeqCst);
-    let (number, acknowledged) = (before >> 32, before & u64::from(u32::MAX));
+    let number = before >> 32;
+    let acknowledged = before & u64::from(u32::MAX);
     let key = key_of(prefix, client, number);
     let request = RangeRequest { key: key.clone().into(), ..Default::default() };
     match member.range(request).await {

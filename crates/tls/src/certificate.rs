@@ -34,7 +34,8 @@ impl Certificate {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         let common_name = parsed.subject().iter_common_name().last();
         let common_name = common_name.and_then(|name| name.as_str().ok()).map(str::to_owned);
-        let (mut dns_names, mut ip_addresses) = (Vec::new(), Vec::new());
+        let mut dns_names = Vec::new();
+        let mut ip_addresses = Vec::new();
         let names = parsed.subject_alternative_name().ok()?;
         for name in names.iter().flat_map(|names| &names.value.general_names) {
             match name {

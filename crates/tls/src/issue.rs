@@ -51,7 +51,8 @@ pub fn self_signed(
     valid_for: Duration,
 ) -> Result<Issued, TlsError> {
     let now = SystemTime::now();
-    let (begin, end) = (now - BACKDATED, now + valid_for);
+    let begin = now - BACKDATED;
+    let end = now + valid_for;
     let key = KeyPair::generate().map_err(failed)?;
     let params = params(common_name, hosts, Purpose::Both, (begin, end))?;
     let certificate = params.self_signed(&key).map_err(failed)?;

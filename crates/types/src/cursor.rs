@@ -45,7 +45,8 @@ impl<'a> ByteCursor<'a> {
     /// Reads the next `count` bytes.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], UnexpectedEnd> {
         let Some((taken, rest)) = self.rest.split_at_checked(count) else {
-            let (offset, left) = (self.offset, self.rest.len());
+            let offset = self.offset;
+            let left = self.rest.len();
             return Err(UnexpectedEnd { offset, wanted: count, left });
         };
         self.rest = rest;
@@ -55,7 +56,8 @@ impl<'a> ByteCursor<'a> {
 
     /// Reads the next `N` bytes as an array.
     pub fn take_array<const N: usize>(&mut self) -> Result<[u8; N], UnexpectedEnd> {
-        let (offset, left) = (self.offset, self.rest.len());
+        let offset = self.offset;
+        let left = self.rest.len();
         let Some((taken, rest)) = self.rest.split_first_chunk::<N>() else {
             return Err(UnexpectedEnd { offset, wanted: N, left });
         };

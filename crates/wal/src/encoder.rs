@@ -48,8 +48,11 @@ impl Encoder {
         self.inline.clear();
         self.parts.clear();
         self.entry_offsets.clear();
-        (self.segment, self.batch, self.start) = (segment, batch, start);
-        (self.bytes, self.records) = (0, 0);
+        self.segment = segment;
+        self.batch = batch;
+        self.start = start;
+        self.bytes = 0;
+        self.records = 0;
     }
 
     /// The size of the batch in bytes.

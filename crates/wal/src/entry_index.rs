@@ -72,7 +72,8 @@ pub struct Found {
 impl EntryIndex {
     /// Adds a segment after the existing ones.
     pub fn push_segment(&mut self, file: SegmentFile) {
-        let (end, extents) = (FIRST_RECORD_OFFSET, Vec::new());
+        let end = FIRST_RECORD_OFFSET;
+        let extents = Vec::new();
         self.segments.push_back(SegmentEntries { file, end, extents, is_open: false });
     }
 

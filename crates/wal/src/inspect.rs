@@ -71,7 +71,9 @@ pub fn dump(
         return Err(OpenError::BadIdentity { path: identity::path(dir), what });
     };
     let first = log_scan::segments(disk, dir)?.first().copied().unwrap_or_default();
-    let (mut records, mut entries, mut total) = (0, 0, 0);
+    let mut records = 0;
+    let mut entries = 0;
+    let mut total = 0;
     let mut visit = |location: Location, record: &Record<'_>| {
         let Location { segment, offset, bytes, batch } = location;
         records += 1;
@@ -127,7 +129,8 @@ impl fmt::Display for Record<'_> {
 impl fmt::Display for LogState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let LogState { vote, committed, purged, last } = self;
-        let (committed, purged) = (Opt(committed), Opt(purged));
+        let committed = Opt(committed);
+        let purged = Opt(purged);
         write!(f, "vote={} committed={committed} purged={purged} last={}", Opt(vote), Opt(last))
     }
 }

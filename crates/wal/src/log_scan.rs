@@ -223,7 +223,8 @@ impl LogScanner<'_> {
             return Err(self.corrupt(segment, 0, what));
         }
         if header.incarnation > incarnation {
-            let (made, known) = (header.incarnation.0, incarnation.0);
+            let made = header.incarnation.0;
+            let known = incarnation.0;
             let what = format!("created by incarnation {made}, newest known is {known}");
             return Err(self.corrupt(segment, 0, what));
         }
@@ -280,7 +281,8 @@ impl LogScanner<'_> {
                 let what = format!("batch {} cannot follow batch {}", raw.batch, self.log.batch);
                 return Err(self.corrupt(file.segment, offset, what));
             }
-            (self.log.batch, self.log.batch_start) = (raw.batch, raw.batch_start);
+            self.log.batch = raw.batch;
+            self.log.batch_start = raw.batch_start;
             let Some(record) = raw.decode() else {
                 let what = format!("a record of type {} that cannot be decoded", raw.kind);
                 return Err(self.corrupt(file.segment, offset, what));

@@ -107,7 +107,8 @@ impl Remains {
         if let Some(RawHeader::Known(header)) =
             SegmentHeader::from_bytes(window.bytes(0, HEADER_BYTES)?)
         {
-            (self.cluster, stale_end) = (Some(header.cluster), header.stale_end);
+            self.cluster = Some(header.cluster);
+            stale_end = header.stale_end;
         }
         let mut next = Some(FIRST_RECORD_OFFSET);
         while let Some(offset) = next {

@@ -76,7 +76,8 @@ pub fn reserve(shared: &Arc<Shared>, entry_count: usize, payload_bytes: usize) -
         state.space.promised += bytes;
         return ReserveOutcome::Reserved(Reservation { shared: shared.clone(), bytes });
     }
-    let (is_full, lacks_next) = (state.lacks_space(), state.space.next == 0);
+    let is_full = state.lacks_space();
+    let lacks_next = state.space.next == 0;
     drop(state);
     if is_full {
         return ReserveOutcome::Full;

@@ -284,7 +284,8 @@ impl Writer {
         if has_retired {
             self.shared.wake_reader();
         }
-        let (records, bytes) = (self.encoder.records(), self.encoder.bytes());
+        let records = self.encoder.records();
+        let bytes = self.encoder.bytes();
         let idle = idle && !self.is_maintenance_due();
         Ok(Written { records, bytes, synced, idle })
     }

@@ -76,8 +76,10 @@ impl Inbox {
         if !self.has_new_cancel {
             return (Vec::new(), false);
         }
-        let (mut taken, mut has_more) = (Vec::new(), false);
-        let (mut named, mut is_behind_create) = (BTreeSet::new(), false);
+        let mut taken = Vec::new();
+        let mut has_more = false;
+        let mut named = BTreeSet::new();
+        let mut is_behind_create = false;
         self.requests.retain(|request| match request {
             Request::Create(create) => {
                 is_behind_create = true;
@@ -110,7 +112,8 @@ impl Inbox {
     }
 
     fn check_bytes(&self) {
-        let (count, bytes) = (self.requests.len(), self.bytes);
+        let count = self.requests.len();
+        let bytes = self.bytes;
         debug_assert_eq!(count == 0, bytes == 0, "{count} requests weigh {bytes} bytes");
     }
 }

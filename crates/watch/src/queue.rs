@@ -143,7 +143,8 @@ impl Queue {
             bytes += REPLY_BYTES + reply.events.encoded_len();
             replies.push(reply);
         }
-        let (count, left) = (self.entries.len(), self.bytes);
+        let count = self.entries.len();
+        let left = self.bytes;
         debug_assert!(
             left >= count * ENTRY_BYTES && (count > 0 || left == 0),
             "{count} entries weigh {left} bytes"

@@ -91,15 +91,20 @@ impl Events {
         let mut pieces = vec![Events::default()];
         for part in self.parts() {
             // The last piece still has to receive `count` events, which are `bytes` long and begin at `start`.
-            let (mut start, mut bytes, mut count) = (0, 0, 0);
+            let mut start = 0;
+            let mut bytes = 0;
+            let mut count = 0;
             for framed_len in framed_lens(part) {
                 let filled = pieces.last().map_or(0, Events::encoded_len) + bytes;
                 if filled > 0 && filled + framed_len > bytes_max {
                     append_last(&mut pieces, part.slice(start..start + bytes), count);
                     pieces.push(Events::default());
-                    (start, bytes, count) = (start + bytes, 0, 0);
+                    start += bytes;
+                    bytes = 0;
+                    count = 0;
                 }
-                (bytes, count) = (bytes + framed_len, count + 1);
+                bytes += framed_len;
+                count += 1;
             }
             append_last(&mut pieces, part.slice(start..start + bytes), count);
         }

@@ -58,7 +58,8 @@ impl Run {
         main: i64,
         store: &StoreReader,
     ) -> Result<(Run, Vec<MissingRecord>), ReadError> {
-        let (mut changes, mut missing) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut missing = Vec::new();
         let mut next = Some(Revision::new(main, 0));
         while let Some(from) = next.filter(|next| next.main == main) {
             next = match view.changes(from, 1) {

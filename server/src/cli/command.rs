@@ -106,7 +106,8 @@ fn run_member(
     environment: &[(OsString, OsString)],
     member: impl Future<Output = Result<ExitCode, Failure>>,
 ) -> ExitCode {
-    let (data_dir, settings) = (&config.storage.data_dir, &config.resources.memory);
+    let data_dir = &config.storage.data_dir;
+    let settings = &config.resources.memory;
     let restarted = memory::restart_if_wanted(data_dir, settings, environment);
     if let Err(error) = prepare(config) {
         return failed(error);

@@ -64,7 +64,8 @@ impl Certificates {
             std::fs::write(&pair.certificate, issued.certificate)?;
             Ok(pair)
         };
-        let (member, client) = (issue("member", Purpose::Both)?, issue("client", Purpose::Client)?);
+        let member = issue("member", Purpose::Both)?;
+        let client = issue("client", Purpose::Client)?;
         let file = dir.join("ca.pem");
         std::fs::write(&file, ca.certificate())?;
         Ok(Certificates { ca: file, member, client })
@@ -96,7 +97,8 @@ async fn start(
     let mut listeners = listeners
         .map_err(|error| format!("cannot listen on http://127.0.0.1:0: {error}"))?
         .into_iter();
-    let (tls, data_dir) = (certificates.map(Certificates::settings), dir.path().to_owned());
+    let tls = certificates.map(Certificates::settings);
+    let data_dir = dir.path().to_owned();
     let configure = move |number, builder: Builder| {
         let gateway = GatewayOptions { console: ConsoleAccess::Read, ..GatewayOptions::default() };
         let (client, peer) = listeners.next().expect("each member has its sockets");

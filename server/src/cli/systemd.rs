@@ -75,7 +75,8 @@ pub(crate) async fn extend_start(progress: Arc<StartProgress>) -> Infallible {
         if progress.is_waiting() {
             extend(&progress.describe());
         } else if reached != last {
-            let (moved, data) = (reached.moved_bytes >> 20, reached.data_bytes >> 20);
+            let moved = reached.moved_bytes >> 20;
+            let data = reached.data_bytes >> 20;
             extend(&format!("opening the data: {moved} of {data} MiB"));
         }
         last = reached;

@@ -33,7 +33,8 @@ fn log_dir(named: &Path) -> PathBuf {
 }
 
 fn read(command: &WalCommand, out: &mut impl Write) -> Result<(), OpenError> {
-    let (disk, dir) = (RealDisk::new(), log_dir(&command.dir));
+    let disk = RealDisk::new();
+    let dir = log_dir(&command.dir);
     match command.action {
         WalAction::Dump => {
             inspect::dump(&disk, &dir, &mut |shown| {

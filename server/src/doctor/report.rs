@@ -63,7 +63,8 @@ impl Sources {
     pub(super) fn report(&self, base: Report, samples: &Samples, totals: &Totals) -> Report {
         let config = &self.config;
         let now = self.gauges();
-        let (baseline, none) = (samples.baseline(), Buckets::default());
+        let baseline = samples.baseline();
+        let none = Buckets::default();
         let round_trips = totals.round_trips.iter().map(|(id, buckets)| PeerLatency {
             member_id: id.0,
             latency: Some(buckets.since(baseline.round_trips.get(id).unwrap_or(&none))),

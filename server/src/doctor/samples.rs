@@ -158,7 +158,8 @@ impl Samples {
         free_bytes: impl Fn(&Gauges) -> Option<u64>,
     ) -> Option<Capacity> {
         let first = self.hour.front().map_or(now, |(first, _)| first);
-        let (before, free_bytes) = (free_bytes(first).unwrap_or(0), free_bytes(now)?);
+        let before = free_bytes(first).unwrap_or(0);
+        let free_bytes = free_bytes(now)?;
         let observed_seconds = now.at.saturating_sub(first.at).as_secs();
         Some(Capacity {
             free_bytes,

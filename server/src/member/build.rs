@@ -115,13 +115,14 @@ fn maintenance(
     transport: Arc<PeerTransport>,
     catalog: Option<Catalog>,
 ) -> Maintenance {
-    let clocks = || (spec.clock.clone(), spec.wall_clock.clone());
-    let usage_log = UsageLog::new(member, catalog.clone(), clocks());
+    let clock = || spec.clock.clone();
+    let wall_clock = || spec.wall_clock.clone();
+    let usage_log = UsageLog::new(member, catalog.clone(), clock(), wall_clock());
     Maintenance {
-        scrubber: Scrubber::new(member, catalog.clone(), clocks()),
-        eraser: Eraser::new(member, catalog.clone(), usage_log.clone(), clocks()),
+        scrubber: Scrubber::new(member, catalog.clone(), clock(), wall_clock()),
+        eraser: Eraser::new(member, catalog.clone(), usage_log.clone(), clock(), wall_clock()),
         usage_log,
-        timeline: Timeline::of(member, catalog, clocks(), &spec.config),
+        timeline: Timeline::of(member, catalog, clock(), wall_clock(), &spec.config),
         compaction_hashes: CompactionHashes::of(member),
         transport,
         backups: Arc::default(),
@@ -184,7 +185,8 @@ fn start_memory(
     limit: &MemoryLimit,
 ) -> Result<Option<(Memory, MemoryMonitor)>, MemoryError> {
     let Some(heap) = spec.heap.clone() else { return Ok(None) };
-    let (config, name) = (&spec.config, format!("{}heap", spec.thread_name_prefix));
+    let config = &spec.config;
+    let name = format!("{}heap", spec.thread_name_prefix);
     Memory::start(
         heap,
         &config.resources.memory,
@@ -197,8 +199,10 @@ fn start_memory(
 
 /// The member's catalog, if its data directory is real. Nothing is opened yet.
 fn catalog_of(spec: &MemberSpec, dirs: &Dirs, metrics: &Metrics) -> Option<Catalog> {
-    let (logs, discards) = (spec.logs.clone(), metrics.catalog.discards.clone());
-    let (dir, warnings) = (dirs.member.join("catalog"), clock::repeat_limit());
+    let logs = spec.logs.clone();
+    let discards = metrics.catalog.discards.clone();
+    let dir = dirs.member.join("catalog");
+    let warnings = clock::repeat_limit();
     let thread_name = format!("{}catalog", spec.thread_name_prefix);
     let catalog = Catalog::new(dir.clone(), thread_name, move |error| {
         let _logs = logs.on_thread();

@@ -34,7 +34,8 @@ pub(super) fn check(
     disk: &dyn Disk,
     dirs: &Dirs,
 ) -> io::Result<Option<FirstUse>> {
-    let (is_forced, path) = (&mut config.bootstrap.force_new_cluster, dirs.data.join(FORCED_FILE));
+    let is_forced = &mut config.bootstrap.force_new_cluster;
+    let path = dirs.data.join(FORCED_FILE);
     let mut first_use = None;
     match (*is_forced, disk.exists(&path)?) {
         (false, true) => disk.remove(&path)?,

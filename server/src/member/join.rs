@@ -72,14 +72,16 @@ pub(crate) fn find_self<'a>(
     let listed = config.bootstrap.initial_cluster.members().collect::<Vec<_>>();
     let members = || found.iter().map(describe).collect::<Vec<_>>().join(",");
     if listed.len() != found.len() {
-        let (listed_count, count) = (listed.len(), found.len());
+        let listed_count = listed.len();
+        let count = found.len();
         return Err(JoinError::CountsDiffer { members: members(), listed_count, count });
     }
     let mut own = None;
     for member in found {
         let matching = listed.iter().find(|(_, urls)| is_at(member, urls));
         let Some((name, _)) = matching else {
-            let (id, urls) = (MemberId(member.id), member.peer_urls.join(" "));
+            let id = MemberId(member.id);
+            let urls = member.peer_urls.join(" ");
             return Err(JoinError::NoMatch { members: members(), id, urls });
         };
         if *name == config.name {

@@ -62,7 +62,8 @@ impl OpenPorts {
             .build()
             .map_err(StartError::Thread)?;
         let (closing, is_closing) = watch::channel(false);
-        let (clients, http) = (take(&mut sockets.clients), take(&mut sockets.http));
+        let clients = take(&mut sockets.clients);
+        let http = take(&mut sockets.http);
         let ports = match http.is_empty() {
             true => vec![(PortProtocols::Both, clients)],
             false => vec![(PortProtocols::Grpc, clients), (PortProtocols::Http, http)],

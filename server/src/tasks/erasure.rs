@@ -72,7 +72,8 @@ impl Eraser {
         member: &CoreMember,
         catalog: Option<Catalog>,
         usage_log: Arc<UsageLog>,
-        (clock, wall_clock): (Clock, WallClock),
+        clock: Clock,
+        wall_clock: WallClock,
     ) -> Arc<Eraser> {
         let member = member.clone();
         let progress = Mutex::default();

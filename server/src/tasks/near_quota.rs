@@ -78,7 +78,8 @@ async fn report(
     let counter = UsageCounter::new(b"", NAMED_DEPTH, NAMED_COUNT, NAMED_COUNT);
     let summing = spawn_blocking(move || usage::summarize(&view, Bytes::new(), counter, |_| true));
     let Ok(summary) = summing.await else { return };
-    let (prefixes, keys) = (names(&summary.folders), names(&summary.keys));
+    let prefixes = names(&summary.folders);
+    let keys = names(&summary.keys);
     if let Action::Compact(revision) = action {
         warn!(
             revision,

@@ -15,7 +15,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Retries until this member is an observer, cannot become one, or stops.
 pub(crate) async fn declare(member: &CoreMember) {
-    let (id, warnings) = (member.status().id, clock::repeat_limit());
+    let id = member.status().id;
+    let warnings = clock::repeat_limit();
     while !member.is_stopped() {
         // The list is current after this.
         if member.read_barrier().await.is_ok() {

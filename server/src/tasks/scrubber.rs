@@ -88,10 +88,19 @@ impl Scrubber {
     pub(crate) fn new(
         member: &CoreMember,
         catalog: Option<Catalog>,
-        (clock, wall_clock): (Clock, WallClock),
+        clock: Clock,
+        wall_clock: WallClock,
     ) -> Arc<Scrubber> {
-        let (member, (requested, has_request, stats)) = (member.clone(), Default::default());
-        Arc::new(Scrubber { member, catalog, clock, wall_clock, requested, has_request, stats })
+        let member = member.clone();
+        Arc::new(Scrubber {
+            member,
+            catalog,
+            clock,
+            wall_clock,
+            requested: Mutex::default(),
+            has_request: Notify::default(),
+            stats: Mutex::default(),
+        })
     }
 
     /// Begins a pass at full speed, unless one is running.
@@ -168,7 +177,8 @@ impl Scrubber {
     /// Reads the segments from a revision on, and the manifests. `None` if the member stops.
     async fn pass(&self, position: i64, kind: Kind) -> Option<Report> {
         let mut scrub = Scrub::new(self.member.reader().store().clone(), position);
-        let (mut report, mut saved_bytes) = (Report::default(), 0);
+        let mut report = Report::default();
+        let mut saved_bytes = 0;
         loop {
             let began = Instant::now();
             let (step, progress);
@@ -223,9 +233,11 @@ impl Scrubber {
 
     /// Waits until the damaged records are mended and rewritten, or lost, and adds those that are left to the report.
     async fn with_repairs(&self, mut report: Report) -> Report {
-        let (store, repairs) = (self.member.reader().store(), self.member.repairs());
+        let store = self.member.reader().store();
+        let repairs = self.member.repairs();
         let _unpaused = store.unpause();
-        let (mut last, mut changed_at) = (None, Instant::now());
+        let mut last = None;
+        let mut changed_at = Instant::now();
         loop {
             let counts =
                 (store.damage_counts(), repairs.lost_count(), store.damaged_segment_count());

@@ -40,7 +40,8 @@ impl Timeline {
     pub(crate) fn of(
         member: &CoreMember,
         catalog: Option<Catalog>,
-        (clock, wall_clock): (Clock, WallClock),
+        clock: Clock,
+        wall_clock: WallClock,
         config: &MemberConfig,
     ) -> Arc<Timeline> {
         member.set_wall_clock(wall_clock.clone());
@@ -48,7 +49,8 @@ impl Timeline {
             AutoCompaction::Periodic(retention) => Some(retention),
             AutoCompaction::Off | AutoCompaction::Revisions(_) => None,
         };
-        let (store, recorded_at) = (member.reader().store().clone(), Mutex::new(clock.now()));
+        let store = member.reader().store().clone();
+        let recorded_at = Mutex::new(clock.now());
         Arc::new(Timeline { catalog, store, clock, wall_clock, retention, recorded_at })
     }
 
@@ -82,7 +84,8 @@ impl Timeline {
         loop {
             let revisions = (self.store.revision(), self.store.compact_revision());
             if revisions.0 > EMPTY_REVISION && indexed != Some(revisions) {
-                let (catalog, view) = (catalog.clone(), self.store.view());
+                let catalog = catalog.clone();
+                let view = self.store.view();
                 let updated = spawn_blocking(move || catalog.update(&view)).await;
                 // A catalog that was discarded has been logged.
                 if let Ok(progress) = updated.unwrap_or(Err(Unavailable)) {
@@ -105,11 +108,13 @@ impl Timeline {
 
     /// Returns the newest revision that is older than the retention by the uptime.
     fn record_uptime(&self) -> Option<i64> {
-        let (catalog, retention) = (self.catalog.as_ref()?, self.retention?);
+        let catalog = self.catalog.as_ref()?;
+        let retention = self.retention?;
         // The revision is read first, so that it has existed by the time that is recorded with it.
         let revision = self.store.revision();
         let elapsed = {
-            let (mut recorded_at, now) = (self.recorded_at.lock(), self.clock.now());
+            let mut recorded_at = self.recorded_at.lock();
+            let now = self.clock.now();
             now.saturating_sub(std::mem::replace(&mut *recorded_at, now))
         };
         // With no history left to expire, an idle member writes nothing.

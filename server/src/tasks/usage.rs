@@ -40,7 +40,8 @@ impl UsageLog {
     pub(crate) fn new(
         member: &CoreMember,
         catalog: Option<Catalog>,
-        (clock, wall_clock): (Clock, WallClock),
+        clock: Clock,
+        wall_clock: WallClock,
     ) -> Arc<UsageLog> {
         Arc::new(UsageLog { catalog, store: member.reader().store().clone(), clock, wall_clock })
     }
@@ -48,15 +49,17 @@ impl UsageLog {
     /// Takes samples until the member stops.
     pub(crate) async fn run(self: Arc<UsageLog>) {
         let Some(catalog) = &self.catalog else { return };
-        let (mut due_at, mut sampled) = (self.clock.now() + FIRST_SAMPLE_AFTER, (1, -1));
+        let mut due_at = self.clock.now() + FIRST_SAMPLE_AFTER;
+        let mut sampled = (1, -1);
         loop {
             sleep(POLL_INTERVAL).await;
             let revisions = (self.store.revision(), self.store.compact_revision());
             if self.clock.now() < due_at || revisions == sampled {
                 continue;
             }
-            let (catalog, view, second) =
-                (catalog.clone(), self.store.view(), self.wall_clock.unix_seconds());
+            let catalog = catalog.clone();
+            let view = self.store.view();
+            let second = self.wall_clock.unix_seconds();
             let recorded =
                 spawn_blocking(move || catalog.record_usage(sample(&view, second))).await;
             // A catalog that was discarded has been logged.

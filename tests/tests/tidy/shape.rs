@@ -1,4 +1,4 @@
-//! Rules for the length of files and functions, and for the content of `lib.rs`.
+//! Rules for the length of files and functions, for packed `let`s, and for the content of `lib.rs`.
 
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
@@ -18,7 +18,7 @@ pub fn check(source: &Source) -> Vec<Finding> {
     if !source.is_test {
         findings.extend(file_is_short(source));
     }
-    let mut functions = Functions { path: &source.path, findings: Vec::new() };
+    let mut functions = Functions { source, findings: Vec::new() };
     functions.visit_file(&source.syntax);
     findings.extend(functions.findings);
     if source.path.ends_with("src/lib.rs") {
@@ -37,7 +37,7 @@ fn file_is_short(source: &Source) -> Option<Finding> {
 }
 
 struct Functions<'a> {
-    path: &'a str,
+    source: &'a Source,
     findings: Vec<Finding>,
 }
 
@@ -51,12 +51,31 @@ impl Functions<'_> {
                  move straight-line work into named helpers",
                 signature.ident
             );
-            self.findings.push(Finding::new(self.path, first, what));
+            self.findings.push(Finding::new(&self.source.path, first, what));
         }
     }
 }
 
 impl<'ast> Visit<'ast> for Functions<'_> {
+    fn visit_local(&mut self, local: &'ast syn::Local) {
+        let line = local.let_token.span.start().line;
+        // A `let ... else` tests its values together.
+        let is_packed =
+            |init: &syn::LocalInit| matches!(*init.expr, Expr::Tuple(_)) && init.diverge.is_none();
+        let path = &self.source.path;
+        let is_product = path.contains("/src/")
+            && !path.starts_with("tests/")
+            && !self.source.is_test
+            && !self.source.test_lines.iter().any(|lines| lines.contains(&line));
+        if is_product
+            && matches!(local.pat, syn::Pat::Tuple(_))
+            && local.init.as_ref().is_some_and(is_packed)
+        {
+            self.findings.push(Finding::new(path, line, "give each value a `let` of its own"));
+        }
+        visit::visit_local(self, local);
+    }
+
     fn visit_item_fn(&mut self, function: &'ast syn::ItemFn) {
         self.measure(&function.sig, &function.block);
         visit::visit_item_fn(self, function);
@@ -130,6 +149,13 @@ mod tests {
         assert_eq!(count("server/src/a.rs", &format!("impl A {{\n{}}}\n", function(71))), 1);
         assert_eq!(count("server/src/a.rs", &format!("trait A {{\n{}}}\n", function(71))), 1);
         assert_eq!(count("server/tests/a.rs", &function(71)), 1);
+    }
+
+    #[test]
+    fn a_let_that_packs_values_is_found_outside_tests() {
+        assert_eq!(count("server/src/a.rs", "fn a() { let (b, c) = (1, 2); }"), 1);
+        assert_eq!(count("server/src/a.rs", "fn a() { let (tx, rx) = channel(); }"), 0);
+        assert_eq!(count("server/tests/a.rs", "fn a() { let (b, c) = (1, 2); }"), 0);
     }
 
     #[test]

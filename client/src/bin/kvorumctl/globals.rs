@@ -241,7 +241,8 @@ impl Globals {
         match (self.text("key"), self.text("cert")) {
             (Some(_), Some(_)) | (None, None) => Ok(()),
             (key, cert) => {
-                let (key, cert) = (key.unwrap_or_default(), cert.unwrap_or_default());
+                let key = key.unwrap_or_default();
+                let cert = cert.unwrap_or_default();
                 let message =
                     format!("KeyFile and CertFile must both be present[key: {key}, cert: {cert}]");
                 Err(Failure::usage(message))

@@ -24,7 +24,8 @@ struct Found {
 /// no command, or has an unknown flag in front of it, is returned unchanged.
 pub fn names_first(root: &Command, line: Vec<OsString>) -> Vec<OsString> {
     let Some((program, words)) = line.split_first() else { return line };
-    let (mut open, mut found) = (vec![vec![root]], None::<Found>);
+    let mut open = vec![vec![root]];
+    let mut found = None::<Found>;
     while let Some(path) = open.pop() {
         let last = path[path.len() - 1];
         open.extend(last.get_subcommands().map(|below| [&path[..], &[below]].concat()));

@@ -38,7 +38,8 @@ fn each_command(visit: &mut dyn FnMut(&[&str], &[&Command])) {
 #[test]
 fn the_flags_of_a_restore_may_stand_in_front_of_its_name() {
     let flags = ["--data-dir", "new", "--skip-hash-check", "--name=a"];
-    let (names, file) = (["snapshot", "restore"], ["backup"]);
+    let names = ["snapshot", "restore"];
+    let file = ["backup"];
     let moved = names_first(&command(), line(&[&flags[..], &names, &file].concat()));
     assert_eq!(moved, line(&[&names[..], &flags, &file].concat()));
 }

@@ -89,7 +89,8 @@ fn unbuffered() -> Result<File> {
 /// Reads up to the end of a line, and not a byte more.
 fn read_line(input: &mut impl Read) -> Result<String> {
     let refused = |reason: String| Err(Error::new(ErrorKind::InvalidData, reason));
-    let (mut line, mut byte) = (Vec::new(), [0]);
+    let mut line = Vec::new();
+    let mut byte = [0];
     while input.read(&mut byte)? == 1 && byte != *b"\n" {
         if line.len() == PASSWORD_BYTES_MAX {
             return refused(format!("the password is longer than {PASSWORD_BYTES_MAX} bytes"));

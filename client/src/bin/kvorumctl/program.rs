@@ -62,7 +62,8 @@ fn server_path() -> PathBuf {
 
 /// The failure after `kvorum` could not be started.
 pub fn not_started(error: &std::io::Error) -> Failure {
-    let (own, path) = (std::env::current_exe().unwrap_or_default(), server_path());
+    let own = std::env::current_exe().unwrap_or_default();
+    let path = server_path();
     let text = match error.kind() {
         ErrorKind::NotFound => format!(
             "this command needs the program {SERVER}, which is neither in {} nor in PATH",

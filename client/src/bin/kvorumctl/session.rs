@@ -77,7 +77,8 @@ impl Session {
             None => client,
         };
         drop(tokio::spawn(warn_if_unreachable(client.clone())));
-        let (endpoints, time_limit) = (globals.endpoints(), globals.time_limit());
+        let endpoints = globals.endpoints();
+        let time_limit = globals.time_limit();
         Ok(Session { client, printer, endpoints, time_limit })
     }
 
@@ -97,8 +98,8 @@ impl Session {
 /// Warns once if no endpoint can be reached. The command goes on waiting for one until its time limit.
 async fn warn_if_unreachable(client: Client) {
     let config = client.config();
-    let (endpoint_count, deadline) =
-        (config.endpoints.len(), Instant::now() + config.request_timeout);
+    let endpoint_count = config.endpoints.len();
+    let deadline = Instant::now() + config.request_timeout;
     loop {
         sleep(CONNECTION_CHECK_INTERVAL).await;
         if Instant::now() >= deadline {

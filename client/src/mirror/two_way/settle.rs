@@ -121,7 +121,8 @@ impl Pair<'_> {
             true => Choice::First,
             false => {
                 self.meter.update(|progress| progress.conflicts += 1);
-                let (first, second) = (first.kv.as_ref(), second.kv.as_ref());
+                let first = first.kv.as_ref();
+                let second = second.kv.as_ref();
                 self.policy.decide(Conflict { key, first, second })
             }
         };

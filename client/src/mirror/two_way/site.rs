@@ -95,8 +95,13 @@ fn describes(version: &Version, written_at: i64, kv: &KeyValue) -> bool {
 
 impl Site {
     pub(super) fn new(client: &Client, id: u64, keep_deleted: Duration) -> Site {
-        let (lease, own) = Default::default();
-        Site { client: client.clone(), id, keep_deleted, lease, own }
+        Site {
+            client: client.clone(),
+            id,
+            keep_deleted,
+            lease: tokio::sync::Mutex::default(),
+            own: Mutex::default(),
+        }
     }
 
     /// Reads keys with their records, all at one revision.

@@ -46,7 +46,8 @@ impl Default for Attempts {
 impl<E: Environment> Elections<E> {
     /// Runs until the member stops.
     pub(crate) async fn run_failovers(self: Arc<Self>) {
-        let (mut attempts, heartbeat) = (Attempts::default(), self.raft.heartbeat_interval());
+        let mut attempts = Attempts::default();
+        let heartbeat = self.raft.heartbeat_interval();
         loop {
             let pause = self.check_leader(&mut attempts).await;
             let due = self.raft.now() + pause;
@@ -61,7 +62,8 @@ impl<E: Environment> Elections<E> {
 
     /// Replaces the leader if a quorum has lost it. Returns the time until the next check.
     async fn check_leader(&self, attempts: &mut Attempts) -> Duration {
-        let (heartbeat, timeout) = (self.raft.heartbeat_interval(), self.raft.election_timeout());
+        let heartbeat = self.raft.heartbeat_interval();
+        let timeout = self.raft.election_timeout();
         let Some(followed) = self.health.followed().await else {
             *attempts = Attempts::default();
             return self.raft.interval(timeout / 2);
@@ -73,7 +75,8 @@ impl<E: Environment> Elections<E> {
             return silence_min - followed.silence;
         }
         if let Some(loss) = self.health.loss(&followed, silence_min).await {
-            let (leader, term) = (followed.leader, followed.vote.leader_id.term);
+            let leader = followed.leader;
+            let term = followed.vote.leader_id.term;
             let replaced = self.raft.leader_is_replaced(VotedLeader { id: leader, term });
             let replacing = self.replace(&followed, loss, &mut attempts.failed);
             if let Select2::First(()) = E::select2(Box::pin(replaced), Box::pin(replacing)).await {
@@ -138,7 +141,8 @@ impl<E: Environment> Elections<E> {
     }
 
     async fn ask_witness(&self, id: MemberId, followed: &Followed) -> Option<Witness> {
-        let (member_id, lost_leader) = (self.raft.id.0, Some(codec::vote_to_wire(&followed.vote)));
+        let member_id = self.raft.id.0;
+        let lost_leader = Some(codec::vote_to_wire(&followed.vote));
         let request = peer::ProbeRequest { member_id, lost_leader, ..Default::default() };
         let reply = self.health.send_probe(id, request).await.filter(|it| it.has_lost_leader)?;
         let last = reply.last.map(codec::position_from_wire);

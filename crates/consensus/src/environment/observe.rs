@@ -159,7 +159,9 @@ impl SnapshotTransfer {
         direction: Direction,
     ) -> SnapshotTransfer {
         observers.report(Observation::SnapshotBegun { peer, direction });
-        let (observers, clock, since) = (observers.clone(), clock.clone(), clock.now());
+        let observers = observers.clone();
+        let clock = clock.clone();
+        let since = clock.now();
         SnapshotTransfer { observers, clock, peer, direction, since, has_succeeded: false }
     }
 
@@ -171,7 +173,8 @@ impl SnapshotTransfer {
 
 impl Drop for SnapshotTransfer {
     fn drop(&mut self) {
-        let (peer, direction) = (self.peer, self.direction);
+        let peer = self.peer;
+        let direction = self.direction;
         let took = self.has_succeeded.then(|| self.clock.now().saturating_sub(self.since));
         self.observers.report(Observation::SnapshotEnded { peer, direction, took });
     }

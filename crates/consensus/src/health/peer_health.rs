@@ -143,14 +143,16 @@ impl<E: Environment> Health<E> {
     /// timeout.
     async fn uptime(&self, id: MemberId) -> Option<Duration> {
         let peer = self.peers.get(id);
-        let (asked_at, asked_on) = (self.raft.now(), peer.control.connection_count());
+        let asked_at = self.raft.now();
+        let asked_on = peer.control.connection_count();
         if self.probe(id, self.raft.id).await.is_none() {
             if self.peer_health.record_miss(id) {
                 self.observers.report(Observation::Disconnected { peer: id });
             }
             return None;
         }
-        let (now, connection) = (self.raft.now(), peer.control.connection_count());
+        let now = self.raft.now();
+        let connection = peer.control.connection_count();
         if connection == asked_on {
             let took = now.saturating_sub(asked_at);
             self.observers.report(Observation::RoundTrip { peer: id, took });

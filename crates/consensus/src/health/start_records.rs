@@ -63,8 +63,8 @@ impl StartRecords {
         let path = path(dir);
         let (stored_id, records) = read(&*disk, &path)?.unzip();
         let kept_id = stored_id.filter(|_| !is_new);
-        let (directory_id, records) =
-            (kept_id.unwrap_or(random.max(1)), records.unwrap_or_default());
+        let directory_id = kept_id.unwrap_or(random.max(1));
+        let records = records.unwrap_or_default();
         if is_needed && kept_id.is_none() {
             disk.create_dir_all(dir)?;
             write_atomically(&*disk, &path, &[&encode(directory_id, &records)])?;
@@ -204,7 +204,8 @@ fn encode(directory_id: u64, records: &Records) -> Vec<u8> {
 fn decode(bytes: &[u8]) -> Result<Option<(u64, Records)>, UnexpectedEnd> {
     let mut cursor = ByteCursor::new(bytes);
     let is_known = cursor.take_array()? == MAGIC && cursor.take_u32()? == FORMAT_VERSION;
-    let (count, directory_id) = (cursor.take_u32()?, cursor.take_u64()?);
+    let count = cursor.take_u32()?;
+    let directory_id = cursor.take_u64()?;
     let mut records = Records::new();
     for _ in 0..count {
         records.insert(MemberId(cursor.take_u64()?), cursor.take_u64()?);

@@ -111,7 +111,8 @@ impl<E: Environment> Health<E> {
     /// Updates the silences, and logs what has changed. `others` are the other members.
     pub(super) fn update_downtimes(&self, others: &[MemberId]) {
         let has_quorum = self.raft.leader().is_some() && self.reaches_quorum();
-        let (now, timeout) = (self.raft.now(), self.raft.election_timeout());
+        let now = self.raft.now();
+        let timeout = self.raft.election_timeout();
         for change in self.peer_health.downtimes.update(others, has_quorum, now, timeout) {
             self.log_change(&change);
         }

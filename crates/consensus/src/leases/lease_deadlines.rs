@@ -142,7 +142,8 @@ impl LeaseDeadlines {
             if state.active_term != Some(term) {
                 return None;
             }
-            let (view, now) = (self.reader.leases(), self.clock.now());
+            let view = self.reader.leases();
+            let now = self.clock.now();
             for id in ids {
                 let renewal = state.deadlines.renew(*id, now, &view);
                 debug_assert_ne!(

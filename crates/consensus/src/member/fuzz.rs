@@ -68,7 +68,8 @@ pub fn message(bytes: Bytes) -> Result<Bytes, Box<dyn Error>> {
             Ok(codec::encode(id, Body::VoteRequest(again)))
         }
         Body::SnapshotChunk(chunk) => {
-            let (number, raw_bytes) = (chunk.number, chunk.raw_bytes as usize);
+            let number = chunk.number;
+            let raw_bytes = chunk.raw_bytes as usize;
             let chunk_bytes = if raw_bytes == 0 { chunk.bytes.len() } else { raw_bytes };
             // The size of a file that ends with this chunk, so that no chunk is refused only for its number.
             let file_bytes = snapshot_receive::bytes_before(number)
@@ -127,7 +128,8 @@ pub struct Taken {
 pub async fn answers(answers: Vec<Bytes>) -> Taken {
     let mut factory = Arc::new(factory(answers));
     let option = || RPCOption::new(PATIENCE);
-    let (vote, last) = (Vote::new(TERM, 1), log_id(Position::new(TERM - 1, 6)));
+    let vote = Vote::new(TERM, 1);
+    let last = log_id(Position::new(TERM - 1, 6));
     let mut network = client(&mut factory, MemberId(2)).await;
     let request = VoteRequest { vote, last_log_id: Some(last), leadership_transfer: false };
     let voted = NetVote::<Config>::vote(&mut network, request, option()).await;
@@ -158,11 +160,12 @@ fn factory(answers: Vec<Bytes>) -> NetworkFactory<Script> {
     let found =
         Checkpoints::find(Arc::new(FaultyDisk::new()), Path::new("/member"), Default::default());
     let found = found.expect("an empty disk works");
-    let (clock, stop) = (Arc::new(Clock::new(|| Duration::ZERO)), Arc::new(Stop::new(MemberId(1))));
+    let clock = Arc::new(Clock::new(|| Duration::ZERO));
+    let stop = Arc::new(Stop::new(MemberId(1)));
     // No snapshot is sent, so the checkpoint worker is not needed.
     let (_, _, transfers) = checkpoints::new(found, None, clock, Notifier::default(), stop);
-    let (transport, addresses) =
-        (Arc::new(Script(answers)), Arc::new(Addresses::new(None, BTreeMap::new())));
+    let transport = Arc::new(Script(answers));
+    let addresses = Arc::new(Addresses::new(None, BTreeMap::new()));
     let greeter =
         Greeter::new(1, None, transfers.warnings.clone(), transfers.clock.clone(), PATIENCE);
     NetworkFactory {

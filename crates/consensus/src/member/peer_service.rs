@@ -386,7 +386,8 @@ impl<E: Environment> PeerService<E> {
         if holds_last && self.raft.is_me(MemberId(request.to)) {
             // After a restart Raft counts its log as durable only once an append has matched it, and a leader sends no
             // heartbeat during a transfer. The request says all that one would.
-            let (vote, prev) = (request.from_leader, request.last);
+            let vote = request.from_leader;
+            let prev = request.last;
             let heartbeat = peer::AppendRequest { vote, prev, ..Default::default() };
             let heartbeat = codec::append_from_wire::<E::Runtime>(heartbeat).ok()?;
             self.raft.openraft.append_entries(heartbeat).await.ok()?;

@@ -48,7 +48,8 @@ impl<E: Environment> Changes<E> {
     /// The newest members in this member's log. Without a leader it may not know that the entries about a new voter are
     /// committed, and so has not applied them.
     fn newest_members(&self) -> Vec<DiscoveredMember> {
-        let (applied, stored) = (self.raft.reader.members(), self.raft.membership());
+        let applied = self.raft.reader.members();
+        let stored = self.raft.membership();
         if stored.log_id().as_ref().map(position) <= self.raft.reader.applied() {
             return applied.iter().map(|member| self.to_wire(member)).collect();
         }

@@ -200,7 +200,8 @@ impl<E: Environment> Changes<E> {
         strict: bool,
         left: Duration,
     ) -> Attempt {
-        let (change, kind) = (encoded.request.clone(), encoded.kind as u32);
+        let change = encoded.request.clone();
+        let kind = encoded.kind as u32;
         let request = peer::AdminRequest { change, kind, strict, asks_to_lead: false };
         let question = Body::AdminRequest(request);
         let peer = self.raft.peers.get(leader);

@@ -89,7 +89,8 @@ impl<E: Environment> Removal<E> {
 
     /// Gathers the facts about peers that refuse this member. `forced` keeps the first forced peer, and the time of its refusal.
     fn gather(&self, forced: &mut Option<(MemberId, Duration)>) -> Facts {
-        let (refusals, now) = (&self.peers.refusals, self.raft.now());
+        let refusals = &self.peers.refusals;
+        let now = self.raft.now();
         let refusing = refusals.peers(Refusal::RemovedByForce, now);
         let force = refusing.first().map(|peer| {
             let (by, since) = *forced.get_or_insert((*peer, now));

@@ -114,7 +114,8 @@ impl<T: Transport> Calls<T> {
         let (ended_tx, ended_rx) = oneshot::channel();
         // The two tasks end together. Then the queue is closed, and the next request opens a new connection.
         spawn::<R>(send_requests::<R>(tx, queue, pending.clone(), ended_rx));
-        let (from, warnings) = (self.to, self.dialer.greeter.warnings.clone());
+        let from = self.to;
+        let warnings = self.dialer.greeter.warnings.clone();
         spawn::<R>(async move {
             receive_replies(from, rx, &pending, &warnings).await;
             drop(ended_tx);

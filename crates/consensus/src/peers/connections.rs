@@ -87,7 +87,8 @@ impl<T: Transport> Peers<T> {
 
     fn new_peer(&self, id: MemberId) -> Peer<T> {
         let calls = |channel| Calls::new(self.dialer.clone(), id, channel);
-        let (control, forward) = (calls(Channel::Control), calls(Channel::Forward));
+        let control = calls(Channel::Control);
+        let forward = calls(Channel::Forward);
         Peer { control, forward, repair: calls(Channel::Forward), kept_from: AtomicU64::new(0) }
     }
 

@@ -96,7 +96,8 @@ impl Greeter {
         greeting: peer::Greeting,
         opened_by: OpenedBy,
     ) -> Result<Arc<Run>, WireRefusal> {
-        let (now, refusal) = (self.clock.now(), greeting.refusal());
+        let now = self.clock.now();
+        let refusal = greeting.refusal();
         let mut runs = self.runs.lock();
         if runs.is_duplicate(peer, greeting.run_id, opened_by, now) {
             self.log_duplicate(peer);

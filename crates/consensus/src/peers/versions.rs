@@ -62,7 +62,8 @@ impl Versions {
     ) -> Result<(), ProposeError> {
         let announced = self.announced.lock();
         for other in others {
-            let (member, name) = (other.id, other.name.clone());
+            let member = other.id;
+            let name = other.name.clone();
             match announced.get(&member) {
                 Some(last) if last.at >= since && last.version >= version => {}
                 Some(last) if last.at >= since => {

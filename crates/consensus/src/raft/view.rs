@@ -64,8 +64,8 @@ impl<E: Environment> RaftMember<E> {
     pub(crate) fn settled_membership(&self) -> Option<Arc<StoredMembership>> {
         let metrics = self.openraft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let (newest, committed) =
-            (&metrics.membership_config, &metrics.committed_membership_config);
+        let newest = &metrics.membership_config;
+        let committed = &metrics.committed_membership_config;
         let is_settled = newest.log_id() == committed.log_id();
         (metrics.state == ServerState::Leader && is_settled).then(|| newest.clone())
     }

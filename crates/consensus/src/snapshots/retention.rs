@@ -73,7 +73,8 @@ struct CheckpointRequest {
 
 impl Retention {
     pub(crate) fn new(log: Log, transfers: &Transfers, settings: &Settings) -> Retention {
-        let (entries, bytes_max) = (settings.catchup_entries, settings.catchup_bytes);
+        let entries = settings.catchup_entries;
+        let bytes_max = settings.catchup_bytes;
         Retention {
             log,
             checkpoints: transfers.checkpoints.clone(),
@@ -213,8 +214,8 @@ impl<E: Environment> Snapshots<E> {
     /// Ends the append streams of followers that lag so far behind that the log would grow without end for them: they are
     /// alive, but slower than the writes. Raft sends them a snapshot instead.
     fn end_lagging_streams(&self) {
-        let (not_waited_for, limit) =
-            (self.retention.last_index_not_waited_for(), self.retention.purge_limit());
+        let not_waited_for = self.retention.last_index_not_waited_for();
+        let limit = self.retention.purge_limit();
         for (id, matched) in self.raft.matched_by_others() {
             let last = if self.raft.is_observer(id) { limit } else { not_waited_for };
             let Some((matched, last)) = matched.zip(last) else { continue };

@@ -315,7 +315,8 @@ impl Applier {
                 self.machine.resume()?
             } else {
                 let Some(entry) = job.entries.next() else { return Ok(None) };
-                let (position, payload) = (entry.position(), to_machine(entry.payload));
+                let position = entry.position();
+                let payload = to_machine(entry.payload);
                 self.policy.bytes += payload_bytes(&payload) + ENTRY_OVERHEAD_BYTES;
                 self.machine.try_apply(position, payload, Some(self.own_run))?
             };

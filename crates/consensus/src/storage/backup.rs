@@ -364,7 +364,8 @@ pub(crate) async fn back_up<R: Runtime>(
         }
     };
     let backup = stop.or_stopped::<R, _>(beginning).await.ok_or(BackupError::Stopped)??;
-    let (revision, bytes) = (backup.revision(), backup.bytes());
+    let revision = backup.revision();
+    let bytes = backup.bytes();
     let clock = backups.transfers.clock.clone();
     let meter = Meter::new(bytes, RateMeter::new(options.rate, clock.now()));
     let reading = Reading::Open { backup: Arc::new(Mutex::new(backup)), meter, _permit: permit };
@@ -375,7 +376,8 @@ pub(crate) async fn back_up<R: Runtime>(
         all.push(Arc::downgrade(&open));
     }
     spawn::<R>(watch::<R>(Arc::downgrade(&open), clock));
-    let (transfers, repairs) = (backups.transfers.clone(), backups.repairs.clone());
+    let transfers = backups.transfers.clone();
+    let repairs = backups.repairs.clone();
     Ok(Backup { open, transfers, repairs, throttle, revision, bytes })
 }
 
@@ -408,7 +410,8 @@ async fn write_for_etcd(
     throttle: &BackupThrottle,
 ) -> Result<machine::Backup, BackupError> {
     let checkpoints = backups.transfers.checkpoints.clone();
-    let (mut writer, mut waiter) = (checkpoints.etcd_backup_writer(pin), backups.repairs.waiter());
+    let mut writer = checkpoints.etcd_backup_writer(pin);
+    let mut waiter = backups.repairs.waiter();
     loop {
         let checkpoints = checkpoints.clone();
         // The writer moves into the job: if the job is dropped, or its caller is gone, the file is removed with the
@@ -422,7 +425,8 @@ async fn write_for_etcd(
         };
         let (written, reservation_after, writer_after) =
             throttle.step(backups.transfers.run(step)).await.map_err(|_| BackupError::Stopped)?;
-        (reservation, writer) = (reservation_after, writer_after);
+        reservation = reservation_after;
+        writer = writer_after;
         match written {
             Ok(Progress::Done(backup)) => return Ok(backup),
             Ok(Progress::More { .. }) => {}

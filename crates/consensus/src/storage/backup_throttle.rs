@@ -24,7 +24,8 @@ pub(super) struct BackupThrottle {
 
 impl BackupThrottle {
     pub(super) fn new<R: Runtime>(reader: &MachineReader, clock: Clock) -> BackupThrottle {
-        let (last_applied, reader) = (Mutex::new(reader.applied()), reader.clone());
+        let last_applied = Mutex::new(reader.applied());
+        let reader = reader.clone();
         let applied = Box::new(move || reader.applied());
         BackupThrottle { applied, last_applied, clock, sleep: |time| Box::pin(R::sleep(time)) }
     }

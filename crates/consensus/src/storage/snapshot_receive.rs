@@ -137,9 +137,11 @@ impl Incoming {
         left_bytes: u64,
         transfers: &Transfers,
     ) -> io::Result<PartialSnapshot> {
-        let (position, bytes) = (Position::new(header.term, header.index), header.bytes);
+        let position = Position::new(header.term, header.index);
+        let bytes = header.bytes;
         let disk_bytes = disk_bytes(header);
-        let (partial, checkpoints) = (self.partial.take(), transfers.checkpoints.clone());
+        let partial = self.partial.take();
+        let checkpoints = transfers.checkpoints.clone();
         // This runs on a worker because it may delete the files of an older transfer, which takes the disk a moment.
         let resume = move || {
             let is_same = |partial: &PartialSnapshot| {

@@ -57,13 +57,14 @@ pub(crate) struct Source<'a> {
 impl Source<'_> {
     /// Begins the snapshot, with only the changes after `since` if that is possible.
     async fn open(&self, since: Option<i64>, vote: Option<&Vote>) -> io::Result<Opened> {
-        let (checkpoints, info) = (self.transfers.checkpoints.clone(), self.info.clone());
+        let checkpoints = self.transfers.checkpoints.clone();
+        let info = self.info.clone();
         let reader = self.transfers.run(move || checkpoints.read(&info, since)).await?;
         if reader.as_ref().is_err_and(CheckpointError::is_damage) {
             self.applier.want_checkpoint();
         }
-        let (reader, membership) =
-            (reader.map_err(io::Error::other)?, self.info.membership.as_ref());
+        let reader = reader.map_err(io::Error::other)?;
+        let membership = self.info.membership.as_ref();
         let header = peer::SnapshotHeader {
             vote: vote.map(codec::vote_to_wire),
             index: self.info.position.index,

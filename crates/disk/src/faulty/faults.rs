@@ -58,7 +58,8 @@ impl Faults {
 
     /// Makes the next operation of a kind on a file whose name has `prefix` fail.
     pub fn fail_next_on(&mut self, prefix: &str, kind: OpKind, error: io::ErrorKind) {
-        let (prefix, kind) = (Some(prefix.to_owned()), Some(kind));
+        let prefix = Some(prefix.to_owned());
+        let kind = Some(kind);
         self.planned.push(Planned { prefix, kind, skip: 0, error });
     }
 
@@ -92,12 +93,14 @@ impl Faults {
 
     /// Makes every operation fail after `changes` more modifying ones.
     pub fn halt_after(&mut self, changes: u64) {
-        (self.changes_left, self.spares_reads) = (Some(changes), false);
+        self.changes_left = Some(changes);
+        self.spares_reads = false;
     }
 
     /// Makes every modifying operation fail after `changes` more.
     pub fn freeze_after(&mut self, changes: u64) {
-        (self.changes_left, self.spares_reads) = (Some(changes), true);
+        self.changes_left = Some(changes);
+        self.spares_reads = true;
     }
 
     /// True if every modifying operation fails from now on.

@@ -44,7 +44,8 @@ impl State {
     /// Chooses a file whose name has `prefix`, and an offset in it that is not the one of the write `op` to `file`. The
     /// bytes keep their position within a sector. Returns `None` if there is no such offset.
     fn choose_target(&self, file: u64, op: &Op, prefix: &str, seed: u64) -> Option<(PathBuf, u64)> {
-        let (own_sector, in_sector) = (op.offset / SECTOR_BYTES, op.offset % SECTOR_BYTES);
+        let own_sector = op.offset / SECTOR_BYTES;
+        let in_sector = op.offset % SECTOR_BYTES;
         let mut candidates: Vec<(&Path, bool, u64)> = Vec::new();
         for (path, other) in self.names.files_with_prefix(prefix) {
             let len = self.contents.get(&other)?.len();

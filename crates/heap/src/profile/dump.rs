@@ -54,7 +54,8 @@ impl Dump {
                 // The first such line comes before any stack and holds the totals.
                 let (count, bytes) = held_of(held).ok_or_else(bad)?;
                 if let Some(place) = dump.places.last_mut().filter(|_| is_in_place) {
-                    (place.count, place.bytes) = (count, bytes);
+                    place.count = count;
+                    place.bytes = bytes;
                 }
             } else if !(trimmed.is_empty() || trimmed.starts_with('t')) {
                 return Err(bad());

@@ -38,10 +38,13 @@ const _: () = assert!(CODES[BITS_MAX].first + CODES[BITS_MAX].count == (1 << BIT
 
 const fn codes() -> [Codes; BITS_MAX + 1] {
     let mut codes = [Codes { first: 0, count: 0, offset: 0 }; BITS_MAX + 1];
-    let (mut next, mut offset, mut bits) = (0, 0, 1);
+    let mut next = 0;
+    let mut offset = 0;
+    let mut bits = 1;
     while bits <= BITS_MAX {
         next <<= 1;
-        let (mut count, mut byte) = (0, 0);
+        let mut count = 0;
+        let mut byte = 0;
         while byte < 256 {
             count += (CODE_BITS[byte] as usize == bits) as u32;
             byte += 1;
@@ -56,7 +59,8 @@ const fn codes() -> [Codes; BITS_MAX + 1] {
 
 const fn bytes() -> [u8; 256] {
     let mut bytes = [0; 256];
-    let (mut place, mut bits) = (0, 1);
+    let mut place = 0;
+    let mut bits = 1;
     while bits <= BITS_MAX {
         let mut byte = 0;
         while byte < 256 {
@@ -77,9 +81,11 @@ const SHORT_CODES: [(u8, u8); 256] = short_codes();
 
 const fn short_codes() -> [(u8, u8); 256] {
     let mut short = [(0, 0); 256];
-    let (mut next, mut place) = (0, 0);
+    let mut next = 0;
+    let mut place = 0;
     while CODE_BITS[BYTES[place] as usize] <= 8 {
-        let (byte, bits) = (BYTES[place], CODE_BITS[BYTES[place] as usize]);
+        let byte = BYTES[place];
+        let bits = CODE_BITS[BYTES[place] as usize];
         let end = next + (1 << (8 - bits));
         while next < end {
             short[next] = (byte, bits);
@@ -95,7 +101,8 @@ pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let mut decoded = Vec::with_capacity(coded.len() * 8 / 5);
     let mut coded = coded.iter();
     // The next `bits` bits, at the top of `window`.
-    let (mut window, mut bits) = (0_u64, 0);
+    let mut window = 0_u64;
+    let mut bits = 0;
     loop {
         while bits <= 56
             && let Some(byte) = coded.next()

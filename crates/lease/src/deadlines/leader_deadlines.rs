@@ -172,7 +172,8 @@ impl LeaderDeadlines {
                 known.deadline == deadline && known.phase != Phase::Ending,
                 "lease {id} is queued for {deadline}: {known:?}"
             );
-            (known.phase, known.checkpoint_at) = (Phase::Ending, NEVER);
+            known.phase = Phase::Ending;
+            known.checkpoint_at = NEVER;
             self.place(id, known);
             due.push((id, known.granted));
         }
@@ -344,7 +345,8 @@ impl LeaderDeadlines {
     }
 
     fn check_counts(&self) {
-        let (queued, ending) = (self.queue.len(), self.ending_count);
+        let queued = self.queue.len();
+        let ending = self.ending_count;
         debug_assert_eq!(queued + ending, self.known.len(), "{queued} queued, {ending} ending");
         let checkpoints = self.checkpoints.len();
         debug_assert!(checkpoints <= queued, "{checkpoints} checkpoints for {queued} leases");

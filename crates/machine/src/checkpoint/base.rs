@@ -108,7 +108,8 @@ impl BackupBase {
         if self.history != history {
             return Err(IncrementError::OtherHistory);
         }
-        let (theirs, ours) = (self.revision, pin.view.revision());
+        let theirs = self.revision;
+        let ours = pin.view.revision();
         if theirs > ours || self.position.index > pin.position.index {
             return Err(IncrementError::Ahead { theirs, ours });
         }

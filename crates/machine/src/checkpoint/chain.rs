@@ -76,7 +76,8 @@ impl BackupChain {
             let mut file = BackupFile::verify_any(disk, path, check)?;
             file.check_base(before)?;
             // Those of the last file count. A chain may have hundreds of files with a million leases each.
-            (file.leases, file.auth) = (Table::new(), Arc::default());
+            file.leases = Table::new();
+            file.auth = Arc::default();
             files.push(file);
             before = files.last();
         }

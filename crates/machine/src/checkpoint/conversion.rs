@@ -19,7 +19,8 @@ pub(crate) fn convert(
 ) -> Result<Checkpoint, CheckpointError> {
     let io = CheckpointError::io(path);
     let file = disk.open(path, OpenMode::Read).map_err(&io)?;
-    let (mut receiver, mut piece) = (checkpoints.receive_file(path), vec![0; READ_BYTES]);
+    let mut receiver = checkpoints.receive_file(path);
+    let mut piece = vec![0; READ_BYTES];
     loop {
         let read = file.read_at(receiver.received_bytes(), &mut piece).map_err(&io)?;
         match piece.get(..read) {

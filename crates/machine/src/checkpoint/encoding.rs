@@ -45,7 +45,10 @@ pub(super) struct Encoding {
 
 impl Encoding {
     pub(super) fn new(header: Header, chunks: Chunks, seal: Option<Seal>) -> Encoding {
-        let (encoded_bytes, crc, chunk_count, is_done) = (0, 0, 0, false);
+        let encoded_bytes = 0;
+        let crc = 0;
+        let chunk_count = 0;
+        let is_done = false;
         Encoding { header, chunks, seal, encoded_bytes, crc, chunk_count, is_done }
     }
 
@@ -147,7 +150,8 @@ impl Chunks {
         let (mut count, mut bytes) = self.export.as_ref().map_or((0, 0), Export::size);
         let Chunks { auth, mut leases, .. } = self.clone();
         for chunk in auth.into_iter().chain(std::iter::from_fn(|| leases.next_chunk())) {
-            (count, bytes) = (count + 1, bytes + chunk.len() as u64);
+            count += 1;
+            bytes += chunk.len() as u64;
         }
         (count, bytes)
     }

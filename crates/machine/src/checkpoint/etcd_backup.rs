@@ -24,7 +24,8 @@ const STEP_BYTES: u64 = 256 * 1024;
 impl Checkpoints {
     /// Starts to write a backup in etcd's format.
     pub fn etcd_backup_writer(&self, pin: Pin) -> EtcdBackupWriter {
-        let (shared, path) = (self.shared.clone(), self.shared.next_temporary("backup"));
+        let shared = self.shared.clone();
+        let path = self.shared.next_temporary("backup");
         let revision = pin.view.revision();
         EtcdBackupWriter { shared, path, revision, stage: Some(Stage::Waiting(Box::new(pin))) }
     }

@@ -58,8 +58,16 @@ impl Checkpoints {
         disk.create_dir_all(&dir).map_err(CheckpointError::io(&dir))?;
         let segments = SegmentDirectory::open(disk.clone(), &dir, options);
         let segments = segments.map_err(CheckpointError::store(&dir))?;
-        let (kept, unreadable, stuck, last_number, removed) = Default::default();
-        let shared = Shared { disk, dir, segments, kept, unreadable, stuck, last_number, removed };
+        let shared = Shared {
+            disk,
+            dir,
+            segments,
+            kept: Mutex::default(),
+            unreadable: Mutex::default(),
+            stuck: Mutex::default(),
+            last_number: AtomicU64::default(),
+            removed: RemovedFiles::default(),
+        };
         for (name, path) in manifest_files(&*shared.disk, &layout)? {
             shared.take_in(name, path)?;
         }
@@ -296,8 +304,15 @@ impl Shared {
         sealed: Option<Sealed>,
         receiver: Weak<()>,
     ) {
-        let (resume_points, is_damaged) = Default::default();
-        let known = Known { name, info, files, sealed, resume_points, receiver, is_damaged };
+        let known = Known {
+            name,
+            info,
+            files,
+            sealed,
+            resume_points: Default::default(),
+            receiver,
+            is_damaged: Default::default(),
+        };
         self.kept.lock().insert(known);
     }
 

@@ -241,7 +241,9 @@ impl Header {
     ) -> Header {
         let has_auth = !auth.is_untouched();
         let mvcc::Revisions { revision, compact_revision, .. } = revisions;
-        let (has_leases, is_increment, kind) = (true, false, Kind::Stream);
+        let has_leases = true;
+        let is_increment = false;
+        let kind = Kind::Stream;
         Header {
             position,
             revision,

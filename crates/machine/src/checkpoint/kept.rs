@@ -90,7 +90,8 @@ impl KeptCheckpoints {
         let own = self.own();
         let oldest = self.fallback(own).map_or(self.floor, |fallback| fallback.name);
         let name = |known: &Known| known.name;
-        let (newest_own, newest) = (own.last().map(name), self.known.last().map(name));
+        let newest_own = own.last().map(name);
+        let newest = self.known.last().map(name);
         let stays = |known: &Known| match Some(known.name).cmp(&newest_own) {
             std::cmp::Ordering::Less => !known.is_damaged && known.name >= oldest,
             std::cmp::Ordering::Equal => true,

@@ -58,7 +58,8 @@ pub(crate) fn manifest_files(
     let dir = layout.state();
     let file = |name: &String| {
         let (index, number) = name.strip_prefix(PREFIX)?.split_once('-')?;
-        let (index, number) = (index.parse().ok()?, number.parse().ok()?);
+        let index = index.parse().ok()?;
+        let number = number.parse().ok()?;
         Some((ManifestName { index, number }, dir.join(name)))
     };
     let mut files: Vec<_> = names_in(disk, &dir)?.iter().filter_map(file).collect();

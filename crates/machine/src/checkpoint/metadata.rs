@@ -106,7 +106,8 @@ impl BackupMetadata {
             revision,
         });
         let BackupMetadata { cluster, deletions_after, .. } = *self;
-        let (cluster, time_marks) = (cluster.0, TimeMark::encode_all(&self.time_marks));
+        let cluster = cluster.0;
+        let time_marks = TimeMark::encode_all(&self.time_marks);
         EncodedMetadata { cluster, base, deletions_after, time_marks, ..Default::default() }
             .after(state)
     }
@@ -129,7 +130,8 @@ impl BackupMetadata {
 impl ManifestMetadata {
     /// Returns the state's encoded metadata with these fields behind it.
     pub(super) fn after(&self, state: &Bytes) -> Bytes {
-        let (listing, is_in_log) = (self.listing.encode(), self.is_in_log);
+        let listing = self.listing.encode();
+        let is_in_log = self.is_in_log;
         EncodedMetadata { listing, is_in_log, ..Default::default() }.after(state)
     }
 

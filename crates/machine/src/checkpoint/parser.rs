@@ -124,7 +124,8 @@ impl Parser {
             Stage::Chunk { start, .. } => self.chunk(&start, bytes)?,
             Stage::Trailer | Stage::End => return self.trailer(&bytes, crc_before).map(Some),
         };
-        (self.stage, self.part_offset) = (Stage::ChunkStart, self.offset);
+        self.stage = Stage::ChunkStart;
+        self.part_offset = self.offset;
         Ok(part)
     }
 
@@ -163,14 +164,16 @@ impl Parser {
         if state.applied != Some(header.position) {
             return Err(self.corrupt("the metadata belongs to another log position"));
         }
-        (self.has_auth, self.has_leases) = (header.has_auth, header.has_leases);
+        self.has_auth = header.has_auth;
+        self.has_leases = header.has_leases;
         Ok(Part::Header(Box::new((header, state))))
     }
 
     fn chunk_start(&mut self, start: Bytes) -> Result<(), CheckpointError> {
         let mut cursor = ByteCursor::new(&start);
         let cut = |_: UnexpectedEnd| self.truncated();
-        let (length, number) = (cursor.take_u32().map_err(cut)?, cursor.take_u32().map_err(cut)?);
+        let length = cursor.take_u32().map_err(cut)?;
+        let number = cursor.take_u32().map_err(cut)?;
         self.stage = match usize::try_from(length).unwrap_or(usize::MAX) {
             _ if number != self.chunk_count => return Err(self.corrupt("a chunk is missing")),
             0 if self.has_auth => return Err(self.corrupt("users and roles are missing")),

@@ -31,13 +31,16 @@ impl Checkpoints {
         let known_since = revisions.deletions_after.max(1)..=revisions.revision;
         let since = since.filter(|since| known_since.contains(since));
         let base = since.map(|revision| NamedBase { digest: Default::default(), revision });
-        let (position, auth, leases) = (info.position, state.auth.clone(), leases.view());
+        let position = info.position;
+        let auth = state.auth.clone();
+        let leases = leases.view();
         let contents = Contents { position, state: state.encode(), leases, auth };
         let export = sealed.export_after(since.unwrap_or(0));
         let disk_bytes = export.file_bytes() + info.bytes;
         let metadata = BackupMetadata { base, ..BackupMetadata::default() };
         let start = Encoding::of_state(contents, (revisions, export), metadata, None);
-        let (bytes, encoding) = (start.stream_bytes(), start.clone());
+        let bytes = start.stream_bytes();
+        let encoding = start.clone();
         Ok(CheckpointReader {
             start,
             encoding,
@@ -102,7 +105,8 @@ impl CheckpointReader {
         let usable = points.iter().filter(|(since, _)| *since == self.since).map(|(_, at)| at);
         let before = usable.filter(|point| point.encoded_bytes() <= offset);
         let nearest = before.max_by_key(|point| point.encoded_bytes()).unwrap_or(&self.start);
-        (self.encoding, self.ready) = (nearest.clone(), Bytes::new());
+        self.encoding = nearest.clone();
+        self.ready = Bytes::new();
         drop(points);
         while self.offset() < offset && self.fill()? {
             let left = usize::try_from(offset - self.offset()).unwrap_or(usize::MAX);

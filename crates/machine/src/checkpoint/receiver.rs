@@ -43,7 +43,8 @@ impl Checkpoints {
     pub fn snapshot_base(&self) -> Option<SnapshotBase> {
         let kept = self.shared.kept.lock();
         let newest = kept.own().last()?;
-        let (sealed, path) = (newest.sealed.clone()?, newest.info.path.clone());
+        let sealed = newest.sealed.clone()?;
+        let path = newest.info.path.clone();
         drop(kept);
         let history = Manifest::read(&*self.shared.disk, &path).ok()?.state.history;
         (!sealed.is_damaged()).then_some(SnapshotBase { sealed, history })
@@ -150,11 +151,13 @@ impl CheckpointReceiver {
         let (position, revisions, mut state) = begun.ok_or_else(|| self.parser.truncated())?;
         let leases;
         (state.auth, leases) = self.parser.take_leases();
-        let (shared, path) = (self.shared, self.parser.path());
+        let shared = self.shared;
+        let path = self.parser.path();
         let finished = self.restore.finish(revisions);
         let (listing, _files) = finished.map_err(CheckpointError::restore(path))?;
         on_synced();
-        let (encoded, auth) = (state.encode(), state.auth.clone());
+        let encoded = state.encode();
+        let auth = state.auth.clone();
         let loaded = Loaded::open((&shared.segments, &listing), state, leases, path)?;
         let contents = Contents { position, state: encoded, leases: loaded.leases.view(), auth };
         let life = Arc::default();

@@ -135,7 +135,8 @@ fn initial_contents(
     let Bootstrap { membership, members: seeds, bump_revision, mark_compacted } = new_cluster;
     let raised = initial.revision().checked_add_unsigned(bump_revision);
     let revision = raised.filter(|raised| *raised <= REVISION_MAX).ok_or_else(|| {
-        let (path, revision) = (initial.path().to_owned(), initial.revision());
+        let path = initial.path().to_owned();
+        let revision = initial.revision();
         CheckpointError::RevisionTooHigh { path, revision, bump_revision }
     })?;
     let compact_revision = if mark_compacted { revision } else { initial.compact_revision() };
@@ -161,7 +162,8 @@ fn initial_contents(
         state.first_version = cluster_version::first_version(state.cluster_version).into();
     }
     let revisions = Revisions { revision, compact_revision, deletions_after: compact_revision };
-    let (state, leases) = (state.encode(), leases.view());
+    let state = state.encode();
+    let leases = leases.view();
     Ok((revisions, Contents { position: RESTORED_AT, state, leases, auth }))
 }
 

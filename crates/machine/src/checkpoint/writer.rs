@@ -61,7 +61,8 @@ impl CheckpointWriter {
                 SealStatus::Pending => return Ok(CheckpointStep::Sealing),
                 SealStatus::Abandoned => return Ok(CheckpointStep::Abandoned),
                 SealStatus::Done(sealed) => {
-                    let (store, is_in_log) = (sealed.into(), is_in_log(contents.position));
+                    let store = sealed.into();
+                    let is_in_log = is_in_log(contents.position);
                     empty.insert(ManifestWriter::new(&self.shared, contents, store, is_in_log)?)
                 }
             },
@@ -129,7 +130,8 @@ impl ManifestWriter {
             return Ok(None);
         }
         self.output.sync()?;
-        let (shared, Segments { files, sealed, .. }) = (&self.shared, &self.segments);
+        let shared = &self.shared;
+        let Segments { files, sealed, .. } = &self.segments;
         let name = shared.next_name(self.encoding.header().position.index);
         let path = shared.dir.join(name.to_string());
         let renamed =

@@ -101,8 +101,8 @@ impl Count {
 
     /// Forgets the noted changes, or adds them if they are committed at a revision.
     pub(super) fn settle(&mut self, committed_at: Option<i64>) {
-        let (mut added, removed) =
-            (std::mem::take(&mut self.added), std::mem::take(&mut self.removed));
+        let mut added = std::mem::take(&mut self.added);
+        let removed = std::mem::take(&mut self.removed);
         let Some(revision) = committed_at else { return };
         match &mut self.history {
             Some(history) if added.history_bytes > 0 => history.add(revision, added.history_bytes),

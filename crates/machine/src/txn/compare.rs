@@ -91,7 +91,8 @@ fn order_of_record(compare: &Compare, record: &Record) -> Ordering {
         }
         Ok(CompareTarget::Lease) => record.lease().cmp(&given_lease(compare)),
         _ => {
-            let (create_revision, mod_revision) = (record.create_revision(), record.mod_revision());
+            let create_revision = record.create_revision();
+            let mod_revision = record.mod_revision();
             let version = record.version();
             order_of_state(compare, KeyState { create_revision, mod_revision, version })
         }

@@ -16,7 +16,8 @@ pub(crate) fn execute(
     request: &DeleteRangeRequest,
     mut reads: Option<&mut ReadList>,
 ) -> Option<DeleteRangeResponse> {
-    let (key, range_end) = (request.key.clone(), request.range_end.clone());
+    let key = request.key.clone();
+    let range_end = request.range_end.clone();
     let keys = KeyRange::from_wire(key.clone(), range_end.clone());
     if let Some(reads) = &mut reads {
         let previous = RangeRequest { key, range_end, ..RangeRequest::default() };

@@ -65,7 +65,9 @@ fn enter<'a>(
 /// The keys whose current records the machine may read to apply a transaction, in either branch: for compares of values and
 /// leases, and for puts that keep one of these.
 pub fn records_read(request: &TxnRequest) -> Vec<KeyRange> {
-    let (mut keys, mut nested, mut next) = (Vec::new(), Vec::new(), Some(request));
+    let mut keys = Vec::new();
+    let mut nested = Vec::new();
+    let mut next = Some(request);
     while let Some(txn) = next {
         let reading = txn.compare.iter().filter(|compare| compare::needs_record(compare));
         keys.extend(reading.map(|it| KeyRange::from_wire(it.key.clone(), it.range_end.clone())));

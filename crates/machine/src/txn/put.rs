@@ -40,7 +40,8 @@ pub(crate) fn execute(
     if keeps && previous.is_none() {
         return Err(CommandError::KeyNotFound.into());
     }
-    let (mut value, mut lease) = (request.value.as_ref(), request.lease);
+    let mut value = request.value.as_ref();
+    let mut lease = request.lease;
     if let Some(previous) = &previous {
         if request.ignore_value {
             value = previous.value();

@@ -168,7 +168,8 @@ impl<'a> Intervals<'a> {
     }
 
     fn add_range(&mut self, start: &'a [u8], end: &'a [u8]) {
-        let (mut start, mut end) = (start, end);
+        let mut start = start;
+        let mut end = end;
         if let Some((&before, &End::Before(before_end))) = self.ends.range(..=start).next_back()
             && start <= before_end
         {

@@ -53,7 +53,9 @@ impl Group {
     /// Packs the records of one group's changes, which ascend.
     pub fn packed(records: &[(u64, Record)]) -> Group {
         let total_bytes = records.iter().map(|(_, record)| record.bytes().len()).sum();
-        let (mut bytes, mut offsets, mut cached) = (Vec::with_capacity(total_bytes), vec![0], 0);
+        let mut bytes = Vec::with_capacity(total_bytes);
+        let mut offsets = vec![0];
+        let mut cached = 0;
         for (change, record) in records {
             bytes.extend_from_slice(record.bytes());
             offsets.push(u16::try_from(bytes.len()).expect("only short records are packed"));
@@ -91,7 +93,8 @@ impl Group {
         Some(match &self.records {
             Records::Separate(records) => records[index].clone(),
             Records::Packed { bytes, offsets } => {
-                let (start, end) = (offsets[index], offsets[index + 1]);
+                let start = offsets[index];
+                let end = offsets[index + 1];
                 Record::from_checked(bytes.slice(usize::from(start)..usize::from(end)))
             }
         })

@@ -101,7 +101,8 @@ impl RecordCache {
 
     /// Adds a record that shares its memory with no other, unless it is too large or its shard is busy.
     pub fn insert(&self, change: u64, record: &Record) {
-        let (number, bytes) = (Group::number_of(change), cost(record));
+        let number = Group::number_of(change);
+        let bytes = cost(record);
         if bytes > self.bytes_max / ALLOCATION_SHARE_DIVISOR || !self.reserve(bytes) {
             return;
         }

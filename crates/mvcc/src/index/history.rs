@@ -71,11 +71,13 @@ impl History {
         let (words, value_bytes) = self.entry(change)?;
         let [main, place, create, version, jump] =
             words.each_ref().map(|w| w.load(Ordering::Relaxed));
-        let (main, replaced) = (main.cast_signed(), place & CHANGE_MASK);
+        let main = main.cast_signed();
+        let replaced = place & CHANGE_MASK;
         let replaced = match place & REPLACED_IS_TOMBSTONE {
             _ if main == 0 => None,
             0 => {
-                let (create, version) = (create.cast_signed(), version.cast_signed());
+                let create = create.cast_signed();
+                let version = version.cast_signed();
                 let value_bytes = value_bytes.load(Ordering::Relaxed);
                 let head = Head::live(main, create, version, replaced, value_bytes);
                 Some(head.leased(place & REPLACED_IS_LEASED != 0))

@@ -58,7 +58,8 @@ impl Packed {
 
     /// Finds a string: `Ok` with its position, or `Err` with the position to insert it at.
     pub fn search(&self, wanted: &[u8]) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low.midpoint(high);
             match self.get(middle).cmp(wanted) {
@@ -72,7 +73,8 @@ impl Packed {
 
     /// Inserts a string at a position.
     pub fn insert(&mut self, place: usize, string: &[u8]) {
-        let (start, old_len) = (self.start(place), self.bytes.len());
+        let start = self.start(place);
+        let old_len = self.bytes.len();
         let length = u32::try_from(string.len()).expect("keys are shorter than 4 GiB");
         make_space(&mut self.bytes, string.len(), SPARE * string.len());
         self.bytes.resize(old_len + string.len(), 0);
@@ -87,7 +89,8 @@ impl Packed {
 
     /// Removes the string at a position.
     pub fn remove(&mut self, place: usize) {
-        let (start, end) = (self.start(place), self.ends[place]);
+        let start = self.start(place);
+        let end = self.ends[place];
         self.bytes.drain(start..end as usize);
         self.ends.remove(place);
         for later in &mut self.ends[place..] {

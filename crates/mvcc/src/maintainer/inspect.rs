@@ -15,7 +15,8 @@ use crate::state::State;
 impl Core {
     /// Takes the news about damage. Returns true if there was a record to look at.
     pub(super) fn inspect(&mut self, state: &State) -> bool {
-        let (damage, segments) = (&state.content.source.damage, &state.content.segments);
+        let damage = &state.content.source.damage;
+        let segments = &state.content.segments;
         damage.forget_replaced();
         if !damage.take_changed() {
             return false;

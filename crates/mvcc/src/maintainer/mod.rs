@@ -152,7 +152,8 @@ impl Maintainer {
         work: impl FnOnce(&mut Core, &Requests) -> Result<Maintained, FileError>,
     ) -> Result<Maintained, StoreError> {
         if let Some(core) = self.requests.adopted.lock().take() {
-            (self.core, self.failed) = (Core { now: self.core.now, ..core }, None);
+            self.core = Core { now: self.core.now, ..core };
+            self.failed = None;
         }
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
@@ -256,7 +257,8 @@ impl Core {
             let rest = took.saturating_mul(self.engine.config.maintenance_rest);
             self.resumes_at = self.now + rest.min(REST_MAX);
         }
-        let (state, mut done) = (self.begin_step(), Maintained::default());
+        let state = self.begin_step();
+        let mut done = Maintained::default();
         if self.inspect(&state) {
             return Ok(done);
         }

@@ -202,7 +202,8 @@ impl Core {
         let last_main = pass.revision - 1;
         let is_clean = dirty().next().is_none() && held_after.is_none_or(|held| held >= last_main);
         if is_clean || dirty().any(&is_blocked) {
-            (self.passes.cleaning, self.passes.cleaned_end) = (None, end);
+            self.passes.cleaning = None;
+            self.passes.cleaned_end = end;
         }
         if is_clean {
             self.release_tombstones(state, end, last_main);

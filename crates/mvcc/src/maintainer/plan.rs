@@ -84,11 +84,13 @@ impl Core {
         if was_settled && !self.planner.is_waiting {
             return Ok(false);
         }
-        let (segments, damage) = (&state.content.segments, &state.content.source.damage);
+        let segments = &state.content.segments;
+        let damage = &state.content.source.damage;
         if !damage.is_full() {
             self.planner.failed_serials.clear();
         }
-        let (unmended, failed) = (damage.unmended(), self.planner.failed_serials.clone());
+        let unmended = damage.unmended();
+        let failed = self.planner.failed_serials.clone();
         let is_blocked = |segment: &Segment| {
             let has = |change| segment.slots.get(change).is_some();
             segment.file.is_damaged()
@@ -119,14 +121,7 @@ impl Core {
         self.advance_reclamation(state, oldest_due.filter(|_| matches!(choice, Some(Ok(_)))));
         match choice {
             Some(Ok(run)) => {
-                // Dropping a segment costs nothing, and does not count as a turn.
-                let is_free = sealed[run.clone()]
-                    .iter()
-                    .all(|one| self.garbage.kept_size(one).disk_bytes == 0);
-                self.planner.is_next = is_free;
-                self.planner.prefers_oldest ^= !is_free;
-                self.note_dropping(&sealed[run.end - 1]);
-                self.begin_rewrite(state, run);
+                self.begin_turn(state, run);
                 return Ok(true);
             }
             Some(Err(Refusal::HeldBack)) => done.is_held_back = true,
@@ -140,6 +135,18 @@ impl Core {
         }
         // A sweep may have waited for this choice.
         Ok(!was_settled && self.sweep.revision() < state.compact_revision)
+    }
+
+    /// Begins to rewrite a run of sealed segments, and notes which kind of run is next.
+    fn begin_turn(&mut self, state: &State, run: Range<usize>) {
+        let sealed = state.content.segments.sealed();
+        // Dropping a segment costs nothing, and does not count as a turn.
+        let is_free =
+            sealed[run.clone()].iter().all(|one| self.garbage.kept_size(one).disk_bytes == 0);
+        self.planner.is_next = is_free;
+        self.planner.prefers_oldest ^= !is_free;
+        self.note_dropping(&sealed[run.end - 1]);
+        self.begin_rewrite(state, run);
     }
 
     /// Publishes that compacted changes up to the end of this segment may go.
@@ -196,11 +203,13 @@ impl Core {
         let config = &self.engine.config;
         let kept_bytes = |index: usize| self.garbage.kept_size(&sealed[index]).disk_bytes;
         let dictionary = sealed[index].dictionary();
-        let (mut run, mut bytes) = (index..index + 1, kept_bytes(index));
+        let mut run = index..index + 1;
+        let mut bytes = kept_bytes(index);
         let mut table_bytes = self.kept_table_bytes(&sealed[index]);
         loop {
             let takes = |index: &usize| {
-                let (segment, more) = (&sealed[*index], kept_bytes(*index));
+                let segment = &sealed[*index];
+                let more = kept_bytes(*index);
                 let is_cheap = self.is_small(segment) && more <= bytes + config.block_bytes as u64;
                 let joined_bytes = bytes + more + table_bytes + self.kept_table_bytes(segment);
                 is_usable[*index]
@@ -229,7 +238,8 @@ impl Core {
         let replaced = &segments.sealed()[run.clone()];
         let dictionary = self.inherited_dictionary(replaced);
         let copy_bytes = |segment: &Arc<Segment>| {
-            let (kept, all) = (self.garbage.kept_size(segment), segment.slots.size());
+            let kept = self.garbage.kept_size(segment);
+            let all = segment.slots.size();
             let share = u128::from(segment.file.bytes()) * u128::from(kept.disk_bytes);
             let share = share.div_ceil(all.disk_bytes.max(1).into());
             let bytes = u64::try_from(share).unwrap_or(u64::MAX);

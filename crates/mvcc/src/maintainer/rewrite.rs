@@ -90,7 +90,8 @@ impl Core {
                 .collect(),
         };
         let is_copied = segment.is_readable_with(rewrite.inherited.as_ref());
-        let (mut changes, mut compressed) = (Vec::with_capacity(slots.len()), Vec::new());
+        let mut changes = Vec::with_capacity(slots.len());
+        let mut compressed = Vec::new();
         let visit = |slot: &Slot, record, stored: Option<&[u8]>| {
             changes.push(slot.with(record));
             compressed.push(stored.filter(|_| is_copied).map(<[u8]>::to_vec));
@@ -99,7 +100,8 @@ impl Core {
             Ok(()) => {}
             Err(ReadError::File(error)) => return Err(error),
             Err(_) => {
-                (rewrite.has_failed, rewrite.writer) = (true, None);
+                rewrite.has_failed = true;
+                rewrite.writer = None;
                 self.planner.failed_serials.insert(segment.file.serial);
             }
         }

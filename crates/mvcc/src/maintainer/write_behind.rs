@@ -36,7 +36,8 @@ impl Core {
         } else {
             return Ok(false);
         }
-        (self.has_written, self.written_at) = (true, self.now);
+        self.has_written = true;
+        self.written_at = self.now;
         Ok(true)
     }
 
@@ -51,7 +52,8 @@ impl Core {
     }
 
     fn is_due(&self, state: &State) -> bool {
-        let (config, tail) = (&self.engine.config, &state.content.tail);
+        let config = &self.engine.config;
+        let tail = &state.content.tail;
         let is_lull = self.now.saturating_sub(self.written_at) >= LULL;
         // A sweep finds changes only in segments.
         let is_compacted =
@@ -96,16 +98,19 @@ impl Core {
     fn complete_seal(&mut self) -> Result<(), FileError> {
         self.seal_open()?;
         self.directory.sync()?;
-        let (state, request) = (self.engine.state(), self.seal_request.take());
+        let state = self.engine.state();
+        let request = self.seal_request.take();
         let request = request.expect("a seal was requested");
-        let (revision, compact_revision) = (request.revision, request.compact_revision);
+        let revision = request.revision;
+        let compact_revision = request.compact_revision;
         assert!(
             self.sweep.revision() <= compact_revision,
             "a state compacted at {compact_revision} is sealed after a sweep to {}",
             self.sweep.revision()
         );
         let revisions = Revisions { revision, compact_revision, ..state.revisions() };
-        let (source, segments) = (state.content.source.clone(), state.content.segments.clone());
+        let source = state.content.source.clone();
+        let segments = state.content.segments.clone();
         let sealed = Sealed::new(source, segments, revisions, request.end);
         request.complete(sealed);
         Ok(())

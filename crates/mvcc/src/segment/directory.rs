@@ -107,9 +107,17 @@ impl SegmentDirectory {
         config: Config,
     ) -> Result<SegmentDirectory, FileError> {
         let last_serial = serials(&*disk, path)?.into_iter().max().unwrap_or(0);
-        let (next_serial, path) = (AtomicU64::new(last_serial + 1), path.to_owned());
-        let (files, has_store, removed) = Default::default();
-        let shared = Shared { disk, path, config, next_serial, files, has_store, removed };
+        let next_serial = AtomicU64::new(last_serial + 1);
+        let path = path.to_owned();
+        let shared = Shared {
+            disk,
+            path,
+            config,
+            next_serial,
+            files: Mutex::default(),
+            has_store: AtomicBool::default(),
+            removed: RemovedFiles::default(),
+        };
         Ok(SegmentDirectory { shared: Arc::new(shared) })
     }
 

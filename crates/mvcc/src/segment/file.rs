@@ -25,16 +25,15 @@ pub(crate) struct SegmentFile {
 
 impl SegmentFile {
     pub(super) fn new(serial: u64, file: Box<dyn DiskFile>, bytes: u64) -> SegmentFile {
-        let (is_freed, is_damaged, is_due, keeps, reads) = Default::default();
         SegmentFile {
             serial,
             file,
             bytes: AtomicU64::new(bytes),
-            is_freed,
-            is_damaged,
-            is_due,
-            keeps,
-            reads,
+            is_freed: AtomicBool::default(),
+            is_damaged: AtomicBool::default(),
+            is_due: AtomicBool::default(),
+            keeps: Arc::default(),
+            reads: Arc::default(),
         }
     }
 

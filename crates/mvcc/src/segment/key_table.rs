@@ -40,7 +40,8 @@ impl KeyTable {
 
     /// Appends the entry of a record that has this checksum.
     pub fn push(&mut self, slot: &Slot, record: &Record, checksum: u32) {
-        let (fields, into) = (record.fields(), &mut self.entries);
+        let fields = record.fields();
+        let into = &mut self.entries;
         slot.encode(&self.last, into);
         into.extend_from_slice(&checksum.to_le_bytes());
         varint::put_bytes(into, fields.key);
@@ -59,7 +60,8 @@ impl KeyTable {
 
     /// The entries, up to the first one that is malformed or out of order.
     pub fn entries(&self) -> impl Iterator<Item = KeyEntry<'_>> {
-        let (mut rest, mut last) = (self.entries.as_slice(), Slot::default());
+        let mut rest = self.entries.as_slice();
+        let mut last = Slot::default();
         std::iter::from_fn(move || {
             let entry = take_entry(&last, &mut rest)?;
             last = entry.slot;
@@ -93,7 +95,8 @@ impl KeyTable {
         }
         let mut encoded = zstd::bulk::decompress(stored, seal.table_bytes as usize).ok()?;
         let mut rest = Some(encoded.as_slice()).filter(|encoded| seal.has_table(encoded))?;
-        let (offset, dictionary) = (varint::take(&mut rest)?, varint::take_bytes(&mut rest)?);
+        let offset = varint::take(&mut rest)?;
+        let dictionary = varint::take_bytes(&mut rest)?;
         let dictionary = (offset != 0).then(|| (offset, dictionary.to_vec()));
         encoded.drain(..encoded.len() - rest.len());
         Some(KeyTable { dictionary, entries: encoded, last: Slot::default() })

@@ -35,7 +35,8 @@ pub struct Listing {
 
 impl Default for Revisions {
     fn default() -> Revisions {
-        let (compact_revision, deletions_after) = (NEVER_COMPACTED, NEVER_COMPACTED);
+        let compact_revision = NEVER_COMPACTED;
+        let deletions_after = NEVER_COMPACTED;
         Revisions { revision: FIRST_REVISION, compact_revision, deletions_after }
     }
 }

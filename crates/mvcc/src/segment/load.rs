@@ -69,8 +69,11 @@ pub(crate) fn scan_frames(
     for (piece, offset) in bytes.chunks_mut(SCAN_BYTES).zip((0..).step_by(SCAN_BYTES)) {
         let _ = file.file.read_at(offset, piece);
     }
-    let (bytes, decompressors) = (Bytes::from(bytes), Decompressors::default());
-    let (mut next, mut last, mut dictionary) = (HEADER_BYTES, Slot::default(), None);
+    let bytes = Bytes::from(bytes);
+    let decompressors = Decompressors::default();
+    let mut next = HEADER_BYTES;
+    let mut last = Slot::default();
+    let mut dictionary = None;
     while let Some(rest) = bytes.get(next..) {
         let offset = next as u64;
         let Some(frame) = frame::parse(rest, Address { serial: seal.serial, offset }) else {

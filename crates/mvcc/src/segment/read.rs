@@ -92,7 +92,8 @@ impl Segment {
             found.is_ok_and(|found| found.as_deref() == Some(expected))
         };
         let has_dictionary = self.dictionary.iter().all(|(offset, dictionary)| {
-            let (mut expected, at) = (Vec::new(), Address { serial, offset: *offset });
+            let mut expected = Vec::new();
+            let at = Address { serial, offset: *offset };
             frame::put_dictionary(&mut expected, at, dictionary.bytes());
             has(*offset, &expected)
         });

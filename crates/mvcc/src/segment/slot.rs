@@ -62,7 +62,8 @@ impl Slot {
 
     /// Appends the encoded slot. It usually takes five bytes.
     pub fn encode(&self, before: &Slot, into: &mut Vec<u8>) {
-        let (changes, gap) = (self.change - before.change, self.offset - before.end());
+        let changes = self.change - before.change;
+        let gap = self.offset - before.end();
         let mains = self.revision.main.abs_diff(before.revision.main);
         let sub = self.revision.sub.cast_unsigned();
         let fields: [(u8, bool, &[u64]); 5] = [

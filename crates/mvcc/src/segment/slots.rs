@@ -40,7 +40,9 @@ impl Slots {
     }
 
     pub fn extend(&mut self, slots: impl Iterator<Item = Slot>) {
-        let (before, mut encoded, mut groups) = (self.last, Vec::new(), Vec::new());
+        let before = self.last;
+        let mut encoded = Vec::new();
+        let mut groups = Vec::new();
         for (index, slot) in slots.enumerate() {
             debug_assert!(slot.revision > self.last.revision, "{slot:?} after {:?}", self.last);
             debug_assert_eq!(slot.ordinal, self.last.ordinal + 1, "{slot:?}");

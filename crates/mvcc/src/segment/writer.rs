@@ -168,7 +168,8 @@ impl Batch {
             frame::put_dictionary(&mut self.bytes, at, used.bytes());
             self.dictionary = Some((at.offset, used));
         }
-        let (at, checksum) = (self.end(), crc32c::crc32c(record));
+        let at = self.end();
+        let checksum = crc32c::crc32c(record);
         frame::put_record(&mut self.bytes, at, (stored, checksum), self.last.second, compressed);
         let length = |bytes: u64| u32::try_from(bytes).expect("a record has at most 1 GiB");
         self.last = Slot {

@@ -89,7 +89,8 @@ impl Sealed {
     /// Exports the changes after a main revision, as [`View::export_after`] does; all of them for 0. The blocks are the
     /// same every time.
     pub fn export_after(&self, revision: i64) -> Export {
-        let (source, segments) = (self.source.clone(), self.segments.clone());
+        let source = self.source.clone();
+        let segments = self.segments.clone();
         Export::new(Content { source, segments, tail: Tail::new(self.next_change) }, revision)
     }
 }
@@ -129,11 +130,15 @@ impl Export {
 
     /// The number of blocks to come, and their total length. Reads no record.
     pub fn size(&self) -> (u64, u64) {
-        let (mut next, mut count, mut bytes) = (self.next_change, 0, 0);
+        let mut next = self.next_change;
+        let mut count = 0;
+        let mut bytes = 0;
         loop {
             let (run, block_bytes) = self.plan_block(next);
             let Some(end) = run.end() else { return (count, bytes) };
-            (next, count, bytes) = (end, count + 1, bytes + block_bytes as u64);
+            next = end;
+            count += 1;
+            bytes += block_bytes as u64;
         }
     }
 
@@ -145,7 +150,8 @@ impl Export {
         self.content.read(&run, |stored| builder.push(&stored))?;
         let block = builder.finish(self.next_serial, self.next_change, end);
         assert_eq!(block.len(), block_bytes, "a block has the length that was announced");
-        (self.next_change, self.next_serial) = (end, self.next_serial + 1);
+        self.next_change = end;
+        self.next_serial += 1;
         Ok(Some(block))
     }
 

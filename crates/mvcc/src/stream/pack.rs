@@ -55,7 +55,8 @@ impl BlockFill {
             }
         }
         self.first.get_or_insert((change, main));
-        (self.bytes, self.has_large) = (self.bytes + bytes, is_large);
+        self.bytes += bytes;
+        self.has_large = is_large;
         true
     }
 }

@@ -63,7 +63,8 @@ impl Splice {
     /// Returns the blocks that are full.
     pub fn add(&mut self, block: Bytes, after: i64) -> Result<Vec<Bytes>, RestoreError> {
         let block = Block::parse(block).map_err(RestoreError::of_block)?;
-        let (next_change, next_serial) = (self.next_change, self.next_serial.max(1));
+        let next_change = self.next_change;
+        let next_serial = self.next_serial.max(1);
         let packer = self.packer.get_or_insert_with(|| Packer::new(next_change, next_serial));
         for stored in block.changes().filter(|stored| stored.revision.main > after) {
             if stored.revision <= self.last {

@@ -41,17 +41,19 @@ impl Findings {
     /// Adds a finding about a member or the cluster, whose remedy is one manual step.
     pub(crate) fn add(
         &mut self,
-        title: (Severity, &'static str),
+        severity: Severity,
+        kind: &'static str,
         member: Option<&Member>,
         evidence: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.add_steps(title, member, evidence, vec![manual(remedy)]);
+        self.add_steps(severity, kind, member, evidence, vec![manual(remedy)]);
     }
 
     pub(crate) fn add_steps(
         &mut self,
-        (severity, kind): (Severity, &'static str),
+        severity: Severity,
+        kind: &'static str,
         member: Option<&Member>,
         evidence: impl Into<String>,
         remedy: Vec<Step>,

@@ -20,7 +20,8 @@ pub(super) fn are_valid(chain: &[&X509]) -> bool {
     // `None`: a certificate had no policies.
     let mut expected = Some(Policies::from([ANY_POLICY]));
     for ca in intermediates.iter().rev() {
-        let (extensions, is_self_issued) = (&ca.extensions, ca.issuer == ca.subject);
+        let extensions = &ca.extensions;
+        let is_self_issued = ca.issuer == ca.subject;
         expected = valid_policies(expected, extensions, inhibit_any > 0 || is_self_issued);
         if let Some(valid) = &mut expected
             && !map_policies(valid, extensions, inhibit_mapping > 0)

@@ -46,7 +46,8 @@ impl Trusted {
     /// Trusts these certificates, and signatures of these algorithms.
     pub(crate) fn new(certificates: &[CertificateDer<'_>], algorithms: Algorithms) -> Trusted {
         let mut by_subject: BTreeMap<Vec<u8>, Vec<X509>> = BTreeMap::new();
-        let (mut malformed, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        let mut malformed = BTreeMap::new();
+        let mut seen = BTreeSet::new();
         for der in certificates.iter().filter(|der| seen.insert(der.to_vec())) {
             match X509::parse(der) {
                 Ok(parsed) => by_subject.entry(parsed.subject.clone()).or_default().push(parsed),
@@ -113,8 +114,10 @@ impl Trusted {
 
     /// Tries all chains. The fault of one that reaches a trusted certificate explains more than that of a dead end.
     fn search(&self, leaf: &X509, sent: &[X509], usage: Usage, now: i64) -> Result<(), Fault> {
-        let (mut of_whole_chain, mut of_dead_end) = (None, None);
-        let (mut tried_count, mut comparisons_left) = (0, COMPARISONS_MAX);
+        let mut of_whole_chain = None;
+        let mut of_dead_end = None;
+        let mut tried_count = 0;
+        let mut comparisons_left = COMPARISONS_MAX;
         // Each certificate of `chain` has its untried issuers at the same index of `untried`.
         let mut chain = vec![leaf];
         let mut untried = vec![self.candidates(leaf, sent).into_iter()];

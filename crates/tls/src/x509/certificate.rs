@@ -84,7 +84,8 @@ impl X509 {
 fn envelope(der: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let mut outer = Der(der);
     let mut inner = outer.sequence()?;
-    let (signed, algorithm) = (inner.whole(SEQUENCE)?, inner.bytes(SEQUENCE)?);
+    let signed = inner.whole(SEQUENCE)?;
+    let algorithm = inner.bytes(SEQUENCE)?;
     let signature = inner.whole_bytes()?;
     Der(algorithm).oid()?;
     (outer.is_empty() && inner.is_empty()).then_some((signed, algorithm, signature))
@@ -100,7 +101,8 @@ fn name<'a>(fields: &mut Der<'a>) -> Option<(&'a [u8], Option<String>)> {
     let whole = fields.whole(SEQUENCE)?;
     let attribute = |set: &mut Der<'a>| {
         let mut attribute = set.sequence()?;
-        let (kind, (tag, value)) = (attribute.oid()?, attribute.any()?);
+        let kind = attribute.oid()?;
+        let (tag, value) = attribute.any()?;
         Some((kind, text(tag, value)?))
     };
     let sets = Der(whole).sequence()?.all(|sets| Der(sets.bytes(SET)?).all(attribute))?;

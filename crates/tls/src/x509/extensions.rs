@@ -56,7 +56,8 @@ impl Extensions {
             let mut fields = list.sequence()?;
             Some((fields.oid()?, fields.flag()?, fields.bytes(OCTET_STRING)?))
         });
-        let (mut extensions, mut seen) = (Extensions::default(), BTreeSet::new());
+        let mut extensions = Extensions::default();
+        let mut seen = BTreeSet::new();
         for (id, is_critical, value) in list.ok_or(Malformed("extensions"))? {
             if !seen.insert(id) {
                 return Err(Malformed("extensions: one is there twice"));

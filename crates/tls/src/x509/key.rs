@@ -40,7 +40,8 @@ impl PublicKey {
     /// Parses a `SubjectPublicKeyInfo`. `None`: it is malformed, or on a curve that Go does not know.
     pub(crate) fn parse(der: &[u8]) -> Option<PublicKey> {
         let mut fields = Der(der).sequence()?;
-        let (algorithm, bytes) = (fields.bytes(SEQUENCE)?, fields.whole_bytes()?);
+        let algorithm = fields.bytes(SEQUENCE)?;
+        let bytes = fields.whole_bytes()?;
         let is_point = |coordinate_bytes: usize| {
             bytes.first() == Some(&4) && bytes.len() == 1 + 2 * coordinate_bytes
         };
@@ -55,13 +56,16 @@ impl PublicKey {
             RSA | ELLIPTIC_CURVE | ED25519 => return None,
             _ => Kind::Unknown,
         };
-        let (der, algorithm, bytes) = (der.to_vec(), algorithm.to_vec(), bytes.to_vec());
+        let der = der.to_vec();
+        let algorithm = algorithm.to_vec();
+        let bytes = bytes.to_vec();
         Some(PublicKey { der, algorithm, bytes, kind })
     }
 
     /// Describes the key if its signatures are not accepted.
     pub(crate) fn unsupported(&self) -> Option<String> {
-        let (least, most) = (RSA_BITS.start(), RSA_BITS.end());
+        let least = RSA_BITS.start();
+        let most = RSA_BITS.end();
         match self.kind {
             Kind::Rsa { bits } if bits < *least => Some(format!(
                 "an RSA key that is too short: {bits} bits, at least {least} are needed"
@@ -95,7 +99,8 @@ impl PublicKey {
 
 fn rsa_bits(key: &[u8]) -> Option<usize> {
     let mut fields = Der(key).sequence()?;
-    let (modulus, exponent) = (fields.unsigned(INTEGER)?, fields.number(INTEGER)?);
+    let modulus = fields.unsigned(INTEGER)?;
+    let exponent = fields.number(INTEGER)?;
     let leading_zeros = usize::try_from(modulus.first()?.leading_zeros()).ok()?;
     (exponent > 0).then_some(modulus.len() * 8 - leading_zeros)
 }

@@ -66,7 +66,8 @@ impl NameConstraints {
         if !value.is_empty() || !fields.is_empty() || permitted.len() + excluded.len() == 0 {
             return None;
         }
-        let (permitted, excluded) = (Subtrees::parse(permitted)?, Subtrees::parse(excluded)?);
+        let permitted = Subtrees::parse(permitted)?;
+        let excluded = Subtrees::parse(excluded)?;
         Some(NameConstraints { permitted, excluded })
     }
 

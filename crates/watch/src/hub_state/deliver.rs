@@ -99,8 +99,11 @@ impl HubState {
         mut visit: impl FnMut(&mut Ranges, (u32, u64), u32),
     ) {
         let matches_max = self.options().step_matches_max;
-        let (mut count, mut last, mut found) = (0, None, Vec::new());
-        let (mut cut, mut all_previous_bytes) = (None, 0);
+        let mut count = 0;
+        let mut last = None;
+        let mut found = Vec::new();
+        let mut cut = None;
+        let mut all_previous_bytes = 0;
         for (place, change) in (0..).zip(&run.changes) {
             let main = Some(change.revision.main);
             let is_full = count >= matches_max || all_previous_bytes >= PREVIOUS_BYTES_MAX;
@@ -141,7 +144,8 @@ impl HubState {
         revision: i64,
     ) -> Result<Vec<Refused>, FileError> {
         let mut encoder = Encoder::new(run, view);
-        let (mut refused, mut chunks) = (Vec::new(), Chunks::default());
+        let mut refused = Vec::new();
+        let mut chunks = Chunks::default();
         let mut last: Option<&Match> = None;
         for matched in matches {
             // Consecutive ranges with the same changes share their chunks.

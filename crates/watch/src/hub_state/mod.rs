@@ -164,7 +164,9 @@ impl HubState {
 
     /// Checks the invariants of this type at the end of a step.
     fn check_invariants(&self, revision_before: i64) {
-        let (revision, count, bytes) = (self.revision, self.watchers.len(), self.watchers_bytes);
+        let revision = self.revision;
+        let count = self.watchers.len();
+        let bytes = self.watchers_bytes;
         debug_assert!(revision >= revision_before, "revision {revision} after {revision_before}");
         let by_state = [
             self.synced_count,

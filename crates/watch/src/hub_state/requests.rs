@@ -143,7 +143,8 @@ impl HubState {
             return self.refuse(slot, reason);
         }
         let view = self.shared.reader.view();
-        let (published, compacted) = (view.revision(), view.compact_revision());
+        let published = view.revision();
+        let compacted = view.compact_revision();
         let stream = self.stream_mut(slot);
         let watch_id = if create.watch_id == 0 { stream.free_id() } else { create.watch_id };
         let created = Reply { watch_id, revision: published, created: true, ..Reply::default() };

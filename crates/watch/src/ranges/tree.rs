@@ -135,7 +135,8 @@ impl RangeTree {
     }
 
     fn order(&self, one: u32, other: u32) -> Ordering {
-        let (one, other) = (self.node(one), self.node(other));
+        let one = self.node(one);
+        let other = self.node(other);
         let of_ends = || order_of_ends(one.end.as_deref(), other.end.as_deref());
         one.start.cmp(&other.start).then_with(of_ends)
     }
@@ -189,7 +190,8 @@ impl RangeTree {
         for child in [node.left, node.right] {
             if child != NIL {
                 let below = self.node(child).last;
-                let (end, so_far) = (&self.node(below).end, &self.node(last).end);
+                let end = &self.node(below).end;
+                let so_far = &self.node(last).end;
                 if order_of_ends(end.as_deref(), so_far.as_deref()) == Ordering::Greater {
                     last = below;
                 }

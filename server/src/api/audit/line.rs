@@ -48,7 +48,8 @@ impl Line {
             return;
         }
         self.0.push_str(",\"keys\":[");
-        let (start, mut written) = (self.0.len(), 0);
+        let start = self.0.len();
+        let mut written = 0;
         for key in content.keys() {
             if self.0.len() - start > KEYS_BYTES_MAX {
                 break;

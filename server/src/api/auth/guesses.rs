@@ -66,7 +66,8 @@ impl Guesses {
             guessed.wrong.remove(0);
         }
         guessed.wrong.push(password);
-        (guessed.count, guessed.last) = (guessed.count.saturating_add(1), now);
+        guessed.count = guessed.count.saturating_add(1);
+        guessed.last = now;
     }
 
     /// Ends the delay after a right password.

@@ -111,7 +111,8 @@ fn method(name: &str) -> Option<(&'static str, Method)> {
 impl JwtTokens {
     /// Reads the keys.
     pub(super) fn load(options: &JwtOptions) -> Result<JwtTokens, KeyError> {
-        let (public, private) = (options.public_key.as_deref(), options.private_key.as_deref());
+        let public = options.public_key.as_deref();
+        let private = options.private_key.as_deref();
         let error = |reason: &str| wrong(private.or(public).unwrap_or(Path::new("")), reason);
         let (name, found) =
             method(&options.sign_method).ok_or_else(|| error("unknown signing method"))?;
@@ -123,7 +124,8 @@ impl JwtTokens {
             (found, private) => {
                 let private = private.map(|path| read(path, |pem| PrivateKey::parse(pem, &found)));
                 let public = public.map(|path| read(path, |pem| public_key(pem, &found)));
-                let (private, public) = (private.transpose()?, public.transpose()?);
+                let private = private.transpose()?;
+                let public = public.transpose()?;
                 pair(&found, public, private).map_err(|reason| error(&reason))?
             }
         };
@@ -189,7 +191,8 @@ impl JwtTokens {
             None | Some(Value::Null) => Some(None),
             Some(value) => Duration::try_from_secs_f64(value.as_f64()?).ok().map(Some),
         };
-        let (end, begin) = (time("exp")??, time("nbf")?);
+        let end = time("exp")??;
+        let begin = time("nbf")?;
         if begin.is_some_and(|begin| now < begin) {
             return None;
         }

@@ -152,7 +152,8 @@ impl Authenticator {
     pub(crate) fn issue(&self, name: &str, rules: &AuthState) -> Result<String, NotIssued> {
         match &self.tokens {
             Tokens::Simple(tokens) => {
-                let (key, user) = (rules.token_key(), rules.user(name));
+                let key = rules.token_key();
+                let user = rules.user(name);
                 let (key, user) = key.zip(user).ok_or(NotIssued::NoKey)?;
                 tokens.issue(name, user.since(), key, now()).ok_or(NotIssued::NoKey)
             }

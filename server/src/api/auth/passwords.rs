@@ -74,7 +74,8 @@ impl Passwords {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(PasswordTooLong);
         }
-        let (cost, permit) = (self.cost, self.permit(from).await);
+        let cost = self.cost;
+        let permit = self.permit(from).await;
         let hashed = self.run(permit, move || bcrypt::hash_with_result(password, cost).ok()).await;
         let hashed = hashed.and_then(|(hash, _)| hash);
         // Etcd's tools expect its version of the format.
@@ -115,7 +116,8 @@ impl Passwords {
             sleep(self.hash_time().await).await;
             return false;
         };
-        let (password, hash) = (password.to_vec(), String::from_utf8_lossy(hash).into_owned());
+        let password = password.to_vec();
+        let hash = String::from_utf8_lossy(hash).into_owned();
         let checked = self.run(permit, move || bcrypt::verify(password, &hash).unwrap_or(false));
         // The next attempt of this address waits until this one is counted.
         let Some((is_right, _permit)) = checked.await else { return false };

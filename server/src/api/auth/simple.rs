@@ -155,14 +155,17 @@ fn open(token: &[u8], key: &Secret) -> Option<Content> {
         return None;
     }
     let dot = token.iter().position(|byte| *byte == b'.')?;
-    let (content, signature) = (token.get(..dot)?, token.get(dot + 1..)?);
-    let (content, signature) = (BASE64.decode(content).ok()?, BASE64.decode(signature).ok()?);
+    let content = token.get(..dot)?;
+    let signature = token.get(dot + 1..)?;
+    let content = BASE64.decode(content).ok()?;
+    let signature = BASE64.decode(signature).ok()?;
     hmac::verify(&hmac_key(key), &content, &signature).ok()?;
     let mut cursor = ByteCursor::new(&content);
     if cursor.take_u8().ok()? != VERSION {
         return None;
     }
-    let (issued, since) = (cursor.take_u64().ok()?, cursor.take_u64().ok()?);
+    let issued = cursor.take_u64().ok()?;
+    let since = cursor.take_u64().ok()?;
     cursor.take(RANDOM_BYTES).ok()?;
     let name = str::from_utf8(cursor.rest()).ok()?.into();
     Some(Content { issued: Duration::from_secs(issued), since, name })

@@ -140,7 +140,8 @@ pub(super) async fn answer(
     let mut report = String::new();
     let mut has_failed = false;
     for check in checks {
-        let (kind, name) = (kind(path), check.name());
+        let kind = kind(path);
+        let name = check.name();
         if is_list && query.excludes(name) {
             continue;
         }

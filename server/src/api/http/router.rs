@@ -60,7 +60,8 @@ async fn route(
     path: &str,
     request: Request<impl CallBody>,
 ) -> Response<ReplyBody> {
-    let (context, account) = (service.context(), &service.caller().account);
+    let context = service.context();
+    let account = &service.caller().account;
     let is_preflight = request.method() == Method::OPTIONS;
     #[cfg(feature = "gateway")]
     if is_gateway(options, path) && !is_preflight {

@@ -54,7 +54,8 @@ impl Accounts {
     /// Reads them from a cluster, as a user with the role `root`.
     pub(crate) async fn read(client: &Client) -> Result<Accounts, Error> {
         let state = AuthStatus::read(client).await?;
-        let (mut users, mut roles) = (BTreeMap::new(), BTreeMap::new());
+        let mut users = BTreeMap::new();
+        let mut roles = BTreeMap::new();
         for name in client.user_list().await?.users {
             match client.user_get(&name).await {
                 Ok(user) => drop(users.insert(name, user.roles.into_iter().collect())),

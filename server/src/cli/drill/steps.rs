@@ -107,7 +107,8 @@ fn drill(
     dir: &Path,
     restore: impl FnOnce(RestoreArguments) -> Result<Expected, Failure>,
 ) -> Result<(), Failure> {
-    let (started, config) = (Instant::now(), member(dir)?);
+    let started = Instant::now();
+    let config = member(dir)?;
     let data_dir = config.storage.data_dir.clone();
     let empty = RestoreArguments {
         path: PathBuf::new(),

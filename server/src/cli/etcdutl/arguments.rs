@@ -173,7 +173,8 @@ fn split(
     words: Vec<String>,
     known: &[&str],
 ) -> Result<(Vec<String>, BTreeMap<String, String>), String> {
-    let (mut others, mut flags) = (Vec::new(), BTreeMap::new());
+    let mut others = Vec::new();
+    let mut flags = BTreeMap::new();
     let mut words = words.into_iter();
     while let Some(word) = words.next() {
         let Some(flag) = word.strip_prefix("--") else {

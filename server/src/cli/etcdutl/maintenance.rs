@@ -10,7 +10,8 @@ const OWN_FILES: [&str; 2] = ["member/state", "member/checkpoint"];
 
 /// Checks that the directory holds the data of a kvorum.
 pub(super) fn check(data_dir: &Path) -> Result<(), String> {
-    let (disk, dir) = (RealDisk::new(), data_dir.display());
+    let disk = RealDisk::new();
+    let dir = data_dir.display();
     let failed = |error: std::io::Error| format!("{dir}: {error}");
     for file in OWN_FILES {
         if disk.exists(&data_dir.join(file)).map_err(failed)? {

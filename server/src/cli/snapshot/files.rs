@@ -52,7 +52,8 @@ impl BackupFiles {
         let is_foreign = |path: &&PathBuf| **path != files.last && !files.earlier.contains(path);
         match given.iter().find(is_foreign) {
             Some(path) => {
-                let (path, last) = (path.display(), files.last.display());
+                let path = path.display();
+                let last = files.last.display();
                 Err(format!("{path} is no part of the backup that ends with {last}").into())
             }
             None => Ok(files),
@@ -74,7 +75,8 @@ fn earlier(
     let digests = |label: &BackupLabel| Some((label.digest?, label.clone()));
     let mut known: BTreeMap<BackupDigest, BackupLabel> = given.iter().filter_map(digests).collect();
     let mut is_complete = false;
-    let (mut files, mut at) = (Vec::new(), last.clone());
+    let mut files = Vec::new();
+    let mut at = last.clone();
     while let Some(base) = at.base {
         if !known.contains_key(&base.digest) && !std::mem::replace(&mut is_complete, true) {
             let beside = directories(given).into_iter().flat_map(|dir| labels_in(disk, &dir));

@@ -29,7 +29,8 @@ impl<'a> PrefixState<'a> {
         prefixes: &'a BTreeSet<String>,
     ) -> Result<PrefixState<'a>, Failure> {
         let mut state = PrefixState { whole, prefixes, lease_ids: BTreeSet::new() };
-        let (mut unseen, mut lease_of_key) = (prefixes.clone(), HashMap::new());
+        let mut unseen = prefixes.clone();
+        let mut lease_of_key = HashMap::new();
         for block in whole.blocks()? {
             for change in state.select(block)? {
                 let key = change.record.key();
@@ -109,7 +110,8 @@ impl InitialState for PrefixState<'_> {
     }
 
     fn blocks(&self) -> Result<InitialBlocks<'_>, CheckpointError> {
-        let (mut blocks, mut open) = (self.whole.blocks()?, Some(HistoryPacker::default()));
+        let mut blocks = self.whole.blocks()?;
+        let mut open = Some(HistoryPacker::default());
         let batches = iter::from_fn(move || {
             let mut packer = open.take()?;
             let Some(block) = blocks.next() else { return Some(Ok(packer.finish())) };

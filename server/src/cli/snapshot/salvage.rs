@@ -71,7 +71,8 @@ fn write_backup(
     temporary: &Path,
     path: &Path,
 ) -> io::Result<()> {
-    let (file, mut offset) = (disk.open(temporary, OpenMode::Create)?, 0);
+    let file = disk.open(temporary, OpenMode::Create)?;
+    let mut offset = 0;
     while offset < backup.bytes() {
         let chunk = backup.read_at(offset, WRITE_BYTES).map_err(io::Error::other)?;
         file.write_all_at(offset, &[&chunk])?;
@@ -130,7 +131,8 @@ fn missing(salvaged: &Salvaged, log: &Remains, is_log_damaged: bool) -> Vec<Stri
         missing.push(format!("any writes after log entry {last}: the log's end is not known"));
     }
     for lost in &changes.emptied {
-        let (key, revision) = (lost.key.escape_ascii(), lost.revision.main);
+        let key = lost.key.escape_ascii();
+        let revision = lost.revision.main;
         missing.push(format!("the value of key \"{key}\" at revision {revision}: it is empty"));
     }
     if changes.dropped_count > 0 {

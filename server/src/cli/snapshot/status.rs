@@ -43,7 +43,8 @@ struct Status {
 
 fn status_of_etcd(path: &Path) -> Result<Status, DataError> {
     let data = EtcdData::open(Arc::new(RealDisk::new()), path, None)?;
-    let ((hash, key_count), version) = (data.hash_of_file()?, data.version()?);
+    let (hash, key_count) = data.hash_of_file()?;
+    let version = data.version()?;
     Ok(Status { hash, revision: data.revision(), key_count, bytes: data.bytes(), version })
 }
 
@@ -113,7 +114,8 @@ pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
 /// A size in etcdutl's format: two digits, and units of 1,000.
 fn human(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    let (mut value, mut unit) = (bytes as f64, 0);
+    let mut value = bytes as f64;
+    let mut unit = 0;
     while value >= 1000.0 && unit + 1 < UNITS.len() {
         value /= 1000.0;
         unit += 1;

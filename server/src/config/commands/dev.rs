@@ -24,7 +24,8 @@ pub(crate) struct DevArguments {
 pub(super) fn parse(arguments: Vec<String>) -> Result<Option<DevArguments>, ConfigError> {
     // `--members` and `--tls` belong to this subcommand, so they are removed before the common flags are read.
     let mut rest = Vec::new();
-    let (mut member_count, mut tls) = (1, false);
+    let mut member_count = 1;
+    let mut tls = false;
     let mut arguments = arguments.into_iter().skip(1);
     while let Some(argument) = arguments.next() {
         let name = argument.trim_start_matches('-');

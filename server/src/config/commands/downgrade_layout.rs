@@ -22,7 +22,8 @@ pub struct DowngradeLayoutSettings {
 }
 
 pub(super) fn parse(arguments: &[String]) -> Result<DowngradeLayoutSettings, ConfigError> {
-    let (mut data_dir, mut wal_dir) = (None, None);
+    let mut data_dir = None;
+    let mut wal_dir = None;
     let mut arguments = arguments.iter().skip(1).map(String::as_str);
     while let Some(argument) = arguments.next() {
         let (slot, value) = match argument.strip_prefix("--wal-dir=") {

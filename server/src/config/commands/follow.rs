@@ -129,7 +129,8 @@ struct MigrateFlags([Option<String>; OWN_FLAGS.len()]);
 impl MigrateFlags {
     /// Removes the flags from the arguments.
     fn take(arguments: &[String]) -> Result<(MigrateFlags, Vec<String>), ConfigError> {
-        let (mut own, mut rest) = (MigrateFlags::default(), Vec::new());
+        let mut own = MigrateFlags::default();
+        let mut rest = Vec::new();
         let mut arguments = arguments.iter().cloned();
         while let Some(argument) = arguments.next() {
             let (name, value) = name_and_value(&argument);
@@ -176,7 +177,9 @@ pub(super) fn parse(arguments: Vec<String>) -> Result<Migration, RequestError> {
 
 fn request(arguments: &[String], action: FollowAction) -> Result<Migration, RequestError> {
     let usage = || ConfigError::Usage(USAGE);
-    let (mut data_dir, mut is_forced, mut stop_etcd) = (None, false, None);
+    let mut data_dir = None;
+    let mut is_forced = false;
+    let mut stop_etcd = None;
     let mut rest = arguments.iter().skip(2).map(String::as_str);
     while let Some(argument) = rest.next() {
         let flag = argument.trim_start_matches('-');
@@ -201,7 +204,9 @@ fn back(arguments: &[String]) -> Result<Migration, RequestError> {
     let (own, mut rest) = MigrateFlags::take(arguments.get(2..).unwrap_or_default())?;
     let mut has =
         |name: &str| rest.extract_if(.., |flag| flag.trim_start_matches('-') == name).count() > 0;
-    let (is_ready_at_once, is_followed, is_forced) = (has("yes"), has("follow"), has("force"));
+    let is_ready_at_once = has("yes");
+    let is_followed = has("follow");
+    let is_forced = has("force");
     let (Some(from), Some(to), []) = (own.get("from"), own.get("to"), &*rest) else {
         return Err(ConfigError::Usage(USAGE).into());
     };

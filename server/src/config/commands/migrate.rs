@@ -50,8 +50,11 @@ pub(crate) struct ConvertArguments {
 }
 
 pub(super) fn parse(arguments: Vec<String>) -> Result<ConvertArguments, RequestError> {
-    let (mut from, mut from_wal_dir, mut rest) = (None, None, Vec::new());
-    let (mut skip_hash_check, mut names_members) = (false, false);
+    let mut from = None;
+    let mut from_wal_dir = None;
+    let mut rest = Vec::new();
+    let mut skip_hash_check = false;
+    let mut names_members = false;
     let mut arguments = arguments.into_iter().skip(1);
     while let Some(argument) = arguments.next() {
         let (name, value) = name_and_value(&argument);

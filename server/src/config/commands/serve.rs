@@ -29,7 +29,8 @@ pub(super) fn parse(
     arguments: Vec<String>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Serve, RequestError> {
-    let (mut given, mut etcd_only) = (Settings::default(), Vec::new());
+    let mut given = Settings::default();
+    let mut etcd_only = Vec::new();
     match collect_flags(arguments, &mut given, |_| true, &mut etcd_only)? {
         Asked::Help => return Ok(Serve::Print(help::serve_text())),
         Asked::Nothing => {}

@@ -190,7 +190,8 @@ fn location(command: &str, mut taken: Arguments) -> Result<LocationCommand, Conf
 }
 
 fn status(taken: Arguments) -> Result<SnapshotAction, ConfigError> {
-    let ((path, others), output) = (taken.paths()?, taken.output);
+    let (path, others) = taken.paths()?;
+    let output = taken.output;
     let output = output.unwrap_or(SnapshotOutput::Simple);
     match taken.rest.is_empty() && !taken.is_for_restore() {
         true => Ok(SnapshotAction::Status { path, others, output }),
@@ -205,7 +206,8 @@ fn restore(taken: Arguments) -> Result<RestoreArguments, ConfigError> {
         let missing = if taken.mark_compacted { "bump-revision" } else { "mark-compacted" };
         return Err(ConfigError::MissingTogether { missing });
     }
-    let (skip_hash_check, mark_compacted) = (taken.skip_hash_check, taken.mark_compacted);
+    let skip_hash_check = taken.skip_hash_check;
+    let mark_compacted = taken.mark_compacted;
     let bump_revision = taken.bump_revision.unwrap_or(0);
     // The rest has a value after each flag.
     let (prefixes, flags): (Vec<_>, Vec<_>) =
@@ -232,7 +234,8 @@ fn restore(taken: Arguments) -> Result<RestoreArguments, ConfigError> {
 }
 
 fn drill(taken: Arguments) -> Result<DrillSettings, ConfigError> {
-    let ((path, others), skip_hash_check) = (taken.paths()?, taken.skip_hash_check);
+    let (path, others) = taken.paths()?;
+    let skip_hash_check = taken.skip_hash_check;
     let is_other = taken.mark_compacted || taken.bump_revision.is_some() || taken.output.is_some();
     match taken.rest.is_empty() && !is_other {
         true => Ok(DrillSettings { path, others, skip_hash_check }),

@@ -232,7 +232,8 @@ impl MemberOptions {
             logs_as_etcd: telemetry.log.is_as_etcd,
             lock_memory: resources.lock_memory,
         };
-        let (profile, import_etcd_data) = (resources.profile, bootstrap.import_etcd_data);
+        let profile = resources.profile;
+        let import_etcd_data = bootstrap.import_etcd_data;
         MemberOptions {
             config,
             profile,

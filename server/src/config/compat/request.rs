@@ -188,7 +188,8 @@ fn snapshot(action: SnapshotAction) -> Command {
         }
         // `RestoreSettings` cannot hold prefixes.
         SnapshotAction::Restore(arguments) if !arguments.prefixes.is_empty() => {
-            let (source, state) = (arguments.path.display().to_string(), Default::default());
+            let source = arguments.path.display().to_string();
+            let state = Default::default();
             let action = LocationAction::Restore(arguments);
             return Command::Location(Box::new(LocationCommand { source, state, action }));
         }

@@ -92,7 +92,8 @@ pub(crate) fn read(path: &str) -> Result<(Settings, Diagnostics), FileError> {
     })?;
     let faulty = |(line, fault)| FileError::Fault { path: path.to_owned(), line, fault };
     let entries = yaml::entries(&yaml::decode(&bytes).map_err(faulty)?).map_err(faulty)?;
-    let (mut settings, mut diagnostics) = (Settings::default(), Diagnostics::default());
+    let mut settings = Settings::default();
+    let mut diagnostics = Diagnostics::default();
     settings.is_file = true;
     let mut etcd_only = Vec::new();
     for entry in entries {

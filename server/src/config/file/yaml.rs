@@ -114,7 +114,9 @@ pub(crate) fn entries(text: &str) -> Result<Vec<Entry>, (usize, Fault)> {
 /// Indents the lines between brackets with spaces, deeper than their key. etcd takes any indentation there, tabs too, and
 /// YAML 1.2 does not.
 fn indent_brackets(text: &str) -> String {
-    let (mut indented, mut key_column, mut depth) = (String::new(), 0, 0_usize);
+    let mut indented = String::new();
+    let mut key_column = 0;
+    let mut depth = 0_usize;
     for line in text.lines() {
         let content = line.trim_start_matches([' ', '\t']);
         if depth == 0 {

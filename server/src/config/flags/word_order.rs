@@ -9,7 +9,8 @@ const SWITCHES: [&str; 4] = ["h", "help", "mark-compacted", "skip-hash-check"];
 
 /// Moves the name of the command to the front: one word, or two for `snapshot`. The other words keep their order.
 pub(crate) fn command_first(words: Vec<String>) -> Vec<String> {
-    let (mut command, mut rest) = (Vec::new(), Vec::new());
+    let mut command = Vec::new();
+    let mut rest = Vec::new();
     let mut words = words.into_iter();
     while command.is_empty() || command == ["snapshot"] {
         let Some(word) = words.next() else { break };

@@ -162,7 +162,8 @@ fn jwt(options: &str) -> Result<JwtOptions, AuthOptionError> {
         return Err(AuthOptionError::SignMethod(sign_method));
     }
     let file = |value: Option<&str>| value.filter(|path| !path.is_empty()).map(PathBuf::from);
-    let (public_key, private_key) = (file(public_key), file(private_key));
+    let public_key = file(public_key);
+    let private_key = file(private_key);
     match (sign_method.starts_with("HS"), &public_key, &private_key) {
         (true, _, None) => {
             return Err(AuthOptionError::MissingKey("priv-key=FILE with the secret"));

@@ -87,7 +87,8 @@ pub(crate) fn read(
             diagnostics.ignore(&format!("--{flag}"), &format!("it needs --{needed}"))
         });
     }
-    let (text, unset) = (|flag| settings.text(flag).map(str::to_owned), BackupOptions::default());
+    let text = |flag| settings.text(flag).map(str::to_owned);
+    let unset = BackupOptions::default();
     let list = |flag| {
         let items = settings.text(flag).into_iter().flat_map(|it| it.split(','));
         items.map(|item| item.trim().to_owned()).collect()

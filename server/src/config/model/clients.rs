@@ -93,7 +93,8 @@ fn limits(settings: &Settings) -> Result<Limits, ConfigError> {
     let capped = |flag: &str, most: u64| -> Result<Option<usize>, ConfigError> {
         Ok(settings.number(flag)?.and_then(|value| usize::try_from(value.min(most)).ok()))
     };
-    let (flag, most) = ("max-concurrent-streams", u64::from(u32::MAX));
+    let flag = "max-concurrent-streams";
+    let most = u64::from(u32::MAX);
     // Zero means no limit, as in etcd.
     let streams = settings
         .number(flag)?

@@ -133,7 +133,8 @@ impl Sizes {
 }
 
 fn standard(request_bytes_max: usize) -> Sizes {
-    let (wal, mvcc) = (kvorum_wal::Options::default(), kvorum_mvcc::Config::default());
+    let wal = kvorum_wal::Options::default();
+    let mvcc = kvorum_mvcc::Config::default();
     let consensus = kvorum_consensus::Limits::default();
     Sizes {
         segment_bytes: request_bytes_max.saturating_mul(2).max(32 * MIB) as u64,

@@ -68,8 +68,13 @@ impl Client {
 
 impl Default for Clients {
     fn default() -> Clients {
-        let (by_name, last_id, shared_until) = Default::default();
-        Clients { by_name, next_id: 1.into(), last_id, shared_until, epoch: Instant::now() }
+        Clients {
+            by_name: Mutex::default(),
+            next_id: 1.into(),
+            last_id: AtomicU64::default(),
+            shared_until: AtomicU64::default(),
+            epoch: Instant::now(),
+        }
     }
 }
 
@@ -80,7 +85,8 @@ impl Clients {
         let is_listed = by_name.len() < CLIENTS_MAX || by_name.contains_key(&name);
         let name = if is_listed { name } else { "others".to_owned() };
         let new = |name: &String| {
-            let (id, name) = (self.next_id.fetch_add(1, Relaxed), name.clone());
+            let id = self.next_id.fetch_add(1, Relaxed);
+            let name = name.clone();
             Arc::new(Counters { id, name, ..Counters::default() })
         };
         Client(Some(by_name.entry(name).or_insert_with_key(new).clone()))
@@ -105,8 +111,8 @@ impl Clients {
     pub(crate) fn take_busiest(&self, limit: usize) -> Vec<ClientLoad> {
         let mut loads = Vec::new();
         self.by_name.lock().retain(|name, counters| {
-            let (call_count, bytes) =
-                (counters.call_count.swap(0, Relaxed), counters.bytes.swap(0, Relaxed));
+            let call_count = counters.call_count.swap(0, Relaxed);
+            let bytes = counters.bytes.swap(0, Relaxed);
             if call_count > 0 {
                 loads.push(ClientLoad { name: name.clone(), call_count, bytes });
             }

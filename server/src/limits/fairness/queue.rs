@@ -85,8 +85,14 @@ struct Share {
 
 impl FairQueue {
     pub(crate) fn new(limits: QueueLimits) -> Arc<FairQueue> {
-        let (in_flight, window, now, shares, backlog) = Default::default();
-        let state = State { in_flight, window, now, shares, shares_max: SHARES_MIN, backlog };
+        let state = State {
+            in_flight: 0,
+            window: None,
+            now: 0,
+            shares: HashMap::default(),
+            shares_max: SHARES_MIN,
+            backlog: BTreeSet::default(),
+        };
         Arc::new(FairQueue { limits, state: Mutex::new(state) })
     }
 
@@ -98,7 +104,9 @@ impl FairQueue {
         demand: Demand,
         (now, is_shared): (Instant, bool),
     ) -> Option<Either<Turn, oneshot::Receiver<Turn>>> {
-        let (limits, client, state) = (&self.limits, client.id(), &mut *self.state.lock());
+        let limits = &self.limits;
+        let client = client.id();
+        let state = &mut *self.state.lock();
         if is_shared != state.window.is_some() {
             state.window = is_shared.then(|| Window::new(limits.shared.0, limits.shared.1, now));
         }
@@ -106,7 +114,8 @@ impl FairQueue {
             state.shares.retain(|_, share| share.count > 0);
             state.shares_max = SHARES_MIN.max(2 * state.shares.len());
         }
-        let (in_flight, window) = (state.in_flight, state.window_size(limits));
+        let in_flight = state.in_flight;
+        let window = state.window_size(limits);
         let share = state.shares.entry(client).or_default();
         let is_full =
             share.count >= limits.requests_max || share.bytes + demand.bytes > limits.bytes_max;

@@ -130,7 +130,8 @@ impl Charge {
 
     /// Grows without waiting. A failure is not reported: the caller can still wait.
     pub(crate) fn try_grow(&mut self, bytes: usize) -> Result<(), Shortage> {
-        let (before, after) = (self.bytes, clamp(bytes));
+        let before = self.bytes;
+        let after = clamp(bytes);
         if after <= before {
             return Ok(());
         }
@@ -173,8 +174,10 @@ impl Charge {
 
     /// Returns an error if the account may not hold `more` bytes for this charge.
     pub(super) fn check(&self, more: i64) -> Result<(), Shortage> {
-        let (account, more_bytes) = (&self.account, more.unsigned_abs());
-        let (is_anonymous, held_bytes) = (account.is_anonymous(), account.held_bytes());
+        let account = &self.account;
+        let more_bytes = more.unsigned_abs();
+        let is_anonymous = account.is_anonymous();
+        let held_bytes = account.held_bytes();
         let size = if self.is_one_chunk() { self.bytes + more } else { more };
         // The buffers carry messages whose memory is reserved already. Those must not count against them.
         let own_bytes = (self.bytes + more).unsigned_abs();
@@ -206,7 +209,8 @@ impl Charge {
     }
 
     fn set(&mut self, bytes: i64) {
-        let (account, more) = (&*self.account.0, bytes - self.bytes);
+        let account = &*self.account.0;
+        let more = bytes - self.bytes;
         if more == 0 {
             return;
         }
@@ -230,7 +234,8 @@ impl Charge {
             sums.anonymous_bytes.fetch_add(anonymous_more, Relaxed);
             account.holder.anonymous_bytes.fetch_add(anonymous_more, Relaxed);
         }
-        (self.bytes, self.is_anonymous) = (bytes, is_anonymous);
+        self.bytes = bytes;
+        self.is_anonymous = is_anonymous;
     }
 }
 

@@ -117,8 +117,8 @@ impl Memory {
             }
         })?;
         resources.heap.change(&startup_change(&settings, &effective))?;
-        let (memory_limit, monitor_state) =
-            (resources.memory_limit.clone(), Arc::<MonitorState>::default());
+        let memory_limit = resources.memory_limit.clone();
+        let monitor_state = Arc::<MonitorState>::default();
         memory_limit.set_hard_limit(effective.hard_limit_bytes);
         let own = OwnProcess {
             heap: resources.heap.clone(),

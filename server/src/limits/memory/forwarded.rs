@@ -25,7 +25,8 @@ impl MemoryLimit {
         if !self.is_far_above() && entry.len() <= LARGE_BYTES {
             return None;
         }
-        let (memory_limit, entry) = (self.clone(), entry.clone());
+        let memory_limit = self.clone();
+        let entry = entry.clone();
         Some(Box::pin(async move { memory_limit.refused_commands(entry).await }))
     }
 

@@ -278,7 +278,8 @@ impl MemoryLimit {
     /// Decides by the last measurement, and publishes the verdicts up to number `wanted`. Returns true if the process
     /// is at its limit.
     pub(super) fn judge(&self, wanted: u64) -> bool {
-        let (totals, resident) = (self.totals(), self.0.resident_bytes.load(Relaxed));
+        let totals = self.totals();
+        let resident = self.0.resident_bytes.load(Relaxed);
         let has_limit = self.hard_limit_bytes().is_some();
         // Connections that hold too much are closed. That is no reason to refuse the puts of others.
         let own_bytes = resident.saturating_sub(totals.held_bytes);
@@ -366,7 +367,8 @@ impl MemoryLimit {
     /// Requests a verdict on a shortage, and returns a future that waits for it.
     pub(super) fn verdict(&self, shortage: &Shortage) -> impl Future<Output = ()> + use<> {
         self.note_starved(shortage);
-        let (mut verdicts, number) = (self.0.verdicts.subscribe(), self.request_measurement());
+        let mut verdicts = self.0.verdicts.subscribe();
+        let number = self.request_measurement();
         async move { drop(verdicts.wait_for(|given| *given >= number).await) }
     }
 

@@ -166,7 +166,8 @@ impl<P: Process> Steps<P> {
         let applied_index = process.applied_index();
         let has_applied = replace(&mut self.applied_index, applied_index) != applied_index;
         if self.monitor_state.traffic.take() || has_applied {
-            (self.last_traffic, self.is_purged) = (now, false);
+            self.last_traffic = now;
+            self.is_purged = false;
         }
         if let Some(reason) = self.reason(effective, resident, now) {
             self.purge(reason, resident, now);
@@ -216,7 +217,8 @@ impl<P: Process> Steps<P> {
         let process = &mut self.process;
         let after = self.memory_limit.observe(|| process.resident_bytes());
         let given_back = before.saturating_sub(after);
-        (self.last_purge, self.is_short) = (Some(now), false);
+        self.last_purge = Some(now);
+        self.is_short = false;
         self.is_purged |= reason == Reason::Quiet;
         self.soft_pause = if given_back >= before / USEFUL_PART {
             SOFT_PAUSE_MIN

@@ -73,7 +73,8 @@ impl Totals {
         if demand.account_bytes <= ALLOWANCE_BYTES {
             return Ok(());
         }
-        let (limit, reserve) = (self.limit_bytes, self.reserve_bytes());
+        let limit = self.limit_bytes;
+        let reserve = self.reserve_bytes();
         let is_modest = demand.is_small && demand.account_bytes <= SMALL_ACCOUNT_BYTES;
         let (factor, ceiling, reserve, refusal) = match demand.purpose {
             Use::Lasting => (1, self.lasting_ceiling(), reserve / 2, Limit::Streams),

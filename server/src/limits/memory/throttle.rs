@@ -51,7 +51,8 @@ impl Account {
         let has_read_all = load(&self.0.holder.event_bytes) == 0
             && load(&self.0.holder.response_bytes) <= ALLOWANCE_BYTES;
         // One batch for each of many such connections must not add up beyond the limit.
-        let (memory_limit, totals) = (&self.0.memory_limit, self.0.memory_limit.totals());
+        let memory_limit = &self.0.memory_limit;
+        let totals = self.0.memory_limit.totals();
         let has_memory = totals.used_bytes <= totals.limit_bytes
             || load(&memory_limit.sums().event_bytes) <= totals.reserve_bytes();
         if has_read_all { has_memory } else { self.empty(Use::Events).check(0).is_ok() }

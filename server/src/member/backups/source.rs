@@ -27,7 +27,8 @@ impl Source for Monitor {
 
     /// A cluster gets its history with the first member that has published itself.
     fn generation(&self) -> Option<u64> {
-        let (member, status) = (&self.local.member, self.local.member.status());
+        let member = &self.local.member;
+        let status = self.local.member.status();
         let is_published = || member.reader().members().iter().any(|it| !it.client_urls.is_empty());
         (status.is_leader && !member.is_stopped() && is_published()).then_some(status.term)
     }

@@ -145,7 +145,8 @@ pub(crate) fn refuse(
         if is_restored(&**disk, wal_dir) {
             return Ok(());
         }
-        let (dir, has_wal_dir) = (dir.clone(), config.storage.wal_dir.is_some());
+        let dir = dir.clone();
+        let has_wal_dir = config.storage.wal_dir.is_some();
         return Err(ImportError::EtcdData { has_wal_dir, dir, command: migrate_command(config) });
     }
     // The default directories of etcd and kvorum differ. An empty cluster must not begin beside the data.
@@ -205,7 +206,8 @@ fn is_log_of_etcd(name: &str) -> bool {
 /// The command that converts the data directory for a member with these settings. Without `--initial-cluster` it names no
 /// members: the command itself then asks for them, if the etcd had several.
 fn migrate_command(config: &MemberConfig) -> String {
-    let (name, initial_cluster) = (&config.name, &config.bootstrap.initial_cluster);
+    let name = &config.name;
+    let initial_cluster = &config.bootstrap.initial_cluster;
     let own_urls = &config.network.initial_advertise_peer_urls;
     let texts = |urls: &[ServerUrl]| -> Vec<String> {
         urls.iter().map(|url| url.as_str().to_owned()).collect()
@@ -274,7 +276,8 @@ pub(crate) fn take_over(
     let options = ReadOptions { log_dir: separate_log, ..ReadOptions::default() };
     let (data, _guard) = open(disk.clone(), dir, &options)?;
     let bootstrap = bootstrap(config, &data)?;
-    let (source, new_log) = (Source(data), separate_log.map(new_log));
+    let source = Source(data);
+    let new_log = separate_log.map(new_log);
     convert(disk, &source, dir, new_log.as_deref(), bootstrap)?;
     // After this rename, a start that was interrupted only finishes the other renames.
     disk.rename(&member_dir, &kept).map_err(io)?;

@@ -27,7 +27,8 @@ pub(crate) fn compare(data: &EtcdData, flag: &InitialCluster) -> Option<Differen
         .members()
         .flat_map(|(name, urls)| urls.iter().map(move |url| (name, url.as_str())))
         .collect();
-    let (only_in_data, only_in_flag) = (without(&in_data, &in_flag), without(&in_flag, &in_data));
+    let only_in_data = without(&in_data, &in_flag);
+    let only_in_flag = without(&in_flag, &in_data);
     let is_equal = only_in_data.is_empty() && only_in_flag.is_empty();
     (!is_equal && !in_flag.is_empty()).then_some(Difference { only_in_data, only_in_flag })
 }

@@ -101,7 +101,9 @@ pub(crate) fn run(
     started: oneshot::Sender<Result<Started, StartError>>,
     stop: watch::Receiver<Stop>,
 ) -> Result<(), FatalError> {
-    let (logs, disk, dirs) = (spec.logs.clone(), spec.open_disk(), Dirs::of(&spec.config));
+    let logs = spec.logs.clone();
+    let disk = spec.open_disk();
+    let dirs = Dirs::of(&spec.config);
     let autopilot = spec.config.autopilot(&[]);
     let progress = spec.progress.clone();
     let core = logs.on_runtime(&mut runtime::Builder::new_current_thread()).enable_all().build();

@@ -58,7 +58,8 @@ impl Running {
         let root_password = RootPassword::read(&spec.config.auth)?;
         let (metrics, registry) = Metrics::new();
         metrics.features.show(&spec.config.maintenance.corruption_checks);
-        let (dirs, progress) = (Dirs::of(&spec.config), spec.progress.clone());
+        let dirs = Dirs::of(&spec.config);
+        let progress = spec.progress.clone();
         let descriptors = Descriptors::of_process();
         let disk = spec.open_counted_disk(&descriptors);
         let disk = observe_disk(disk, &dirs.wal, metrics.clone(), progress.clone());

@@ -37,7 +37,8 @@ struct Usage {
 pub(super) async fn check(etcd: &Remote) -> Result<Vec<String>> {
     let members = etcd.members().await?;
     let usages = join_all(members.iter().map(|member| measure(etcd, member))).await;
-    let (mut seen, mut warnings) = (Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut warnings = Vec::new();
     for (RemoteMember { name, .. }, usage) in members.iter().zip(usages) {
         match usage {
             Ok(usage) => {

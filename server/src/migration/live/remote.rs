@@ -228,7 +228,8 @@ impl Remote {
         }
         let mut found = Vec::new();
         for pb::Member { id, name, client_ur_ls, .. } in members {
-            let (mut endpoint, mut urls) = (known.remove(&id), client_ur_ls.into_iter());
+            let mut endpoint = known.remove(&id);
+            let mut urls = client_ur_ls.into_iter();
             while let (None, Some(url)) = (&endpoint, urls.next()) {
                 endpoint = (self.member_at(&url).await == Some(id)).then_some(url);
             }

@@ -46,7 +46,9 @@ pub(super) async fn serve<S: Answer>(
         ChargedReader { reader: &mut reader, buffer: &buffer, reads: timer.reads.clone() };
     let socket = TokioIo::new(tokio::io::join(charged, &mut writer));
     let upgrade = Mutex::new(None);
-    let (service, buffer, upgrade) = (&service, &buffer, &upgrade);
+    let service = &service;
+    let buffer = &buffer;
+    let upgrade = &upgrade;
     let answer = service_fn(|request: http::Request<_>| async move {
         buffer.lock().restart(false);
         let mut response = service.answer(request.map(Incoming::Http1)).await;

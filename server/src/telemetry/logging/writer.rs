@@ -134,7 +134,8 @@ impl Shared {
     fn run(&self, mut sink: impl LineSink) {
         let mut loss_report = LossReport::default();
         // Lines that could not be written, and dropped lines that the destination has a note of.
-        let (mut failed, mut noted) = (0, 0);
+        let mut failed = 0;
+        let mut noted = 0;
         while let Some(lines) = self.next_lines() {
             for Line { text, refused } in lines {
                 let missing = refused + failed - noted;

@@ -309,7 +309,8 @@ where
 /// Number of messages that start in `framed` after the rest of an earlier one, and the bytes still to come of the last
 /// one. A prefix is never split.
 fn count_frames(missing_bytes: usize, framed: &[u8]) -> (u64, usize) {
-    let (mut count, mut at) = (0, missing_bytes);
+    let mut count = 0;
+    let mut at = missing_bytes;
     while let Some([_, length @ ..]) = framed.get(at..).and_then(<[u8]>::first_chunk::<5>) {
         count += 1;
         at += PREFIX_BYTES + u32::from_be_bytes(*length) as usize;

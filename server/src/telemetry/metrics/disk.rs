@@ -56,7 +56,8 @@ impl DiskFile for ObservedFile {
 
     fn write_all_at(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.progress.count(parts.iter().map(|part| part.len()).sum());
-        let (events, begun) = (&self.metrics.events, Instant::now());
+        let events = &self.metrics.events;
+        let begun = Instant::now();
         let written = self.file.write_all_at(offset, parts);
         self.progress.record_write();
         if !self.is_log {

@@ -106,7 +106,8 @@ impl Tracer {
         collector: &mut Grpc<Channel>,
         spans: &[Span],
     ) -> Result<(), Status> {
-        let (end, mut pause) = (Instant::now() + RETRY_TIME_MAX, INTERVAL);
+        let end = Instant::now() + RETRY_TIME_MAX;
+        let mut pause = INTERVAL;
         loop {
             match self.send(collector, spans, EXPORT_TIME_MAX).await {
                 Err(status) if is_temporary(&status) && Instant::now() + pause < end => {}

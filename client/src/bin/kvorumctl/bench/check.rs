@@ -133,7 +133,8 @@ impl Check {
             );
             return Err(Failure::new(INVALID_INPUT, text));
         }
-        let (compacts, defragments) = (matches.is_on("auto-compact"), matches.is_on("auto-defrag"));
+        let compacts = matches.is_on("auto-compact");
+        let defragments = matches.is_on("auto-defrag");
         Ok(Check { session, size, prefix, compacts, defragments })
     }
 

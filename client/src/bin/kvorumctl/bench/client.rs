@@ -51,7 +51,8 @@ impl Client {
     /// Runs one operation. Returns the connection if it can be used again.
     async fn operate(&self, mut sender: Sender, begun: Instant) -> Option<Sender> {
         let call = self.work.borrow_mut().next();
-        let (name, put) = (call.method.name(), call.put);
+        let name = call.method.name();
+        let put = call.put;
         let answer = timeout(self.timeout, self.channel.call(&mut sender, call)).await;
         let now = Instant::now();
         match answer {

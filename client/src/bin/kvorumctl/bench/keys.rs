@@ -59,7 +59,8 @@ impl KeySpace {
 
     /// Returns the key with this number.
     pub fn key(&self, number: u64) -> Bytes {
-        let (prefix, width) = (&self.prefix, self.digit_count);
+        let prefix = &self.prefix;
+        let width = self.digit_count;
         format!("{prefix}{number:0width$}").into()
     }
 }

@@ -143,7 +143,8 @@ impl Report {
 
     /// Formats the report as one JSON object.
     pub fn json(&self) -> String {
-        let (plan, recorder) = (&self.plan, &self.recorder);
+        let plan = &self.plan;
+        let recorder = &self.recorder;
 
         Object::new()
             .text("work", plan.kind.name())
@@ -251,7 +252,8 @@ pub fn update(bar: &ProgressBar, recorder: &Recorder, throttle: &Throttle) {
     if bar.is_hidden() {
         return;
     }
-    let (succeeded, failed) = (recorder.succeeded(), recorder.failed());
+    let succeeded = recorder.succeeded();
+    let failed = recorder.failed();
     bar.set_position(throttle.progress(succeeded + failed).0);
     let rate = succeeded as f64 / bar.elapsed().as_secs_f64().max(0.001);
     let p99 = millis(recorder.latency().p99);

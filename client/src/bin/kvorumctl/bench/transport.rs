@@ -90,7 +90,8 @@ impl Channel {
     pub async fn sender(&self) -> Result<Sender, String> {
         let mut state = self.state.lock().await;
         if let Some((sender, target)) = &state.sender {
-            let (sender, target) = (sender.clone(), *target);
+            let sender = sender.clone();
+            let target = *target;
             return Ok(Sender { sender, generation: state.generation, target });
         }
         let target = state.next;

@@ -43,7 +43,8 @@ pub fn command() -> Command {
 }
 
 pub async fn run(matches: &ArgMatches) -> Result {
-    let (mut request, time) = (request_by_revision(matches)?, time_of(matches)?);
+    let mut request = request_by_revision(matches)?;
+    let time = time_of(matches)?;
     let session = Session::open(matches).await?;
     if let Some(time) = time {
         request.revision = revision_at(&session, &time, request.serializable).await?;
@@ -82,7 +83,8 @@ fn time_of(matches: &ArgMatches) -> Result<Option<DateTime<Local>>> {
 
 /// Asks for the revision of a time, and shows both on standard error, so that the output stays that of any `get`.
 async fn revision_at(session: &Session, time: &DateTime<Local>, serializable: bool) -> Result<i64> {
-    let (unix_seconds, shown) = (time.timestamp().max(0).unsigned_abs(), times::format(time));
+    let unix_seconds = time.timestamp().max(0).unsigned_abs();
+    let shown = times::format(time);
     let found = session.client.revision_at_with(RevisionAtRequest { unix_seconds, serializable });
     let failed = |reason: &str| Failure::error(format!("cannot read at {shown}: {reason}"));
     let revision = found.await.map_err(|error| failed(&error.to_string()))?;
@@ -141,7 +143,8 @@ fn request_by_revision(matches: &ArgMatches) -> Result<RangeRequest> {
 
 /// Returns key and range_end from the arguments and the flags --prefix and --from-key.
 pub fn range(matches: &ArgMatches, arguments: Vec<OsString>) -> Result<(Bytes, Bytes)> {
-    let (prefix, from_key) = (matches.is_on("prefix"), matches.is_on("from-key"));
+    let prefix = matches.is_on("prefix");
+    let from_key = matches.is_on("from-key");
     if prefix && from_key {
         return Err(Failure::usage(
             "`--prefix` and `--from-key` cannot be set at the same time, choose one",

@@ -167,7 +167,8 @@ fn set_request(matches: &ArgMatches) -> Result<SetRequest> {
     if settings == Settings::default() {
         return Err(Failure::usage("heap set command needs something to set"));
     }
-    let (arena, persist) = (small(matches, "arena")?, matches.is_on("persist"));
+    let arena = small(matches, "arena")?;
+    let persist = matches.is_on("persist");
     Ok(SetRequest { settings: Some(settings), arena, persist })
 }
 

@@ -24,7 +24,8 @@ pub fn command() -> Command {
 
 pub async fn run(matches: &ArgMatches) -> Result {
     let key = matches.only_argument("history command needs one argument as key")?;
-    let (key, serializable) = (bytes(key), flags::is_serializable(matches.text("consistency"))?);
+    let key = bytes(key);
+    let serializable = flags::is_serializable(matches.text("consistency"))?;
     let limit = matches.integer("limit").filter(|limit| *limit > 0);
     let mut left_count = limit.map_or(u64::MAX, i64::unsigned_abs);
     let session = Session::open(matches).await?;

@@ -124,7 +124,8 @@ async fn run_with(lock: &Lock, command: &[OsString]) -> Result {
 
 /// Releases the lock. Fails if its lease has ended since the last renewal. The command itself may delete the key.
 async fn unlock_after_command(lock: &Lock) -> Result {
-    let (unlocked, session) = (lock.unlock().await, lock.session());
+    let unlocked = lock.unlock().await;
+    let session = lock.session();
     if matches!(unlocked, Err(Error::LockReleased))
         && session.client().lease_time_to_live(session.lease(), false).await?.ttl < 0
     {

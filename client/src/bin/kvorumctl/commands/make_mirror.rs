@@ -99,14 +99,15 @@ struct Settings {
 impl Plan {
     fn read(matches: &ArgMatches) -> Result<Plan> {
         let text = |name| Some(matches.text(name).to_owned()).filter(|text| !text.is_empty());
-        let (to_prefix, without_prefix) = (text("dest-prefix"), matches.is_on("no-dest-prefix"));
+        let to_prefix = text("dest-prefix");
+        let without_prefix = matches.is_on("no-dest-prefix");
         if to_prefix.is_some() && without_prefix {
             let text =
                 "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one";
             return Err(Failure::usage(text));
         }
-        let (prefix, keep_deleted) =
-            (matches.text("prefix").to_owned(), matches.time("keep-deleted"));
+        let prefix = matches.text("prefix").to_owned();
+        let keep_deleted = matches.time("keep-deleted");
         if !matches.is_on("two-way") {
             if text("conflicts").is_some() || keep_deleted.is_some() {
                 return Err(Failure::usage("--conflicts and --keep-deleted need --two-way"));
@@ -185,7 +186,8 @@ fn client_of(
 }
 
 fn credentials(matches: &ArgMatches) -> Result<Option<Credentials>> {
-    let (user, password) = (matches.text("dest-user"), matches.text("dest-password"));
+    let user = matches.text("dest-user");
+    let password = matches.text("dest-password");
     let (user, password) = match user.split_once(':') {
         _ if user.is_empty() => return Ok(None),
         _ if !password.is_empty() => (user, password.to_owned()),
@@ -198,9 +200,11 @@ fn credentials(matches: &ArgMatches) -> Result<Option<Credentials>> {
 /// The certificates for the destination, if a flag concerns TLS. The flags mean what the global ones mean for the source.
 fn tls(matches: &ArgMatches) -> Result<Option<TlsConfig>> {
     let path = |name| Some(PathBuf::from(matches.text(name))).filter(|path| path.as_os_str() != "");
-    let (certificate, key) = (path("dest-cert"), path("dest-key"));
+    let certificate = path("dest-cert");
+    let key = path("dest-key");
     if certificate.is_some() != key.is_some() {
-        let (key, certificate) = (matches.text("dest-key"), matches.text("dest-cert"));
+        let key = matches.text("dest-key");
+        let certificate = matches.text("dest-cert");
         let text =
             format!("KeyFile and CertFile must both be present[key: {key}, cert: {certificate}]");
         return Err(Failure::usage(text));
@@ -235,7 +239,8 @@ async fn follow(
 }
 
 fn report(progress: &Progress) -> std::io::Result<()> {
-    let (revisions, lag) = (progress.revisions_behind(), progress.lag().as_secs_f64());
+    let revisions = progress.revisions_behind();
+    let lag = progress.lag().as_secs_f64();
     let conflicts = match progress.conflicts {
         0 => String::new(),
         count => format!(", {count} conflicts decided"),

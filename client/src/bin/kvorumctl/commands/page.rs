@@ -49,7 +49,8 @@ fn wrapped(text: &str, width: usize) -> String {
 fn broken(line: &str, width: usize) -> Vec<String> {
     let start = line.len() - line.trim_start().len();
     let column = line[start..].rfind("  ").map_or(start, |gap| start + gap + 2);
-    let (mut parts, mut rest) = (Vec::new(), line.to_owned());
+    let mut parts = Vec::new();
+    let mut rest = line.to_owned();
     while rest.len() > width {
         let end = rest.get(..=width).and_then(|part| part.rfind(' '));
         let Some(end) = end.filter(|end| *end > column) else { break };

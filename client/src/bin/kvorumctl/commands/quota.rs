@@ -44,7 +44,8 @@ pub async fn run(matches: &ArgMatches) -> Result {
     match matches.subcommand() {
         Some(("set", matches)) => set(matches).await,
         Some(("delete", matches)) => {
-            let (prefix, session) = (prefix(matches)?, Session::open(matches).await?);
+            let prefix = prefix(matches)?;
+            let session = Session::open(matches).await?;
             session.client.delete_quota(prefix).await.map_err(Failure::of_own_call)?;
             let done = if session.printer.is_json() { "{}" } else { "Quota deleted" };
             Ok(writeln!(output(), "{done}")?)
@@ -63,7 +64,8 @@ pub async fn run(matches: &ArgMatches) -> Result {
 
 async fn set(matches: &ArgMatches) -> Result {
     let limits = LIMITS.map(|name| matches.get_one::<u64>(name).copied());
-    let ([key_count_max, live_bytes_max, history_bytes_max], prefix) = (limits, prefix(matches)?);
+    let [key_count_max, live_bytes_max, history_bytes_max] = limits;
+    let prefix = prefix(matches)?;
     if limits == [None; 3] {
         return Err(Failure::usage("quota set needs --bytes, --keys or --history-bytes"));
     }

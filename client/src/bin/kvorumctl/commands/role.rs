@@ -91,7 +91,8 @@ async fn grant(matches: &ArgMatches) -> Result {
         let text = "role grant command requires role name, permission type, and key [endkey] as its argument";
         return Err(Failure::usage(text));
     };
-    let (role, access) = (name(role)?, access_named(&access.to_string_lossy())?);
+    let role = name(role)?;
+    let access = access_named(&access.to_string_lossy())?;
     let permission = permission(matches, access, bytes(key), arguments.next().map(bytes))?;
     let session = Session::open(matches).await?;
     let answer = session.client.role_grant_permission(&role, permission).await?;
@@ -106,7 +107,8 @@ async fn revoke(matches: &ArgMatches) -> Result {
             "role revoke-permission command requires role name and key [endkey] as its argument";
         return Err(Failure::usage(text));
     };
-    let (role, given) = (name(role)?, bytes(given));
+    let role = name(role)?;
+    let given = bytes(given);
     // The kind of access does not matter: servers look for the range alone.
     let range = permission(matches, Access::Read, given.clone(), arguments.next().map(bytes))?;
     let Permission { key, range_end, .. } = range;

@@ -299,7 +299,8 @@ impl Part {
         // The file contains every key, so only its owner may read it.
         options.write(true).create(true).truncate(true).mode(0o600);
         let file = options.open(&path).map_err(|error| {
-            let (path, why) = (path.display(), errno::text(&error));
+            let path = path.display();
+            let why = errno::text(&error);
             Failure::new(INTERRUPTED, format!("could not open {path} (open {path}: {why})"))
         })?;
         Ok(Part { file, path, written_bytes: 0, is_kept: false })
@@ -328,7 +329,9 @@ impl Part {
                 sync_parent(path)
             });
         kept.map_err(|error| {
-            let (from, to, why) = (self.path.display(), path.display(), errno::text(&error));
+            let from = self.path.display();
+            let to = path.display();
+            let why = errno::text(&error);
             let text = format!("could not rename {from} to {to} (rename {from} {to}: {why})");
             Failure::new(INTERRUPTED, text)
         })
@@ -350,7 +353,8 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
-    let (path, why) = (path.display(), errno::text(error));
+    let path = path.display();
+    let why = errno::text(error);
     Failure::new(INTERRUPTED, format!("could not write {path} (write {path}: {why})"))
 }
 

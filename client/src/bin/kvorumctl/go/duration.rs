@@ -48,7 +48,8 @@ pub fn format(duration: Duration) -> String {
 
 /// Formats `nanos` in the given unit, with as many decimals as necessary.
 fn decimal(nanos: u128, unit_nanos: u128, unit: &str) -> String {
-    let (whole, rest) = (nanos / unit_nanos, nanos % unit_nanos);
+    let whole = nanos / unit_nanos;
+    let rest = nanos % unit_nanos;
     if rest == 0 {
         return format!("{whole}{unit}");
     }

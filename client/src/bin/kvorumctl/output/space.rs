@@ -122,8 +122,8 @@ impl Printer {
     }
 
     fn quota_row(&self, listed: &QuotaUsage) -> Vec<Option<String>> {
-        let (quota, usage) =
-            (listed.quota.clone().unwrap_or_default(), listed.usage.unwrap_or_default());
+        let quota = listed.quota.clone().unwrap_or_default();
+        let usage = listed.usage.unwrap_or_default();
         let cell = |used: u64, limit: Option<u64>, format: fn(u64) -> String| match limit {
             Some(limit) => Some(format!("{} of {}", format(used), format(limit))),
             None => Some(format(used)),

@@ -89,7 +89,8 @@ impl<E: Environment> LeaderPublisher<E> {
         if !self.raft.is_me(leader.id) {
             return self.raft.leadership.silence();
         }
-        let (stored, now) = (self.raft.membership(), self.raft.now());
+        let stored = self.raft.membership();
+        let now = self.raft.now();
         let membership = stored.membership();
         let confirmations = &self.raft.confirmations;
         let last = confirmations.last_by_majority(leader.term, membership, leader.id, now);

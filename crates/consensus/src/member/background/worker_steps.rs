@@ -27,7 +27,9 @@ pub(crate) struct WorkerSteps {
 
 impl WorkerSteps {
     pub(crate) fn writer(&self, mut writer: Writer, candidacies: Arc<Candidacies>) -> BoxStep {
-        let (stop, log, clock) = (self.stop.clone(), self.log.clone(), self.clock.clone());
+        let stop = self.stop.clone();
+        let log = self.log.clone();
+        let clock = self.clock.clone();
         let timed_step = move |writer: &mut Writer| {
             let begun = clock.now();
             writer.step().inspect(|written| {
@@ -55,7 +57,9 @@ impl WorkerSteps {
     }
 
     pub(crate) fn reader(&self, mut reader: Reader) -> BoxStep {
-        let (stop, log, clock) = (self.stop.clone(), self.log.clone(), self.clock.clone());
+        let stop = self.stop.clone();
+        let log = self.log.clone();
+        let clock = self.clock.clone();
         let mut was_full = false;
         Box::new(move || {
             let served = reader.step(clock.now());

@@ -124,7 +124,8 @@ async fn join<D: Discovery>(discovery: &D) -> Result<Identity, IdentityError<D::
         (url, answer)
     };
     let mut answers: FuturesUnordered<_> = discovery.peer_urls().into_iter().map(ask).collect();
-    let (mut unconfirmed, mut reasons) = (Vec::new(), Vec::new());
+    let mut unconfirmed = Vec::new();
+    let mut reasons = Vec::new();
     while let Some((url, answer)) = answers.next().await {
         match answer {
             Err(error) => reasons.push(format!("{url}: {error}")),
@@ -158,7 +159,8 @@ fn identity_of<E>(
     own: &DiscoveredMember,
     reply: &DiscoverReply,
 ) -> Result<Identity, IdentityError<E>> {
-    let (cluster, member) = (ClusterId(reply.cluster_id), MemberId(own.id));
+    let cluster = ClusterId(reply.cluster_id);
+    let member = MemberId(own.id);
     if own.has_log || !own.client_urls.is_empty() {
         return Err(IdentityError::Started(member));
     }

@@ -71,7 +71,8 @@ pub(crate) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
     if owner.is_none() && disk.exists(&start_records::path(data_dir)).map_err(disk_error)? {
         load_starts(true)?;
     }
-    let (options, synced_index) = (start.wal.clone(), evidence.synced_index());
+    let options = start.wal.clone();
+    let synced_index = evidence.synced_index();
     let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, *cluster, *id, options, synced_index)?;
     let starts = load_starts(false)?;
     wal_location::record(&**disk, data_dir, wal_dir, wal.recovered.identity).map_err(disk_error)?;

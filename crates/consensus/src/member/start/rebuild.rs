@@ -171,8 +171,8 @@ async fn fetch_from<E: Environment>(
     if let Err(error) = &received {
         refuse(&mut tx, error.to_string()).await;
         drop(incoming);
-        let (checkpoints, lacks_space) =
-            (transfers.checkpoints.clone(), is_out_of_space(error.kind()));
+        let checkpoints = transfers.checkpoints.clone();
+        let lacks_space = is_out_of_space(error.kind());
         // Without a manifest, segments are the rest of a state that was deleted for a snapshot, or of a transfer.
         let free = move || match lacks_space && checkpoints.is_empty() {
             true => checkpoints.remove_all().map_err(io::Error::other),

@@ -145,7 +145,8 @@ impl<E: Environment> Pilot<E> {
             );
         }
         self.count(Decision::Add);
-        let (name, urls) = (&newcomer.name, newcomer.peer_urls.join(","));
+        let name = &newcomer.name;
+        let urls = newcomer.peer_urls.join(",");
         if is_learner {
             tracing::info!(member = %id, name, urls, "autopilot: added a learner: it has asked to join");
         } else {

@@ -216,7 +216,8 @@ impl<R: Runtime> RaftLogReader<TypeConfig<R>> for LogStore {
     }
 
     async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
-        let (first, last) = (position(range.start()), position(range.end()));
+        let first = position(range.start());
+        let last = position(range.end());
         let term_at = |index| {
             self.log
                 .term_at(index)
@@ -227,7 +228,8 @@ impl<R: Runtime> RaftLogReader<TypeConfig<R>> for LogStore {
         while next <= last.index {
             let term = term_at(next)?;
             // Find the last entry of this term by binary search: terms never decrease.
-            let (mut inside, mut outside) = (next, last.index + 1);
+            let mut inside = next;
+            let mut outside = last.index + 1;
             while inside + 1 < outside {
                 let middle = inside + (outside - inside) / 2;
                 if term_at(middle)? == term { inside = middle } else { outside = middle }
@@ -284,7 +286,8 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let (mut tickets, mut reservations) = (Vec::new(), Vec::new());
+        let mut tickets = Vec::new();
+        let mut reservations = Vec::new();
         let mut log_entries = Vec::new();
         let mut leaderships = Vec::new();
         for mut entry in entries {

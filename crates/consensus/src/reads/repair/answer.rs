@@ -25,7 +25,9 @@ pub(crate) async fn answer(
 }
 
 fn read(store: &StoreReader, request: &RecordsRequest) -> RecordsReply {
-    let (view, mut reply, mut bytes) = (store.view(), RecordsReply::default(), 0);
+    let view = store.view();
+    let mut reply = RecordsReply::default();
+    let mut bytes = 0;
     for requested in request.revisions.iter().take(RECORDS_MAX) {
         let revision = Revision::new(requested.main, requested.sub);
         if revision.main > view.revision() || bytes >= REPLY_BYTES {

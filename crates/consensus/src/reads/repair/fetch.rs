@@ -60,10 +60,12 @@ impl<E: Environment> Fetcher<E> {
 
     /// Asks for all missing records. False if one is left that is neither mended nor lost.
     async fn pass(self: &Arc<Self>, retries_lost: bool) -> bool {
-        let (store, others) = (self.raft.reader.store(), self.health.others());
+        let store = self.raft.reader.store();
+        let others = self.health.others();
         self.repairs.set_alone(others.is_empty());
         self.repairs.forget_ended();
-        let (mut from, mut is_decided) = (Revision::default(), true);
+        let mut from = Revision::default();
+        let mut is_decided = true;
         loop {
             let missing = store.missing_records(from, RECORDS_MAX);
             let Some(last) = missing.last() else { return is_decided };
@@ -84,7 +86,8 @@ impl<E: Environment> Fetcher<E> {
 
     /// Asks each peer once, and removes the records that are mended or lost. False if that has removed none.
     async fn round(self: &Arc<Self>, others: &[MemberId], pending: &mut Pending) -> bool {
-        let (count_before, store) = (pending.len(), self.raft.reader.store());
+        let count_before = pending.len();
+        let store = self.raft.reader.store();
         let mut replies = self.ask(others, pending);
         while !pending.is_empty()
             && let Some((peer, reply)) = replies.recv().await
@@ -141,7 +144,8 @@ impl<E: Environment> Fetcher<E> {
     }
 
     fn take_reply(&self, peer: MemberId, reply: RecordsReply, pending: &mut Pending) {
-        let (mut absent, mut mended) = (reply.absent, Vec::new());
+        let mut absent = reply.absent;
+        let mut mended = Vec::new();
         let from_wire = |revision: peer::Revision| Revision::new(revision.main, revision.sub);
         for copy in reply.copies {
             let Some(revision) = copy.revision else { continue };
@@ -196,7 +200,8 @@ impl<E: Environment> Fetcher<E> {
 
     /// Asks one peer. One whose version has no such request has no copy to give.
     async fn call(&self, id: MemberId, request: RecordsRequest) -> Option<RecordsReply> {
-        let (absent, request) = (request.revisions.clone(), Body::RecordsRequest(request));
+        let absent = request.revisions.clone();
+        let request = Body::RecordsRequest(request);
         if self.raft.peers.versions.is_below(id, cluster_version::of_message(&request)) {
             return Some(RecordsReply { copies: Vec::new(), absent });
         }
@@ -215,7 +220,8 @@ impl<E: Environment> Fetcher<E> {
 
 /// True if the last compaction removes a record, though its sweep may not have reached it.
 fn is_compacted(view: &View, record: &MissingRecord) -> bool {
-    let (main, compacted) = (record.revision.main, view.compact_revision());
+    let main = record.revision.main;
+    let compacted = view.compact_revision();
     let live = || view.state(&record.key, compacted).ok().flatten();
     main < compacted
         && !record.key.is_empty()

@@ -454,7 +454,8 @@ impl Queue {
         let mut requests = Vec::with_capacity(commands.len());
         for (index, (waiter, command)) in batch.waiters.into_iter().zip(commands).enumerate() {
             let Some(waiter) = waiter else { continue };
-            let (sender, kind) = (Sender::of(&command), command.kind());
+            let sender = Sender::of(&command);
+            let kind = command.kind();
             requests.push((index, Request { sender, kind, bytes: command.request, waiter }));
         }
         requests

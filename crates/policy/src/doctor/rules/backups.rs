@@ -66,7 +66,7 @@ fn check_uploads(facts: &Facts, restorable: Restorable<'_>, findings: &mut Findi
     if facts.has_leader() && (is_late || has_nothing) {
         let severity = critical_if(late_seconds(state.age_seconds, interval) > HOUR);
         let remedy = "kvorumctl backup status shows the last error";
-        findings.add((severity, "no-backup"), Some(member), restorable.describe(), remedy);
+        findings.add(severity, "no-backup", Some(member), restorable.describe(), remedy);
     }
     for (member, report) in facts.reports().filter(|(it, _)| !it.listed.is_learner) {
         if report.backups.is_some_and(|state| !has_location(state)) {
@@ -75,14 +75,14 @@ fn check_uploads(facts: &Facts, restorable: Restorable<'_>, findings: &mut Findi
                 false => "has no --backup-url: no member uploads while it leads",
             };
             let remedy = "restart it with the --backup-url of the others";
-            findings.add((Warning, "no-backup"), Some(member), evidence, remedy);
+            findings.add(Warning, "no-backup", Some(member), evidence, remedy);
         }
     }
     let location = member.report().and_then(|report| report.location.as_ref());
     if let Some(count) = location.map(|it| it.damaged_count).filter(|count| *count > 0) {
         let evidence = format!("the location has {}", counted(count, "damaged object"));
         let remedy = "kvorum snapshot list URL names it, and the states that are left; check the storage, then delete it";
-        findings.add((Warning, "backup-damaged"), None, evidence, remedy);
+        findings.add(Warning, "backup-damaged", None, evidence, remedy);
     }
 }
 
@@ -101,7 +101,7 @@ fn check_recipients(facts: &Facts, findings: &mut Findings) {
             Some(_) => format!("has other --backup-recipients than {}", first.name()),
         };
         let remedy = "restart the members with one list of --backup-recipients";
-        findings.add((Warning, "backup-recipients"), Some(member), evidence, remedy);
+        findings.add(Warning, "backup-recipients", Some(member), evidence, remedy);
     }
 }
 
@@ -110,7 +110,7 @@ fn check_snapshots(facts: &Facts, findings: &mut Findings) {
     let seconds = snapshot_age(facts).unwrap_or_else(|| facts.uptime_seconds());
     if facts.has_leader() && facts.view.revision > 1 && seconds > DAY + HOUR {
         let remedy = "start all members with --backup-url; for now, kvorumctl snapshot save FILE";
-        findings.add((Warning, "no-backup"), None, describe(facts), remedy);
+        findings.add(Warning, "no-backup", None, describe(facts), remedy);
     }
 }
 
@@ -118,7 +118,7 @@ fn check_location(member: &Member, location: &LocationState, findings: &mut Find
     if location.is_unshared {
         let evidence = format!("does not see the leader's backups in {}", location.url);
         let remedy = "give all members one location, and the credentials for it; a folder must be a shared mount";
-        findings.add((Warning, "backup-not-shared"), Some(member), evidence, remedy);
+        findings.add(Warning, "backup-not-shared", Some(member), evidence, remedy);
     }
     if !location.restore_obstacle.is_empty() {
         let evidence = format!(
@@ -133,12 +133,12 @@ fn check_location(member: &Member, location: &LocationState, findings: &mut Find
                  kvorum snapshot prune {url} --backup-cluster {folder} removes earlier clusters"
             ),
         };
-        findings.add((Warning, "restore-stuck"), Some(member), evidence, remedy);
+        findings.add(Warning, "restore-stuck", Some(member), evidence, remedy);
     }
     if location.lacks_identity {
         let evidence = "no key of --backup-identity matches --backup-recipients, so --restore-from cannot read the backups";
         let remedy = "put the secret key of a recipient into the file of --backup-identity";
-        findings.add((Warning, "restore-no-identity"), Some(member), evidence, remedy);
+        findings.add(Warning, "restore-no-identity", Some(member), evidence, remedy);
     }
 }
 

@@ -33,7 +33,7 @@ const SHRINK: &str = "kvorumctl du shows what takes the space: delete keys and c
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     if facts.view.has_space_alarm {
         let remedy = format!("{SHRINK}; then kvorumctl alarm disarm");
-        findings.add((Critical, "alarm-nospace"), None, "the alarm NOSPACE stops all puts", remedy);
+        findings.add(Critical, "alarm-nospace", None, "the alarm NOSPACE stops all puts", remedy);
     }
     check_quota(facts, findings);
     check_disks(facts, findings);
@@ -58,10 +58,12 @@ fn check_quota(facts: &Facts, findings: &mut Findings) {
         false => percent >= WARNING_PERCENT || (percent >= 50 && is_full_soon(&quota)),
     };
     if is_near {
-        let (used, all) = (size(used_bytes), size(quota.scale_bytes));
+        let used = size(used_bytes);
+        let all = size(quota.scale_bytes);
         let evidence = format!("{used} of {all} are in use ({percent}%){}", forecast(&quota));
         findings.add(
-            (critical_if(percent >= CRITICAL_PERCENT), "quota-nearly-full"),
+            critical_if(percent >= CRITICAL_PERCENT),
+            "quota-nearly-full",
             Some(member),
             evidence,
             SHRINK,
@@ -75,7 +77,8 @@ fn check_disks(facts: &Facts, findings: &mut Findings) {
     {
         if disk.free_bytes < disk.scale_bytes.saturating_mul(RESERVE_FACTOR) || is_full_soon(&disk)
         {
-            let (free, reserve) = (size(disk.free_bytes), size(disk.scale_bytes));
+            let free = size(disk.free_bytes);
+            let reserve = size(disk.scale_bytes);
             let evidence =
                 format!("{free} are free above the reserve of {reserve}{}", forecast(&disk));
             let remedy = vec![
@@ -83,7 +86,8 @@ fn check_disks(facts: &Facts, findings: &mut Findings) {
                 manual("after a compaction, kvorumctl defrag"),
             ];
             findings.add_steps(
-                (critical_if(disk.free_bytes == 0), "disk-nearly-full"),
+                critical_if(disk.free_bytes == 0),
+                "disk-nearly-full",
                 Some(member),
                 evidence,
                 remedy,
@@ -99,12 +103,7 @@ fn check_limits(facts: &Facts, findings: &mut Findings) {
                 "{} by the limit \"{limit}\" in the last minute",
                 counted(*count, "refusal")
             );
-            findings.add(
-                (critical_if(*is_shared), "limit-reached"),
-                Some(member),
-                evidence,
-                advice,
-            );
+            findings.add(critical_if(*is_shared), "limit-reached", Some(member), evidence, advice);
         }
     }
 }
@@ -146,7 +145,8 @@ fn check_prefix(facts: &Facts, quota: &PrefixQuota, findings: &mut Findings) {
     let shrink = manual(format!("kvorumctl du {}; {}", shell_word(&prefix), savings.join(" and ")));
     let remedy = vec![shrink, Step::SetQuota { prefix, limits }];
     findings.add_steps(
-        (critical_if(is_refusing), "prefix-quota-nearly-full"),
+        critical_if(is_refusing),
+        "prefix-quota-nearly-full",
         None,
         evidence,
         remedy,
@@ -179,7 +179,7 @@ fn check_leases(facts: &Facts, findings: &mut Findings) {
             (None, None) => continue,
         };
         let remedy = "fix the client that does not revoke its leases; they end with their TTL, and kvorumctl du counts them by user";
-        findings.add((Warning, "too-many-leases"), None, evidence, remedy);
+        findings.add(Warning, "too-many-leases", None, evidence, remedy);
     }
 }
 
@@ -195,7 +195,7 @@ fn check_history(facts: &Facts, findings: &mut Findings) {
         );
         let remedy =
             "start the members with --auto-compaction-retention=24h or --compact-near-quota";
-        findings.add((Warning, "never-compacted"), None, evidence, remedy);
+        findings.add(Warning, "never-compacted", None, evidence, remedy);
     }
 }
 

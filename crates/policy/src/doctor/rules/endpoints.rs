@@ -22,7 +22,7 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
                     answer.endpoint, facts.view.cluster_id
                 );
                 let remedy = "give clients the endpoints of one cluster, and keep the data of both";
-                findings.add((Critical, "endpoint-foreign"), None, evidence, remedy);
+                findings.add(Critical, "endpoint-foreign", None, evidence, remedy);
             }
             Reply::Status { .. } => {}
             Reply::View(view) => check_membership(facts, &answer.endpoint, view, findings),
@@ -38,7 +38,7 @@ fn check_membership(facts: &Facts, endpoint: &str, view: &ClusterView, findings:
             if facts.rivals().any(|(_, it)| it.member_id == view.member_id) =>
         {
             let evidence = format!("{endpoint} takes writes, but is no member");
-            findings.add((Critical, "cluster-split"), None, evidence, END_SPLIT);
+            findings.add(Critical, "cluster-split", None, evidence, END_SPLIT);
         }
         // It was added or removed during the examination.
         (None, Some(State::Serving)) => {}
@@ -47,7 +47,8 @@ fn check_membership(facts: &Facts, endpoint: &str, view: &ClusterView, findings:
             let evidence =
                 format!("{endpoint} has the id of {}, and waits: {reason}", member.name());
             findings.add(
-                (Critical, "endpoint-foreign"),
+                Critical,
+                "endpoint-foreign",
                 None,
                 evidence,
                 "stop it, and keep its data",
@@ -61,7 +62,7 @@ fn removed(endpoint: &str, id: u64, findings: &mut Findings) {
     let evidence = format!("{endpoint} is no member any more, and has not learned of it");
     let connect = Step::Connect(vec![Target { id, name: endpoint.to_owned() }]);
     let remedy = vec![connect, manual("or stop it, and keep its data")];
-    findings.add_steps((Critical, "endpoint-foreign"), None, evidence, remedy);
+    findings.add_steps(Critical, "endpoint-foreign", None, evidence, remedy);
 }
 
 fn waiting(facts: &Facts, name: &str, reason: &str, findings: &mut Findings) {
@@ -83,6 +84,6 @@ fn failed(facts: &Facts, answer: &Answer, error: &str, findings: &mut Findings) 
     if member.is_none_or(|member| !matches!(member.state, State::Down | State::Split)) {
         let evidence = format!("{} cannot be asked: {error}", answer.endpoint);
         let remedy = "if that is one of the members, check its client port; otherwise take it out of the endpoints";
-        findings.add((Warning, "endpoint-down"), member, evidence, remedy);
+        findings.add(Warning, "endpoint-down", member, evidence, remedy);
     }
 }

@@ -29,27 +29,28 @@ pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
         remedy.extend(member.map(|member| replacement(facts, member)));
         remedy.push(manual("once it is replaced, kvorumctl alarm disarm"));
         let evidence = "the alarm CORRUPT stops all writes";
-        findings.add_steps((Critical, "alarm-corrupt"), member, evidence, remedy);
+        findings.add_steps(Critical, "alarm-corrupt", member, evidence, remedy);
     }
     for (member, report) in facts.reports() {
-        check_data(facts, (member, report), findings);
-        check_speed(facts, (member, report), findings);
+        check_data(facts, member, report, findings);
+        check_speed(facts, member, report, findings);
     }
     check_versions(facts, findings);
     check_clocks(facts, findings);
 }
 
-fn check_data(facts: &Facts, (member, report): (&Member, &Report), findings: &mut Findings) {
+fn check_data(facts: &Facts, member: &Member, report: &Report, findings: &mut Findings) {
     if report.differs_at > 0 {
         let evidence =
             format!("its data differs from the other voters' at revision {}", report.differs_at);
         let remedy = vec![replacement(facts, member)];
-        findings.add_steps((Critical, "data-differs"), Some(member), evidence, remedy);
+        findings.add_steps(Critical, "data-differs", Some(member), evidence, remedy);
     }
     if report.unmended_records > 0 {
         let evidence = format!("{} not mended", counted(report.unmended_records, "damaged record"));
         findings.add(
-            (Critical, "damaged-records"),
+            Critical,
+            "damaged-records",
             Some(member),
             evidence,
             "kvorumctl check disk --cluster",
@@ -57,15 +58,16 @@ fn check_data(facts: &Facts, (member, report): (&Member, &Report), findings: &mu
     }
 }
 
-fn check_speed(facts: &Facts, (member, report): (&Member, &Report), findings: &mut Findings) {
+fn check_speed(facts: &Facts, member: &Member, report: &Report, findings: &mut Findings) {
     let syncs = report.syncs.unwrap_or_default();
     if (syncs.count >= MEDIAN_COUNT_MIN && syncs.median_micros > SYNC_MEDIAN_MICROS_MAX)
         || (syncs.count >= P99_COUNT_MIN && syncs.p99_micros > SYNC_P99_MICROS_MAX)
     {
-        let (median, p99) = (millis(syncs.median_micros), millis(syncs.p99_micros));
+        let median = millis(syncs.median_micros);
+        let p99 = millis(syncs.p99_micros);
         let evidence = format!("syncs of the log take up to {median} at the median, {p99} at p99");
         let remedy = "give the log a fast disk of its own with --wal-dir";
-        findings.add((Warning, "slow-sync"), Some(member), evidence, remedy);
+        findings.add(Warning, "slow-sync", Some(member), evidence, remedy);
     }
     let heartbeat = Duration::from_millis(facts.view.heartbeat_millis);
     // The bound of a bucket may be twice the time itself.
@@ -84,7 +86,7 @@ fn check_speed(facts: &Facts, (member, report): (&Member, &Report), findings: &m
                 "check the network, or start all members with --heartbeat-interval={median} --election-timeout={}",
                 10 * median
             );
-            findings.add((Warning, "slow-link"), Some(member), evidence, remedy);
+            findings.add(Warning, "slow-link", Some(member), evidence, remedy);
         }
     }
 }
@@ -96,7 +98,8 @@ fn check_versions(facts: &Facts, findings: &mut Findings) {
             .reports()
             .map(|(member, report)| format!("{} runs {}", member.name(), report.version));
         findings.add(
-            (Warning, "member-version"),
+            Warning,
+            "member-version",
             None,
             versions.collect::<Vec<_>>().join(", "),
             remedy,
@@ -120,7 +123,8 @@ fn check_clocks(facts: &Facts, findings: &mut Findings) {
             time(report.unix_seconds.abs_diff(median))
         );
         findings.add(
-            (Warning, "clock-skew"),
+            Warning,
+            "clock-skew",
             Some(member),
             evidence,
             "timedatectl set-ntp true, on all members",

@@ -14,11 +14,11 @@ const CRITICAL_DAYS: i64 = 7;
 
 pub(crate) fn check(facts: &Facts, findings: &mut Findings) {
     for (member, report) in facts.reports() {
-        check_member(facts, (member, report), findings);
+        check_member(facts, member, report, findings);
     }
 }
 
-fn check_member(facts: &Facts, (member, report): (&Member, &Report), findings: &mut Findings) {
+fn check_member(facts: &Facts, member: &Member, report: &Report, findings: &mut Findings) {
     for certificate in report.certificates.iter().filter(|it| it.days_left < WARNING_DAYS) {
         let evidence = match u64::try_from(certificate.days_left) {
             Ok(days) => {
@@ -28,18 +28,18 @@ fn check_member(facts: &Facts, (member, report): (&Member, &Report), findings: &
         };
         let severity = critical_if(certificate.days_left < CRITICAL_DAYS);
         let remedy = "replace the file: the member reads it without a restart";
-        findings.add((severity, "certificate-expires"), Some(member), evidence, remedy);
+        findings.add(severity, "certificate-expires", Some(member), evidence, remedy);
     }
     if !report.plain_urls.is_empty() {
         let evidence = format!("listens without TLS on {}", report.plain_urls.join(", "));
         let remedy = "use https URLs, with --cert-file and --key-file, and --peer-cert-file and --peer-key-file";
-        findings.add((Warning, "no-tls"), Some(member), evidence, remedy);
+        findings.add(Warning, "no-tls", Some(member), evidence, remedy);
     }
     if !facts.view.has_users && !report.open_client_urls.is_empty() {
         let evidence =
             format!("anybody may read and write at {}", report.open_client_urls.join(", "));
         let remedy = "kvorumctl user add root, then kvorumctl auth enable; or --client-cert-auth with --trusted-ca-file";
-        findings.add((Warning, "no-users"), Some(member), evidence, remedy);
+        findings.add(Warning, "no-users", Some(member), evidence, remedy);
     }
     if report.blocked_watchers > 0 {
         let evidence = format!(
@@ -47,6 +47,6 @@ fn check_member(facts: &Facts, (member, report): (&Member, &Report), findings: &
             counted(report.blocked_watchers, "watcher")
         );
         let remedy = "ss -tn on the member shows the client, by its full send queue: restart that";
-        findings.add((Warning, "watchers-blocked"), Some(member), evidence, remedy);
+        findings.add(Warning, "watchers-blocked", Some(member), evidence, remedy);
     }
 }

@@ -42,7 +42,7 @@ fn no_leader(facts: &Facts, findings: &mut Findings) {
         true => "delete no data, and only once you have seen that a majority of the disks is destroyed, read Disaster recovery in docs/operate/backups.md",
         false => "if no election follows, check the disks and the logs",
     }));
-    findings.add_steps((Critical, "no-leader"), None, evidence, remedy);
+    findings.add_steps(Critical, "no-leader", None, evidence, remedy);
 }
 
 fn stalled(facts: &Facts, leader: &Member, findings: &mut Findings) {
@@ -58,7 +58,7 @@ fn stalled(facts: &Facts, leader: &Member, findings: &mut Findings) {
         leader.name(),
         names(late.iter().copied())
     );
-    findings.add_steps((Critical, "writes-stalled"), None, evidence, recovery(facts, late));
+    findings.add_steps(Critical, "writes-stalled", None, evidence, recovery(facts, late));
 }
 
 fn check_space(facts: &Facts, findings: &mut Findings) {
@@ -75,7 +75,7 @@ fn check_space(facts: &Facts, findings: &mut Findings) {
     let full: Vec<&Member> = facts.members.iter().filter(may_be_full).collect();
     let full = if full.is_empty() { refusing } else { full };
     let remedy = vec![Step::FreeSpace(full.into_iter().map(Target::from).collect())];
-    findings.add_steps((Critical, "disk-full"), None, evidence, remedy);
+    findings.add_steps(Critical, "disk-full", None, evidence, remedy);
 }
 
 fn check_tolerance(facts: &Facts, findings: &mut Findings) {
@@ -93,13 +93,13 @@ fn check_tolerance(facts: &Facts, findings: &mut Findings) {
             true => manual("the new member gets its vote once it has caught up"),
             false => Step::AddVoters { has_autopilot: facts.view.has_autopilot },
         }];
-        findings.add_steps((Warning, "no-tolerance"), None, evidence, remedy);
+        findings.add_steps(Warning, "no-tolerance", None, evidence, remedy);
     } else {
         let mut remedy = recovery(facts, failed);
         if remedy.is_empty() {
             remedy.push(manual("end the split"));
         }
-        findings.add_steps((Critical, "no-tolerance"), None, evidence, remedy);
+        findings.add_steps(Critical, "no-tolerance", None, evidence, remedy);
     }
 }
 
@@ -119,7 +119,7 @@ fn check_split(facts: &Facts, findings: &mut Findings) {
                 names(peers.into_iter())
             ),
         };
-        findings.add((Critical, "cluster-split"), Some(member), evidence, END_SPLIT);
+        findings.add(Critical, "cluster-split", Some(member), evidence, END_SPLIT);
     }
 }
 

@@ -101,7 +101,7 @@ fn down(facts: &Facts, member: &Member, findings: &mut Findings) {
     };
     let mut remedy = recovery(facts, [member]);
     remedy.push(replacement(facts, member));
-    findings.add_steps((Warning, "member-down"), Some(member), evidence, remedy);
+    findings.add_steps(Warning, "member-down", Some(member), evidence, remedy);
 }
 
 fn cut_off(facts: &Facts, member: &Member, findings: &mut Findings) {
@@ -112,7 +112,8 @@ fn cut_off(facts: &Facts, member: &Member, findings: &mut Findings) {
     let others = if facts.commits() { ", while the others have a quorum" } else { "" };
     let evidence = format!("{symptom}, so its clients cannot write{others}; {}", contacts(facts));
     findings.add_steps(
-        (Critical, "member-cut-off"),
+        Critical,
+        "member-cut-off",
         Some(member),
         evidence,
         recovery(facts, [member]),
@@ -124,7 +125,7 @@ fn waiting(facts: &Facts, member: &Member, reason: &str, findings: &mut Findings
     let severity = critical_if(member.report().is_some());
     let mut remedy = vec![manual(AWAIT_START)];
     remedy.extend(recovery(facts, [member]));
-    findings.add_steps((severity, "member-waiting"), Some(member), reason, remedy);
+    findings.add_steps(severity, "member-waiting", Some(member), reason, remedy);
 }
 
 fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
@@ -138,7 +139,8 @@ fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
     };
     let evidence = format!("its replication has stopped: {symptom}{}", describe_lag(facts, member));
     findings.add_steps(
-        (Critical, "member-behind"),
+        Critical,
+        "member-behind",
         Some(member),
         evidence,
         recovery(facts, [member]),
@@ -148,18 +150,18 @@ fn stopped(facts: &Facts, member: &Member, findings: &mut Findings) {
 fn behind(facts: &Facts, member: &Member, findings: &mut Findings) {
     let evidence = format!("does not keep up{}", describe_lag(facts, member));
     let remedy = "if it does not catch up, check its disk, its CPU and its log";
-    findings.add((Warning, "member-behind"), Some(member), evidence, remedy);
+    findings.add(Warning, "member-behind", Some(member), evidence, remedy);
 }
 
 fn no_report(member: &Member, findings: &mut Findings) {
     if member.listed.predates_reports {
         let evidence = "takes part, but sends no report: it runs a version before 0.3.0";
         let remedy = "finish the upgrade, one member at a time";
-        return findings.add((Warning, "member-version"), Some(member), evidence, remedy);
+        return findings.add(Warning, "member-version", Some(member), evidence, remedy);
     }
     let evidence = "runs, but sends no report, so its state is unknown";
     let remedy = vec![manual("read its log"), Step::Connect(vec![member.into()])];
-    findings.add_steps((Warning, "member-unchecked"), Some(member), evidence, remedy);
+    findings.add_steps(Warning, "member-unchecked", Some(member), evidence, remedy);
 }
 
 /// Two followers that do not hear each other cannot elect one of them.
@@ -174,7 +176,7 @@ fn check_links(facts: &Facts, member: &Member, findings: &mut Findings) {
     if unheard.peek().is_some() {
         let evidence = format!("does not hear {}", names(unheard));
         let remedy = vec![Step::Connect(vec![member.into()])];
-        findings.add_steps((Warning, "link-down"), Some(member), evidence, remedy);
+        findings.add_steps(Warning, "link-down", Some(member), evidence, remedy);
     }
 }
 

@@ -256,7 +256,8 @@ impl Reads<'_> {
         let mut waiter = self.context.repair_waiter();
         loop {
             let (slot, charge) = self.enter(size, bytes).await?;
-            let (shared, view) = (self.context.clone(), view.clone());
+            let shared = self.context.clone();
+            let view = view.clone();
             let read = move || {
                 let metered = Arc::new(MeteredCharge::new(charge));
                 let outcome = match work(&shared, &view.metered(metered.clone())) {

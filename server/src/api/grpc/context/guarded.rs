@@ -131,7 +131,8 @@ impl Context {
         kind: CommandKind,
         request: Bytes,
     ) -> Result<PartialReply, ProposeError> {
-        let (began, milestones) = (SystemTime::now(), Arc::<MilestoneRecorder>::default());
+        let began = SystemTime::now();
+        let milestones = Arc::<MilestoneRecorder>::default();
         let member = &self.member.0;
         let outcome =
             member.propose_deferred(permit.sender(), kind, request, Some(milestones.clone())).await;

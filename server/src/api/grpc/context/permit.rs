@@ -126,7 +126,8 @@ impl Checker<'_> {
                 .map_err(|InvalidToken| EtcdError::InvalidAuthToken)?,
         };
         requester.access.check(user.as_ref(), &rules, request, || self.reader.leases())?;
-        let (requester, request) = (requester.clone(), request.clone());
+        let requester = requester.clone();
+        let request = request.clone();
         Ok(Permit(State::Checked(Arc::new(Checked { requester, request, user, rules }))))
     }
 

@@ -160,7 +160,8 @@ impl Context {
         let Some((path, access)) = method_of(kind) else {
             return self.propose_here(permit, kind, request).await;
         };
-        let (origin, class) = (permit.origin(), Class::Once);
+        let origin = permit.origin();
+        let class = Class::Once;
         let forward = Forward { origin, path, access, class, request: &request };
         for _ in 0..PROPOSALS_MAX {
             if let Some(response) = self.forward(forward).await? {
@@ -182,7 +183,8 @@ impl Context {
         id: LeaseId,
     ) -> Result<Option<i64>, CallError> {
         let request = &LeaseKeepAliveRequest { id: id.0 }.encode_to_vec().into();
-        let (origin, access) = (permit.origin(), Access::Keys(Keys::Renewed));
+        let origin = permit.origin();
+        let access = Access::Keys(Keys::Renewed);
         let forward =
             Forward { origin, path: KEEP_ALIVE, access, class: Class::Repeatable, request };
         let response = self.at_upstream(forward.class, |upstream| self.send(upstream, forward));
@@ -248,7 +250,8 @@ impl Context {
     {
         let must_wait =
             |phase: Phase| phase.is_paused && (phase.is_replaying || class == Class::Once);
-        let (deadline, mut failing_since) = (Instant::now() + PAUSE_WAIT_MAX, None);
+        let deadline = Instant::now() + PAUSE_WAIT_MAX;
+        let mut failing_since = None;
         loop {
             if self.phase().is_migrating() {
                 // A member that lags would otherwise ask an etcd that the cluster has taken over from.

@@ -34,7 +34,8 @@ impl<T: Clone + Send + Sync + 'static> SharedRuns<T> {
     }
 
     fn begin(&self, work: impl Future<Output = T> + Send + 'static) -> Run<T> {
-        let (running, next) = (self.running.clone(), self.next.clone());
+        let running = self.running.clone();
+        let next = self.next.clone();
         let task = tokio::spawn(async move {
             let _running = running.lock_owned().await;
             // Later callers need a new run: this one may miss what they have just changed.

@@ -81,7 +81,9 @@ impl Turns {
         request_timeout: Duration,
     ) -> Turns {
         let reads = |total, shared| {
-            let (requests_max, bytes_max, shared) = (WAITING_READS_MAX, u64::MAX, (shared, shared));
+            let requests_max = WAITING_READS_MAX;
+            let bytes_max = u64::MAX;
+            let shared = (shared, shared);
             FairQueue::new(QueueLimits {
                 alone: total,
                 shared,
@@ -109,7 +111,8 @@ impl Turns {
 
     /// Waits until a write of this many bytes may be proposed.
     pub(crate) async fn write(&self, client: &Client, bytes: usize) -> Result<Turn, CallError> {
-        let (bytes, cost) = (bytes as u64, bytes as u64 + REQUEST_BYTES);
+        let bytes = bytes as u64;
+        let cost = bytes + REQUEST_BYTES;
         let waiting =
             match self.writes.enter(client, Demand { weight: cost, cost, bytes }, self.now()) {
                 Some(Either::Left(turn)) => return Ok(turn),

@@ -64,7 +64,8 @@ impl Context {
         request: &Bytes,
     ) -> Result<Option<Permit>, CallError> {
         let Some((upstream, rules)) = self.upstream_rules().await else { return Ok(None) };
-        let (origin, access) = (requester.origin(), requester.access());
+        let origin = requester.origin();
+        let access = requester.access();
         let permit = Permit::relayed(requester, request);
         if !rules.is_enabled() {
             return Ok(Some(permit));
@@ -188,7 +189,8 @@ impl Probe {
             }
             Probe::Read { key, range_end } => {
                 // The etcd checks the permission first, and then reads nothing.
-                let (key, range_end) = (key.clone(), range_end.clone());
+                let key = key.clone();
+                let range_end = range_end.clone();
                 let read =
                     RangeRequest { key, range_end, revision: i64::MAX, ..revision_request(true) };
                 (caller.range(read).await, EtcdError::FutureRev)

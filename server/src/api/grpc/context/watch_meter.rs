@@ -70,7 +70,8 @@ impl Meter for WatchMeter {
             return true;
         }
         if !self.is_waiting.swap(true, Ordering::AcqRel) {
-            let (account, wake) = (self.events.account().clone(), self.wake.clone());
+            let account = self.events.account().clone();
+            let wake = self.wake.clone();
             let is_waiting = self.is_waiting.clone();
             let resuming = self.runtime.spawn(async move {
                 account.wait_for_events().await;

@@ -132,7 +132,8 @@ impl GrpcService {
         let context = self.context();
         let auth = context.reader().auth();
         let credentials = auth.is_enabled().then(|| Credentials::of(headers, &self.caller))?;
-        let (token, mut last) = (credentials.token()?, self.user.lock());
+        let token = credentials.token()?;
+        let mut last = self.user.lock();
         if last.as_ref().is_none_or(|last| last.token != token) {
             let user = context.authenticator.identify(&credentials, &auth.state()).ok()??;
             let client = context.resources.clients.named(format!("user {}", user.name()));

@@ -42,7 +42,8 @@ const CHECKS_MAX: usize = 8;
 pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthStatusRequest {} = call.accept()?;
     let rules = newest_rules(&call).await?;
-    let (enabled, auth_revision) = (rules.is_enabled(), rules.revision());
+    let enabled = rules.is_enabled();
+    let auth_revision = rules.revision();
     frame(&AuthStatusResponse { header: call.context.current_header(), enabled, auth_revision })
 }
 

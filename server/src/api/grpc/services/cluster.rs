@@ -28,7 +28,8 @@ pub(crate) async fn add(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     let mut urls = parse(&request.peer_ur_ls)?;
     urls.sort();
-    let (peer_urls, is_learner) = (texts(&urls), request.is_learner);
+    let peer_urls = texts(&urls);
+    let is_learner = request.is_learner;
     let joined_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     // As in etcd, the token is left out, so that only the time distinguishes members at the same address.
     let id = member_id(&peer_urls, "", Some(joined_at));
@@ -48,7 +49,8 @@ pub(crate) async fn remove(call: Call<'_>) -> Result<Bytes, CallError> {
 /// Changes the peer URLs of a member.
 pub(crate) async fn update(call: Call<'_>) -> Result<Bytes, CallError> {
     let request: MemberUpdateRequest = call.accept()?;
-    let (context, id) = (call.context, MemberId(request.id));
+    let context = call.context;
+    let id = MemberId(request.id);
     if context.known(id).is_none() {
         // Other members may know this id already; catch up first.
         context.read_barrier().await?;
@@ -98,7 +100,8 @@ async fn change(call: &Call<'_>, change: MemberChange) -> Result<Vec<Member>, Ca
         false => rules.max_learners,
     };
     let rules = Reconfiguration { strict: rules.strict_reconfig_check, learners_max };
-    let (member, permit) = (context.member.clone(), call.permit.clone());
+    let member = context.member.clone();
+    let permit = call.permit.clone();
     let changing = async move { member.change_members(&permit, change, rules).await };
     let changed = context.on_core(changing).await;
     Ok(changed?.iter().map(to_proto).collect())

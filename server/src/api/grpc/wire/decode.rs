@@ -18,7 +18,9 @@ const TXN_ITEM_BYTES: usize = 512;
 /// The memory that an encoded transaction takes once it is decoded. An operation can be two bytes long.
 pub(crate) fn decoded_txn_bytes(encoded: &[u8]) -> usize {
     // The lengths of `rest` at which the open messages end. Transactions and operations alternate.
-    let (mut rest, mut ends, mut item_count) = (encoded, Vec::new(), 0);
+    let mut rest = encoded;
+    let mut ends = Vec::new();
+    let mut item_count = 0;
     while let Ok((field, wire_type)) = decode_key(&mut rest) {
         let is_txn = ends.len() % 2 == 0;
         item_count += usize::from(is_txn);

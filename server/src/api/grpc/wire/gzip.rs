@@ -62,7 +62,8 @@ pub(crate) fn deflate(framed: &Bytes) -> Option<Bytes> {
     let length = u32::try_from(compressed.len() - PREFIX_BYTES).ok()?;
     let (prefix, _) = compressed.split_first_chunk_mut::<PREFIX_BYTES>()?;
     let [mark, length_bytes @ ..] = prefix;
-    (*mark, *length_bytes) = (COMPRESSED, length.to_be_bytes());
+    *mark = COMPRESSED;
+    *length_bytes = length.to_be_bytes();
     (compressed.len() < framed.len()).then(|| compressed.into())
 }
 

@@ -58,7 +58,8 @@ pub(super) fn answer(
 /// last reports, so under load they seem to lack what has come since.
 fn state(context: &Context, access: ConsoleAccess) -> Value {
     let member = &context.member;
-    let (status, reachable) = (member.status(), member.reachable());
+    let status = member.status();
+    let reachable = member.reachable();
     let members: Vec<Value> = context
         .reader()
         .members()

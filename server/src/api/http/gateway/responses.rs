@@ -47,7 +47,8 @@ impl Responses {
     ) -> Result<Responses, Status> {
         failed(response.headers())?;
         let body = response.into_body();
-        let (received, joined) = (Bytes::new(), BytesMut::new());
+        let received = Bytes::new();
+        let joined = BytesMut::new();
         let charge = account.empty(Use::Reserved);
         Ok(Responses { body, received, joined, charge, failure, last: None })
     }

@@ -74,7 +74,8 @@ impl Scalar {
             _ => None,
         };
         read.ok_or_else(|| {
-            let (kind, name) = (kind_name(field), field.json_name());
+            let kind = kind_name(field);
+            let name = field.json_name();
             let value = String::from_utf8_lossy(token.raw);
             tokens.error(token, &format!("invalid value for {kind} field {name}: {value}"))
         })

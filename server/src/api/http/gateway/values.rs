@@ -82,7 +82,8 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
         let time_max = if value.is_ok() { RECEIVE_TIME_MAX } else { IGNORE_TIME_MAX };
         self.deadline = Some(Instant::now() + time_max);
         let mut ignored_bytes = self.received.len();
-        (self.received, _) = (BytesMut::new(), self.charge.take());
+        self.received = BytesMut::new();
+        drop(self.charge.take());
         while ignored_bytes <= JSON_BYTES_MAX
             && let Ok(Some(data)) = self.next_data().await
         {
@@ -130,7 +131,8 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
         drop(self.received.split_to(space));
         if self.received.is_empty() {
             // Releases the buffer, which an idle stream would keep.
-            (self.received, self.object_count) = (BytesMut::new(), 0);
+            self.received = BytesMut::new();
+            self.object_count = 0;
             return self.charge.take().attach(value);
         }
         // The next value has begun in the same buffer, so the charge stays.
@@ -161,7 +163,8 @@ impl<B: Body<Data = Bytes> + Unpin> Values<B> {
     }
 
     async fn next_data(&mut self) -> Result<Option<Bytes>, Status> {
-        let (body, account) = (&mut self.body, self.charge.account());
+        let body = &mut self.body;
+        let account = self.charge.account();
         let receiving = async {
             while let Some(frame) = poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await {
                 let failed = |_| Status::from(broken_off(account));

@@ -69,7 +69,8 @@ impl Etcd {
             last.insert(&kv.key, (event.r#type() == EventType::Put).then_some(kv));
         }
         for (key, expected) in last {
-            let (key, revision) = (key.clone(), revision.main);
+            let key = key.clone();
+            let revision = revision.main;
             let question = pb::RangeRequest { key, revision, ..pb::RangeRequest::default() };
             let found = self.remote.range(question).await?.unwrap_or_default();
             if found.kvs.first() != expected {
@@ -156,7 +157,8 @@ impl Replica for Etcd {
     }
 
     async fn page(&self, revision: i64, key: Bytes) -> Result<Option<Page>> {
-        let (range_end, limit) = (EVERY_KEY, PAGE_KEYS);
+        let range_end = EVERY_KEY;
+        let limit = PAGE_KEYS;
         let request = pb::RangeRequest { key, range_end, revision, limit, ..Default::default() };
         let found = self.remote.range(request).await?;
         Ok(found.map(|found| Page { is_last: !found.more, keys: found.kvs }))

@@ -132,7 +132,8 @@ impl<'a> RevisionPipeline<'a> {
         Span { first, last }: Span,
         answer: &pb::TxnResponse,
     ) -> Result<(), BackError> {
-        let (revision, index) = (answer.header.map_or(0, |header| header.revision), made(answer));
+        let revision = answer.header.map_or(0, |header| header.revision);
+        let index = made(answer);
         let newest = self.open.back().map_or(last, |newest| newest.revision.main);
         let open = self.open.iter_mut().find(|open| open.revision.main == first);
         open.expect("a revision is open while a request begins with it").requests -= 1;
@@ -245,7 +246,8 @@ fn made(mut answer: &pb::TxnResponse) -> Option<i64> {
     while !answer.succeeded {
         let next = answer.responses.first().and_then(|next| next.response.as_ref());
         let Some(Response::ResponseTxn(next)) = next else { return None };
-        (answer, index) = (next, index + 1);
+        answer = next;
+        index += 1;
     }
     Some(index)
 }

@@ -57,7 +57,8 @@ impl Cluster {
             if !self.wait_until(due).await {
                 break;
             }
-            let (cluster, node) = (self.clone(), begun % self.schedule.nodes);
+            let cluster = self.clone();
+            let node = begun % self.schedule.nodes;
             crowd.members.spawn_local(async move {
                 cluster.renew(node, due).await;
                 drop(permit);
@@ -75,7 +76,8 @@ impl Cluster {
             if !self.wait_until(due).await {
                 break;
             }
-            let (cluster, number) = (self.clone(), begun);
+            let cluster = self.clone();
+            let number = begun;
             crowd.members.spawn_local(async move {
                 cluster.live(number).await;
                 drop(permit);

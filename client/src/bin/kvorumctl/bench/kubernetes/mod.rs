@@ -69,7 +69,8 @@ pub async fn run(matches: &ArgMatches) -> Result {
 
 /// Measures, and removes all objects again.
 async fn measure(plan: &Plan, session: &Session, meter: Meter, format: Format) -> Result {
-    let (lease_bytes, pod_bytes) = (plan.lease_bytes, plan.pod_bytes);
+    let lease_bytes = plan.lease_bytes;
+    let pod_bytes = plan.pod_bytes;
     let objects = Rc::new(Objects::new(&plan.prefix, lease_bytes, pod_bytes, plan.seed));
     let registry = Registry::open(&session.client, objects.clone(), lease_bytes).await?;
     let mut watch_channels = connect(2, session).await?.into_iter();

@@ -93,7 +93,8 @@ impl Registry {
             if writers.len() >= WRITERS {
                 joined(&mut writers).await?;
             }
-            let (client, leases) = (self.client.clone(), self.leases.clone());
+            let client = self.client.clone();
+            let leases = self.leases.clone();
             let written = start..nodes.min(start + each);
             let request = self.creation(written.clone());
             writers.spawn_local(async move {

@@ -29,8 +29,10 @@ impl Report<'_> {
 
     /// Formats the report as lines for people.
     pub fn text(&self) -> String {
-        let (plan, Trial { nodes, elapsed, outcome, usage }) = (self.plan, self.trial);
-        let (changes, events) = (outcome.changes(), outcome.events());
+        let plan = self.plan;
+        let Trial { nodes, elapsed, outcome, usage } = self.trial;
+        let changes = outcome.changes();
+        let events = outcome.events();
         let mut out = String::new();
         let mut line = |name: &str, text: String| {
             writeln!(out, "{name:<12}{text}").expect("a String takes it");
@@ -73,7 +75,8 @@ impl Report<'_> {
     }
 
     fn verdict(&self) -> String {
-        let (limit, outcome) = (duration::format(self.plan.p99_max), &self.trial.outcome);
+        let limit = duration::format(self.plan.p99_max);
+        let outcome = &self.trial.outcome;
         let slow = outcome.slow();
         if !slow.is_empty() {
             return format!("too many nodes: p99 is not below {limit} for {}", slow.join(", "));
@@ -90,8 +93,10 @@ impl Report<'_> {
 
     /// Formats the report as one JSON object. `search` is the search that ended with this trial, if there was one.
     pub fn json(&self, search: Option<(&Search, &[Attempt])>) -> String {
-        let (plan, Trial { nodes, elapsed, outcome, usage }) = (self.plan, self.trial);
-        let (changes, events) = (outcome.changes(), outcome.events());
+        let plan = self.plan;
+        let Trial { nodes, elapsed, outcome, usage } = self.trial;
+        let changes = outcome.changes();
+        let events = outcome.events();
         let errors = errors_json(changes.errors().iter().chain(events.errors()));
         let cpu = |cpu| cpu_json(self.micros_each(cpu), cpu);
         let servers =

@@ -52,7 +52,8 @@ impl Trials<'_> {
     pub async fn run(&mut self, nodes: u64) -> Result<Trial> {
         let count = usize::try_from(nodes).expect("the plan limits the nodes");
         self.registry.create_leases(count).await?;
-        let (warm_up, duration) = (self.plan.warm_up, self.plan.duration);
+        let warm_up = self.plan.warm_up;
+        let duration = self.plan.duration;
         let start = || Schedule::new(nodes, warm_up, duration);
         let outcome = Rc::new(RefCell::new(Outcome::new(start(), self.plan.p99_max)));
         let mut followers = self.watch(&outcome).await?;
@@ -93,7 +94,8 @@ impl Trials<'_> {
         let prefixes =
             [(self.objects.lease_prefix(), LEASE_EVENT), (self.objects.pod_prefix(), POD_EVENT)];
         for ((prefix, name), channel) in prefixes.into_iter().zip(&self.watch_channels) {
-            let (objects, outcome) = (self.objects.clone(), outcome.clone());
+            let objects = self.objects.clone();
+            let outcome = outcome.clone();
             let follower = Follower::new(channel.clone(), prefix, name, objects, outcome, revision);
             followers.spawn_local(follower.run(watching.clone()));
         }

@@ -54,7 +54,8 @@ impl Stats {
 
     /// Formats the report as lines for people.
     pub fn text(&self) -> String {
-        let (plan, watch) = (&self.plan, &self.plan.watch);
+        let plan = &self.plan;
+        let watch = &self.plan.watch;
         let mut out = String::new();
         let mut line = |name: &str, text: String| {
             writeln!(out, "{name:<9}{text}").expect("a String takes it");
@@ -131,7 +132,8 @@ impl Stats {
 
     /// Formats the report as one JSON object.
     pub fn json(&self) -> String {
-        let (plan, watch) = (&self.plan, &self.plan.watch);
+        let plan = &self.plan;
+        let watch = &self.plan.watch;
         let servers =
             self.usage.servers_json(Some(self.resident_bytes_before), |cpu| self.cost_json(cpu));
         let seconds = |duration: Duration| format!("{:.6}", duration.as_secs_f64());

@@ -40,7 +40,8 @@ impl Changes {
             Ok(Err(error)) => return Changes { error: Some(error), ..changes },
             Err(_) => return Changes { error: Some(Error::DeadlineExceeded), ..changes },
         }
-        let (started, mut counted) = (Instant::now(), 0);
+        let started = Instant::now();
+        let mut counted = 0;
         while counted < CHANGES_MAX {
             match timeout_at(end, watch.next()).await {
                 Ok(Some(Ok(update))) => {

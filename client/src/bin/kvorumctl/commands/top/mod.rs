@@ -78,7 +78,8 @@ impl Options {
         else {
             return refused(format!("--depth must be from 1 to {DEPTH_MAX}"));
         };
-        let (is_once, prefix) = (matches.is_on("once"), matches.text("prefix").to_owned());
+        let is_once = matches.is_on("once");
+        let prefix = matches.text("prefix").to_owned();
         Ok(Options { is_once, interval, prefix, depth })
     }
 }

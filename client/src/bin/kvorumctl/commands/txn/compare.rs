@@ -76,7 +76,8 @@ impl Parts {
 
     fn shown(&self, target: &str) -> String {
         let text = |part: &Option<Vec<u8>>| part.clone().unwrap_or_default();
-        let (key, value) = (quoted(&text(&self.key)), quoted(&text(&self.value)));
+        let key = quoted(&text(&self.key));
+        let value = quoted(&text(&self.value));
         format!("{target}({key}) {} {value}", String::from_utf8_lossy(&text(&self.sign)))
     }
 }

@@ -22,7 +22,8 @@ impl Environment {
     /// Reads the variables. An empty one counts as not set.
     pub fn read(variable: impl Fn(&str) -> Option<OsString>) -> Result<Environment> {
         let value = |name: &str| variable(name).filter(|value| !value.is_empty());
-        let (key, range_end) = (value("ETCDCTL_WATCH_KEY"), value("ETCDCTL_WATCH_RANGE_END"));
+        let key = value("ETCDCTL_WATCH_KEY");
+        let range_end = value("ETCDCTL_WATCH_RANGE_END");
         if let (None, Some(range_end)) = (&key, &range_end) {
             let range_end = quoted(range_end.as_encoded_bytes());
             return Err(Failure::usage(format!(

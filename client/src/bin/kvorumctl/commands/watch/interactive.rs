@@ -50,7 +50,8 @@ pub async fn run(session: &Session, environment: &Environment) -> Result {
 fn begin(client: &Client, session: &Session, line: Line, watches: &mut JoinSet<Result>) {
     match line {
         Line::Watch(Checked { key, options, command }) => {
-            let (watch, printer) = (client.watch(key, options), session.printer);
+            let watch = client.watch(key, options);
+            let printer = session.printer;
             watches.spawn(async move { follow(watch, printer, &command).await });
         }
         Line::Progress => client.request_watch_progress(),

@@ -29,7 +29,8 @@ pub async fn identify_by_autopilot<R: Runtime>(
     peers: &impl JoinPeers,
 ) -> Result<Identity, StartError> {
     let Arrival { disk, member_dir, wal_dir, .. } = *arrival;
-    let (own, old_data) = (SmallFiles::of(arrival), OldData { disk, member_dir, wal_dir });
+    let own = SmallFiles::of(arrival);
+    let old_data = OldData { disk, member_dir, wal_dir };
     wal_location::check(disk, member_dir, wal_dir)?;
     old_data.finish_interrupted().map_err(disk_error)?;
     own.discard_unfinished_restore().map_err(disk_error)?;
@@ -182,7 +183,8 @@ async fn restore<R: Runtime>(
 }
 
 fn identity_of(joined: Joined) -> Identity {
-    let (cluster, member) = (ClusterId(joined.cluster_id), MemberId(joined.member_id));
+    let cluster = ClusterId(joined.cluster_id);
+    let member = MemberId(joined.member_id);
     let initial = |it: peer::Node| InitialMember {
         id: MemberId(it.id),
         name: it.name,

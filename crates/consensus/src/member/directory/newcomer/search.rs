@@ -79,7 +79,8 @@ impl<'a> Search<'a> {
             let reply = peers.ask(&url, newcomer).await;
             (url, reply)
         };
-        let (mut urls, mut asking) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut urls = BTreeSet::new();
+        let mut asking = FuturesUnordered::new();
         let mut more_urls: Vec<String> = self.arrival.autopilot.others().cloned().collect();
         loop {
             self.update_holders()?;

@@ -111,7 +111,8 @@ fn to_proto(settings: &Settings) -> wire::Settings {
 }
 
 fn policy(state: &State) -> wire::PolicyResponse {
-    let (effective, heap) = (&state.effective, &state.heap);
+    let effective = &state.effective;
+    let heap = &state.heap;
     let in_force = Settings {
         policy: Some(effective.policy),
         background_threads: Some(heap.background_threads),

@@ -58,12 +58,15 @@ fn page(view: &View, request: &ChangesRequest) -> Result<ChangesResponse, RangeE
         unix_seconds: view.time_of(revision).unwrap_or(0),
         ..KeyChange::default()
     };
-    let (key, oldest) = (&request.key, view.compact_revision().max(1));
+    let key = &request.key;
+    let oldest = view.compact_revision().max(1);
     let mut at = if request.max_revision > 0 { request.max_revision } else { view.revision() };
-    let (mut changes, mut bytes) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut bytes = 0;
     while changes.len() < limit as usize && bytes < PAGE_BYTES_MAX {
         if let Some(record) = view.get(key, at)? {
-            let (version, lease) = (record.version(), record.lease());
+            let version = record.version();
+            let lease = record.lease();
             let value = record.bytes().slice_ref(record.value());
             bytes += value.len();
             at = record.mod_revision();

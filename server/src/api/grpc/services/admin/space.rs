@@ -39,7 +39,8 @@ pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
         return Err(CallError::WhileMigrating);
     }
     context.admit_read(request.serializable).await?;
-    let (view, user) = (context.view(&call.permit)?, call.permit.admitted());
+    let view = context.view(&call.permit)?;
+    let user = call.permit.admitted();
     // The rules are then not older than the view.
     let rules = context.reader().auth().state();
     let size = walk_size(&view, &request.prefix);
@@ -116,10 +117,12 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     if limits == Limits::default() {
         return Err(CallError::BadSetting("a quota needs a limit".to_owned()));
     }
-    let (context, quota) = (call.context, limits.to_proto(prefix.clone()));
+    let context = call.context;
+    let quota = limits.to_proto(prefix.clone());
     context.admit_read(false).await?;
     let measure = move |view: &View| {
-        let (mut usage, mut item_count) = (Usage::default(), 0);
+        let mut usage = Usage::default();
+        let mut item_count = 0;
         view.visit_usage(&KeyRange::prefix(prefix.clone()), |key| {
             usage += key.usage();
             item_count += 1 + limits.history_bytes.map_or(0, |_| key.changes().count() as u64);
@@ -150,7 +153,8 @@ pub(crate) async fn list_quotas(call: Call<'_>) -> Result<Bytes, CallError> {
     let ListQuotasRequest {} = call.accept()?;
     let context = call.context;
     context.admit_read(false).await?;
-    let (view, quotas) = (context.view(&call.permit)?, context.member.quotas(&call.permit));
+    let view = context.view(&call.permit)?;
+    let quotas = context.member.quotas(&call.permit);
     let list = move |_: &Context| {
         let listed = quotas.iter().map(|(prefix, limits)| QuotaUsage {
             usage: Some(usage_to_proto(usage::total(&view, prefix))),

@@ -64,7 +64,8 @@ impl QueueRange {
         &self,
         client: &Permitted,
     ) -> Result<(Option<KeyValue>, i64), CallError> {
-        let (view, request) = (linearizable_view(client).await?, self.created_first());
+        let view = linearizable_view(client).await?;
+        let request = self.created_first();
         let revision = view.revision();
         let Some(first) = find_one(client, view.clone(), request).await? else {
             return Ok((None, revision));

@@ -32,7 +32,8 @@ pub(crate) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> 
     let chunk_bytes = context.config.clients.limits.max_request_bytes;
     let chunks =
         Chunks::new(view, request, chunk_bytes).map_err(|error| context.range_error(error))?;
-    let (permit, account) = (call.permit.clone(), call.account().clone());
+    let permit = call.permit.clone();
+    let account = call.account().clone();
     let streaming =
         Streaming { context, permit, chunks: Some(chunks), is_large, leader_lost, account };
     Ok(Box::pin(stream::try_unfold(streaming, Streaming::next)))

@@ -43,7 +43,8 @@ pub(crate) async fn progress(call: Call<'_>) -> Result<Bytes, CallError> {
 
 /// Defragments, with metrics for the duration and for a run in progress.
 async fn measured(context: Arc<Context>, permit: Permit) -> Result<(), CallError> {
-    let (operations, since) = (&context.telemetry.metrics.operations, Instant::now());
+    let operations = &context.telemetry.metrics.operations;
+    let since = Instant::now();
     operations.defragmenting.set(true);
     let ended = context.maintenance(&permit).eraser.erase().await;
     operations.defragmenting.set(false);

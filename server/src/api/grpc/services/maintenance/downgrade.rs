@@ -89,7 +89,8 @@ impl MinorVersion {
             let part = parts.next()?;
             part.bytes().all(|byte| byte.is_ascii_digit()).then(|| part.parse::<u64>().ok())?
         };
-        let (major, minor) = (number()?, number()?);
+        let major = number()?;
+        let minor = number()?;
         // A patch may have a pre-release suffix, whose value does not matter.
         let patch = parts.next().unwrap_or("0");
         let patch = patch.split(['-', '+']).next()?;

@@ -80,7 +80,8 @@ fn index_to_proto(index: Option<u64>) -> u64 {
 pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
     let MoveLeaderRequest { target_id } = call.accept()?;
     let context = call.context;
-    let (own, target) = (context.member_id, MemberId(target_id));
+    let own = context.member_id;
+    let target = MemberId(target_id);
     if context.leader() != Some(own) {
         return Err(EtcdError::NotLeader.into());
     }
@@ -89,7 +90,8 @@ pub(crate) async fn move_leader(call: Call<'_>) -> Result<Bytes, CallError> {
     }
     // A transfer from the leader to itself is already done.
     if target != own {
-        let (member, permit) = (context.member.clone(), call.permit.clone());
+        let member = context.member.clone();
+        let permit = call.permit.clone();
         context.on_core(async move { member.transfer_leadership(&permit, target).await }).await?;
         // The new leader has won its election. Wait until a majority has confirmed it, so that the next call finds a
         // usable leader. If that takes too long, it leads nevertheless.
@@ -105,7 +107,8 @@ pub(crate) async fn hash(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     context.admit_read(true).await?;
     let view = context.view(&call.permit)?;
-    let (header, since) = (context.header(view.revision()), Instant::now());
+    let header = context.header(view.revision());
+    let since = Instant::now();
     let found = hashed(context, view, 0).await?;
     context.telemetry.metrics.operations.hash.observe(since.elapsed());
     frame(&HashResponse { header, hash: found.hash })
@@ -122,9 +125,10 @@ pub(crate) async fn compare(call: Call<'_>) -> Result<Bytes, CallError> {
 
 /// Compares the data of all members; concurrent callers share one comparison. `None` if it is impossible now.
 async fn compare_members(context: &Context, permit: &Permit) -> Option<CompareResponse> {
-    let (member, transport) =
-        (context.member.clone(), context.maintenance(permit).transport.clone());
-    let (core, permit) = (context.core.clone(), permit.clone());
+    let member = context.member.clone();
+    let transport = context.maintenance(permit).transport.clone();
+    let core = context.core.clone();
+    let permit = permit.clone();
     let comparing = async move {
         let comparing = core.spawn(async move { member.compare(&permit, &transport).await });
         comparing.await.ok().flatten()
@@ -142,7 +146,8 @@ pub(crate) async fn hash_kv(call: Call<'_>) -> Result<Bytes, CallError> {
         return frame(&hash_kv_response(context, context.reader().revision(), found));
     }
     let view = context.view(&call.permit)?;
-    let (newest_revision, since) = (view.revision(), Instant::now());
+    let newest_revision = view.revision();
+    let since = Instant::now();
     let found = hashed(context, view, revision).await?;
     context.telemetry.metrics.operations.hash_of_revision.observe(since.elapsed());
     frame(&hash_kv_response(context, newest_revision, found))

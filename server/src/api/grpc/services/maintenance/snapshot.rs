@@ -95,7 +95,8 @@ pub(crate) async fn increment(call: Call<'_>) -> Result<Messages, CallError> {
 
 async fn send(call: Call<'_>, options: BackupOptions) -> Result<Messages, CallError> {
     let context = call.context.clone();
-    let (charge, since) = (call.account().reserve(READ_BYTES).await?, Instant::now());
+    let charge = call.account().reserve(READ_BYTES).await?;
+    let since = Instant::now();
     let backup = back_up(&context, &call.permit, options).await?;
     let permit = call.permit.clone();
     let streaming =
@@ -127,7 +128,8 @@ async fn back_up(
             break;
         }
     }
-    let (left_bytes, rate) = (context.left_bytes().await?, context.maintenance(permit).backup_rate);
+    let left_bytes = context.left_bytes().await?;
+    let rate = context.maintenance(permit).backup_rate;
     let options = BackupOptions { left_bytes, rate, ..options };
     Ok(context.member.backup(permit, options).await?)
 }

@@ -33,7 +33,8 @@ pub(crate) fn watch(
 ) -> Result<Messages, CallError> {
     let timeout = deadline::timeout(headers)?;
     context.admit(headers, false)?;
-    let (requires_leader, is_observer) = (requires_leader(headers), context.is_observer());
+    let requires_leader = requires_leader(headers);
+    let is_observer = context.is_observer();
     // A cut-off observer would accept watchers that never get an event.
     if is_observer && context.member.leaderless_time() >= Some(leaderless_time_max(&context)) {
         return Err(CallError::ObserverCutOff);

@@ -41,7 +41,8 @@ impl Watches {
         let hub = Hub::new(member.reader().store().clone(), options);
         let repairs = member.repairs().clone();
         hub.set_repair_check(Box::new(move |revision| repairs.outcome(revision)));
-        let (notifier, is_stopped) = (Notifier::default(), Arc::new(AtomicBool::new(false)));
+        let notifier = Notifier::default();
+        let is_stopped = Arc::new(AtomicBool::new(false));
         let waker = notifier.clone();
         hub.set_wake(Arc::new(move || waker.notify()));
         let watches = Watches {
@@ -49,7 +50,8 @@ impl Watches {
             notifier: notifier.clone(),
             is_stopped: is_stopped.clone(),
         };
-        let (failing, panicking) = (member.clone(), member.clone());
+        let failing = member.clone();
+        let panicking = member.clone();
         let begun = Instant::now();
         let step = move || {
             if is_stopped.load(Ordering::Acquire) {

@@ -94,7 +94,8 @@ impl Written for TxnResponse {
         let own_fields = |&TxnResponse { header, succeeded, .. }: &TxnResponse| {
             Token::Fields(TxnResponse { header, succeeded, responses: Vec::new() }.encode_to_vec())
         };
-        let (mut tokens, mut open) = (vec![own_fields(self)], vec![self.responses.iter()]);
+        let mut tokens = vec![own_fields(self)];
+        let mut open = vec![self.responses.iter()];
         let mut operation = 0;
         while let Some(responses) = open.last_mut() {
             let Some(response) = responses.find_map(|it| it.response.as_ref()) else {
@@ -146,7 +147,8 @@ impl Layout {
     /// Encodes the framed message, given the length of each gap.
     pub(super) fn encode(&self, gap_lengths: &[usize]) -> Result<Vec<Part>, CallError> {
         let (message_bytes, mut lengths) = self.lengths(gap_lengths);
-        let (mut parts, mut encoded) = (Vec::new(), BytesMut::from(&prefix(message_bytes)?[..]));
+        let mut parts = Vec::new();
+        let mut encoded = BytesMut::from(&prefix(message_bytes)?[..]);
         let mut read = 0;
         for token in &self.0 {
             match token {
@@ -170,7 +172,9 @@ impl Layout {
     /// The length of the message, and those of all nested messages, the last one first.
     fn lengths(&self, gap_lengths: &[usize]) -> (usize, Vec<usize>) {
         let mut gap_lengths = gap_lengths.iter().rev();
-        let (mut lengths, mut ends, mut behind_bytes) = (Vec::new(), Vec::new(), 0);
+        let mut lengths = Vec::new();
+        let mut ends = Vec::new();
+        let mut behind_bytes = 0;
         for token in self.0.iter().rev() {
             match token {
                 Token::Close => ends.push(behind_bytes),

@@ -38,7 +38,8 @@ async fn answer_with_values<M: Message + Written + 'static>(
     let view = reads.view().clone();
     let sizes = reads.reads().iter().map(|read| reads::size_of_range(&view, &read.request));
     let size = sizes.fold(Size::Small, Size::plus);
-    let (without_values, all) = (reply.clone(), reads.clone());
+    let without_values = reply.clone();
+    let all = reads.clone();
     let whole = call.answer_from(view, size, move |context, view| {
         let mut response =
             select(all.complete(view, reply.clone())?).expect("a reply keeps its kind");
