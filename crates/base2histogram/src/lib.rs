@@ -1,4 +1,4 @@
-//! Histograms in which the consensus engine counts the sizes of its batches. Our own code must never use them.
+//! Histograms in which openraft counts the sizes of its batches. Our own code must never use them.
 //!
 //! This package replaces the registry's `base2histogram` in builds of this workspace (`[patch.crates-io]` in the root
 //! manifest). That one computes the bounds of its buckets ahead, for sixteen precisions, as soon as there is a

@@ -21,7 +21,7 @@ pub(crate) fn apply(
     match kind {
         CommandKind::Alarm => apply_alarm(state, request),
         CommandKind::Downgrade => apply_downgrade(state, request),
-        CommandKind::RaiseLevel => apply_raise_level(state, request),
+        CommandKind::RaiseLevel => raise_cluster_version(state, request),
         _ => apply_to_members(state, kind, request),
     }
 }
@@ -81,7 +81,7 @@ fn apply_downgrade(state: &mut State, request: Bytes) -> Result<Reply, CommandEr
     Ok(Reply::Downgrade)
 }
 
-fn apply_raise_level(state: &mut State, request: Bytes) -> Result<Reply, CommandError> {
+fn raise_cluster_version(state: &mut State, request: Bytes) -> Result<Reply, CommandError> {
     let RaiseLevel { level, first_version } = RaiseLevel::decode(request)?;
     if level > state.cluster_version {
         state.cluster_version = level;

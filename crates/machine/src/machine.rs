@@ -71,7 +71,7 @@ pub enum Payload {
     Commands(Bytes),
     /// A change of the Raft membership.
     Membership {
-        /// The membership in the consensus engine's own encoding, returned by [`Machine::membership`].
+        /// The membership in openraft's own encoding, returned by [`Machine::membership`].
         encoded: Bytes,
         /// All members in it. Used only when the cluster has no members yet; later changes are made by commands.
         members: Vec<MemberSeed>,
@@ -120,7 +120,7 @@ impl Machine {
         self.state.applied
     }
 
-    /// The last membership applied: the position of its entry, and the consensus engine's own encoding.
+    /// The last membership applied: the position of its entry, and openraft's own encoding.
     pub fn membership(&self) -> Option<(Position, Bytes)> {
         self.state.membership.clone()
     }

@@ -20,7 +20,7 @@ use crate::member::{Member, Members};
 use crate::quota::Quotas;
 
 /// The format version of the metadata while the cluster version is 0. Version 0.1.0 refuses any other.
-const FORMAT_VERSION_WITHOUT_LEVEL: u32 = 1;
+const FORMAT_VERSION_WITHOUT_CLUSTER_VERSION: u32 = 1;
 
 /// The format version from cluster version 1 on. Higher ones do not change it: they decide themselves which releases
 /// can read the state.
@@ -31,7 +31,7 @@ const FORMAT_VERSION: u32 = 2;
 pub(crate) struct State {
     /// The last entry applied.
     pub(crate) applied: Option<Position>,
-    /// The last membership change: the position of its entry, and the consensus engine's own encoding.
+    /// The last membership change: the position of its entry, and openraft's own encoding.
     pub(crate) membership: Option<(Position, Bytes)>,
     pub(crate) members: Members,
     pub(crate) alarms: Alarms,
@@ -144,7 +144,7 @@ impl State {
     pub(crate) fn decode(bytes: &[u8]) -> Result<State, StateError> {
         let encoded = EncodedState::decode(bytes)?;
         match encoded.format_version {
-            FORMAT_VERSION_WITHOUT_LEVEL => {}
+            FORMAT_VERSION_WITHOUT_CLUSTER_VERSION => {}
             FORMAT_VERSION if encoded.level <= CLUSTER_VERSION_MAX => {}
             FORMAT_VERSION => {
                 let EncodedState { level, first_version, .. } = encoded;
@@ -189,7 +189,7 @@ impl State {
     fn to_settled(&self) -> EncodedState {
         EncodedState {
             format_version: match self.cluster_version {
-                0 => FORMAT_VERSION_WITHOUT_LEVEL,
+                0 => FORMAT_VERSION_WITHOUT_CLUSTER_VERSION,
                 _ => FORMAT_VERSION,
             },
             applied: None,

@@ -18,7 +18,7 @@ const LINES_MAX: usize = 40;
 pub(crate) struct LogTail(Arc<Mutex<VecDeque<String>>>);
 
 impl LogTail {
-    /// A subscriber that writes events into this log, from INFO on. The consensus engine logs every vote at that level,
+    /// A subscriber that writes events into this log, from INFO on. openraft logs every vote at that level,
     /// so it starts at WARN.
     pub(crate) fn subscriber(&self) -> Dispatch {
         let levels = Targets::new()

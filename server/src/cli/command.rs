@@ -160,7 +160,7 @@ async fn serve(config: &MemberConfig) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Serves as a member that follows an etcd until it takes over from it.
+/// Serves as a member that replays an etcd until it takes over from it.
 async fn serve_after(settings: &FollowArguments) -> Result<ExitCode, Failure> {
     let mut signals = Signals::listen()?;
     loop {

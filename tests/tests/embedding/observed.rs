@@ -104,6 +104,6 @@ async fn a_fatal_error_is_logged_once() {
     cluster.wait_stopped(0).await;
     lines.wait_for(&["ERROR", "fatal error", "member="]).await;
     let text = String::from_utf8_lossy(&lines.0.lock().unwrap()).into_owned();
-    // The consensus engine has lines of its own, which the executable does not show.
+    // openraft has lines of its own, which the executable does not show.
     assert_eq!(text.matches("ERROR kvorum").count(), 1, "{text}");
 }

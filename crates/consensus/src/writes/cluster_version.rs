@@ -27,21 +27,21 @@ impl<E: Environment> Writer<E> {
         milestones: Option<Arc<MilestoneRecorder>>,
     ) -> Answer {
         if kind == CommandKind::RaiseLevel {
-            let wanted = RaiseLevel::decode(request).map_err(|_| CommandError::Malformed)?;
-            self.raise_version(wanted.level).await?;
+            let requested = RaiseLevel::decode(request).map_err(|_| CommandError::Malformed)?;
+            self.raise_version(requested.level).await?;
             return Ok(Reply::LevelRaised.into());
         }
-        let level = cluster_version::of_command(kind);
-        if level > 0 {
-            self.raise_version(level).await?;
+        let version = cluster_version::of_command(kind);
+        if version > 0 {
+            self.raise_version(version).await?;
         }
         self.proposals.propose(sender, kind, request, milestones).await
     }
 
-    /// Raises the cluster version to `level` if it is lower. Must be called before a command of that cluster version is proposed.
-    pub(crate) async fn raise_version(&self, level: u32) -> Result<(), ProposeError> {
-        if level > self.raft.reader.cluster_version() {
-            if level > CLUSTER_VERSION_MAX {
+    /// Raises the cluster version to `version` if it is lower. Must be called before a command of that cluster version is proposed.
+    pub(crate) async fn raise_version(&self, version: u32) -> Result<(), ProposeError> {
+        if version > self.raft.reader.cluster_version() {
+            if version > CLUSTER_VERSION_MAX {
                 return Err(CommandError::Malformed.into());
             }
             // Before the first entry is applied, no members are known, and none would object.
@@ -56,16 +56,16 @@ impl<E: Environment> Writer<E> {
             let others = members.iter().filter(|member| !self.raft.is_me(member.id)).cloned();
             let age_max = self.raft.election_timeout() * ANNOUNCEMENT_AGE_MAX;
             let since = self.raft.now().saturating_sub(age_max);
-            self.raft.peers.versions.check(&others.collect::<Vec<_>>(), level, since)?;
+            self.raft.peers.versions.check(&others.collect::<Vec<_>>(), version, since)?;
             tracing::info!(
-                cluster_version = level,
+                cluster_version = version,
                 "raising the cluster version: older versions can no longer join it"
             );
-            let first_version = cluster_version::first_version(level).to_owned();
-            let request = RaiseLevel { level, first_version }.encode_to_vec();
+            let first_version = cluster_version::first_version(version).to_owned();
+            let request = RaiseLevel { level: version, first_version }.encode_to_vec();
             self.proposals.propose_raise(request.into()).await?;
         }
-        self.proposals.allow(level);
+        self.proposals.allow(version);
         Ok(())
     }
 }

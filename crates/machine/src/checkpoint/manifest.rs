@@ -25,7 +25,7 @@ const PREFIX: &str = "manifest-";
 pub struct CheckpointInfo {
     /// The last log entry included in the checkpoint.
     pub position: Position,
-    /// The membership at that position: the position of the entry that set it, and the consensus engine's own encoding.
+    /// The membership at that position: the position of the entry that set it, and openraft's own encoding.
     pub membership: Option<(Position, Bytes)>,
     /// The current revision.
     pub revision: i64,

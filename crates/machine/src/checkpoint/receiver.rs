@@ -214,7 +214,7 @@ impl Checkpoint {
         self.info.position
     }
 
-    /// The membership at that position: the position of the entry that set it, and the consensus engine's own encoding.
+    /// The membership at that position: the position of the entry that set it, and openraft's own encoding.
     pub fn membership(&self) -> Option<(Position, Bytes)> {
         self.info.membership.clone()
     }

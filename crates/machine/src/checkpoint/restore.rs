@@ -34,7 +34,7 @@ pub const RESTORED_AT: Position = Position { term: 0, index: 0 };
 /// The settings of a restored state beside its keys and leases.
 #[derive(Clone, Debug)]
 pub struct Bootstrap {
-    /// The membership in the consensus engine's own encoding.
+    /// The membership in openraft's own encoding.
     pub membership: Bytes,
     /// All members of the new cluster.
     pub members: Vec<MemberSeed>,

@@ -131,7 +131,7 @@ fn zombie_members_do_not_come_back_from_engine_checkpoint_or_snapshot() {
     let mut fixture = bootstrapped();
     add(&mut fixture, 3, false).unwrap();
     remove(&mut fixture, 2).unwrap();
-    // The consensus engine still counts the removed member's vote for a while.
+    // openraft still counts the removed member's vote for a while.
     let seed =
         |id| MemberSeed { id: MemberId(id), peer_urls: vec![url(id)], ..MemberSeed::default() };
     let members = [1, 2].map(seed).into();

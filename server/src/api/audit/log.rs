@@ -32,9 +32,9 @@ pub(super) struct EndedRequest<'a> {
     pub(super) content: Content,
     /// The address of its client; `None` for a Unix socket.
     pub(super) from: Option<IpAddr>,
-    /// The user that sent it, under the rules that it was checked against.
+    /// The user that sent it, under the auth state that it was checked against.
     pub(super) user: Option<Name>,
-    pub(super) rules: Arc<AuthState>,
+    pub(super) auth_state: Arc<AuthState>,
     pub(super) outcome: &'static str,
     pub(super) error: Option<&'a str>,
 }
@@ -63,13 +63,13 @@ impl AuditLog {
     }
 
     /// The user whose token or certificate a client has shown, also if it is no longer valid.
-    pub(super) fn user(&self, credentials: &Credentials, rules: &AuthState) -> Option<Name> {
-        self.authenticator.name(credentials, rules).filter(|_| rules.is_enabled())
+    pub(super) fn user(&self, credentials: &Credentials, auth_state: &AuthState) -> Option<Name> {
+        self.authenticator.name(credentials, auth_state).filter(|_| auth_state.is_enabled())
     }
 
     /// Writes the line of a request, unless the settings leave it out.
     pub(super) fn write(&self, ended: &EndedRequest<'_>) {
-        let EndedRequest { method, content, from, user, rules, outcome, error } = ended;
+        let EndedRequest { method, content, from, user, auth_state, outcome, error } = ended;
         let kind = match kind(method) {
             None => return,
             Some(RequestKind::Write) if content.only_reads() && method.ends_with("/Txn") => {
@@ -80,7 +80,7 @@ impl AuditLog {
         // A client that signs in is the user that it names, whether it is or not.
         let claimed = content.user.as_deref().filter(|_| kind == RequestKind::Login);
         let user = claimed.or(user.as_deref());
-        let roles = user.and_then(|user| rules.user(user)).map(|user| user.roles());
+        let roles = user.and_then(|user| auth_state.user(user)).map(|user| user.roles());
         let roles = roles.unwrap_or_default();
         let options = &self.file.options;
         let is_selected = self.takes_kind(kind)

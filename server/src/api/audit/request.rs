@@ -31,7 +31,7 @@ struct Open {
     message: OnceLock<Bytes>,
     /// The leases when the message arrived, if it deletes the keys of one.
     leases: OnceLock<LeaseView>,
-    /// Set once the request was permitted: the user, and the rules that allow it.
+    /// Set once the request was permitted: the user, and the auth state that allows it.
     permitted: OnceLock<Option<(Name, Arc<AuthState>)>>,
     has_ended: bool,
 }
@@ -67,7 +67,7 @@ impl Audited {
         }
     }
 
-    /// Notes that the request was permitted. `user` returns its user and the rules; `None` if nobody had to be known.
+    /// Notes that the request was permitted. `user` returns its user and the auth state; `None` if nobody had to be known.
     pub(crate) fn permitted(&self, user: impl FnOnce() -> Option<(Name, Arc<AuthState>)>) {
         if let Some(open) = &self.0 {
             open.permitted.get_or_init(user);
@@ -91,10 +91,10 @@ impl Open {
     fn end(&mut self, outcome: &'static str, error: Option<&CallError>) {
         self.has_ended = true;
         let Some(message) = self.message.get() else { return };
-        let (user, rules) = self.permitted.take().flatten().unzip();
-        let rules = rules.unwrap_or_else(|| self.log.reader.auth().state());
+        let (user, auth_state) = self.permitted.take().flatten().unzip();
+        let auth_state = auth_state.unwrap_or_else(|| self.log.reader.auth().state());
         // A denied request has no permit, and may have a token that has ended.
-        let user = user.or_else(|| self.log.user(&self.credentials, &rules));
+        let user = user.or_else(|| self.log.user(&self.credentials, &auth_state));
         let content = Content::of(self.method, message, self.leases.get());
         let error = error.map(ToString::to_string);
         self.log.write(&EndedRequest {
@@ -102,7 +102,7 @@ impl Open {
             content,
             from: self.from,
             user,
-            rules,
+            auth_state,
             outcome,
             error: error.as_deref(),
         });

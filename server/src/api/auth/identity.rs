@@ -99,31 +99,32 @@ impl Identity {
     }
 
     /// Returns an error if the user has a new password since the token was made, or is gone.
-    pub(crate) fn check(&self, rules: &AuthState) -> Result<(), InvalidToken> {
+    pub(crate) fn check(&self, auth_state: &AuthState) -> Result<(), InvalidToken> {
         match self.proof {
             Proof::Token { since } => {
-                let is_valid = rules.user(&self.name).is_some_and(|user| user.since() == since);
+                let is_valid =
+                    auth_state.user(&self.name).is_some_and(|user| user.since() == since);
                 if is_valid { Ok(()) } else { Err(InvalidToken) }
             }
             Proof::Jwt { .. } | Proof::Certificate => Ok(()),
         }
     }
 
-    /// The user of a request that these rules have permitted and that goes on, such as a stream. A new password or the end of
+    /// The user of a request that this auth state has permitted and that goes on, such as a stream. A new password or the end of
     /// the account ends it, and the age of its token does not.
-    pub(crate) fn admitted(&self, rules: &AuthState) -> Identity {
-        let proof = match (self.proof, rules.user(&self.name)) {
+    pub(crate) fn admitted(&self, auth_state: &AuthState) -> Identity {
+        let proof = match (self.proof, auth_state.user(&self.name)) {
             (Proof::Jwt { .. }, Some(user)) => Proof::Token { since: user.since() },
             (proof, _) => proof,
         };
         Identity { name: self.name.clone(), proof }
     }
 
-    /// The user with the auth revision of its requests: that of the rules, or for a JWT the one in the token.
-    pub(crate) fn claim(&self, rules: &AuthState) -> Claim<'_> {
+    /// The user with the auth revision of its requests: that of the auth state, or for a JWT the one in the token.
+    pub(crate) fn claim(&self, auth_state: &AuthState) -> Claim<'_> {
         let revision = match self.proof {
             Proof::Jwt { revision } => revision,
-            Proof::Token { .. } | Proof::Certificate => rules.revision(),
+            Proof::Token { .. } | Proof::Certificate => auth_state.revision(),
         };
         Claim { user: &self.name, revision }
     }

@@ -1,10 +1,10 @@
 //! The users that clients prove to be: by a token, a certificate, or name and password. What a user may do stands in the
-//! replicated rules ([`kvorum_auth`]), and `grpc/admission` asks both.
+//! replicated auth state ([`kvorum_auth`]), and `grpc/admission` asks both.
 //!
 //! ```text
 //! Authenticate: name, password --> passwords (a blocking thread) --> tokens: issue
-//! any call:     header `token` --> tokens: find --> identity --> the rules
-//!               certificate    ------------------> identity --> the rules
+//! any call:     header `token` --> tokens: find --> identity --> the auth state
+//!               certificate    ------------------> identity --> the auth state
 //! ```
 //!
 //! | proof | valid |
@@ -80,15 +80,15 @@ impl Authenticator {
         Ok(Authenticator { passwords, tokens, uses_certificates })
     }
 
-    /// The user that a client is, under these rules. `None`: it does not say.
+    /// The user that a client is, under this auth state. `None`: it does not say.
     pub(crate) fn identify(
         &self,
         credentials: &Credentials,
-        rules: &AuthState,
+        auth_state: &AuthState,
     ) -> Result<Option<Identity>, InvalidToken> {
         if let Some(token) = credentials.token() {
-            let identity = self.find(token, rules).ok_or(InvalidToken)?;
-            return identity.check(rules).map(|()| Some(identity));
+            let identity = self.find(token, auth_state).ok_or(InvalidToken)?;
+            return identity.check(auth_state).map(|()| Some(identity));
         }
         Ok(self.certified_user(credentials))
     }
@@ -100,17 +100,17 @@ impl Authenticator {
     }
 
     /// The name of the user that a client is or was: its token may have ended with a password or an account.
-    pub(crate) fn name(&self, credentials: &Credentials, rules: &AuthState) -> Option<Name> {
+    pub(crate) fn name(&self, credentials: &Credentials, auth_state: &AuthState) -> Option<Name> {
         let identity = match credentials.token() {
-            Some(token) => self.find(token, rules),
-            None => self.identify(credentials, rules).ok().flatten(),
+            Some(token) => self.find(token, auth_state),
+            None => self.identify(credentials, auth_state).ok().flatten(),
         };
         identity.map(|identity| identity.name)
     }
 
-    fn find(&self, token: &[u8], rules: &AuthState) -> Option<Identity> {
+    fn find(&self, token: &[u8], auth_state: &AuthState) -> Option<Identity> {
         match &self.tokens {
-            Tokens::Simple(tokens) => tokens.find(token, rules, now()),
+            Tokens::Simple(tokens) => tokens.find(token, auth_state, now()),
             Tokens::Jwt(tokens) => tokens.find(token, now()),
             Tokens::Off => None,
         }
@@ -121,10 +121,10 @@ impl Authenticator {
         &self,
         from: Option<IpAddr>,
         password: &Password,
-        rules: &AuthState,
+        auth_state: &AuthState,
     ) -> Option<Identity> {
         let name = password.user.as_str();
-        let user = rules.user(name);
+        let user = auth_state.user(name);
         let hash = user.and_then(|user| user.password()).map(|hash| hash.reveal().as_ref());
         if !self.passwords.verify(from, name, &password.secret, hash).await {
             let from = from.map_or("unix".to_owned(), |from| from.to_string());
@@ -143,22 +143,22 @@ impl Authenticator {
         }
     }
 
-    /// True if tokens are signed with a key that is part of the rules.
+    /// True if tokens are signed with a key that is part of the auth state.
     pub(crate) fn needs_token_key(&self) -> bool {
         matches!(self.tokens, Tokens::Simple(_))
     }
 
-    /// Makes a token for a user of these rules.
-    pub(crate) fn issue(&self, name: &str, rules: &AuthState) -> Result<String, NotIssued> {
+    /// Makes a token for a user of this auth state.
+    pub(crate) fn issue(&self, name: &str, auth_state: &AuthState) -> Result<String, NotIssued> {
         match &self.tokens {
             Tokens::Simple(tokens) => {
-                let key = rules.token_key();
-                let user = rules.user(name);
+                let key = auth_state.token_key();
+                let user = auth_state.user(name);
                 let (key, user) = key.zip(user).ok_or(NotIssued::NoKey)?;
                 tokens.issue(name, user.since(), key, now()).ok_or(NotIssued::NoKey)
             }
             Tokens::Jwt(tokens) => tokens
-                .issue(name, rules.revision(), now())
+                .issue(name, auth_state.revision(), now())
                 .map_err(|VerifyOnly| NotIssued::VerifyOnly),
             Tokens::Off => Err(NotIssued::NoKey),
         }

@@ -84,8 +84,13 @@ impl SimpleTokens {
     }
 
     /// The user of a token; `None` if the token is not valid.
-    pub(super) fn find(&self, token: &[u8], rules: &AuthState, now: Duration) -> Option<Identity> {
-        let key = rules.token_key()?;
+    pub(super) fn find(
+        &self,
+        token: &[u8],
+        auth_state: &AuthState,
+        now: Duration,
+    ) -> Option<Identity> {
+        let key = auth_state.token_key()?;
         let cached = self.cached.read().get(token).cloned();
         let cached = match cached.filter(|cached| cached.key == *key) {
             Some(cached) => cached,
@@ -179,7 +184,7 @@ mod tests {
 
     const TTL: Duration = Duration::from_secs(300);
 
-    /// A member, the time on its clock in seconds, and rules with a key.
+    /// A member, the time on its clock in seconds, and an auth state with a key.
     fn member() -> (SimpleTokens, Arc<AtomicU64>) {
         let seconds = Arc::new(AtomicU64::new(1));
         let time = seconds.clone();
@@ -187,51 +192,51 @@ mod tests {
         (SimpleTokens::new(TTL, clock), seconds)
     }
 
-    fn rules(key: u8) -> AuthState {
-        let mut rules = AuthState::default();
-        rules.apply(Change::SetTokenKey { key: Secret::new(vec![key; 32]) }).unwrap();
-        rules
+    fn auth_state(key: u8) -> AuthState {
+        let mut auth_state = AuthState::default();
+        auth_state.apply(Change::SetTokenKey { key: Secret::new(vec![key; 32]) }).unwrap();
+        auth_state
     }
 
     #[test]
     fn a_token_is_valid_at_every_member_and_ends_with_its_key() {
-        let (first, second, rules) = (member().0, member().0, rules(1));
+        let (first, second, auth_state) = (member().0, member().0, auth_state(1));
         let now = Duration::from_secs(1_000_000);
-        let token = first.issue("ada", 7, rules.token_key().unwrap(), now).unwrap();
+        let token = first.issue("ada", 7, auth_state.token_key().unwrap(), now).unwrap();
         for tokens in [&first, &second] {
-            let found = tokens.find(token.as_bytes(), &rules, now).unwrap();
+            let found = tokens.find(token.as_bytes(), &auth_state, now).unwrap();
             assert_eq!((found.name.as_ref(), found.proof), ("ada", Proof::Token { since: 7 }));
-            assert!(tokens.find(token.as_bytes(), &self::rules(2), now).is_none());
+            assert!(tokens.find(token.as_bytes(), &self::auth_state(2), now).is_none());
             assert!(tokens.find(token.as_bytes(), &AuthState::default(), now).is_none());
         }
     }
 
     #[test]
     fn a_token_lives_as_long_as_it_is_used() {
-        let ((tokens, clock), rules) = (member(), rules(1));
+        let ((tokens, clock), auth_state) = (member(), auth_state(1));
         let begun = Duration::from_secs(1_000_000);
-        let token = tokens.issue("ada", 7, rules.token_key().unwrap(), begun).unwrap();
+        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), begun).unwrap();
         for seconds in [0, 200, 400, 600] {
             clock.store(1 + seconds, Ordering::Relaxed);
             let now = begun + Duration::from_secs(seconds);
-            assert!(tokens.find(token.as_bytes(), &rules, now).is_some(), "{seconds}");
+            assert!(tokens.find(token.as_bytes(), &auth_state, now).is_some(), "{seconds}");
         }
         clock.store(1 + 600 + 300, Ordering::Relaxed);
         let now = begun + Duration::from_secs(900);
-        assert!(tokens.find(token.as_bytes(), &rules, now).is_none());
-        assert!(member().0.find(token.as_bytes(), &rules, now).is_none(), "it is new there");
+        assert!(tokens.find(token.as_bytes(), &auth_state, now).is_none());
+        assert!(member().0.find(token.as_bytes(), &auth_state, now).is_none(), "it is new there");
     }
 
     #[test]
     fn changed_tokens_are_refused() {
-        let ((tokens, _), rules) = (member(), rules(1));
+        let ((tokens, _), auth_state) = (member(), auth_state(1));
         let now = Duration::from_secs(1_000_000);
-        let token = tokens.issue("ada", 7, rules.token_key().unwrap(), now).unwrap();
+        let token = tokens.issue("ada", 7, auth_state.token_key().unwrap(), now).unwrap();
         for index in 0..token.len() {
             let mut changed = token.clone().into_bytes();
             changed[index] = if changed[index] == b'A' { b'B' } else { b'A' };
-            assert!(tokens.find(&changed, &rules, now).is_none(), "{index}");
-            assert!(tokens.find(&token.as_bytes()[..index], &rules, now).is_none(), "{index}");
+            assert!(tokens.find(&changed, &auth_state, now).is_none(), "{index}");
+            assert!(tokens.find(&token.as_bytes()[..index], &auth_state, now).is_none(), "{index}");
         }
     }
 }

@@ -75,17 +75,20 @@ impl Accounts {
         Ok(Accounts { state, users, roles })
     }
 
-    pub(crate) fn of(rules: &AuthState) -> Accounts {
-        let users = rules.users().map(|(name, user)| {
+    pub(crate) fn of(auth_state: &AuthState) -> Accounts {
+        let users = auth_state.users().map(|(name, user)| {
             (name.to_owned(), user.roles().iter().map(ToString::to_string).collect())
         });
-        let roles = rules.roles().map(|(name, permissions)| {
+        let roles = auth_state.roles().map(|(name, permissions)| {
             let permissions = permissions.iter().filter(|_| name != ROOT);
             let grant =
                 |it: &Permission| (it.key.clone(), it.range_end.clone(), it.access.number());
             (name.to_owned(), permissions.map(grant).collect())
         });
-        let state = AuthStatus { is_enabled: rules.is_enabled(), revision: Some(rules.revision()) };
+        let state = AuthStatus {
+            is_enabled: auth_state.is_enabled(),
+            revision: Some(auth_state.revision()),
+        };
         Accounts { state, users: users.collect(), roles: roles.collect() }
     }
 
@@ -95,8 +98,8 @@ impl Accounts {
             && (&self.users, &self.roles) == (&other.users, &other.roles)
     }
 
-    /// The rules for checks of permissions. No user has a password. If they are invalid, nobody may do anything.
-    pub(crate) fn rules(&self) -> AuthState {
+    /// The auth state for checks of permissions. No user has a password. If it is invalid, nobody may do anything.
+    pub(crate) fn auth_state(&self) -> AuthState {
         let users = self.users.iter().map(|(name, roles)| {
             let roles = roles.iter().cloned().collect();
             UserPart { name: name.clone(), password: None, roles, since: 0 }

@@ -14,8 +14,8 @@ pub(crate) struct Upstream {
     pub(crate) client: Client,
     /// The id of the etcd cluster.
     pub(crate) cluster: u64,
-    rules: Mutex<Option<Arc<AuthState>>>,
-    /// The state that `rules` belong to. Locked while they are read.
+    auth_state: Mutex<Option<Arc<AuthState>>>,
+    /// The status that `auth_state` belongs to. Locked while that is read.
     state: tokio::sync::Mutex<Option<AuthStatus>>,
 }
 
@@ -24,30 +24,32 @@ impl Upstream {
         Upstream {
             client: client.failing_fast(),
             cluster,
-            rules: Mutex::default(),
+            auth_state: Mutex::default(),
             state: Default::default(),
         }
     }
 
     /// The etcd's users and roles, without passwords. None before they were read.
-    pub(crate) fn rules(&self) -> Option<Arc<AuthState>> {
-        self.rules.lock().clone()
+    pub(crate) fn auth_state(&self) -> Option<Arc<AuthState>> {
+        self.auth_state.lock().clone()
     }
 
     /// Reads the users and roles again.
-    pub(crate) async fn refresh_rules(&self) -> Result<Arc<AuthState>, Error> {
+    pub(crate) async fn refresh_auth_state(&self) -> Result<Arc<AuthState>, Error> {
         let mut known = self.state.lock().await;
         let reading = async {
             let state = AuthStatus::read(&self.client).await?;
             let is_known = state.revision.is_some() && *known == Some(state);
-            let rules = match self.rules().filter(|_| is_known) {
-                Some(rules) => rules,
-                None if state.is_enabled => Arc::new(Accounts::read(&self.client).await?.rules()),
+            let auth_state = match self.auth_state().filter(|_| is_known) {
+                Some(auth_state) => auth_state,
+                None if state.is_enabled => {
+                    Arc::new(Accounts::read(&self.client).await?.auth_state())
+                }
                 None => Arc::default(),
             };
-            Ok((Some(state), rules))
+            Ok((Some(state), auth_state))
         };
-        let (state, rules) = match reading.await {
+        let (state, auth_state) = match reading.await {
             // The migration has no user that may ask. Callers with a token can go on.
             Err(Error::Etcd(
                 EtcdError::UserEmpty | EtcdError::PermissionDenied | EtcdError::AuthFailed,
@@ -55,7 +57,7 @@ impl Upstream {
             read => read?,
         };
         *known = state;
-        *self.rules.lock() = Some(rules.clone());
-        Ok(rules)
+        *self.auth_state.lock() = Some(auth_state.clone());
+        Ok(auth_state)
     }
 }

@@ -112,7 +112,7 @@ pub(super) enum Migration {
     Convert(ConvertArguments),
     /// Follow a running etcd. With the flags of the new member.
     Follow(SourceSettings, Vec<String>),
-    /// Ask something of a process that follows an etcd.
+    /// Ask something of a process that replays an etcd.
     Request(FollowRequest),
     /// Hand the data of a kvorum back to an etcd.
     Back(BackSettings),

@@ -34,7 +34,7 @@ pub(crate) enum Action {
     Convert(ConvertArguments),
     /// Start a member that follows a running etcd, and takes over from it.
     Follow(FollowArguments, Diagnostics),
-    /// Ask something of a process that follows an etcd.
+    /// Ask something of a process that replays an etcd.
     Follower(FollowRequest),
     /// Move the data of a kvorum back to an etcd.
     MigrateBack(BackSettings),

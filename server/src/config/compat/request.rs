@@ -52,7 +52,7 @@ pub enum Command {
     Migrate(MigrateSettings),
     /// Follow a running etcd, take over from it, and serve.
     Follow(FollowSettings),
-    /// Ask something of a process that follows an etcd.
+    /// Ask something of a process that replays an etcd.
     Follower(FollowRequest),
     /// Stop the writes of a kvorum, and save its data for an etcd.
     MigrateBack(BackSettings),

@@ -107,7 +107,7 @@ async fn poll(upstream: Arc<Upstream>, member: CoreMember, progress: Arc<Progres
     let first = member.reader().store().revision();
     for count in 0_u64.. {
         if phase_of(member.reader()) == Phase::REPLAYING {
-            drop(upstream.refresh_rules().await);
+            drop(upstream.refresh_auth_state().await);
             let found = upstream.client.range(revision_request(true)).await;
             let revision = member.reader().store().revision();
             match found.map(|found| found.header.unwrap_or_default().revision) {

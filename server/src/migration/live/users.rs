@@ -34,15 +34,16 @@ pub(super) async fn copy(
 ) -> Result<Accounts> {
     let accounts = etcd.accounts().await?;
     let expected = if accounts.users.is_empty() {
-        Arc::new(accounts.rules())
+        Arc::new(accounts.auth_state())
     } else {
         request.report("reading the passwords from a backup of the etcd");
-        let rules = read_backup(etcd, &data_dir.join(BACKUP)).await?;
-        let is_older = accounts.state.revision.is_some_and(|revision| rules.revision() < revision);
-        if is_older || !Accounts::of(&rules).has_same_content(&accounts) {
+        let auth_state = read_backup(etcd, &data_dir.join(BACKUP)).await?;
+        let is_older =
+            accounts.state.revision.is_some_and(|revision| auth_state.revision() < revision);
+        if is_older || !Accounts::of(&auth_state).has_same_content(&accounts) {
             return Err(MigrateError::UsersChanged);
         }
-        rules
+        auth_state
     };
     let auth = target.reader().auth();
     let changes = differences(&auth.state(), &expected);
@@ -75,16 +76,16 @@ async fn read_backup(etcd: &Remote, path: &Path) -> Result<Arc<AuthState>> {
         let opened = spawn_blocking(open).await.map_err(|_| MigrateError::Stopped)?;
         opened.map_err(|error| MigrateError::UsersNotCopied(error.to_string()))
     };
-    let rules = reading.await;
+    let auth_state = reading.await;
     // The next start deletes a file that is left.
     drop(fs::remove_file(path));
-    rules
+    auth_state
 }
 
-/// The changes that turn the rules `ours` into `expected`. A user or role that differs is deleted and added again.
+/// The changes that turn the auth state `ours` into `expected`. A user or role that differs is deleted and added again.
 fn differences(ours: &AuthState, expected: &AuthState) -> Vec<Change> {
-    let sorted = |rules: &AuthState, role: &str| {
-        let grants = rules.role(role)?.iter();
+    let sorted = |auth_state: &AuthState, role: &str| {
+        let grants = auth_state.role(role)?.iter();
         Some(
             grants
                 .map(|it| (it.key.clone(), it.range_end.clone(), it.access.number()))

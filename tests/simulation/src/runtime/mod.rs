@@ -38,7 +38,7 @@ pub use self::groups::GroupId;
 pub use self::scheduler::{Hash, Scheduler, Stuck};
 pub use self::time::{Elapsed, SimInstant, Sleep, Timeout};
 
-/// Implements the runtime interface of the consensus engine. All functions act on the simulation that runs in this
+/// Implements the runtime interface of openraft. All functions act on the simulation that runs in this
 /// thread.
 #[derive(Debug)]
 pub struct SimRuntime {

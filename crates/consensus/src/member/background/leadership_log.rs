@@ -45,19 +45,19 @@ impl LeadershipLog {
         }
         let (None, Some(caught_up_at)) = (self.outage_since, self.caught_up_at) else { return };
         let voters = raft.voters();
-        let silent = silent(raft, health, &voters, caught_up_at, now);
-        if voters.len() - silent.len() > voters.len() / 2 {
+        let unresponsive = unresponsive(raft, health, &voters, caught_up_at, now);
+        if voters.len() - unresponsive.len() > voters.len() / 2 {
             return;
         }
         self.outage_since = Some(now);
         if !voters.contains(&raft.id) {
             return tracing::warn!(
-                silent = silent.join(", "),
+                silent = unresponsive.join(", "),
                 "this member without a vote reaches no quorum: check the network to the voters, and their logs"
             );
         }
         tracing::warn!(
-            silent = silent.join(", "),
+            silent = unresponsive.join(", "),
             voters = voters.len(),
             "lost quorum: writes and linearizable reads fail, serializable reads continue. \
              Start the unresponsive members or repair the network to them; if they are lost for good, start one member \
@@ -90,7 +90,7 @@ fn name_of(members: &[Member], id: MemberId) -> &str {
 /// The other voters that have not answered for half an election timeout, each with its name, id and time of silence.
 ///
 /// One that has never answered counts from `caught_up_at`: the only probe so far may have come before its start.
-fn silent<E: Environment>(
+fn unresponsive<E: Environment>(
     raft: &RaftMember<E>,
     health: &Health<E>,
     voters: &[MemberId],

@@ -1,4 +1,4 @@
-//! The check of requests against the rules that this member has applied.
+//! The check of requests against the auth state that this member has applied.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ impl Requester {
         if context.phase().is_replaying { None } else { self.check_here(context, request).ok() }
     }
 
-    /// Checks a request under the newest rules that are applied here.
+    /// Checks a request under the newest auth state that is applied here.
     fn check_here(&self, context: &Context, request: &Bytes) -> Result<Permit, CallError> {
         match context.checker().permit_while_open() {
             Some(permit) => Ok(permit),
@@ -93,8 +93,8 @@ impl Permit {
         }
     }
 
-    /// Returns an error if the request would not be permitted any more. Call it after taking a view of the keys: the rules
-    /// are then not older than the view.
+    /// Returns an error if the request would not be permitted any more. Call it after taking a view of the keys: the auth state
+    /// is then not older than the view.
     pub(crate) fn confirm(&self, context: &Context) -> Result<(), CallError> {
         context.checker().confirm(self)
     }

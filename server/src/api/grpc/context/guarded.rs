@@ -18,7 +18,7 @@ use crate::api::errors::CallError;
 use crate::limits::alerts::Limit;
 use crate::telemetry::traces::{self, Trace};
 
-/// Number of times that a command is proposed whose rules change before it is applied.
+/// Number of times that a command is proposed whose auth state changes before it is applied.
 const PROPOSALS_MAX: usize = 8;
 
 /// Bytes that etcd adds to a request in its log; they count towards the request limit.
@@ -27,7 +27,7 @@ const REQUEST_OVERHEAD_BYTES: usize = 18;
 impl Context {
     /// A view of the newest keys applied here, for a request that is still permitted.
     pub(crate) fn view(&self, permit: &Permit) -> Result<View, CallError> {
-        // The view comes first: the rules are then not older than its keys.
+        // The view comes first: the auth state is then not older than its keys.
         let view = self.member.0.reader().store().view();
         permit.confirm(self)?;
         Ok(view)
@@ -73,7 +73,7 @@ impl Context {
         Box::pin(self.propose_checked(permit, kind, request)).await
     }
 
-    /// Proposes a request again while the rules change between its check and its place in the log.
+    /// Proposes a request again while the auth state changes between its check and its place in the log.
     async fn propose_checked(
         &self,
         permit: &Permit,

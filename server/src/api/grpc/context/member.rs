@@ -132,9 +132,9 @@ impl GuardedMember {
     pub(crate) async fn backup(
         &self,
         _: &Permit,
-        rules: BackupOptions,
+        auth_state: BackupOptions,
     ) -> Result<Backup, BackupError> {
-        self.0.backup(rules).await
+        self.0.backup(auth_state).await
     }
 
     /// Compares the data of all members.

@@ -10,13 +10,13 @@
 //! - A handler gets its request together with a [`Permit`]. Only a check makes one.
 //! - Outside this folder, nothing but a permit leads to keys, leases or changes: [`member::GuardedMember`] and
 //!   [`watches::GuardedHub`] stand in the place of the member and its watch hub. So a handler that forgets the check does not compile.
-//! - A permit holds the request that it is for. Before a read it is checked again, against rules that are not older than the
+//! - A permit holds the request that it is for. Before a read it is checked again, against an auth state that is not older than the
 //!   keys read. Before a command is applied, each member checks its sender.
-//! - A stream is checked again whenever the rules change, for the user that it was opened by. Its token may have expired by
+//! - A stream is checked again whenever the auth state changes, for the user that it was opened by. Its token may have expired by
 //!   then.
 //! - Denials are confirmed: a member that lags behind may not know a permission yet that the client was just given.
 //! - While authentication is off, a check is two loads and two branches.
-//! - While the cluster follows an etcd, that etcd checks and answers most requests (`relayed.rs`, `vouch.rs`).
+//! - While the cluster replays an etcd, that etcd checks and answers most requests (`relayed.rs`, `vouch.rs`).
 
 mod needs;
 mod permit;

@@ -78,7 +78,7 @@ pub(crate) enum Keys {
 }
 
 impl Access {
-    /// True if the answer may change although the rules do not: it depends on the keys attached to leases.
+    /// True if the answer may change although the auth state does not: it depends on the keys attached to leases.
     pub(super) fn depends_on_leases(self) -> bool {
         matches!(
             self,
@@ -93,11 +93,11 @@ impl Access {
         )
     }
 
-    /// Checks a request of `user` under these rules.
+    /// Checks a request of `user` under this auth state.
     pub(super) fn check(
         self,
         user: Option<&Identity>,
-        rules: &AuthState,
+        auth_state: &AuthState,
         request: &Bytes,
         leases: impl Fn() -> LeaseView,
     ) -> Result<(), CallError> {
@@ -112,30 +112,30 @@ impl Access {
                 known()?;
             }
             Access::Keys(keys) => {
-                let claim = user.map_or(Claim::NOBODY, |user| user.claim(rules));
-                let permissions = Permissions { key_access: rules.key_access(claim)?, leases };
+                let claim = user.map_or(Claim::NOBODY, |user| user.claim(auth_state));
+                let permissions = Permissions { key_access: auth_state.key_access(claim)?, leases };
                 keys.check(&permissions, request)?;
             }
             Access::RootToChange => {
                 match AlarmAction::try_from(decode::<AlarmRequest>(request)?.action) {
                     Ok(AlarmAction::Get) => known()?,
-                    _ => rules.check_root(name)?,
+                    _ => auth_state.check_root(name)?,
                 }
             }
-            Access::RootOrSelf => match rules.check_root(name) {
+            Access::RootOrSelf => match auth_state.check_root(name) {
                 Err(_) if decode::<AuthUserGetRequest>(request)?.name == name => {}
                 checked => checked?,
             },
             Access::RootOrOwnRole => {
-                if let Err(error) = rules.check_root(name) {
+                if let Err(error) = auth_state.check_root(name) {
                     let role = decode::<AuthRoleGetRequest>(request)?.role;
-                    let is_own = rules.user(name).is_some_and(|user| user.has_role(&role));
+                    let is_own = auth_state.user(name).is_some_and(|user| user.has_role(&role));
                     if !is_own {
                         return Err(error.into());
                     }
                 }
             }
-            Access::Root => rules.check_root(name)?,
+            Access::Root => auth_state.check_root(name)?,
         }
         Ok(())
     }

@@ -52,8 +52,8 @@ struct Checked {
     requester: Requester,
     request: Bytes,
     user: Option<Identity>,
-    /// The rules that it was checked against last.
-    rules: Arc<AuthState>,
+    /// The auth state that it was checked against last.
+    auth_state: Arc<AuthState>,
 }
 
 /// A client with one call, whose requests are checked.
@@ -111,10 +111,10 @@ impl Checker<'_> {
         (!self.reader.auth().is_enabled()).then_some(Permit(State::Open))
     }
 
-    /// Checks a request under the newest rules that are applied here.
+    /// Checks a request under the newest auth state that is applied here.
     pub(super) fn check(self, requester: &Requester, request: &Bytes) -> Result<Permit, CallError> {
-        let rules = self.reader.auth().state();
-        if !rules.is_enabled() {
+        let auth_state = self.reader.auth().state();
+        if !auth_state.is_enabled() {
             return Ok(Permit(State::Open));
         }
         let user = match requester.access {
@@ -122,34 +122,34 @@ impl Checker<'_> {
             Access::Open => None,
             _ => self
                 .authenticator
-                .identify(&requester.credentials, &rules)
+                .identify(&requester.credentials, &auth_state)
                 .map_err(|InvalidToken| EtcdError::InvalidAuthToken)?,
         };
-        requester.access.check(user.as_ref(), &rules, request, || self.reader.leases())?;
+        requester.access.check(user.as_ref(), &auth_state, request, || self.reader.leases())?;
         let requester = requester.clone();
         let request = request.clone();
-        Ok(Permit(State::Checked(Arc::new(Checked { requester, request, user, rules }))))
+        Ok(Permit(State::Checked(Arc::new(Checked { requester, request, user, auth_state }))))
     }
 
-    /// Checks a password, and that its user has the role `root`, under the newest rules that are applied here.
+    /// Checks a password, and that its user has the role `root`, under the newest auth state that is applied here.
     pub(super) async fn check_password(
         self,
         requester: &Requester,
         password: &Password,
         request: &Bytes,
     ) -> Result<Permit, CallError> {
-        let rules = self.reader.auth().state();
-        if !rules.is_enabled() || !self.authenticator.takes_passwords() {
+        let auth_state = self.reader.auth().state();
+        if !auth_state.is_enabled() || !self.authenticator.takes_passwords() {
             return self.check(requester, request);
         }
-        let user = self.authenticator.verify(requester.address, password, &rules).await;
+        let user = self.authenticator.verify(requester.address, password, &auth_state).await;
         let user = user.ok_or(EtcdError::AuthFailed)?;
-        rules.check_root(user.name())?;
+        auth_state.check_root(user.name())?;
         let checked = Checked {
             requester: requester.clone(),
             request: request.clone(),
             user: Some(user),
-            rules,
+            auth_state,
         };
         Ok(Permit(State::Checked(Arc::new(checked))))
     }
@@ -162,14 +162,14 @@ impl Checker<'_> {
         user: Option<&Identity>,
         request: &Bytes,
     ) -> Result<(), CallError> {
-        let rules = self.reader.auth().state();
-        if !rules.is_enabled() {
+        let auth_state = self.reader.auth().state();
+        if !auth_state.is_enabled() {
             return Ok(());
         }
         if let Some(user) = user {
-            user.check(&rules).map_err(|InvalidToken| EtcdError::InvalidAuthToken)?;
+            user.check(&auth_state).map_err(|InvalidToken| EtcdError::InvalidAuthToken)?;
         }
-        requester.access.check(user, &rules, request, || self.reader.leases())
+        requester.access.check(user, &auth_state, request, || self.reader.leases())
     }
 
     /// Returns an error if the request of a permit would not be permitted any more.
@@ -182,17 +182,17 @@ impl Checker<'_> {
             State::Open => Err(EtcdError::UserEmpty.into()),
             State::Member | State::Relayed(_) => Ok(()),
             State::Checked(checked) => {
-                let is_same = Arc::ptr_eq(&checked.rules, &auth.state());
+                let is_same = Arc::ptr_eq(&checked.auth_state, &auth.state());
                 if is_same && !checked.requester.access.depends_on_leases() {
                     return Ok(());
                 }
-                let user = checked.user.as_ref().map(|user| user.admitted(&checked.rules));
+                let user = checked.user.as_ref().map(|user| user.admitted(&checked.auth_state));
                 self.check_again(&checked.requester, user.as_ref(), &checked.request)
             }
         }
     }
 
-    /// Checks the request of a permit as a new one, after the rules have changed.
+    /// Checks the request of a permit as a new one, after the auth state has changed.
     pub(super) fn renew(self, permit: &Permit) -> Result<Permit, CallError> {
         match &permit.0 {
             State::Checked(checked) => self.check(&checked.requester, &checked.request),
@@ -240,21 +240,25 @@ impl Permit {
     ) -> Result<(), CallError> {
         let State::Checked(checked) = &self.0 else { return Ok(()) };
         let Some(user) = &checked.user else { return Err(EtcdError::UserEmpty.into()) };
-        let key_access = checked.rules.key_access(user.claim(&checked.rules))?;
+        let key_access = checked.auth_state.key_access(user.claim(&checked.auth_state))?;
         Ok(keys.try_for_each(|key| key_access.check_read(key, &[]))?)
     }
 
-    /// The user that sent the request, and the rules that allow it. `None` if nobody had to be known.
+    /// The user that sent the request, and the auth state that allows it. `None` if nobody had to be known.
     pub(crate) fn user(&self) -> Option<(Name, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
-        checked.user.as_ref().map(|user| (user.name().clone(), checked.rules.clone()))
+        checked.user.as_ref().map(|user| (user.name().clone(), checked.auth_state.clone()))
     }
 
-    /// The user as it was admitted, its request, and the rules that allow it. `None` if nobody had to be known.
+    /// The user as it was admitted, its request, and the auth state that allows it. `None` if nobody had to be known.
     pub(crate) fn admitted(&self) -> Option<(Identity, Bytes, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
         let user = checked.user.as_ref()?;
-        Some((user.admitted(&checked.rules), checked.request.clone(), checked.rules.clone()))
+        Some((
+            user.admitted(&checked.auth_state),
+            checked.request.clone(),
+            checked.auth_state.clone(),
+        ))
     }
 
     /// The sender of the commands that the request leads to.
@@ -267,7 +271,7 @@ impl Permit {
                 None => Sender::Nobody,
                 Some(user) => Sender::User {
                     name: user.name().clone(),
-                    auth_revision: user.claim(&checked.rules).revision,
+                    auth_revision: user.claim(&checked.auth_state).revision,
                 },
             },
         }

@@ -118,8 +118,8 @@ impl Context {
             // An operator can sign in at a member that was started without its etcd.
             _ if access == Access::Open && !self.has_upstream() => return Ok(None),
             Relayed::Never => return Ok(None),
-            Relayed::ReadWithAuth => match self.upstream_rules().await {
-                Some((_, rules)) if rules.is_enabled() => Class::Repeatable,
+            Relayed::ReadWithAuth => match self.upstream_auth_state().await {
+                Some((_, auth_state)) if auth_state.is_enabled() => Class::Repeatable,
                 Some(_) | None => return Ok(None),
             },
             Relayed::Read => Class::Repeatable,
@@ -133,7 +133,7 @@ impl Context {
             && path.starts_with("/etcdserverpb.Auth/")
         {
             // After an error the next poll reads them.
-            drop(upstream.refresh_rules().await);
+            drop(upstream.refresh_auth_state().await);
         }
         Ok(response.map(|response| self.with_own_ids(response)))
     }
@@ -230,9 +230,9 @@ impl Context {
         let client =
             if class == Class::Once { client.with_timeout(WRITE_TIME_MAX) } else { client };
         match client.call_encoded(path, class, request.clone()).await {
-            // Authentication was enabled after the rules were read.
+            // Authentication was enabled after the auth state was read.
             Err(Error::Etcd(EtcdError::UserEmpty)) if has_certificate => {
-                drop(upstream.refresh_rules().await);
+                drop(upstream.refresh_auth_state().await);
                 Err(Failure::Unapplied(EtcdError::UserEmpty.into()))
             }
             answer => answer.map_err(|error| Failure::of(error, class)),

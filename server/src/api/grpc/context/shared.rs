@@ -70,7 +70,7 @@ pub(crate) struct Context {
     /// The queue keys of this member's calls that wait for a lock or a leadership.
     pub(crate) queue_keys: QueueKeys,
     /// Changes with users, roles and permissions.
-    pub(crate) rules_changed: watch::Receiver<()>,
+    pub(crate) auth_state_changed: watch::Receiver<()>,
 }
 
 impl Context {
@@ -82,7 +82,7 @@ impl Context {
     ) -> Context {
         let Components { member, resources, telemetry, .. } = components;
         let status = member.status();
-        let (changed, rules_changed) = watch::channel(());
+        let (changed, auth_state_changed) = watch::channel(());
         member.reader().auth().on_change(Box::new(move || changed.send_replace(())));
         resources.memory_limit.set_has_users(member.reader().auth().is_enabled());
         let alerts = telemetry.metrics.limits.clone();
@@ -97,7 +97,7 @@ impl Context {
             comparisons: SharedRuns::default(),
             examinations: SharedRuns::default(),
             queue_keys: QueueKeys::default(),
-            rules_changed,
+            auth_state_changed,
             config: components.config,
             is_joining: components.is_joining,
             clock: components.clock,

@@ -1,4 +1,4 @@
-//! Permissions while this cluster follows an etcd, whose users, roles and tokens count then.
+//! Permissions while this cluster replays an etcd, whose users, roles and tokens count then.
 //!
 //! | caller | checked by | is passed on as |
 //! |---|---|---|
@@ -37,22 +37,22 @@ enum Probe {
 
 impl Context {
     /// The etcd with its users and roles. None if the cluster follows none, or this member has never reached it.
-    pub(super) async fn upstream_rules(&self) -> Option<(Arc<Upstream>, Arc<AuthState>)> {
+    pub(super) async fn upstream_auth_state(&self) -> Option<(Arc<Upstream>, Arc<AuthState>)> {
         match self.relay.upstream() {
             _ if !self.phase().is_replaying => return None,
             UpstreamSlot::Missing => return None,
             UpstreamSlot::Pending => {}
             UpstreamSlot::Ready(upstream) => {
-                if let Some(rules) = upstream.rules() {
-                    return Some((upstream, rules));
+                if let Some(auth_state) = upstream.auth_state() {
+                    return Some((upstream, auth_state));
                 }
             }
         }
         // A member that is starting may not know its cluster's leader yet.
         self.leader()?;
         let read = |upstream: Arc<Upstream>| async move {
-            let rules = refresh(&upstream).await?;
-            Ok((upstream, rules))
+            let auth_state = refresh(&upstream).await?;
+            Ok((upstream, auth_state))
         };
         self.at_upstream(Class::Repeatable, read).await.ok().flatten()
     }
@@ -63,11 +63,13 @@ impl Context {
         requester: &Requester,
         request: &Bytes,
     ) -> Result<Option<Permit>, CallError> {
-        let Some((upstream, rules)) = self.upstream_rules().await else { return Ok(None) };
+        let Some((upstream, auth_state)) = self.upstream_auth_state().await else {
+            return Ok(None);
+        };
         let origin = requester.origin();
         let access = requester.access();
         let permit = Permit::relayed(requester, request);
-        if !rules.is_enabled() {
+        if !auth_state.is_enabled() {
             return Ok(Some(permit));
         }
         if let Some(user) = self.certified_user(origin) {
@@ -93,11 +95,11 @@ impl Context {
         }
         let user = self.certified_user(origin);
         if let Some(user) = &user {
-            let rules = match upstream.rules() {
-                Some(rules) => rules,
+            let auth_state = match upstream.auth_state() {
+                Some(auth_state) => auth_state,
                 None => refresh(upstream).await?,
             };
-            if rules.is_enabled() {
+            if auth_state.is_enabled() {
                 let checked = self.check_certified(upstream, user, access, request).await;
                 return checked.map(|()| (upstream.client.clone(), true)).map_err(Failure::Final);
             }
@@ -111,7 +113,7 @@ impl Context {
         self.authenticator.certified_user(credentials)
     }
 
-    /// Checks a caller that is known by its certificate. A denial is confirmed with fresh rules.
+    /// Checks a caller that is known by its certificate. A denial is confirmed with a fresh auth state.
     async fn check_certified(
         &self,
         upstream: &Upstream,
@@ -119,21 +121,23 @@ impl Context {
         access: Access,
         request: &Bytes,
     ) -> Result<(), CallError> {
-        let check = |rules: &AuthState| match rules.is_enabled() {
-            true => access.check(Some(user), rules, request, || self.member.0.reader().leases()),
+        let check = |auth_state: &AuthState| match auth_state.is_enabled() {
+            true => {
+                access.check(Some(user), auth_state, request, || self.member.0.reader().leases())
+            }
             false => Ok(()),
         };
-        let rules = upstream.rules().expect("the caller has read them");
-        let Err(denied) = check(&rules) else { return Ok(()) };
+        let auth_state = upstream.auth_state().expect("the caller has read them");
+        let Err(denied) = check(&auth_state) else { return Ok(()) };
         if self.phase().is_paused {
             return Err(denied);
         }
-        upstream.refresh_rules().await.map_or(Err(denied), |rules| check(&rules))
+        upstream.refresh_auth_state().await.map_or(Err(denied), |auth_state| check(&auth_state))
     }
 }
 
 async fn refresh(upstream: &Upstream) -> Result<Arc<AuthState>, Failure> {
-    upstream.refresh_rules().await.map_err(|error| Failure::of(error, Class::Repeatable))
+    upstream.refresh_auth_state().await.map_err(|error| Failure::of(error, Class::Repeatable))
 }
 
 impl Probe {

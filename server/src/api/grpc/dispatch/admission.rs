@@ -31,7 +31,7 @@ pub(super) async fn admit(
     encoded: &Bytes,
 ) -> Result<Permit, CallError> {
     let requester = Requester::new(method.path, method.access, headers, caller);
-    // While the cluster follows an etcd, the users of that one count.
+    // While the cluster replays an etcd, the users of that one count.
     if method.takes_password
         && !context.phase().is_replaying
         && let Some(password) = Password::of(headers)

@@ -41,9 +41,9 @@ const CHECKS_MAX: usize = 8;
 
 pub(crate) async fn status(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthStatusRequest {} = call.accept()?;
-    let rules = newest_rules(&call).await?;
-    let enabled = rules.is_enabled();
-    let auth_revision = rules.revision();
+    let auth_state = newest_auth_state(&call).await?;
+    let enabled = auth_state.is_enabled();
+    let auth_revision = auth_state.revision();
     frame(&AuthStatusResponse { header: call.context.current_header(), enabled, auth_revision })
 }
 
@@ -58,7 +58,7 @@ pub(crate) async fn disable(call: Call<'_>) -> Result<Bytes, CallError> {
     if call.context.config.auth.root_password_file.is_some() {
         return Err(EtcdError::InvalidAuthMgmt.into());
     }
-    let header = if newest_rules(&call).await?.is_untouched() {
+    let header = if newest_auth_state(&call).await?.is_untouched() {
         // There is nothing to disable, and older members do not know the command.
         call.context.current_header()
     } else {
@@ -74,16 +74,16 @@ pub(crate) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
     let context = call.context;
     let authenticator = &context.authenticator;
     for _ in 0..CHECKS_MAX {
-        let rules = newest_rules(&call).await?;
-        if !rules.is_enabled() {
+        let auth_state = newest_auth_state(&call).await?;
+        if !auth_state.is_enabled() {
             return Err(EtcdError::AuthNotEnabled.into());
         }
-        if rules.user(&password.user).is_some_and(|user| user.password().is_none()) {
+        if auth_state.user(&password.user).is_some_and(|user| user.password().is_none()) {
             return Err(CallError::NoPasswordUser);
         }
-        let identity = authenticator.verify(call.caller.address, &password, &rules).await;
+        let identity = authenticator.verify(call.caller.address, &password, &auth_state).await;
         let identity = identity.ok_or(EtcdError::AuthFailed)?;
-        let newest = token_rules(&call).await?;
+        let newest = token_auth_state(&call).await?;
         // The password may have been changed while it was checked.
         if identity.check(&newest).is_err() {
             continue;
@@ -101,13 +101,13 @@ pub(crate) async fn authenticate(call: Call<'_>) -> Result<Bytes, CallError> {
     Err(EtcdError::AuthOldRevision.into())
 }
 
-/// The rules, with a key for tokens if tokens need one.
-async fn token_rules(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
+/// The auth state, with a key for tokens if tokens need one.
+async fn token_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
     let context = call.context;
     let auth = context.reader().auth();
-    let rules = auth.state();
-    if rules.token_key().is_some() || !context.authenticator.needs_token_key() {
-        return Ok(rules);
+    let auth_state = auth.state();
+    if auth_state.token_key().is_some() || !context.authenticator.needs_token_key() {
+        return Ok(auth_state);
     }
     let key = spawn_blocking(new_token_key).await.map_err(|_| EtcdError::Stopped)?;
     let key = key.ok_or(CallError::Internal)?;
@@ -130,16 +130,16 @@ pub(crate) async fn add_user(call: Call<'_>) -> Result<Bytes, CallError> {
 
 pub(crate) async fn get_user(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthUserGetRequest { name } = call.accept()?;
-    let rules = permitted_rules(&call).await?;
-    let user = rules.user(&name).ok_or(EtcdError::UserNotFound)?;
+    let auth_state = permitted_auth_state(&call).await?;
+    let user = auth_state.user(&name).ok_or(EtcdError::UserNotFound)?;
     let roles = user.roles().iter().map(|role| role.as_ref().to_owned()).collect();
     frame(&AuthUserGetResponse { header: call.context.current_header(), roles })
 }
 
 pub(crate) async fn list_users(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthUserListRequest {} = call.accept()?;
-    let rules = permitted_rules(&call).await?;
-    let users = rules.users().map(|(name, _)| name.to_owned()).collect();
+    let auth_state = permitted_auth_state(&call).await?;
+    let users = auth_state.users().map(|(name, _)| name.to_owned()).collect();
     frame(&AuthUserListResponse { header: call.context.current_header(), users })
 }
 
@@ -183,8 +183,8 @@ pub(crate) async fn add_role(call: Call<'_>) -> Result<Bytes, CallError> {
 /// The permissions of a role. The role `root` is shown with one for all keys.
 pub(crate) async fn get_role(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthRoleGetRequest { role } = call.accept()?;
-    let rules = permitted_rules(&call).await?;
-    let permissions = rules.role(&role).ok_or(EtcdError::RoleNotFound)?;
+    let auth_state = permitted_auth_state(&call).await?;
+    let permissions = auth_state.role(&role).ok_or(EtcdError::RoleNotFound)?;
     let all = [Granted::new(Access::ReadWrite, "", &b"\0"[..])];
     let permissions = if role == ROOT { &all[..] } else { permissions };
     let perm = permissions.iter().map(to_proto).collect();
@@ -201,8 +201,8 @@ fn to_proto(permission: &Granted) -> Permission {
 
 pub(crate) async fn list_roles(call: Call<'_>) -> Result<Bytes, CallError> {
     let AuthRoleListRequest {} = call.accept()?;
-    let rules = permitted_rules(&call).await?;
-    let roles = rules.roles().map(|(name, _)| name.to_owned()).collect();
+    let auth_state = permitted_auth_state(&call).await?;
+    let roles = auth_state.roles().map(|(name, _)| name.to_owned()).collect();
     frame(&AuthRoleListResponse { header: call.context.current_header(), roles })
 }
 
@@ -237,20 +237,20 @@ async fn hash(call: &Call<'_>, password: String) -> Result<Vec<u8>, CallError> {
     hashed.map_err(|PasswordTooLong| CallError::PasswordTooLong)
 }
 
-/// The rules, as of the newest change acknowledged anywhere before the call.
-async fn newest_rules(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
+/// The auth state, as of the newest change acknowledged anywhere before the call.
+async fn newest_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
     call.context.read_barrier().await?;
     Ok(call.context.reader().auth().state())
 }
 
-/// Returns the rules to a client that may still read them.
-async fn permitted_rules(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
-    let rules = newest_rules(call).await?;
+/// Returns the auth state to a client that may still read it.
+async fn permitted_auth_state(call: &Call<'_>) -> Result<Arc<AuthState>, CallError> {
+    let auth_state = newest_auth_state(call).await?;
     call.permit.confirm(call.context)?;
-    Ok(rules)
+    Ok(auth_state)
 }
 
-/// Changes the rules for the client. Returns the header of the response.
+/// Changes the auth state for the client. Returns the header of the response.
 async fn change(call: &Call<'_>, change: Change) -> Result<Option<ResponseHeader>, CallError> {
     let request = AuthChange { change: Some(change) }.encode_to_vec();
     match call.context.propose(&call.permit, CommandKind::Auth, request.into()).await? {

@@ -19,7 +19,7 @@ use crate::api::grpc::wire::reply::frame;
 use crate::config::ServerUrl;
 use crate::config::identity::member_id;
 
-/// Number of learners that a cluster takes while it follows an etcd: enough to grow from one member to seven.
+/// Number of learners that a cluster takes while it replays an etcd: enough to grow from one member to seven.
 const FOLLOWING_LEARNERS_MAX: usize = 6;
 
 /// Adds a member under a new id. The member is started afterwards, and finds its id by its peer URLs.

@@ -19,19 +19,19 @@ const PASSWORD: &str = "kvorum migrate back";
 /// The least that bcrypt takes: there is nothing to protect.
 const HASH_COST: u32 = 4;
 
-/// Returns rules without users so that clients of the etcd that is restored with them cannot write.
-pub(super) fn closed(rules: &AuthState) -> AuthState {
+/// Changes an auth state without users so that clients of the etcd that is restored with it cannot write.
+pub(super) fn closed(auth_state: &AuthState) -> AuthState {
     let hash = bcrypt::hash_with_result(PASSWORD, HASH_COST).expect("password and cost are valid");
     let password = Some(Secret::new(hash.format_for_version(bcrypt::Version::TwoA)));
-    let mut rules = rules.clone();
+    let mut auth_state = auth_state.clone();
     for change in [
         Change::AddUser { name: ROOT.to_owned(), password },
         Change::GrantRole { user: ROOT.to_owned(), role: ROOT.to_owned() },
         Change::Enable,
     ] {
-        rules.apply(change).expect("there are no users");
+        auth_state.apply(change).expect("there are no users");
     }
-    rules
+    auth_state
 }
 
 /// The state of the guard.

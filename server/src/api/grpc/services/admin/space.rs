@@ -41,14 +41,14 @@ pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
     context.admit_read(request.serializable).await?;
     let view = context.view(&call.permit)?;
     let user = call.permit.admitted();
-    // The rules are then not older than the view.
-    let rules = context.reader().auth().state();
+    // The auth state is then not older than the view.
+    let auth_state = context.reader().auth().state();
     let size = walk_size(&view, &request.prefix);
     let usage_log = context.maintenance(&call.permit).usage_log.clone();
     let turn = context.turns.read(call.account().client(), size).await?;
     let measuring = context.run_with_slot(turn, move || {
         let access = match user {
-            Some((user, ..)) => rules.key_access(user.claim(&rules))?,
+            Some((user, ..)) => auth_state.key_access(user.claim(&auth_state))?,
             None => KeyAccess::ALL,
         };
         Ok::<_, CallError>(measure_in(&usage_log, &view, &request, &access))
@@ -96,7 +96,8 @@ pub(crate) async fn count_leases(call: Call<'_>) -> Result<Bytes, CallError> {
     context.admit_read(serializable).await?;
     call.permitted().confirm()?;
     let mut users = context.member.leases_by_user(&call.permit, &context.config);
-    if let Some((own, _)) = call.permit.user().filter(|(own, rules)| rules.check_root(own).is_err())
+    if let Some((own, _)) =
+        call.permit.user().filter(|(own, auth_state)| auth_state.check_root(own).is_err())
     {
         users.retain(|row| row.user == *own);
     }

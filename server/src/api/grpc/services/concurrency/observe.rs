@@ -33,11 +33,12 @@ use crate::api::grpc::wire::reply::{Messages, frame};
 pub(crate) async fn observe(call: Call<'_>) -> Result<Messages, CallError> {
     let request: LeaderRequest = call.accept()?;
     let client = call.permitted();
-    let rules_changed = client.context.rules_changed.clone();
+    let auth_state_changed = client.context.auth_state_changed.clone();
     let end = call_end(call.context, call.headers);
     let queue = QueueRange::below(&request.name);
     let found = VecDeque::new();
-    let observing = Observing { client, rules_changed, queue, phase: Phase::Looking, found, end };
+    let observing =
+        Observing { client, auth_state_changed, queue, phase: Phase::Looking, found, end };
     Ok(Box::pin(stream::unfold(observing, |mut observing| async move {
         Some((observing.next().await, observing))
     })))
@@ -47,7 +48,7 @@ pub(crate) async fn observe(call: Call<'_>) -> Result<Messages, CallError> {
 struct Observing {
     client: Permitted,
     /// Changes with users, roles and permissions.
-    rules_changed: watch::Receiver<()>,
+    auth_state_changed: watch::Receiver<()>,
     queue: QueueRange,
     phase: Phase,
     /// Responses to send.
@@ -67,7 +68,7 @@ enum Phase {
 impl Observing {
     async fn next(&mut self) -> Result<Bytes, CallError> {
         while self.found.is_empty() {
-            let Observing { client, rules_changed, queue, phase, end, .. } = self;
+            let Observing { client, auth_state_changed, queue, phase, end, .. } = self;
             let replies = async {
                 client.account.wait_for_reader().await;
                 match phase {
@@ -80,7 +81,7 @@ impl Observing {
             let step = tokio::select! {
                 biased;
                 error = end => return Err(error),
-                Ok(()) = rules_changed.changed() => {
+                Ok(()) = auth_state_changed.changed() => {
                     client.confirm().map_err(CallError::relayed)?;
                     continue;
                 }

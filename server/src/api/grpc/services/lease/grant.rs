@@ -63,9 +63,9 @@ async fn grant_as(client: &Permitted, id: i64, ttl: i64) -> Result<LeaseGrantRes
 
 /// Fails if the user has as many leases as it may have.
 fn check_limit(client: &Permitted) -> Result<(), CallError> {
-    let Some((user, rules)) = client.permit.user() else { return Ok(()) };
+    let Some((user, auth_state)) = client.permit.user() else { return Ok(()) };
     let count = client.context.member.lease_count_of(&client.permit, &user);
-    match leases::limit_of(&client.context.config, &rules, &user) {
+    match leases::limit_of(&client.context.config, &auth_state, &user) {
         Some(limit) if count >= limit => {
             let user = user.escape_debug();
             client.context.resources.memory_limit.alerts().reached(Limit::Leases, || &user);

@@ -3,12 +3,12 @@
 //!
 //! etcd checks only new watchers. Here a watcher ends when its user may no longer read its range, with the reason that a new
 //! one would be refused with. No event from after the change is sent: the hub reads events from the store, and the store shows
-//! nothing before the rules under which it was written.
+//! nothing before the auth state under which it was written.
 //!
-//! A watcher goes on when its token expires, and when rules change that its user does not need.
+//! A watcher goes on when its token expires, and at changes of permissions that its user does not need.
 //!
-//! While the cluster follows an etcd, only new watchers are checked, and by the etcd. Their users are not known here. So
-//! their call ends at the first change of the rules after the take-over, with an error after which clients watch again.
+//! While the cluster replays an etcd, only new watchers are checked, and by the etcd. Their users are not known here. So
+//! their call ends at the first change of the auth state after the take-over, with an error after which clients watch again.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -35,7 +35,7 @@ pub(super) struct WatchGuard {
 
 #[derive(Default)]
 struct State {
-    /// One for each create request that the hub has not answered yet, with the rules that allow it. `None` if it was refused,
+    /// One for each create request that the hub has not answered yet, with the auth state that allows it. `None` if it was refused,
     /// or needed no permission.
     requested: VecDeque<Option<(Checked, Arc<AuthState>)>>,
     /// The watchers that were checked, by watch id.
@@ -44,17 +44,17 @@ struct State {
     unchecked: BTreeSet<i64>,
     /// Watchers that have ended here, and whose end the hub has not confirmed yet.
     ended: BTreeSet<i64>,
-    /// The rules that all watchers were checked against. `None` if they must be checked again.
-    rules: Option<Arc<AuthState>>,
-    /// The version of this member's rules when the call was last seen to run under those of an etcd.
-    followed: Option<RulesVersion>,
+    /// The auth state that all watchers were checked against. `None` if they must be checked again.
+    auth_state: Option<Arc<AuthState>>,
+    /// The version of this member's auth state when the call was last seen to run under that of an etcd.
+    followed: Option<AuthVersion>,
 }
 
 /// The auth revision, and true if authentication is enabled: enabling it does not raise the revision.
-type RulesVersion = (u64, bool);
+type AuthVersion = (u64, bool);
 
-fn version(rules: &AuthState) -> RulesVersion {
-    (rules.revision(), rules.is_enabled())
+fn version(auth_state: &AuthState) -> AuthVersion {
+    (auth_state.revision(), auth_state.is_enabled())
 }
 
 /// A permitted watcher.
@@ -88,7 +88,8 @@ impl WatchGuard {
         };
         audited.end(permitted.as_ref().err());
         let admitted = permitted.as_ref().ok().and_then(Permit::admitted);
-        let checked = admitted.map(|(user, range, rules)| (Checked { user, range }, rules));
+        let checked =
+            admitted.map(|(user, range, auth_state)| (Checked { user, range }, auth_state));
         let mut state = self.state.lock();
         state.requested.push_back(checked);
         match permitted {
@@ -103,7 +104,7 @@ impl WatchGuard {
         }
     }
 
-    /// Checks the watchers again if the rules have changed, and removes the replies that the client may not get. `replies`
+    /// Checks the watchers again if the auth state has changed, and removes the replies that the client may not get. `replies`
     /// are the newest of the hub. An error ends the call.
     pub(super) fn filter(
         &self,
@@ -122,21 +123,21 @@ impl WatchGuard {
         if !is_enabled {
             return Ok(());
         }
-        let rules = auth.state();
+        let auth_state = auth.state();
         if context.phase().is_replaying {
-            state.followed = Some(version(&rules));
+            state.followed = Some(version(&auth_state));
             return Ok(());
         }
-        if state.rules.as_ref().is_some_and(|checked| Arc::ptr_eq(checked, &rules)) {
+        if state.auth_state.as_ref().is_some_and(|checked| Arc::ptr_eq(checked, &auth_state)) {
             return Ok(());
         }
         match state.followed {
             _ if state.unchecked.is_empty() => {}
-            Some(followed) if followed == version(&rules) => {}
+            Some(followed) if followed == version(&auth_state) => {}
             Some(_) => return Err(CallError::RulesChanged),
             None => return Err(EtcdError::UserEmpty.into()),
         }
-        let before = state.rules.replace(rules.clone()).unwrap_or(rules);
+        let before = state.auth_state.replace(auth_state.clone()).unwrap_or(auth_state);
         let check = |watcher: &Checked| {
             self.requester.check_again(context, &watcher.user, &watcher.range).err()
         };
@@ -183,15 +184,16 @@ impl State {
         !self.ended.contains(&id)
     }
 
-    /// Notes a new watcher. The rules may have changed since its check, and all others may have been checked again without it.
+    /// Notes a new watcher. The auth state may have changed since its check, and all others may have been checked again without it.
     fn add(&mut self, id: i64, requested: Option<(Checked, Arc<AuthState>)>) {
         let Some((checked, allowing)) = requested else {
             self.unchecked.insert(id);
-            self.rules = None;
+            self.auth_state = None;
             return;
         };
         self.checked.insert(id, checked);
-        self.rules = self.rules.take().filter(|rules| Arc::ptr_eq(rules, &allowing));
+        self.auth_state =
+            self.auth_state.take().filter(|auth_state| Arc::ptr_eq(auth_state, &allowing));
     }
 }
 
@@ -233,7 +235,7 @@ mod tests {
         Checked { user: Identity::of_certificate("ada".into()), range: Bytes::new() }
     }
 
-    /// All other watchers were checked under the new rules while this one was on its way.
+    /// All other watchers were checked under the new auth state while this one was on its way.
     #[test]
     fn a_watcher_that_was_allowed_by_older_rules_is_checked_again() {
         let (old, new) = (Arc::new(AuthState::default()), Arc::new(AuthState::default()));
@@ -243,10 +245,10 @@ mod tests {
             // Authentication was off.
             (None, true),
         ] {
-            let mut state = State { rules: Some(new.clone()), ..State::default() };
+            let mut state = State { auth_state: Some(new.clone()), ..State::default() };
             state.requested.push_back(requested);
             assert!(state.passes(&created(7)));
-            assert_eq!(state.rules.is_none(), is_checked_again);
+            assert_eq!(state.auth_state.is_none(), is_checked_again);
             assert_eq!(state.checked.len() + state.unchecked.len(), 1);
         }
     }

@@ -53,7 +53,7 @@ impl<B: CallBody> RequestTask<B> {
                 error = leader_lost => error,
                 () = deadline::passed(time_left) => CallError::DeadlineExceeded,
                 error = read_requests(requests, &shared, &context) => error,
-                never = wake_for_rules(&shared, &context) => match never {},
+                never = wake_for_auth_state(&shared, &context) => match never {},
             }
         };
         let ended = AssertUnwindSafe(ended).catch_unwind().await;
@@ -94,8 +94,8 @@ async fn read_requests(
 }
 
 /// Wakes the response side when users, roles or permissions change, so that it ends watchers that lose their permission.
-async fn wake_for_rules(shared: &Shared, context: &Context) -> Infallible {
-    let mut changes = context.rules_changed.clone();
+async fn wake_for_auth_state(shared: &Shared, context: &Context) -> Infallible {
+    let mut changes = context.auth_state_changed.clone();
     while changes.changed().await.is_ok() {
         shared.wakers.responses.wake();
     }
