@@ -5,7 +5,7 @@
 use kvorum_machine::Defragmenter;
 use kvorum_types::MemberId;
 
-use crate::environment::{Channel, Environment};
+use crate::environment::Environment;
 use crate::member::Member;
 use crate::storage::{ApplyStats, BackupOptions, MinRate};
 use crate::writes::{ForwardCheck, RefusedCommands};
@@ -22,9 +22,9 @@ pub type Judging = RefusedCommands;
 #[deprecated(note = "use `MinRate`")]
 pub type LeastRate = MinRate;
 
-/// The former name of [`Channel`].
+/// The former name of [`Channel`](crate::Channel). Variants cannot be imported through a type alias.
 #[deprecated(note = "use `Channel`")]
-pub type Lane = Channel;
+pub use crate::environment::Channel as Lane;
 
 /// The former name of [`ApplyStats`].
 #[deprecated(note = "use `ApplyStats`")]

@@ -9,9 +9,9 @@ use crate::tasks::corruption::CorruptionStats;
 #[deprecated(since = "0.4.0", note = "use `CorruptionStats`")]
 pub type CorruptionFigures = CorruptionStats;
 
-/// The former name of [`MemorySettingsError`](crate::MemorySettingsError).
+/// The former name of [`MemorySettingsError`](crate::MemorySettingsError). Variants cannot be imported through a type alias.
 #[deprecated(since = "0.4.0", note = "use `MemorySettingsError`")]
-pub type RulesError = crate::MemorySettingsError;
+pub use crate::limits::memory::MemorySettingsError as RulesError;
 
 /// The former name of [`fuzz`](crate::fuzz).
 #[deprecated(since = "0.4.0", note = "use `fuzz`")]

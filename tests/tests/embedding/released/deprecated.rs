@@ -244,3 +244,11 @@ async fn a_member_with_any_backend_serves_from_its_own_store() {
     assert_eq!(endpoint.get("key").await.unwrap().as_deref(), Some("1"));
     server.stop().await.unwrap();
 }
+
+#[test]
+fn variants_are_imported_by_the_former_names_of_their_types() {
+    use kvorum_consensus::Lane::Append;
+    use kvorum_server::RulesError::QuietPurge;
+    assert_eq!(Append.to_wire(), kvorum_proto::peer::Lane::Append);
+    assert!(QuietPurge(7).to_string().contains('7'));
+}
