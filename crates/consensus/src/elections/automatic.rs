@@ -65,6 +65,7 @@ impl<E: Environment> Elections<E> {
 
     async fn carry_out(&self, Transfer { to, reason }: Transfer) {
         self.log_transfer(to, reason);
+        // These faults outlast the transfer, so this member must not be handed the leadership straight back.
         if matches!(reason, Reason::StalledDisk | Reason::Unreachable | Reason::SlowDisk) {
             self.health.decline_to_lead();
         }

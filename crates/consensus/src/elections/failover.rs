@@ -1,8 +1,8 @@
 //! Elects a new leader as soon as a quorum has lost the old one.
 //!
 //! A voter that has lost its leader ([`lost_leader`]) asks the other voters. If a quorum has lost the leader of the same
-//! term, the one with the best log is told to stand, as if that leader had transferred the leadership to it. Such a
-//! candidate passes the voters' promise to the old leader, so one member alone must never cause it. Raft's safety does not
+//! term, the one with the best log is nominated, as if that leader had transferred the leadership to it. Such a
+//! candidate bypasses the voters' promise to the old leader, so one member alone must never cause it. Raft's safety does not
 //! depend on any of this, and reads do not rest on the promise.
 //!
 //! If it fails, or with voters of older versions, Raft's own timeout starts an election half an election timeout
@@ -30,10 +30,10 @@ use crate::raft::VotedLeader;
 /// The first pause between two attempts. It doubles up to a heartbeat interval.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(2);
 
-/// The attempts since the leader was last in touch.
+/// The failover attempts since the last contact with the leader.
 struct Attempts {
     delay: Duration,
-    /// The voters that were told to stand, and did not.
+    /// The nominated voters that did not start an election.
     failed: BTreeSet<MemberId>,
 }
 
@@ -51,6 +51,7 @@ impl<E: Environment> Elections<E> {
         loop {
             let pause = self.check_leader(&mut attempts).await;
             let due = self.raft.now() + pause;
+            // A closed connection ends the pause early, so a crashed leader is noticed without waiting for a timeout.
             drop(E::timeout(pause, Box::pin(self.health.inbound.closed.notified())).await);
             let now = self.raft.now();
             // This process was paused. Heartbeats may wait unread in its sockets.
@@ -77,6 +78,7 @@ impl<E: Environment> Elections<E> {
         if let Some(loss) = self.health.loss(&followed, silence_min).await {
             let leader = followed.leader;
             let term = followed.vote.leader_id.term;
+            // Other voters run the same check, so this attempt is cancelled as soon as any of them succeeds.
             let replaced = self.raft.leader_is_replaced(VotedLeader { id: leader, term });
             let replacing = self.replace(&followed, loss, &mut attempts.failed);
             if let Select2::First(()) = E::select2(Box::pin(replaced), Box::pin(replacing)).await {
@@ -88,16 +90,18 @@ impl<E: Environment> Elections<E> {
         delay
     }
 
-    /// Tells the best voter to stand if a quorum has lost the leader. Returns if no election has begun in time.
+    /// Nominates the best voter if a quorum has lost the leader. Returns if no election has begun in time.
     async fn replace(&self, followed: &Followed, loss: Loss, failed: &mut BTreeSet<MemberId>) {
         let action = self.poll_voters(followed, failed).await;
         if action == Action::AwaitQuorum || self.is_back(followed, loss).await {
             return;
         }
+        // Every possible candidate has failed once: the next attempt starts over with all of them.
         let Action::Nominate(candidate) = action else { return failed.clear() };
         tracing::info!(lost = %followed.leader, ?loss, %candidate, "a quorum has lost the leader: electing another");
         let electing = async {
             self.nominate(followed, candidate).await;
+            // On success the caller cancels this future, so reaching the timeout means that the candidate has failed.
             std::future::pending::<()>().await;
         };
         // The request takes a round trip, and the candidate syncs its vote before it asks for others.
@@ -130,7 +134,7 @@ impl<E: Environment> Elections<E> {
         decide(&voter_sets, &witnesses, failed)
     }
 
-    /// True if the leader has been in touch again while the others were asked.
+    /// True if contact with the leader has resumed while the other voters were polled.
     async fn is_back(&self, followed: &Followed, loss: Loss) -> bool {
         match loss {
             Loss::Dead => self.health.inbound.has_any(followed.leader),

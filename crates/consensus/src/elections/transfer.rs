@@ -1,7 +1,7 @@
 //! Transfers the leadership to another member.
 //!
 //! During a transfer no member can write, and a leader that has begun one does not take the leadership back. So the
-//! other member must hold nearly all of the log first. Writes go on while that is waited for.
+//! other member must hold nearly all of the log first. Writes continue while it catches up.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -31,6 +31,7 @@ impl<E: Environment> Elections<E> {
             let chosen = choosing.await.map_err(|_| TransferError::Timeout)??;
             self.start_transfer(chosen).await?;
             let electing = E::timeout(self.raft.election_timeout(), self.other_leads());
+            // A target that the caller has named is never replaced by another, so it is not probed.
             if to.is_some() {
                 break (chosen, electing.await);
             }
@@ -89,7 +90,7 @@ impl<E: Environment> Elections<E> {
             // The new leader gives up after half an election timeout if it still lacks entries.
             let candidates = self.candidates(self.raft.election_timeout() / 4);
             let mut candidates = candidates.iter().filter(|candidate| !gone.contains(candidate));
-            // Without `to` this leader leaves anyway, and a voter that reaches no quorum only ranks low.
+            // A named target must reach a quorum. Without `to` this leader leaves anyway, so a cut-off voter only ranks low.
             let is_target =
                 |id: MemberId, to| id == to && !self.health.candidacies.of(id).is_cut_off;
             let chosen =

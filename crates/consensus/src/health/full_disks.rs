@@ -129,7 +129,7 @@ impl<E: Environment> Health<E> {
             _ => VoterDisk::HasSpace,
         };
         let configs = self.raft.voter_sets();
-        // A follower does not time silences. A delete that it takes is not counted again, so it trusts only those that answer.
+        // The leader does not recheck the cost of a follower's delete, so a follower counts only the voters that it reaches.
         let reachable = self.reachable();
         let responds = |id: &MemberId| {
             if leads {

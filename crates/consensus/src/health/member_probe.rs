@@ -103,6 +103,7 @@ impl<E: Environment> Health<E> {
             membership: membership::encode(stored.membership()),
             at: Some(codec::log_id_to_wire(at)),
         });
+        // The start is confirmed only once its record is durable, so that a later wipe is detected after a restart here.
         if start.record && !reply.has_log && !reply.removed {
             let recording = Box::pin(self.starts.record_start(from, start.directory_id));
             let recorded = E::timeout(self.raft.election_timeout() / 2, recording).await;

@@ -153,6 +153,7 @@ impl<E: Environment> Health<E> {
         }
         let now = self.raft.now();
         let connection = peer.control.connection_count();
+        // A probe that had to reconnect is no round-trip sample, and shows that the old connection broke.
         if connection == asked_on {
             let took = now.saturating_sub(asked_at);
             self.observers.report(Observation::RoundTrip { peer: id, took });

@@ -36,7 +36,7 @@ struct Contact {
     logged_since: Option<Duration>,
 }
 
-/// A member that has stopped to answer, or answers again.
+/// A member that has become unresponsive, or responds again.
 #[derive(Debug, Eq, PartialEq)]
 struct Change {
     id: MemberId,
@@ -92,7 +92,7 @@ impl Downtimes {
             let counted = contact.time_with_quorum;
             contact.time_with_quorum = match quorum_at.map(|at| now.saturating_sub(at)) {
                 Some(step) if has_quorum && step <= election_timeout => silence.min(counted + step),
-                // The loss of a quorum shows an election timeout late. After a longer step, this process was paused.
+                // Quorum loss is noticed an election timeout late, so take that back. A longer step means a process pause.
                 Some(_) => counted.saturating_sub(election_timeout),
                 None => counted,
             };

@@ -32,7 +32,7 @@ impl LeaseDeadlines {
         state.sleeps = false;
         let leading_term = state.leads.map(|leads| leads.term);
         let is_held = self.is_corrupt();
-        // Clients could not renew leases that had ended meanwhile, so all leases begin anew, as with a new leader.
+        // Clients could not renew leases that ended during a CORRUPT alarm, so all restart, as with a new leader.
         let is_released = std::mem::replace(&mut state.is_held, is_held) && !is_held;
         if state.active_term.is_some() && (state.active_term != leading_term || is_released) {
             state.active_term = None;
@@ -120,6 +120,7 @@ impl LeaseDeadlines {
         let count = |id| view.keys(id).take(KEYS_PER_COMMAND).count();
         let kept = fitting(due.iter().map(|(id, _)| count(*id)), KEYS_PER_COMMAND);
         debug_assert!(kept > 0 || due.is_empty(), "none of {} due leases expires", due.len());
+        // Leases over the key limit are rescheduled for a later command.
         let rest = due.split_off(kept);
         state.deadlines.revoke_failed(&rest);
         due

@@ -93,7 +93,7 @@ impl<E: Environment> Leases<E> {
         self.deadlines.finish(&job, outcome);
     }
 
-    /// Takes the leases out of an expiry whose tombstones do not fit: a lease may always live longer.
+    /// Postpones the expiry of leases whose tombstones do not fit. That is safe: a lease may always outlive its TTL.
     fn admit(&self, job: Job, postponed: &mut Postponed) -> (Job, Vec<Admitted<'_>>) {
         let budget = &self.budget;
         let mut admitted = Vec::new();

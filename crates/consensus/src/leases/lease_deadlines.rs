@@ -58,7 +58,7 @@ pub(super) struct State {
     pub(super) leads_since: Duration,
     /// Time at which the current promotion began.
     pub(super) promotes_since: Option<Duration>,
-    /// True while the alarm CORRUPT stands, which forbids to delete the keys of a lease: no lease expires.
+    /// True while a CORRUPT alarm is active. It forbids deleting keys, so no lease expires.
     pub(super) is_held: bool,
     pub(super) slot: Slot,
     /// True if the next job is to be a checkpoint, false if it is to be an expiry. If there is none of that kind, the
@@ -139,6 +139,7 @@ impl LeaseDeadlines {
         let mut to_clear = false;
         for ids in ids.chunks(LEASES_PER_TURN) {
             let mut state = self.state.lock();
+            // Checked for every chunk, because the leadership may end while the lock is released.
             if state.active_term != Some(term) {
                 return None;
             }
@@ -160,6 +161,7 @@ impl LeaseDeadlines {
                 });
             }
         }
+        // These renewals wait until the worker has cleared their checkpointed TTLs through the log.
         if to_clear {
             self.notifier.notify();
         }

@@ -79,12 +79,13 @@ impl<E: Environment> Leases<E> {
         }
         let body = self.raft.ask_leader(leader, Body::LeaseRequest(request)).await?;
         let Body::LeaseReply(reply) = body else { return None };
+        // Answers are matched to requests by position, so a reply of another length is unusable.
         let is_whole = reply.renewed.len() == batch.renew.len()
             && reply.remaining.len() == batch.look_up.len();
         (reply.confirmed && is_whole).then_some(reply)
     }
 
-    /// Answers as the leader. None if this member does not lead, or no majority confirms it.
+    /// Answers as the leader. None unless a majority confirms it: a deposed leader must not promise a TTL.
     async fn answer_as_leader(&self, request: &LeaseRequest) -> Option<LeaseReply> {
         let leader = self.raft.voted_leader().filter(|leader| self.raft.is_me(leader.id))?;
         if !self.raft.sole_member.decides_alone() {

@@ -124,7 +124,7 @@ impl<E: Environment> Member<E> {
         own.and_then(|own| self.inner.health.clock_skew(own)).is_some()
     }
 
-    /// Sets a function that is told what a server counts and measures. It must return at once. To be called once, when
+    /// Sets the callback that receives observations for metrics. It must return at once. To be called once, when
     /// the member has started.
     pub fn observe(&self, observer: impl Fn(Observation) + Send + Sync + 'static) {
         drop(self.inner.health.observers.general.set(Box::new(observer)));

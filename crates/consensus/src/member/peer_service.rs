@@ -51,7 +51,7 @@ pub(crate) struct PeerService<E: Environment> {
 }
 
 impl<E: Environment> PeerService<E> {
-    /// Judges the greeting of a connection that a peer has opened, and serves or refuses it.
+    /// Checks the greeting of a connection that a peer has opened, and serves or refuses it.
     pub(crate) async fn accept(
         self: Arc<Self>,
         channel: Channel,
@@ -207,6 +207,7 @@ impl<E: Environment> PeerService<E> {
         }
         // No snapshot is installed while this guard lives.
         let in_flight = self.snapshots.feed.clone().read_owned().await;
+        // Checked under the guard, because `delete_state` sets the flag under the write lock.
         if !self.may_take(&mut request) {
             return Ok(None);
         }
@@ -282,6 +283,7 @@ impl<E: Environment> PeerService<E> {
                 let Ok(permit) = in_flight.clone().acquire_owned().await else { return };
                 let this = self.clone();
                 let answers = answers_tx.clone();
+                // One task for each request, so that a slow one does not hold up the others on this connection.
                 E::spawn(async move {
                     let answer = this.answer(from, connected_at, request).await;
                     // The send fails if the connection is gone, and then no answer is needed.
@@ -316,6 +318,7 @@ impl<E: Environment> PeerService<E> {
         match request {
             // The reply to a probe could not say that the removal was forced. The next connection's greeting does.
             _ if self.raft.has_removed(from) && self.raft.reader.was_removed_by_force(from) => None,
+            // Probes are answered before admission: members that start together need each other's replies to be admitted.
             Body::ProbeRequest(request) => {
                 let reply = self.health.answer_probe(from, connected_at, &request).await;
                 Some(Body::ProbeReply(reply))
@@ -334,6 +337,7 @@ impl<E: Environment> PeerService<E> {
             Body::VoteRequest(request) => self.answer_vote(request).await,
             Body::AppendRequest(request) => {
                 let mut request = codec::append_from_wire::<E::Runtime>(request).ok()?;
+                // Entries must take the append channel, which orders them, reserves space and excludes snapshot installs.
                 let is_heartbeat = request.entries.is_empty();
                 if !is_heartbeat || self.stops_as_split(&request) || !self.may_take(&mut request) {
                     return None;

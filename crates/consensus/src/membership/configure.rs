@@ -101,6 +101,7 @@ impl<E: Environment> Changes<E> {
         let next = self.config_diff(&stored).step(is_heard, |id| self.keeps_up(id));
         let Some(step) = next else { return false };
         tracing::info!("{step}");
+        // The lock is held, so a step that cannot commit must not block membership changes for ever.
         let taken = E::timeout(2 * within, Box::pin(self.take_step(&stored, step))).await;
         if let Ok(Err(error)) = &taken {
             let error = error.to_string();
@@ -151,6 +152,7 @@ impl<E: Environment> Changes<E> {
         stored: &StoredMembership,
         step: Step,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        // A configuration takes effect when it is appended. Without a live quorum it could be neither committed nor undone.
         if !self.keeps_quorum(stored, &step).await {
             return Err("too few of the other voters respond".into());
         }
@@ -159,6 +161,7 @@ impl<E: Environment> Changes<E> {
         match step.clone() {
             Step::TransferLeadership => return Ok(self.elections.transfer(None).await?),
             Step::Finish => {
+                // An empty change makes openraft leave the joint configuration.
                 let none = ChangeMembers::AddVoterIds(BTreeSet::new());
                 return Ok(self.raft.openraft.change_membership(none, false).await.map(drop)?);
             }
@@ -177,6 +180,7 @@ impl<E: Environment> Changes<E> {
         // One voter changes at most, so the new configuration needs no joint one before it.
         check_step(stored.membership(), &voters, &step);
         let membership = Membership::new(vec![voters], nodes)?;
+        // The step was computed from `stored`, so openraft must refuse it if the configuration has changed since.
         let unchanged =
             Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
         self.raft.openraft.append_membership(membership, Payload::blank(), [unchanged]).await?;
@@ -192,6 +196,7 @@ impl<E: Environment> Changes<E> {
             member.is_learner && !member.is_observer && self.keeps_up(member.id.0)
         };
         let since = |member: &machine::Member| kept_up.get(&member.id).copied().unwrap_or(now);
+        // Rebuilt on every check, so that a learner that falls behind starts its wait again.
         *kept_up = members.iter().filter(keeping_up).map(|m| (m.id, since(m))).collect();
         let ready = kept_up.iter().find(|(_, since)| now - **since >= self.raft.election_timeout());
         let Some((id, _)) = ready else { return };

@@ -54,6 +54,7 @@ impl<E: Environment> Changes<E> {
         change: MemberChange,
         rules: Reconfiguration,
     ) -> Result<Vec<machine::Member>, MemberChangeError> {
+        // If the change removes this member, the guard delays its shutdown until the caller has the answer.
         let _unanswered = self.configure.register_change();
         let since = self.raft.now();
         let left = || (since + self.raft.request_timeout()).saturating_sub(self.raft.now());
@@ -130,6 +131,7 @@ impl<E: Environment> Changes<E> {
         let time_limit = self.raft.request_timeout();
         E::timeout(time_limit, appending).await.map_err(|_| ProposeError::Timeout)??;
         self.configure.wake();
+        // `append` also succeeds if another leader has overwritten the entry, so the state has to show the result.
         match removed.iter().all(|id| self.raft.reader.removed().contains(id)) {
             true => Ok(()),
             false => Err(ProposeError::LeaderChanged.into()),
@@ -165,6 +167,7 @@ impl<E: Environment> Changes<E> {
                 Some(leader) => self.forward_to_leader(leader.id, encoded, is_strict, left).await,
                 None => Attempt::NotLeader,
             };
+            // Only a change that is known not to be in the log is retried. A timeout goes to the caller.
             match tried {
                 Attempt::Done(position) => return Ok(position),
                 Attempt::Refused(error) => return Err(error),
@@ -175,6 +178,7 @@ impl<E: Environment> Changes<E> {
 
     /// Checks and proposes a change as the leader.
     async fn change_as_leader(&self, encoded: &EncodedChange, is_strict: bool) -> Attempt {
+        // Held until the change is applied: two changes that are each safe may lose the quorum together.
         let _turn = self.configure.lock().await;
         let Some(term) = self.current_term() else { return Attempt::NotLeader };
         if let Err(error) = self.check_with_barrier(encoded, is_strict).await {
@@ -220,6 +224,7 @@ impl<E: Environment> Changes<E> {
     pub(crate) async fn answer_follower(&self, request: peer::AdminRequest) -> peer::AdminReply {
         let kind =
             i32::try_from(request.kind).ok().and_then(|kind| CommandKind::try_from(kind).ok());
+        // The command is proposed as this member's own, with no permission check, so other kinds must be refused.
         let is_change = |kind: &CommandKind| {
             use CommandKind as K;
             matches!(kind, K::MemberAdd | K::MemberRemove | K::MemberUpdate | K::MemberPromote)
@@ -316,8 +321,8 @@ fn encode(change: MemberChange, rules: Reconfiguration) -> EncodedChange {
     EncodedChange { kind, request: request.into() }
 }
 
-/// Encodes changes as one entry, for whose outcomes no request waits. With the incarnation 0 it counts as that of a forced
-/// cluster, and begins another history.
+/// Encodes changes as one entry, for whose outcomes no request waits. Incarnation 0 marks the entry of a forced new
+/// cluster, which begins another history.
 pub(crate) fn encode_entry(
     origin: MemberId,
     incarnation: Incarnation,
@@ -384,6 +389,7 @@ fn from_wire(reply: &peer::AdminReply) -> Attempt {
         Refusal::LearnerNotReady => MemberChangeError::LearnerNotReady,
         Refusal::TooManyRequests => ProposeError::TooManyRequests.into(),
         Refusal::NoSpace => ProposeError::NoSpace.into(),
+        // The change may have been applied, and a timeout is the error that leaves this open.
         Refusal::Unspecified | Refusal::Unknown => ProposeError::Timeout.into(),
         Refusal::MemberNotFound => applied(CommandError::MemberNotFound),
         Refusal::MemberExists => applied(CommandError::MemberExists),

@@ -62,7 +62,7 @@ impl<E: Environment> Removal<E> {
         loop {
             let refused = Box::pin(self.peers.refusals.wake.notified());
             drop(E::timeout(self.raft.interval(self.raft.election_timeout() / 2), refused).await);
-            // A removal by this member's own cluster is final. A split or a force is judged first.
+            // A removal by this member's own cluster is final. Refusals after a split or a forced cluster go to the policy.
             let mut by = *self.peers.refusals.removed_by.lock();
             match exclusion::decide(&self.gather(&mut forced)) {
                 Verdict::StopAsSplit(peer) => {
@@ -135,6 +135,7 @@ impl<E: Environment> Removal<E> {
     /// True if this member was removed, and its vote counts for no majority any more.
     async fn can_stop(&self) -> bool {
         let has_applied = self.raft.reader.removed().contains(&self.raft.id);
+        // A pending change may be this member's own removal, whose entry it may never receive.
         let may_be_removed = has_applied || !self.configure.has_answered_all();
         if !may_be_removed && self.raft.leader().is_some() {
             return false;
@@ -151,6 +152,7 @@ impl<E: Environment> Removal<E> {
     async fn stop_for_removal(&self, by: Option<MemberId>) {
         let refused_by = by.map(tracing::field::display);
         tracing::info!(refused_by, "this member has been removed from the cluster: stopping");
+        // Released before the wait: a request that removed this member is answered only after this.
         self.configure.release();
         let answering = async {
             while !self.configure.has_answered_all() {

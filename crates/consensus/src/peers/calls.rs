@@ -142,10 +142,12 @@ async fn send_requests<R: Runtime>(
     let sending = async {
         let mut id = 0;
         while let Some(Request { body, reply }) = queue.recv().await {
+            // The caller has cancelled while the request was queued.
             if reply.is_closed() {
                 continue;
             }
             id += 1;
+            // Registered before sending, because the reply can arrive before `send` returns.
             if !wait_for_reply(&pending, id, reply) {
                 break;
             }

@@ -41,7 +41,7 @@ use super::runs::OpenedBy;
 use super::versions::Versions;
 use crate::environment::{Channel, OtherRun, PipeRx, PipeTx, Runtime, Transport};
 
-/// A direct connection is tried alone for the time limit divided by this.
+/// A direct connection has a head start of `1 / HEAD_START_PART` of the time limit.
 const HEAD_START_PART: u32 = 4;
 
 /// Gets connections to all peers.
@@ -260,12 +260,14 @@ impl<T: Transport> Dialer<T> {
     /// Waits for an offer of a peer, and opens it for a channel. None if the offered connection is broken.
     async fn take_offer(&self, peer: MemberId, channel: Channel) -> Option<Pipe<T>> {
         let (mut tx, mut rx) = loop {
+            // Created before the check, so that an offer that arrives in between is not missed.
             let offered = self.offered.notified();
             match self.open_offer(peer) {
                 Some(pipe) => break pipe,
                 None => offered.await,
             }
         };
+        // The offer may have broken while it was idle. The peer's echo proves that it works before a request is sent.
         let open = Body::ReverseOpen(peer::ReverseOpen { lane: channel.to_wire().into() });
         codec::send(&mut tx, open.clone()).await.ok()?;
         let (_, reply) = codec::decode(rx.receive().await.ok()??).ok()?;

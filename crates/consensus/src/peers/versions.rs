@@ -1,10 +1,10 @@
 //! Cluster versions: the ones that the other members announce, and the one of the cluster.
 //!
-//! [`kvorum_machine::cluster_version`] explains what a cluster version is. Members probe each other every quarter of an election timeout
-//! (`peer_health`). Both the probe and its answer carry the newest cluster version that the sender understands.
+//! [`kvorum_machine::cluster_version`] explains the term. Members probe each other every quarter of an election timeout
+//! (`health::peer_health`). Both the probe and its answer carry the newest cluster version that the sender understands.
 //!
 //! - **Commands** depend on the cluster version, which is replicated. The member that first needs a command of a higher
-//!   cluster version proposes to raise it, if every member, voter or learner, has announced that cluster version lately. Otherwise the
+//!   version proposes to raise it, if every member, voter or learner, has announced that version lately. Otherwise the
 //!   command is refused, and the error names the member. So an upgrade alone changes nothing that an older version
 //!   cannot read.
 //! - **Peer messages** depend on the cluster version of the peer that receives them.
@@ -64,6 +64,7 @@ impl Versions {
         for other in others {
             let member = other.id;
             let name = other.name.clone();
+            // An old announcement proves nothing: the member may have been downgraded since.
             match announced.get(&member) {
                 Some(last) if last.at >= since && last.version >= version => {}
                 Some(last) if last.at >= since => {

@@ -5,8 +5,8 @@
 //! one, before it has applied that entry. Without a majority there is no leader to ask, and the member keeps waiting. A
 //! member that was not restarted continues to answer serializable reads when the majority is lost.
 //!
-//! With autopilot, a listed voter has caught up only once its vote counts. Whoever sees a replacement serve may take the
-//! next member down.
+//! With autopilot, a listed voter has caught up only once its vote counts, because an operator who sees a replacement
+//! serve may take the next member down.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,7 +20,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::environment::{Clock, ReadBarrierError};
 
-/// The most waiting reads. There can be as many requests; a read costs less than a write.
+/// The most waiting reads.
 const READS_MAX: usize = 64 * 1024;
 
 /// A waiting read.
@@ -162,6 +162,7 @@ impl Reads {
         }
         for waiting in reads {
             match waiting.waiter {
+                // A follower applies the index itself, so it need not wait for this member's applier.
                 Waiter::Follower(answer) => {
                     queue.count -= 1;
                     let _ = answer.send(read);

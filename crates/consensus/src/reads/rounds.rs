@@ -24,6 +24,7 @@ impl<E: Environment> ReadIndex<E> {
             loop {
                 let leader = self.raft.voted_leader();
                 let as_leader = leader.is_some_and(|leader| self.raft.is_me(leader.id));
+                // Taken before the round starts: a read that arrives later may have to see a newer commit index.
                 let reads = self.reads.take(as_leader);
                 if reads.is_empty() {
                     break;
@@ -53,12 +54,13 @@ impl<E: Environment> ReadIndex<E> {
     }
 
     async fn ask_leader(&self, leader: VotedLeader) -> Option<Position> {
+        // The vote lets the leader count this request towards its quorum, so only an admitted member sends it.
         let vote = self.raft.confirmation_reply().vote.filter(|_| self.raft.is_admitted());
         let question = Body::ReadIndexRequest(peer::ReadIndexRequest { vote });
         match self.raft.ask_leader(leader, question).await? {
             Body::ReadIndexReply(peer::ReadIndexReply { confirmed: true, read }) => {
                 let read = codec::position_from_wire(read?);
-                // Reads wait for an index alone, which another history may have reached here. The next append stops this member.
+                // After a split, this index may hold another entry here. The next append stops this member.
                 let has_split =
                     self.raft.history.is_contradicted(leader.term, std::iter::once(read));
                 (!has_split).then_some(read)
@@ -74,6 +76,7 @@ impl<E: Environment> ReadIndex<E> {
         request: peer::ReadIndexRequest,
     ) -> peer::ReadIndexReply {
         let leads = self.raft.leading_term().is_some();
+        // If the leader and the asking follower are a quorum, no round is needed.
         let read = if !leads {
             None
         } else if let Some(read) = self.raft.confirm_with_follower(follower, request.vote).await {

@@ -26,6 +26,7 @@ impl<E: Environment> Snapshots<E> {
         let mut old_manifests = checkpoints.newest_first();
         old_manifests.retain(|info| Some(info.position) <= applied);
         snapshot_receive::delete_partial(&self.incoming, &self.transfers).await;
+        // Only whole segments are removed, so the active one must be closed before its entries can go.
         self.raft.log.rotate();
         loop {
             let last_index = self.raft.log.rotated_end().map(|end| end.saturating_sub(1));
@@ -80,7 +81,7 @@ impl<E: Environment> Snapshots<E> {
     async fn purge_up_to(&self, index: u64) {
         self.retention.erase_up_to(index);
         self.purge().await;
-        // Raft never asks twice for entries that the log has kept for the fallback.
+        // The log has withheld entries for the fallback from an earlier purge. Raft never repeats one, so purge directly.
         let forgotten = self.raft.purged_index().min(Some(index));
         let position =
             forgotten.and_then(|index| Some(Position::new(self.raft.log.term_at(index)?, index)));

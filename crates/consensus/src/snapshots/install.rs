@@ -73,9 +73,11 @@ impl<E: Environment> Snapshots<E> {
         let received =
             incoming.receive::<E::Runtime>(tx, rx, &header, left_bytes, &self.transfers).await;
         if received.as_ref().is_err_and(|error| is_out_of_space(error.kind())) {
+            // Marks this member as stuck, so that `replace_when_stuck` can make space for the snapshot.
             self.budget.set_refused(true);
         }
         let checkpoint = received?;
+        // Installing can take long. The acks keep the sender from timing out meanwhile.
         let vote = with_acks::<E::Runtime, _>(tx, self.install(vote, checkpoint)).await??;
         let ack = peer::SnapshotAck {
             installed: true,
@@ -112,6 +114,7 @@ impl<E: Environment> Snapshots<E> {
         let meta = snapshot_meta(position, checkpoint.membership())?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Received(checkpoint) };
         let installed = self.raft.openraft.install_full_snapshot(vote, snapshot).await;
+        // openraft also returns `Ok` for a snapshot that it ignores, so only the applied position proves the install.
         if self.raft.reader.applied() >= Some(position) {
             self.budget.set_refused(false);
             self.budget.set_awaits_snapshot(self.raft.reader.store().is_discarded());

@@ -4,7 +4,7 @@
 //! the end of its log. If that does not fit beside its state, it deletes the state first.
 //!
 //! That is safe because the snapshot is committed, and this member has never acknowledged its last entry. So a quorum without
-//! it has all that it gives up. Two followers cannot count on each other: the one with the shorter log is in no quorum for
+//! it has all that it deletes. Two followers cannot count on each other: the one with the shorter log is in no quorum for
 //! the other's snapshot. The log and the vote stay, so the member breaks no promise, and it cannot win an election. Until the
 //! snapshot is installed it applies nothing, and answers no read.
 
@@ -28,10 +28,10 @@ pub(crate) const LAST_MEMBERS: &str = "last-members";
 /// The time between two requests, in election timeouts. Before the first, a checkpoint may still free the space.
 const PAUSE_ELECTIONS: u32 = 2;
 
-/// The interval at which the workers are checked until they have let the state go.
+/// The interval for checking whether the workers have released the state.
 const HALT_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A snapshot beside the state leaves the reserve divided by this number, for the manifest.
+/// A snapshot that is received beside the state must leave `1 / BESIDE_PART` of the reserve free, for the manifest.
 const BESIDE_PART: u64 = 8;
 
 /// The facts that are known when the leader has offered a snapshot.
@@ -50,7 +50,7 @@ struct Facts {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Decision {
-    /// The snapshot does not prove that a quorum has gone on without this member.
+    /// The snapshot does not prove that a quorum has advanced without this member.
     NotAhead,
     /// The disk would be full again afterwards.
     TooLarge,
@@ -104,6 +104,7 @@ impl<E: Environment> Snapshots<E> {
         let mut incoming = self.incoming.lock().await;
         let (mut tx, mut rx) =
             self.raft.peers.dialer.connect::<E::Runtime>(leader, Channel::Snapshot).await?;
+        // Only a snapshot beyond the end of this log proves that a quorum has the state without this member.
         let index_min = self.last_index() + 1;
         let mut header =
             snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, index_min).await?;
@@ -158,6 +159,7 @@ impl<E: Environment> Snapshots<E> {
         let store = self.raft.reader.store();
         let is_deleted = store.is_discarded();
         let measure = move || {
+            // Dropping deletes the partial files, which blocks, so it happens on the worker.
             drop(partial);
             if is_deleted {
                 checkpoints.remove_all().map_err(io::Error::other)?;
@@ -182,10 +184,12 @@ impl<E: Environment> Snapshots<E> {
 
     /// Deletes the manifests and the segments, for a snapshot at this index.
     async fn delete_state(&self, snapshot_index: u64) -> io::Result<()> {
+        // Saved first: after a crash without manifests, this file names the peers to ask for a snapshot.
         let SmallFile { disk, path } = self.last_members.clone();
         let list =
             self.raft.reader.members().iter().map(|it| (it.id, it.peer_urls.clone())).collect();
         self.transfers.run(move || list_file::write(&*disk, &path, &list)).await??;
+        // Appends are locked out, so that the log cannot grow between setting the flag and the check.
         let alone = self.feed.write().await;
         self.budget.set_awaits_snapshot(true);
         // The member may have taken entries since the decision.
@@ -198,6 +202,7 @@ impl<E: Environment> Snapshots<E> {
             snapshot_index,
             "no disk space for a snapshot beside this member's state: deleting the state, which a quorum has; no action needed"
         );
+        // Wait for the store's worker and for a checkpoint in progress, which could write files after the removal.
         while !self.raft.reader.store().discard() || self.schedule.skip_pauses() {
             E::sleep(HALT_INTERVAL).await;
         }

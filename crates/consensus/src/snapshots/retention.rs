@@ -152,7 +152,7 @@ impl Retention {
         }
     }
 
-    /// Notes how far the followers of this member are, if it leads.
+    /// Records whether any follower lags, from the matched indexes that this leader has.
     fn note_followers(&self, matched: impl IntoIterator<Item = Option<u64>>) {
         let fallback = self.checkpoints.fallback().map(|fallback| fallback.position.index);
         let unneeded =
@@ -217,6 +217,7 @@ impl<E: Environment> Snapshots<E> {
         let not_waited_for = self.retention.last_index_not_waited_for();
         let limit = self.retention.purge_limit();
         for (id, matched) in self.raft.matched_by_others() {
+            // Observers are never waited for. Other followers are, up to the byte limit.
             let last = if self.raft.is_observer(id) { limit } else { not_waited_for };
             let Some((matched, last)) = matched.zip(last) else { continue };
             if matched < last && self.raft.peers.get(id).drop_entries_up_to(last) {

@@ -190,6 +190,7 @@ struct ApplyJob {
 
 impl Applier {
     pub(crate) fn step(&mut self) -> Step {
+        // Pins come before the early returns, so that a suspended job or a full tail does not block them.
         self.send_pins();
         if self.handle.checkpoint_wanted.swap(false, Ordering::Relaxed)
             && !self.stop.are_workers_stopped()
@@ -229,6 +230,7 @@ impl Applier {
         // Dropping the requests tells their callers that no pin comes.
         *self.handle.pins.lock() = None;
         if self.stop.fatal().is_none() && !self.schedule.is_aborted() {
+            // A request is dropped while another checkpoint is being written, so that one has to finish first.
             if self.schedule.skip_pauses() {
                 return Step::Wait(Some(BEHIND_INTERVAL));
             }
@@ -253,6 +255,7 @@ impl Applier {
     fn finish(&self, result: Result<(), machine::FatalError>, done: Done) {
         let reply = result.map_err(|error| {
             let error = Arc::new(error);
+            // Recorded before openraft sees the error, so that the member stops with the real cause.
             self.stop.fail(FatalError::Machine(error.clone()));
             io::Error::other(error)
         });
@@ -333,6 +336,7 @@ impl Applier {
     /// Publishes the entries of a job, and tells the listener.
     fn publish(&mut self, job: ApplyJob) -> Done {
         let ApplyJob { outcomes, before, began, done, .. } = job;
+        // Published before any client is answered, so that its next read sees its write.
         self.machine.publish();
         let Some(last) = self.machine.applied() else { return done };
         debug_assert_eq!(self.reader.applied(), Some(last), "an entry is answered unpublished");

@@ -1,7 +1,7 @@
 //! Backups: the last published state, for a client to download.
 //!
 //! A backup blocks nothing else. The applier hands out a pin of the state between two jobs, and the checkpoint worker reads
-//! pieces of it on request, between its other duties. Its segments are not rewritten meanwhile. A backup in etcd's format
+//! chunks of it on request, between its other duties. Its segments are not rewritten meanwhile. A backup in etcd's format
 //! is written to a file first, which is unlinked and disappears when it is closed.
 //!
 //! A backup does not use up the disk either. Its file is written only if it fits beside the space that must stay free,
@@ -237,7 +237,7 @@ impl Drop for PendingRead<'_> {
 }
 
 impl OpenBackup {
-    /// True if ending the backup would free disk space. One that is being read right now is asked the next time.
+    /// True if ending the backup would free disk space. One that is being read is skipped until the next check.
     fn takes_space(&self) -> bool {
         match &*self.reading.lock() {
             Reading::Open { backup, .. } => {
@@ -335,7 +335,7 @@ impl Meter {
     }
 }
 
-/// Creates a backup of a pinned state. Without one it is of the current published state, or of a newer one.
+/// Creates a backup of `pin`, or without one, of the current published state or a newer one.
 pub(crate) async fn back_up<R: Runtime>(
     backups: &Backups,
     reader: &MachineReader,
@@ -370,6 +370,7 @@ pub(crate) async fn back_up<R: Runtime>(
     let meter = Meter::new(bytes, RateMeter::new(options.rate, clock.now()));
     let reading = Reading::Open { backup: Arc::new(Mutex::new(backup)), meter, _permit: permit };
     let open = Arc::new(OpenBackup { reading: Mutex::new(reading), rate: options.rate });
+    // The list and the rate check hold weak references, so that dropping the backup frees its pin and its permit.
     {
         let mut all = backups.open.lock();
         all.retain(|other| other.strong_count() > 0);

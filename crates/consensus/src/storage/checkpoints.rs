@@ -34,7 +34,7 @@ const PAUSE_FACTOR: u32 = 2;
 /// Longest pause. A step may seem very long because the machine was suspended.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The interval at which the workers look at each other while the last checkpoint is written.
+/// The interval at which the workers poll the schedule while the last checkpoint is written.
 pub(crate) const STOP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A snapshot as openraft handles it: a reference to a checkpoint of this member.
@@ -290,6 +290,7 @@ impl Checkpointer {
             while self.jobs.try_recv().is_ok() {}
             return self.write_last();
         }
+        // One transfer job, then one checkpoint step, so that neither starves the other.
         let job = self.jobs.try_recv();
         let had_job = job.is_ok();
         if let Ok(job) = job {
@@ -311,7 +312,7 @@ impl Checkpointer {
         }
         self.throttle = None;
         match self.write() {
-            // A worker that panics closes nothing.
+            // An applier that panics never closes the schedule, so this polls instead of waiting for a notification.
             Step::Wait(_) => Step::Wait(Some(STOP_INTERVAL)),
             step => step,
         }
@@ -343,6 +344,7 @@ impl Checkpointer {
             self.log.as_ref().is_some_and(has)
         };
         let ended = match writer.step(is_in_log) {
+            // The store's worker has yet to seal the segments, and wakes this one when it has.
             Ok(CheckpointStep::Sealing) => return Step::Wait(None),
             Ok(CheckpointStep::More) => {
                 if let Some((throttle, begun)) = self.throttle.as_mut().zip(begun) {
@@ -373,6 +375,7 @@ impl Checkpointer {
                 self.schedule.written.notify_one();
             }
             Err(error) if error.is_out_of_space() => {
+                // Not fatal: the log still holds the entries. Dropping the older checkpoint frees space for the retry.
                 self.schedule.checkpoints.drop_fallback();
                 if let Some(suppressed) = warnings.pass("no checkpoint") {
                     tracing::warn!(

@@ -25,14 +25,14 @@ use crate::peers::messages::{codec, compression};
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
 const _: () = assert!(2 * ACK_INTERVAL.as_millis() < super::snapshot_send::SILENCE_MAX.as_millis());
 
-/// A snapshot needs the disk space that its sender names, and that divided by this number to spare.
+/// A snapshot needs the disk space that its sender reports, plus a margin of `1 / SPARE_PART`.
 const SPARE_PART: u64 = 8;
 
 /// The received part of a snapshot whose transfer broke off. The next transfer of the same snapshot goes on from there.
 #[derive(Default)]
 pub(crate) struct Incoming {
     partial: Option<PartialSnapshot>,
-    /// True after a snapshot that continued this member's state was unusable. The next one is whole.
+    /// True after an incremental snapshot was unusable. The next one must be a full snapshot.
     needs_whole: bool,
 }
 
@@ -87,7 +87,7 @@ impl Incoming {
                 }
             };
             let last = chunk.last;
-            // Set until the chunk turns out usable.
+            // Set in advance, so that after any error below, an increment is retried as a full snapshot.
             let needed_whole = std::mem::replace(&mut self.needs_whole, is_increment);
             partial = write(partial, chunk, transfers).await?;
             if last {
@@ -102,8 +102,8 @@ impl Incoming {
         }
     }
 
-    /// Asks for an increment if the sender offers one. Returns the header of what it will send, and the state that this
-    /// continues.
+    /// Asks for an increment if the sender offers one. Returns the header of what it will send, and the base state of
+    /// the increment.
     async fn agree<R: Runtime>(
         &self,
         tx: &mut impl PipeTx,
@@ -113,6 +113,7 @@ impl Incoming {
     ) -> io::Result<(peer::SnapshotHeader, Option<SnapshotBase>)> {
         let position = |header: &peer::SnapshotHeader| Position::new(header.term, header.index);
         let checkpoints = transfers.checkpoints.clone();
+        // A resumed transfer must keep its base, or the new chunks would not continue those already written.
         let base = match self.partial.as_ref().filter(|part| part.position == position(offered)) {
             _ if !offered.offers_increment || self.needs_whole => None,
             Some(partial) => partial.base.clone(),
@@ -123,6 +124,7 @@ impl Incoming {
         codec::send(tx, Body::SnapshotAck(ack)).await?;
         match receive::<R>(rx).await? {
             Body::SnapshotHeader(header) if position(&header) == position(offered) => {
+                // The sender may be unable to make the increment, and then announces a full snapshot again.
                 let base = (header.since_revision != 0).then_some(base);
                 Ok((header, base))
             }
@@ -227,6 +229,7 @@ pub(crate) fn expect_chunk(
     };
     let before = bytes_before(next_number)
         .ok_or_else(|| invalid("a snapshot chunk has an impossible number"))?;
+    // Only the last chunk may be short: a resumed transfer derives the chunk number from the bytes received.
     let is_whole = chunk_bytes == CHUNK_BYTES;
     let after = before + chunk_bytes as u64;
     if chunk.last != (after == bytes)
@@ -279,7 +282,7 @@ async fn finish(
     Ok((checkpoint, sync_took))
 }
 
-/// Waits for `work`, and acknowledges every second that it is still running, so that the sender does not give up.
+/// Waits for `work`, and sends an ack every second meanwhile, so that the sender does not time out.
 pub(crate) async fn with_acks<R: Runtime, A: Send>(
     tx: &mut impl PipeTx,
     work: impl Future<Output = A> + Send,

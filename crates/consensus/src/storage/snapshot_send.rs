@@ -60,6 +60,7 @@ impl Source<'_> {
         let checkpoints = self.transfers.checkpoints.clone();
         let info = self.info.clone();
         let reader = self.transfers.run(move || checkpoints.read(&info, since)).await?;
+        // Without a new checkpoint, every retry would read the same damaged manifest.
         if reader.as_ref().is_err_and(CheckpointError::is_damage) {
             self.applier.want_checkpoint();
         }
@@ -133,6 +134,7 @@ pub(crate) async fn transfer<R: Runtime>(
             return Err(io::Error::other("the disk is full, and a newer snapshot replaces this"));
         }
         if number < chunk_count && number < ack.next_number.saturating_add(CHUNKS_AHEAD_MAX) {
+            // Time spent on this member's disk must not count against the receiver's rate.
             rate_meter.pause(clock.now());
             let mut chunk = source.read(&reader, number).await?;
             rate_meter.resume(clock.now());

@@ -11,13 +11,13 @@ use super::Writer;
 use crate::environment::{Environment, ProposeError, ReadBarrierError};
 use crate::peers::messages::codec;
 
-/// The pause before a wait for the entry that has timed out is repeated.
+/// The delay before waiting for the entry again after a timeout.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl<E: Environment> Writer<E> {
     /// Appends an entry to this leader's log, and waits until it is known whether it is applied.
     ///
-    /// The entry takes the way of one that a follower forwards: it goes to the log in `term`, or never.
+    /// The entry takes the path of a forwarded one: it is appended in `term`, or never.
     pub(crate) async fn append(&self, term: u64, entry: Bytes) -> Result<(), ProposeError> {
         if self.raft.leading_term() != Some(term) {
             return Err(ProposeError::NotLeader);
@@ -32,6 +32,7 @@ impl<E: Environment> Writer<E> {
             Ok(Err(_)) => return Err(ProposeError::NotLeader),
             Err(_) => return Err(ProposeError::Stopped),
         };
+        // Another leader may overwrite the entry, so `Ok` only says that its outcome is final. The caller checks the state.
         loop {
             match self.reads.applied_up_to(position.index).await {
                 Ok(()) => return Ok(()),

@@ -38,7 +38,7 @@ impl<E: Environment> Writer<E> {
         self.proposals.propose(sender, kind, request, milestones).await
     }
 
-    /// Raises the cluster version to `version` if it is lower. Must be called before a command of that cluster version is proposed.
+    /// Raises the cluster version to `version` if it is lower. Must precede the proposal of a command that needs it.
     pub(crate) async fn raise_version(&self, version: u32) -> Result<(), ProposeError> {
         if version > self.raft.reader.cluster_version() {
             if version > CLUSTER_VERSION_MAX {
@@ -52,6 +52,7 @@ impl<E: Environment> Writer<E> {
             };
             let listed = E::timeout(self.raft.request_timeout(), Box::pin(listed)).await;
             listed.map_err(|_| ProposeError::Timeout)?;
+            // Every member will have to apply the new commands, so each must have announced recently that it can.
             let members = self.raft.reader.members();
             let others = members.iter().filter(|member| !self.raft.is_me(member.id)).cloned();
             let age_max = self.raft.election_timeout() * ANNOUNCEMENT_AGE_MAX;
@@ -65,6 +66,7 @@ impl<E: Environment> Writer<E> {
             let request = RaiseLevel { level: version, first_version }.encode_to_vec();
             self.proposals.propose_raise(request.into()).await?;
         }
+        // Also needed if another member has raised the version: the queue starts at 0 in every run.
         self.proposals.allow(version);
         Ok(())
     }

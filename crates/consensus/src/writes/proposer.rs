@@ -37,6 +37,7 @@ impl<E: Environment> Writer<E> {
                 }
                 let Some(next) = self.proposals.next_entry(leader.term, as_leader) else { break };
                 if as_leader {
+                    // A leader proposes inline, to keep entries in order. A follower spawns, so that round trips overlap.
                     self.propose_here(&marker, leader.term, next).await;
                 } else {
                     E::spawn(self.clone().propose_there(leader, next));
@@ -94,6 +95,7 @@ impl<E: Environment> Writer<E> {
         let reservation = Some(Arc::new(reservation));
         let proposal = Proposal { entry, ticket: Some(ticket), reservation };
         let write = self.raft.openraft.write(proposal);
+        // Bound to the term: a batch that is requeued after a leader change must not also be appended in the new term.
         let write = write.with_leader(CommittedLeaderId::new(term)).responder(completion);
         // Once stopped, Raft answers no write; the waiting clients get their error when the member stops.
         drop(write.await);
@@ -107,6 +109,7 @@ impl<E: Environment> Writer<E> {
         let peer = self.raft.peers.get(leader.id);
         let call = peer.forward.call::<E::Runtime>(Body::ForwardRequest(request));
         let reply = E::timeout(self.raft.election_timeout(), call).await;
+        // Only a request that was never sent may be retried. After a lost reply, a retry could apply the batch twice.
         let outcome = match reply.unwrap_or(Err(CallError::Lost)) {
             Ok(Body::ForwardReply(peer::ForwardReply { outcome: Some(outcome) })) => outcome,
             Err(CallError::NotSent(_)) => return proposals.not_appended(&[sequence]),

@@ -6,7 +6,7 @@
 //! entry of a term: see [`kvorum_wal::Log::reserve`].
 //!
 //! While no majority of the voters has space on its disk, every member refuses commands that add data even earlier: see
-//! `health::full_disks`. And the member that takes a request refuses it if a quorum could not store it, be it a
+//! `health::full_disks`. And the member that takes a request refuses it if a quorum could not store it, even a
 //! delete: see [`crate::storage::budget`].
 
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(crate) enum ReserveError {
 }
 
 impl<E: Environment> Writer<E> {
-    /// Admits a client's request. Its cost counts until the result is dropped; None if the disks are so empty that it need not.
+    /// Admits a client's request. Its cost counts until the result is dropped. None if space is too ample to count it.
     pub(crate) fn admit(
         &self,
         kind: CommandKind,
@@ -140,14 +140,15 @@ impl<E: Environment> Writer<E> {
         };
         let reservation = E::timeout(self.raft.election_timeout(), asking).await.ok();
         self.budget.set_refused(is_full);
+        // One reservation covers all entries. The first proposal holds it until the log has appended them.
         let Some(carrier) = entries.iter_mut().find_map(proposal_of_mut) else { return true };
         carrier.reservation = reservation.map(Arc::new);
         carrier.reservation.is_some()
     }
 
-    /// True if a follower may take these entries. It keeps its reserve from puts, unless no quorum can commit them without it.
+    /// True if a follower may accept these entries. Puts may use its reserve only if no quorum can commit them without it.
     fn has_space_in_store(&self, entries: &[Entry]) -> bool {
-        // After a snapshot that this member has asked for, the leader goes on with entries that it holds.
+        // After a requested snapshot, the leader resends entries that the snapshot covers. They need no space in the store.
         let committed =
             self.raft.log.committed().max(self.raft.reader.applied()).map(|at| at.index);
         let new = || {
@@ -162,6 +163,7 @@ impl<E: Environment> Writer<E> {
         let bytes = disk_bytes_max(bytes);
         let has_space = !self.raft.reader.store().is_filling_up()
             && (self.budget.has_space_to_follow(bytes) || self.health.is_needed());
+        // Entries that add no data are always accepted: they may be the deletes that free the disk.
         has_space || new().all(|entry| adding_commands(entry).is_empty())
     }
 }

@@ -14,7 +14,7 @@ use crate::peers::messages::AppendListener;
 
 /// Travels with an entry from the proposals into the log.
 ///
-/// - The senders of the entry's parts are told exactly once whether the entry is in the log. Only if Raft itself
+/// - The senders of the entry's batches are notified exactly once whether the entry is in the log. Only if Raft itself
 ///   stops do they get no answer.
 pub(crate) struct Ticket {
     proposals: Arc<Proposals>,

@@ -3,7 +3,7 @@
 //! The state machine gives each change the second of the last mark in its term, so all members agree on the time of every
 //! revision. A mark never makes an entry of its own: an idle cluster writes none.
 //!
-//! A leader whose clock is not believed (`health::clocks`) marks its entries with [`NO_TIME`].
+//! A leader whose clock is not trusted (`health::clocks`) marks its entries with [`NO_TIME`].
 
 use std::sync::Arc;
 
@@ -53,6 +53,7 @@ impl<E: Environment> Writer<E> {
     pub(super) fn time_mark(&self, marker: &TimeMarker, term: u64) -> Option<u64> {
         let second = self.health.clocks.own()?;
         let mut state = marker.0.lock();
+        // A mark holds only within its term, so a new term needs one even in the same second.
         if state.last.replace((term, second)) == Some((term, second)) {
             return None;
         }
@@ -71,6 +72,7 @@ impl<E: Environment> Writer<E> {
                  set the clocks"
             );
         }
+        // Without a mark, the changes would inherit the second of the previous one.
         Some(NO_TIME)
     }
 }

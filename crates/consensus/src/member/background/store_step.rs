@@ -90,7 +90,7 @@ impl StoreStep {
         })
     }
 
-    /// Logs each change, and gives up the older manifest for its space.
+    /// Logs when the disk fills up or has space again. While it is full, drops the fallback checkpoint to free space.
     fn note_space(&mut self, lacks_space: bool) {
         match (std::mem::replace(&mut self.lacks_space, lacks_space), lacks_space) {
             (false, true) => tracing::warn!(

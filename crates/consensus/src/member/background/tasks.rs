@@ -65,6 +65,7 @@ pub(crate) fn spawn_all<E: Environment>(components: &Arc<Components<E>>, marker:
     raft.spawn(fetcher.run());
     raft.spawn(components.peer_service().run_offers());
     raft.spawn(queues.sweep(raft.clone(), elections.watchdog.clone()));
+    // Not `raft.spawn`, which would cancel this task at the very stop that it waits for.
     E::spawn(shut_down_after_fatal(components.clone()));
     raft.spawn(health.clone().save_starts(transfers.clone()));
 }

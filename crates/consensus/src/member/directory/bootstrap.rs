@@ -71,6 +71,7 @@ pub fn bootstrap_member(
     let Wal { log, mut writer, .. } =
         kvorum_wal::open(disk.clone(), wal_dir, cluster, member, wal)?;
     log.purge(RESTORED_AT);
+    // No worker thread runs offline, so the writer is stepped here until the purge is durable.
     while !writer.step()?.idle {}
     let bootstrap = kvorum_machine::Bootstrap {
         membership: membership::encode(&membership),

@@ -27,7 +27,7 @@ use super::{peer_list, wal_location};
 use crate::environment::InitialMember;
 use crate::peers::messages::codec;
 
-/// The ids of a member and its cluster, and the members that it is told of.
+/// The ids of a member and its cluster, and its initial peer list.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Identity {
     /// The id of the cluster.
@@ -97,6 +97,7 @@ pub async fn identify<D: Discovery>(
             return Ok(stored);
         }
         Some(stored) => {
+            // An unused log binds the member to its ids only if a join assigned them. Otherwise the flags decide again.
             peer_list::is_saved(disk, member_dir).map_err(IdentityError::Log)?.then_some(stored)
         }
         None => None,
@@ -161,6 +162,7 @@ fn identity_of<E>(
 ) -> Result<Identity, IdentityError<E>> {
     let cluster = ClusterId(reply.cluster_id);
     let member = MemberId(own.id);
+    // A member that has run before may have voted. Without its log it could vote twice in one term.
     if own.has_log || !own.client_urls.is_empty() {
         return Err(IdentityError::Started(member));
     }

@@ -7,7 +7,7 @@
 //! | in the member's directory, with a log in its default place | `member.old`, in the same layout |
 //! | of a log elsewhere, and any that are on another file system than `member.old` | `kvorum.old` in their own directory |
 //!
-//! Data of a member that a force has removed may be the last copy of acknowledged writes. It is kept whatever the free space,
+//! Data of a member that a forced cluster has removed may be the last copy of acknowledged writes. It is always kept,
 //! in `member.before-ID` and `kvorum.before-ID` with the member's new id. Only a person deletes those.
 //!
 //! # Steps
@@ -140,7 +140,7 @@ impl OldData<'_> {
                 }
             }
         }
-        // Its empty directories would look like data to convert.
+        // Empty directories of the old layout would look like data to convert.
         old_layout::remove(self.disk, self.member_dir).map_err(io::Error::other)?;
         self.disk.remove(&self.member_dir.join(disposal.marker()))?;
         Ok(kept)

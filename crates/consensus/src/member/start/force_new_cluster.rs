@@ -2,8 +2,8 @@
 //!
 //! The member keeps its whole log, including entries that it does not know to be committed: the lost leader may have
 //! acknowledged them. It appends an entry that makes it the only member, elects itself, and so commits everything. The
-//! other members are removed for good. If one of them comes back, it is told so, and decides whether it yields
-//! (`membership::exclusion`).
+//! other members are removed for good. If one of them comes back, it is refused, and decides whether it yields
+//! (`kvorum_policy::membership::exclusion`).
 //!
 //! # Why it is safe
 //!
@@ -78,7 +78,7 @@ pub(super) async fn make_only_member(
         LogEntry { position, kind, payload }
     };
     let entries = vec![
-        // The old cluster may use this term too.
+        // The old cluster may use this term too, so the run id tells the two histories apart.
         entry(1, ENTRY_BLANK, Bytes::copy_from_slice(&run_id.to_le_bytes())),
         entry(2, ENTRY_COMMANDS, commands(settings.id, &others)),
         entry(3, ENTRY_MEMBERSHIP, membership::encode(&alone)),
@@ -167,6 +167,7 @@ async fn known_members(
     let applied = applied.transpose().map_err(|error| StartError::Engine(error.to_string()))?;
     let mut newest = applied.unwrap_or_default();
     let mut is_removed = machine.reader().removed().contains(&me);
+    // Forcing commits the whole log, so additions and removals in its unapplied part count too.
     let visit = |entry: Entry| {
         if let Some(membership) = entry.get_membership() {
             newest = membership;

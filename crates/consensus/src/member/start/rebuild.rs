@@ -75,6 +75,7 @@ pub(crate) async fn truncate_conflicting_end(
     startup: &mut StartupWorkers,
 ) -> io::Result<()> {
     let Some(keep) = last_agreed(log, at) else { return Ok(()) };
+    // A committed entry is never truncated: a conflict with one means that the state is of another history.
     if let Some(committed) = log.committed().filter(|committed| committed.index >= at.index) {
         let evidence = format_args!(
             "the state at {at} is not of the log, which is committed up to {committed}"
@@ -163,6 +164,7 @@ async fn fetch_from<E: Environment>(
     let connected = E::timeout(start.settings.election_timeout, connecting).await;
     let (mut tx, mut rx) = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     let header = snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, purged).await?;
+    // An older snapshot would leave a gap between the state and the first entry of the log.
     if header.index < purged {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer sent no snapshot"));
     }
@@ -173,7 +175,7 @@ async fn fetch_from<E: Environment>(
         drop(incoming);
         let checkpoints = transfers.checkpoints.clone();
         let lacks_space = is_out_of_space(error.kind());
-        // Without a manifest, segments are the rest of a state that was deleted for a snapshot, or of a transfer.
+        // Without a manifest, segments are leftovers of a transfer, or of a state that was deleted for a snapshot.
         let free = move || match lacks_space && checkpoints.is_empty() {
             true => checkpoints.remove_all().map_err(io::Error::other),
             false => {

@@ -114,6 +114,7 @@ fn run<E: Environment>(
     if old_urls.is_some() || forced.is_some() {
         raft.peers.dialer.forbid_calls();
     }
+    // No election before the start check has passed: a wiped or outdated disk may have forgotten a vote.
     raft.openraft.runtime_config().elect(!is_checked);
     raft.openraft.run();
     tasks::spawn_all(components, marker);
@@ -144,7 +145,7 @@ fn has_others<E: Environment>(raft: &RaftMember<E>) -> bool {
 fn stop_of(settings: &Settings) -> Stop {
     let mut stop = Stop::new(settings.id);
     if settings.autopilot.as_ref().is_some_and(|it| it.others().next().is_some()) {
-        // The texts of these errors tell an operator to replace the member.
+        // These errors ask an operator to replace the member, which autopilot does by itself.
         stop.is_cured =
             |error| matches!(error, FatalError::LogLost { .. } | FatalError::Outdated { .. });
     }
@@ -210,6 +211,7 @@ async fn open_machine<E: Environment>(
     let opened = match open() {
         Err(OpenError::NeedsSnapshot { purged, refused }) => {
             log_rejected(&refused);
+            // No usable checkpoint reaches the start of the log, so only a peer can supply the state.
             rebuild::fetch::<E>(start, purged, log, stop, startup).await?;
             open()?
         }

@@ -8,8 +8,8 @@
 //!
 //! # Later starts
 //!
-//! The others keep standings in memory, so the member saves what it lacks, and each start judges that anew. It stops again
-//! if a peer has come that far. It goes on if every voter answers and none has: all disks were put back. Else it waits.
+//! The others keep standings only in memory, so the member saves what it lacks, and each start checks that again. It stops
+//! if a peer has come that far. It proceeds if every voter answers and none has: all disks were restored. Else it waits.
 //!
 //! # Limits
 //!
@@ -129,7 +129,7 @@ pub(crate) struct OutdatedFile {
 }
 
 impl OutdatedFile {
-    /// Reads the file, if there is one. A member that `is_forced` goes on from what it has, and removes it.
+    /// Reads the file, if there is one. A member that `is_forced` continues from its own data, and removes the file.
     pub(crate) fn load(file: SmallFile, is_forced: bool) -> io::Result<OutdatedFile> {
         if is_forced {
             save(&file, None)?;
@@ -177,8 +177,8 @@ impl<E: Environment> StartCheck<E> {
         self.raft.set_admitted();
     }
 
-    /// Asks the peers until their answers count. A clone with the flags of its original learns of that one by their refusals,
-    /// and then waits for it as a member at other URLs does.
+    /// Probes the peers until no other process has this member's id. A clone with the same flags detects its original by
+    /// the peers' refusals, and then waits for it to stop, as a member with new URLs does.
     async fn judge(&self, found: OwnDisk) -> Option<(MemberId, Missing)> {
         let election_timeout = self.raft.election_timeout();
         let mut original = None;
@@ -211,7 +211,7 @@ impl<E: Environment> StartCheck<E> {
                     None => unanswered.retain(|id| *id != peer),
                 },
                 Ok(None) => return None,
-                // Members that do not answer in time do not keep this one out. One that was refused needs one answer.
+                // Unresponsive peers do not block the start, but a member refused as a duplicate needs at least one answer.
                 Err(_) => {
                     if let Some(reason) = self.duplicate(&unanswered) {
                         self.report(reason);
@@ -252,7 +252,7 @@ impl<E: Environment> StartCheck<E> {
         self.health.doubts.set_at_start(Some(reason));
     }
 
-    /// Asks one member until it answers. An empty one cannot refute a saved finding: its disk may only be missing.
+    /// Probes a peer until it answers. A peer without a log cannot refute a saved finding: its disk may only be missing.
     async fn answer_of(&self, found: OwnDisk, peer: MemberId) -> peer::ProbeReply {
         loop {
             if let Some(reply) = self.health.probe(peer, self.raft.id).await

@@ -20,7 +20,7 @@ impl<E: Environment> Pilot<E> {
         };
         loop {
             self.raft.pause(self.raft.election_timeout() / 2).await;
-            // A member that catches up sees old lists.
+            // A member that is catching up has a stale member list, so the URLs are compared again after a read barrier.
             if old_urls().is_none() || self.reads.barrier().await.is_err() {
                 continue;
             }

@@ -20,7 +20,7 @@ use crate::environment::{Autopilot, Decision, Environment, Settings};
 use crate::membership::MemberChange;
 
 impl<E: Environment> Pilot<E> {
-    /// A decision goes on if the caller stops waiting, and the newcomer's next request finds its result.
+    /// The decision runs in its own task, so it survives a cancelled request. The newcomer's retry finds the result.
     pub(crate) async fn answer(self: &Arc<Self>, newcomer: Newcomer) -> JoinReply {
         let this = self.clone();
         let (reply, replied) = oneshot::channel();
@@ -46,7 +46,7 @@ impl<E: Environment> Pilot<E> {
         if !self.raft.is_me(leader) {
             return Err(Deferral::AskLeader(self.peers.addresses.of(leader)));
         }
-        // A forced member leads before it has seen itself alone.
+        // After a forced new cluster, this member leads before it has applied the removal of the others.
         if !self.raft.is_admitted() {
             return Err(Deferral::RetrySoon);
         }
@@ -55,6 +55,7 @@ impl<E: Environment> Pilot<E> {
             .map_err(|_| Deferral::RetrySoon)?;
         // The list is current after this, and a quorum has answered.
         self.reads.barrier().await.map_err(|_| Deferral::NoLeader)?;
+        // An earlier request of this newcomer may have added it while this one waited for the lock.
         if self.look_up(newcomer).is_none() {
             self.admit(autopilot, newcomer).await?;
         }
@@ -69,7 +70,7 @@ impl<E: Environment> Pilot<E> {
         }
         let (members, is_bootstrap) = self.list();
         let former = newcomer.former.map(|it| it.member_id);
-        // An operator has added it, and it has never run.
+        // An entry that an operator has added for these URLs, and whose member has never run, goes to the newcomer.
         let is_reserved = |node: &&peer::Node| {
             node.name.is_empty()
                 && are_same_urls(&node.peer_urls, &newcomer.peer_urls)
@@ -88,7 +89,7 @@ impl<E: Environment> Pilot<E> {
         }))
     }
 
-    /// True if a force has removed this id. Damaged data may have no readable one: then any force counts.
+    /// True if a forced new cluster has removed this id. For id 0, unreadable in damaged data, any forced removal counts.
     fn may_be_forced_out(&self, id: MemberId) -> bool {
         let is_forced_out = |id: &MemberId| self.raft.reader.was_removed_by_force(*id);
         is_forced_out(&id) || (id.0 == 0 && self.raft.reader.removed().iter().any(is_forced_out))
@@ -121,6 +122,7 @@ impl<E: Environment> Pilot<E> {
         let id = MemberId(newcomer.member_id);
         let Admission { predecessors, is_learner } =
             joins::plan(self.raft.member_facts(), newcomer)?;
+        // All predecessors are checked before any change, so that a running member is never replaced by its duplicate.
         for member in &predecessors {
             let runs = self.raft.is_me(member.id)
                 || self.health.probe(member.id, self.raft.id).await.is_some();

@@ -30,6 +30,7 @@ impl<E: Environment> Pilot<E> {
     pub(super) async fn run_maintenance(self: Arc<Self>, autopilot: Autopilot) {
         loop {
             self.raft.pause(self.raft.heartbeat_interval()).await;
+            // Joins take the same lock, so that neither decides on a member list that the other is changing.
             let _turn = self.turn.lock().await;
             let members = self.raft.reader.members();
             if !self.is_settled(&members) {
@@ -116,6 +117,7 @@ impl<E: Environment> Pilot<E> {
             }
             Action::Remove { id, heir, reason } => {
                 match heir {
+                    // One entry for both, so that a leader change cannot leave the removal without the promotion.
                     Some(heir) => {
                         self.changes.replace(&[id], MemberChange::Promote { id: heir }).await?
                     }
@@ -160,8 +162,8 @@ impl<E: Environment> Pilot<E> {
             && voter_count >= self.voters_wanted(autopilot, &members)
     }
 
-    /// The silence of a member towards all that answer, since this one may have been cut off from it alone. Time without a
-    /// quorum does not count.
+    /// The shortest downtime of a member that this one or any reachable peer has seen, since only this one may be cut off
+    /// from it. Time without a quorum does not count.
     pub(super) async fn silence(&self, id: MemberId) -> Downtime {
         let others = self.health.reachable().into_iter().filter(|other| *other != id);
         let replies = self.health.probe_all(others, id).await;

@@ -1,6 +1,6 @@
 //! zstd compression of data sent to other members: snapshot chunks and, if the operator enables it, large entries.
 //!
-//! Each piece is compressed independently and is sent with its original size.
+//! Each entry or snapshot chunk is compressed independently and is sent with its original size.
 
 use std::io;
 

@@ -49,6 +49,7 @@ impl<R: Runtime> CommitHold<R> {
         if !append.entries.is_empty() || !is_news || !has_proposals() {
             return Some(append);
         }
+        // The first deadline stays, so that a series of commits cannot extend the delay.
         let until = held.map_or_else(|| R::Instant::now() + DELAY_MAX, |(_, until)| until);
         self.held = Some((append, until));
         None

@@ -71,8 +71,8 @@ impl LogStore {
         self.history = Some((id, history));
     }
 
-    /// Keeps the log's commit index from openraft, which would apply up to it before the workers and the connections run.
-    /// A leader tells it again.
+    /// Hides the log's commit index from openraft, which would apply up to it before the workers and the connections run.
+    /// The member learns it again from a leader.
     pub(crate) fn hide_committed(&mut self) {
         self.hides_committed = true;
     }
@@ -329,6 +329,7 @@ impl<R: Runtime> RaftLogStorage<TypeConfig<R>> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let last = last.map(|last| last.index);
+        // Raft never truncates a committed entry, so a leader that asks for it has another history.
         if let Some(committed) = self.log.committed().filter(|it| Some(it.index) > last) {
             let error =
                 FatalError::split(format_args!("the leader lacks the committed entry {committed}"));

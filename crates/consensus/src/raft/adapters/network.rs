@@ -67,7 +67,7 @@ pub(crate) struct Network<T: Transport> {
     next_id: u64,
 }
 
-/// The replies to appends, with the ids of these. It ends when the connection does.
+/// The replies to appends, each with the id of its append. The stream ends with the connection.
 type Replies = BoxStream<'static, (u64, peer::AppendReply)>;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -287,6 +287,7 @@ where
         };
         let waiting = self.pending.len();
         let input = &mut self.input;
+        // Backpressure: with a full window, no append is taken from Raft until a reply arrives.
         let next = async {
             match input {
                 Some(input) if waiting < APPENDS_MAX => input.next().await,
@@ -295,6 +296,7 @@ where
         };
         let replies = &mut pipe.replies;
         let answer = async {
+            // An idle connection owes no reply, so it has no timeout. It is still read, to notice a close.
             if waiting == 0 {
                 return Ok(replies.next().await);
             }

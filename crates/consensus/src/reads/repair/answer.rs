@@ -30,6 +30,7 @@ fn read(store: &StoreReader, request: &RecordsRequest) -> RecordsReply {
     let mut bytes = 0;
     for requested in request.revisions.iter().take(RECORDS_MAX) {
         let revision = Revision::new(requested.main, requested.sub);
+        // Not reported as absent, which would count towards declaring the record lost. The peer asks again.
         if revision.main > view.revision() || bytes >= REPLY_BYTES {
             continue;
         }

@@ -53,7 +53,7 @@ impl<E: Environment> Fetcher<E> {
         }
     }
 
-    /// The time to the next check. A member without others looks when its other tasks wake.
+    /// The time to the next check. A sole member aligns it with the wake-ups of its other tasks.
     fn scan_delay(&self) -> Duration {
         if self.raft.is_alone() { self.raft.interval(CHECK_INTERVAL / 2) } else { CHECK_INTERVAL }
     }
@@ -74,6 +74,7 @@ impl<E: Environment> Fetcher<E> {
                 |it: &MissingRecord| retries_lost || !self.repairs.is_noted_as_lost(it.revision);
             let due = missing.into_iter().filter(is_due);
             let mut pending: Pending = due.map(|it| (it.revision, (it, BTreeSet::new()))).collect();
+            // Replies are limited in size, so rounds repeat for as long as they make progress.
             while !pending.is_empty() && self.round(&others, &mut pending).await {}
             if let Some((record, _)) = pending.values().next() {
                 self.warn_undecided(record);
@@ -121,7 +122,7 @@ impl<E: Environment> Fetcher<E> {
         matches!(barrier.await, Ok(Ok(())))
     }
 
-    /// Sends a request to all peers that are in touch, so that a slow one delays nothing.
+    /// Sends the request to all reachable peers concurrently, so that a slow one delays nothing.
     fn ask(
         self: &Arc<Self>,
         others: &[MemberId],
@@ -149,6 +150,7 @@ impl<E: Environment> Fetcher<E> {
         let from_wire = |revision: peer::Revision| Revision::new(revision.main, revision.sub);
         for copy in reply.copies {
             let Some(revision) = copy.revision else { continue };
+            // The store verifies each copy. A peer whose copy is rejected counts as having none.
             match self.raft.reader.store().mend(from_wire(revision), &copy.record) {
                 true => mended.extend(pending.remove(&from_wire(revision))),
                 false => absent.push(revision),
@@ -198,7 +200,7 @@ impl<E: Environment> Fetcher<E> {
         }
     }
 
-    /// Asks one peer. One whose version has no such request has no copy to give.
+    /// Asks one peer. A peer that is too old to know the request counts as having no copy.
     async fn call(&self, id: MemberId, request: RecordsRequest) -> Option<RecordsReply> {
         let absent = request.revisions.clone();
         let request = Body::RecordsRequest(request);

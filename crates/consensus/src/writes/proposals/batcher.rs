@@ -206,6 +206,7 @@ impl Proposals {
     pub(crate) fn next_entry(&self, term: u64, as_leader: bool) -> Option<NextEntry> {
         loop {
             let taken = self.queue.lock().take(self.clock.now(), term, as_leader)?;
+            // Encoding copies every request, so it runs with the queue unlocked.
             let next = self.make_entry(taken, term, as_leader);
             if !next.entry.is_empty() {
                 // The leader's reply to a forwarded entry is recorded for one batch.
@@ -385,6 +386,7 @@ impl Proposals {
                 );
                 queue.complete(outcome.sequence, outcome.outcomes, committed, applied, answers);
             }
+            // Only after the outcomes: a batch of the old term that was just applied must not be proposed again.
             if let Some(newer) = newer_term {
                 queue.requeue_overtaken(newer, answers);
             }

@@ -37,7 +37,7 @@ pub(super) struct Waiter {
     pub(super) bytes: usize,
     /// The arrival time of the request, on the member's clock.
     pub(super) since: Duration,
-    /// Records the request's way, if someone wants to know it.
+    /// Records the request's milestones, if it is traced.
     pub(super) milestones: Option<Arc<MilestoneRecorder>>,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct Batch {
     pub(super) entry: Bytes,
     /// The clients, in the order of the commands. None for a client whose request has timed out.
     pub(super) waiters: Vec<Option<Waiter>>,
-    /// True if a client's request is traced, so that the others cost nothing more.
+    /// True if any request of the batch is traced. Other batches skip the recording.
     pub(super) is_traced: bool,
     pub(super) state: BatchState,
     /// The position at which the leader appended the batch, once that is known.
@@ -73,7 +73,7 @@ pub(super) struct Batch {
     pub(super) is_leaders: bool,
 }
 
-/// The knowledge about a batch's place in the log.
+/// The send state of a batch: possibly in the log, or certainly not.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum BatchState {
     /// Sent to the leader of this term: the batch is in the log, or will never be, or that is not known.

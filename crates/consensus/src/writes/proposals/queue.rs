@@ -71,7 +71,7 @@ impl Taken {
 }
 
 impl Queue {
-    /// A queue whose batches are numbered from a place that `random` chooses.
+    /// A queue whose batch sequence starts at a number derived from `random`.
     ///
     /// An outcome finds its clients by the sequence of their batch. A disk that is put back to an older copy repeats an
     /// incarnation, so the sequence alone must tell the batches of two runs apart.
@@ -93,6 +93,7 @@ impl Queue {
             return Err(ProposeError::Stopped);
         }
         let bytes = self.bytes + request.waiter.bytes;
+        // An empty queue accepts any size. Otherwise a request above the byte limit could never be proposed.
         let first = self.requests == 0;
         if self.requests >= self.limits.requests
             || (bytes > self.limits.bytes && !first)
@@ -213,6 +214,7 @@ impl Queue {
             if batch.state != BatchState::ToSend {
                 continue;
             }
+            // The first batch goes whatever its size. A follower sends only one, since the leader's reply covers one.
             if !again.is_empty() && (!as_leader || batch.entry.len() > *bytes_left) {
                 break;
             }
@@ -235,6 +237,7 @@ impl Queue {
                 break;
             }
             let Some(request) = self.waiting.pop_front() else { break };
+            // The client has gone and the request is in no log, so it is safe to drop.
             if request.waiter.answer.is_closed() {
                 self.forget(request.waiter.bytes);
                 continue;
@@ -354,8 +357,8 @@ impl Queue {
         self.bytes -= bytes;
     }
 
-    /// Answers the clients of a batch that was committed and applied at these times. A batch that has timed out, or that an earlier run proposed, is
-    /// ignored.
+    /// Answers the clients of a batch that was committed and applied at these times. A batch that has timed out, or that an
+    /// earlier run proposed, is ignored.
     pub(super) fn complete(
         &mut self,
         sequence: u64,
@@ -416,6 +419,7 @@ impl Queue {
         if !(0..batch.waiters.len()).any(is_refused) {
             return self.fail(sequence, error, answers);
         }
+        // In reverse, so that pushing to the front preserves the order of arrival.
         for (index, request) in self.dissolve(sequence).into_iter().rev() {
             if is_refused(index) {
                 self.forget(request.waiter.bytes);
@@ -426,8 +430,8 @@ impl Queue {
         }
     }
 
-    /// Queues the requests again that were sent to a leader before `term`, and can no longer be committed. A leader's own
-    /// fail instead.
+    /// Requeues the requests that were sent to a leader before `term`, and can no longer be committed. A leader's own
+    /// requests fail instead.
     ///
     /// They get a new sequence, so that a late reply of the old leader concerns no batch.
     pub(super) fn requeue_overtaken(&mut self, term: u64, answers: &mut Answers) {
@@ -479,7 +483,7 @@ impl Queue {
             // This error tells the caller that the request was never sent.
             answers.0.push((request.waiter.answer, Err(ProposeError::TooManyRequests)));
         }
-        // A batch that was sent keeps its gaps, so that outcomes still find their clients. It goes with its last one.
+        // An expired waiter leaves a gap, so that outcomes still match by position. A batch with no waiter is removed.
         let mut abandoned = Vec::new();
         let mut expired = Vec::new();
         for (sequence, batch) in &mut self.batches {

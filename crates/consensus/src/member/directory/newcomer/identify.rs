@@ -74,7 +74,7 @@ pub async fn identify_by_autopilot<R: Runtime>(
         Cluster::Restored(identity) => return Ok(identity),
         Cluster::Joined(joined, holders) => (joined, holders),
     };
-    // Only now that a cluster lists the new id may the old data leave its place.
+    // The old data is moved only now that a cluster lists the new id: until then it may be the last copy.
     if let Some(unusable) = unusable {
         set_aside(&old_data, &unusable, &joined).map_err(disk_error)?;
         peers.count(Decision::SetAside);
@@ -144,8 +144,8 @@ async fn find_cluster<R: Runtime>(
     }
 }
 
-/// The member at `url`, which has listed the newcomer. If that is restarted before its first entry, it is empty again, and
-/// still must not bootstrap.
+/// Records the member at `url`, which has listed the newcomer, as having data. A newcomer that restarts before its first
+/// entry is empty again, and still must not bootstrap.
 fn holders_after_join(joined: &Joined, url: &str) -> Holders {
     let mut holders = Holders::default();
     let others = || joined.members.iter().filter(|node| node.id != joined.member_id);
@@ -164,8 +164,9 @@ async fn restore<R: Runtime>(
     needs_backup: bool,
 ) -> Result<Option<Identity>, StartError> {
     let own = SmallFiles::of(arrival);
+    // The marker comes first, so that the next start discards a restore that a crash has interrupted.
     own.save_id(identity.member).and_then(|()| own.begin_restore()).map_err(disk_error)?;
-    // A start without autopilot may have left one, under other ids.
+    // A start without autopilot may have left an unused log, under other ids.
     kvorum_wal::discard_unused(arrival.disk, arrival.wal_dir)?;
     if let Err(error) = peers.restore(&identity, needs_backup).await {
         own.discard_unfinished_restore().map_err(disk_error)?;

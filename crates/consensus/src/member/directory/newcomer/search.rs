@@ -68,7 +68,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Asks each peer again and again, so that an unresponsive one delays no other.
+    /// Polls each peer independently, so that an unresponsive one delays no other.
     pub(super) async fn run<R: Runtime>(
         mut self,
         peers: &impl JoinPeers,
@@ -97,6 +97,7 @@ impl<'a> Search<'a> {
                 }
             }
             self.report(peers);
+            // `next` on an empty set returns at once, so the loop would spin.
             if asking.is_empty() {
                 R::sleep(pause).await;
             }
@@ -117,6 +118,7 @@ impl<'a> Search<'a> {
                     }
                 }
                 Ok(Some(Outcome::IsRemoved(_))) => {
+                    // A removed id is never listed again.
                     self.newcomer.member_id = new_id::<R>().0;
                     Answer::Deferred(None)
                 }
@@ -147,7 +149,7 @@ impl<'a> Search<'a> {
         self.holders.note_empty(url);
         let Some(other) = &offer.member else { return Ok(()) };
         self.holders.note_offer(MemberId(other.id));
-        // The disk was copied while a newcomer waited on it. The first name keeps the id.
+        // The same id means that a waiting newcomer's disk was cloned. The lower name keeps the id.
         let is_copy = other.id == self.newcomer.member_id && other.name < self.newcomer.name;
         if is_copy && self.newcomer.former.is_none() {
             let id = new_id::<R>();
@@ -187,7 +189,7 @@ impl<'a> Search<'a> {
     /// Updates this member's answer to other newcomers. Returns its offer, if it makes one.
     fn offer(&self) -> Option<BootstrapOffer> {
         let Arrival { lobby, autopilot, election_timeout, .. } = self.arrival;
-        // Members with data have had time to call by then.
+        // Wait an election timeout before offering a bootstrap, so that members with data have time to connect.
         let is_alone = self.clock.now() >= *election_timeout && self.holders.first().is_none();
         let Newcomer { member_id: id, name, peer_urls, former, .. } = self.newcomer.clone();
         let is_willing = former.is_none() && !self.waits_for_cluster();
