@@ -1,4 +1,4 @@
-//! Decides whether a member stops because its peers have another history, or were forced to go on without it.
+//! Decides whether a member stops because its peers have another history, or have forced a new cluster without it.
 //!
 //! Neither is a decision of this member's cluster. A forced member may only have been cut off, and the others may have taken
 //! writes since. So a quorum that works never yields, and a member with writes that the forced one lacks waits for a person.
@@ -25,7 +25,7 @@ pub struct Facts {
     pub election_timeout: Duration,
 }
 
-/// A force that has removed this member, and has kept all entries that are applied here.
+/// A forced new cluster that has removed this member, and has all entries that are applied here.
 pub struct Force {
     /// The forced peer.
     pub by: MemberId,
@@ -50,10 +50,11 @@ pub enum Verdict {
     YieldToForce(MemberId),
 }
 
-/// Judges the refusals. A split counts before a force.
+/// Decides from the peers' refusals. A split history takes precedence over a forced new cluster.
 pub fn decide(facts: &Facts) -> Verdict {
     let Facts { voters, split, force, election_timeout } = facts;
     if let Some(peer) = split.first().copied() {
+        // Voters that have not refused may share this history, so the member stays while they could be a quorum.
         return match voters.is_empty() || is_quorum(voters, |id| !split.contains(&id)) {
             true => Verdict::StayApartFrom(peer),
             false => Verdict::StopAsSplit(peer),

@@ -28,7 +28,7 @@ const NO_LEADER: &str = "it has data, but no leader: start the other members. If
 /// The reason why a newcomer is not listed now. It asks again.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Deferral {
-    /// It is only a matter of moments.
+    /// A transient condition: the newcomer should retry shortly.
     RetrySoon,
     /// Another member leads, at these peer URLs.
     AskLeader(Vec<String>),
@@ -145,6 +145,7 @@ impl Predecessor<'_> {
             && are_same_urls(&member.peer_urls, &newcomer.peer_urls);
         let least =
             if is_displaced { Duration::ZERO } else { UNRESPONSIVE_ELECTIONS * election_timeout };
+        // The longer the two have run side by side, the longer the wait, so that a restart does not let a duplicate in.
         let needed = Duration::from_millis(newcomer.duplicate_millis).min(remove_after).max(least);
         if downtime.time < needed {
             return Err(Deferral::AwaitDowntime(member.clone(), needed));

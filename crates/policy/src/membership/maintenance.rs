@@ -61,6 +61,7 @@ impl Facts {
 /// The next change of the members, if any.
 pub fn decide(facts: &Facts) -> Option<Action> {
     let voter_count = facts.voter_count();
+    // Promotion comes first: it restores fault tolerance, and may allow a removal that `voters_min` forbids now.
     if let Some(spare) = facts.spare.filter(|_| voter_count < facts.voters_wanted) {
         return Some(Action::Promote(spare));
     }
@@ -68,6 +69,7 @@ pub fn decide(facts: &Facts) -> Option<Action> {
     let may_shrink = voter_count > facts.voters_min;
     let is_surplus = may_shrink && voter_count > facts.voters_wanted;
     let is_dead = |member: &&Listed| {
+        // An unfinished voter has no name by which a newcomer could replace it, so a spare takes its vote early.
         let is_replaceable = member.is_unfinished && member.is_voter && facts.spare.is_some();
         member.silence >= facts.remove_after
             || (is_replaceable && member.silence >= UNFINISHED_ELECTIONS * facts.election_timeout)

@@ -47,7 +47,7 @@ impl ChangeRules<'_> {
             return Ok(());
         }
         let (voters, started) = self.counted(None);
-        // A single member can only grow.
+        // A sole member is exempt, or it could never add a second voter.
         let is_alone = voters == 1 && started == 1;
         if !is_learner && !is_alone && started < quorum(voters + 1) {
             return Err(Violation::NotEnoughStarted);
@@ -79,6 +79,7 @@ impl ChangeRules<'_> {
             // A voter that is down is not missed by any quorum.
             return Ok(());
         }
+        // The removed voter is assumed to be a healthy one. The rest must be a quorum of the smaller cluster.
         let voters = self.voters().count();
         let healthy = self.voters().filter(|member| is_healthy(member.id)).count();
         match healthy.saturating_sub(1) < quorum(voters.saturating_sub(1)) {
