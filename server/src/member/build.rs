@@ -79,7 +79,7 @@ pub(crate) async fn build(
         left_bytes: space.left_bytes(),
     };
     let Opened { member, mut workers, transport, is_joining } = opening.open().await?;
-    // Only a start that gets this far uses `--force-new-cluster` up.
+    // Recorded only after the open, so that a failed start does not consume the one-time `--force-new-cluster`.
     if let Some(first_use) = force {
         first_use.record(&*opening.disk).map_err(unusable(&dirs.data))?;
     }

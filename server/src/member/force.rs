@@ -1,7 +1,7 @@
-//! Decides whether `--force-new-cluster` counts.
+//! Decides whether `--force-new-cluster` takes effect.
 //!
-//! With autopilot it counts once. Otherwise a forgotten flag would remove a healthy quorum at the next restart, and that
-//! quorum would give up its newer data to join again.
+//! With autopilot it applies once. Otherwise a forgotten flag would remove a healthy quorum at the next restart, and that
+//! quorum would discard its newer data to join again.
 
 use std::io;
 use std::path::PathBuf;
@@ -38,6 +38,7 @@ pub(super) fn check(
     let path = dirs.data.join(FORCED_FILE);
     let mut first_use = None;
     match (*is_forced, disk.exists(&path)?) {
+        // A start without the flag re-arms it for the next disaster.
         (false, true) => disk.remove(&path)?,
         (true, true) if config.role.autopilot.is_some() => {
             *is_forced = false;

@@ -1,8 +1,7 @@
 //! Checks `--initial-cluster` of a joining member against the members of the cluster, as etcd does.
 //!
 //! The operator has added the member first (`member add`), and lists all members, including this one. The member does not
-//! know its id, because the cluster chose it, and finds itself by its peer URLs. It is refused if the two lists differ, or if
-//! the cluster has more learners than `--max-learners`.
+//! know its id, because the cluster chose it, and finds itself by its peer URLs. It is refused if the two lists differ.
 
 use kvorum_proto::peer::DiscoveredMember;
 use kvorum_types::MemberId;

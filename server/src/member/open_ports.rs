@@ -86,6 +86,7 @@ impl OpenPorts {
                 ClientPort::new(gate.clone(), limits.clone(), memory_limit, is_closing.clone());
             opened.clients.push((gate, protocols));
             for bound in listeners {
+                // A listener registers with the current runtime, which must be the clients' and not the core's.
                 let _in_clients = runtime.enter();
                 opened.client_port.spawn_on(port.clone().run(listen(bound)?), runtime.handle());
             }
@@ -99,7 +100,7 @@ impl OpenPorts {
         Ok(opened)
     }
 
-    /// Becomes true when the member stops to accept requests.
+    /// Becomes true when the member stops accepting requests.
     pub(crate) fn closing(&self) -> watch::Receiver<bool> {
         self.closing.subscribe()
     }
@@ -121,7 +122,7 @@ impl OpenPorts {
         (handle, self.thread_count)
     }
 
-    /// Stops to accept connections. Open requests may finish.
+    /// Stops accepting connections. Open requests may finish.
     pub(crate) fn close(&self) {
         self.closing.send_replace(true);
     }

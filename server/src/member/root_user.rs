@@ -37,7 +37,7 @@ impl RootPassword {
     /// Runs until the member stops.
     pub(super) async fn keep_enabled(self, member: CoreMember, authenticator: Arc<Authenticator>) {
         let warnings = clock::repeat_limit();
-        // A newcomer has no users only because it is behind.
+        // A lagging member may not have applied the enabling yet, so this is checked again after a read barrier.
         let is_off = || !member.reader().auth().is_enabled();
         loop {
             if is_off() && member.read_barrier().await.is_ok() && is_off() {
@@ -80,7 +80,7 @@ impl RootPassword {
     }
 }
 
-/// The password in a file, without what an editor puts around it.
+/// The password in a file, without a byte order mark or trailing line breaks.
 fn password_in(text: &str) -> io::Result<String> {
     let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
     match (1..=PASSWORD_BYTES_MAX).contains(&password.len()) && !password.contains('\n') {

@@ -82,7 +82,7 @@ impl MemberSpec {
         self.disk.clone().unwrap_or_else(|| Arc::new(self.real_disk()))
     }
 
-    /// That disk. Unless it is the embedding program's own, each open file takes one of `descriptors`.
+    /// Like [`Self::open_disk`]. Unless the embedding program supplies the disk, each open file takes one of `descriptors`.
     pub(crate) fn open_counted_disk(&self, descriptors: &Arc<Descriptors>) -> Arc<dyn Disk> {
         let descriptors = AssertUnwindSafe(descriptors.clone());
         let counted = self.real_disk().with_permits(move || descriptors.for_file());

@@ -94,6 +94,7 @@ async fn find(
             let url = format!("{scheme}://{host}:{port}");
             match addresses(resolver, &host, port).await {
                 Err(reason) => reasons.push(reason),
+                // Matched by resolved address, since a record may name this host differently from its advertised URL.
                 Ok(found) => match own.iter().find(|(_, own)| !own.is_disjoint(&found)) {
                     None => members.push(format!("{}={url}", others.next().unwrap_or(0))),
                     Some((own, _)) if own.as_str().starts_with(&format!("{scheme}:")) => {

@@ -40,6 +40,7 @@ impl WorkerThreads {
         locks: Vec<Box<dyn DiskLock>>,
     ) -> (WorkerThreads, io::Result<()>) {
         let locks = Locks::new(locks);
+        // Nothing is ever sent. The channel closes with the last thread, which allows a join with a timeout.
         let (runs, running) = mpsc::sync_channel(0);
         let threads = Vec::with_capacity(workers.all.len());
         let mut started = WorkerThreads { threads, running, _locks: locks.clone() };

@@ -1,4 +1,4 @@
-//! Follows the uploader, on this member or on the leader: publishes what can be restored, and holds what is not saved yet.
+//! Tracks the uploader, here or on the leader: publishes what can be restored, and retains changes that are not saved yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub(super) struct Monitor {
     url: String,
     health: Mutex<Health>,
     hold: Mutex<Hold>,
-    /// The last one of another member's uploader, until it is checked.
+    /// The latest landmark from another member's uploader, until it is checked.
     landmark: Mutex<Option<Landmark>>,
 }
 
@@ -106,7 +106,7 @@ impl Monitor {
         self.landmark.lock().take()
     }
 
-    /// True if a follower that stops has nothing to upload, or a leader with a quorum stays behind.
+    /// True if a stopping follower can skip the last upload: all is saved, or a leader with a quorum remains.
     pub(super) async fn can_leave_the_rest(&self) -> bool {
         let LocalMember { member, config, .. } = &*self.local;
         let is_saved = self.health.lock().revision() >= Some(member.reader().store().revision());

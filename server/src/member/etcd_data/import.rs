@@ -245,6 +245,7 @@ pub(crate) fn take_over(
     let io = |source| ImportError::Io { path: dir.clone(), source };
     let member_dir = dir.join(MEMBER);
     let separate_log = (wal_dir != member_dir.join("wal")).then_some(wal_dir);
+    // Checked first: without `member`, the checks below would take the directory for an empty one.
     if is_interrupted(&**disk, dir).map_err(io)? {
         info!(data_dir = %dir.display(), "finishing an interrupted conversion of etcd's data");
         return put_in_place(&**disk, dir, separate_log).map_err(io);

@@ -71,7 +71,7 @@ pub(crate) struct Started {
     pub(crate) checks_done: Arc<ChecksDone>,
     /// The metrics page.
     pub(crate) pages: Pages,
-    /// Holds the member's threads still.
+    /// Pauses the member's threads.
     pub(crate) pause: Pause,
 }
 

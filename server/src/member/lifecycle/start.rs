@@ -277,7 +277,7 @@ impl Running {
         let member = self.member.clone();
         let client_urls = advertised(&config.network.advertise_client_urls, &endpoints);
         self.tasks.spawn(async move {
-            // The autopilot promotes a learner once it has published itself.
+            // Declared before publishing, or the autopilot could promote the observer as an ordinary learner.
             if config.role.is_observer {
                 observer::declare(&member).await;
             }

@@ -49,6 +49,7 @@ impl Running {
             }
         }
         self.close();
+        // Consensus stops before the connections close, so that pending requests can still get their error.
         self.member.shutdown().await;
         let _ = timeout(ANSWER_TIME_MAX, self.ports.drained()).await;
         self.ports.close_connections().await;
@@ -88,6 +89,7 @@ impl Running {
     }
 
     async fn stop_gracefully(&mut self) {
+        // Read before the transfer, which makes this member a follower.
         let was_leader = self.member.status().is_leader;
         self.transfer_and_drain().await;
         if let Some(backups) = &mut self.backups {
@@ -118,6 +120,7 @@ impl Running {
                 }
             }
         }
+        // The ports stay open during the transfer, so that clients are served until another member leads.
         self.close();
         let _ = timeout(DRAIN_TIME_MAX, self.ports.drained()).await;
         let writing = async {

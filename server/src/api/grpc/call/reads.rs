@@ -61,6 +61,7 @@ pub(crate) fn size_of_txn(view: &View, request: &TxnRequest) -> Size {
 /// Estimated response bytes of a transaction that also writes, if they are many: ranges that it reads, and previous
 /// values of deleted ranges, in both branches and in nested transactions.
 pub(crate) fn bytes_beside_writes(store: &StoreReader, request: &TxnRequest) -> Option<usize> {
+    // The view is pinned lazily, since most transactions need no estimate.
     let pinned = OnceCell::new();
     let view = || pinned.get_or_init(|| store.view());
     let has_many = txn::operations(request).nth(FEW_OPERATIONS).is_some();
@@ -198,6 +199,7 @@ impl Reads<'_> {
         if size == Size::Small {
             let is_shared = self.context.turns.is_shared();
             let bytes_max = if is_shared { SHARED_FEW_BYTES } else { FEW_BYTES };
+            // The estimate counts keys, not value bytes. The allowance aborts a read that turns out to be large.
             view = view.metered(Arc::new(Allowance::of(bytes_max)));
             match self.answer_inline(bytes_max, work(self.context, &view))? {
                 InlineRead::Framed(framed) => return Ok(framed),

@@ -18,7 +18,7 @@ use crate::api::errors::CallError;
 use crate::limits::alerts::Limit;
 use crate::telemetry::traces::{self, Trace};
 
-/// Number of times that a command is proposed whose auth state changes before it is applied.
+/// The most attempts to propose a command, if the auth state changes each time before it is applied.
 const PROPOSALS_MAX: usize = 8;
 
 /// Bytes that etcd adds to a request in its log; they count towards the request limit.
@@ -73,7 +73,7 @@ impl Context {
         Box::pin(self.propose_checked(permit, kind, request)).await
     }
 
-    /// Proposes a request again while the auth state changes between its check and its place in the log.
+    /// Proposes a request, and retries if the auth state has changed between the permission check and the apply.
     async fn propose_checked(
         &self,
         permit: &Permit,

@@ -78,7 +78,7 @@ pub(crate) enum Keys {
 }
 
 impl Access {
-    /// True if the answer may change although the auth state does not: it depends on the keys attached to leases.
+    /// True if the check's result can change under the same auth state, because it depends on the keys attached to leases.
     pub(super) fn depends_on_leases(self) -> bool {
         matches!(
             self,
@@ -148,7 +148,7 @@ impl Keys {
         request: &Bytes,
     ) -> Result<(), CallError> {
         match self {
-            // Of a watcher only the range is here: the message of its stream may hold other requests.
+            // For a watcher, the caller passes only its range, encoded as a range request.
             Keys::Range | Keys::Watch => user.check_range(&decode(request)?)?,
             Keys::History => {
                 user.key_access.check_read(&decode::<ChangesRequest>(request)?.key, &[])?

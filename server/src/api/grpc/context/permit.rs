@@ -24,7 +24,7 @@ pub(crate) struct Permit(State);
 enum State {
     /// Authentication was off when the request arrived.
     Open,
-    /// The member's own part in a permitted request.
+    /// An internal step that the member takes for a permitted request.
     Member,
     Checked(Arc<Checked>),
     /// The etcd that this cluster follows lets the client see what this request reads here. It checks the writes itself.
@@ -98,7 +98,7 @@ impl Requester {
     }
 }
 
-/// The check of requests, with everything that it looks at.
+/// Checks the permissions of requests against the applied state.
 #[derive(Clone, Copy)]
 pub(super) struct Checker<'a> {
     pub(super) reader: &'a MachineReader,
@@ -154,8 +154,8 @@ impl Checker<'_> {
         Ok(Permit(State::Checked(Arc::new(checked))))
     }
 
-    /// Checks a request of `user` again that was permitted before and goes on, such as a stream. How long the user's token
-    /// lives does not matter any more.
+    /// Rechecks a request of `user` that was permitted and is still running, such as a stream. The expiry of the user's
+    /// token is ignored.
     pub(super) fn check_again(
         self,
         requester: &Requester,
@@ -244,13 +244,13 @@ impl Permit {
         Ok(keys.try_for_each(|key| key_access.check_read(key, &[]))?)
     }
 
-    /// The user that sent the request, and the auth state that allows it. `None` if nobody had to be known.
+    /// The user that sent the request, and the auth state that allows it. `None` if no user was required.
     pub(crate) fn user(&self) -> Option<(Name, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
         checked.user.as_ref().map(|user| (user.name().clone(), checked.auth_state.clone()))
     }
 
-    /// The user as it was admitted, its request, and the auth state that allows it. `None` if nobody had to be known.
+    /// The user as it was admitted, its request, and the auth state that allows it. `None` if no user was required.
     pub(crate) fn admitted(&self) -> Option<(Identity, Bytes, Arc<AuthState>)> {
         let State::Checked(checked) = &self.0 else { return None };
         let user = checked.user.as_ref()?;

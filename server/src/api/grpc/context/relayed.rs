@@ -54,10 +54,10 @@ const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 const COMPACT: &str = "/etcdserverpb.KV/Compact";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-/// The way in which a method's requests go to the etcd.
+/// The rule for relaying the requests of a method to the etcd.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Relayed {
-    /// They do not.
+    /// This member always answers them.
     Never,
     /// Only while the etcd has authentication enabled.
     ReadWithAuth,
@@ -132,7 +132,7 @@ impl Context {
             (&response, class, self.relay.upstream())
             && path.starts_with("/etcdserverpb.Auth/")
         {
-            // After an error the next poll reads them.
+            // If the refresh fails, the next poll reads the auth state.
             drop(upstream.refresh_auth_state().await);
         }
         Ok(response.map(|response| self.with_own_ids(response)))
@@ -150,7 +150,7 @@ impl Context {
         own.into()
     }
 
-    /// Makes a command at the side that takes writes. Commands that do not change keys or leases are proposed here.
+    /// Runs a command on the side that takes writes. Commands that do not change keys or leases are proposed here.
     pub(super) async fn propose_anywhere(
         &self,
         permit: &Permit,
@@ -168,7 +168,7 @@ impl Context {
                 return Ok(reply_of(kind, &response)?.into());
             }
             match self.propose_here(permit, kind, request.clone()).await {
-                // A pause has begun since.
+                // A migration pause has begun since, and its alarm refused the command. It is safe to retry.
                 Err(CallError::Etcd(EtcdError::Corrupt)) if !self.is_corrupt() => {}
                 done => return done,
             }
@@ -215,7 +215,7 @@ impl Context {
             COMPACT => decode::<CompactionRequest>(forward.request)?.revision,
             _ => i64::MIN,
         };
-        // The etcd's answer holds, also if this member lags too far to wait for.
+        // A timeout is ignored: the etcd has executed the request, even if this member lags.
         self.catch_up(|state| {
             state.store().revision() >= revision && state.store().compact_revision() >= compacted
         })
@@ -280,6 +280,7 @@ impl Context {
                 },
             };
             let since = *failing_since.get_or_insert_with(Instant::now);
+            // After a phase change the request gets another attempt, since this cluster may answer it now.
             if since.elapsed() > RETRY_TIME_MAX && self.phase() == phase {
                 return Err(error);
             }
@@ -292,7 +293,7 @@ impl Context {
         timeout(CATCH_UP_TIME_MAX, wait_until(&self.member.0, is_met)).await.unwrap_or(false)
     }
 
-    /// True if an alarm refuses writes that is not one of a phase.
+    /// True if a CORRUPT alarm is active that is not the marker of a migration phase.
     fn is_corrupt(&self) -> bool {
         let alarms = self.reader().alarms();
         alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt && !is_migration_alarm(alarm))

@@ -101,7 +101,7 @@ impl Context {
         if store.damage_counts().unmended == 0 {
             return Ok(());
         }
-        // A key that was overwritten through another member needs its old record no more.
+        // Catch up first: a key that was overwritten through another member no longer needs its old record.
         self.read_barrier().await?;
         let view = self.view(permit)?;
         let is_read = |record: &MissingRecord| {

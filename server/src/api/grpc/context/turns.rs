@@ -12,10 +12,10 @@ use crate::api::errors::CallError;
 use crate::limits::alerts::{Limit, LimitAlerts};
 use crate::limits::fairness::{Client, Clients, Demand, FairQueue, QueueLimits, Turn};
 
-/// The bytes that a request costs beside its own.
+/// The fixed cost of a request in bytes, added to its size.
 const REQUEST_BYTES: u64 = 2 << 10;
 
-/// Writes weigh what they cost. All that are in flight fit into the proposer's queue, so that refuses none of them.
+/// A write's weight is its cost. All writes in flight fit into the proposer's queue, which therefore refuses none.
 const WRITES: QueueLimits = QueueLimits {
     alone: 8 << 20,
     shared: (64 << 10, 8 << 20),

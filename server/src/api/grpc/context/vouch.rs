@@ -57,7 +57,7 @@ impl Context {
         self.at_upstream(Class::Repeatable, read).await.ok().flatten()
     }
 
-    /// Checks a request that this member answers by the etcd's users and roles. None: this member's own ones count.
+    /// Checks a locally answered request against the etcd's users and roles. None: this cluster's auth state applies.
     pub(super) async fn vouch(
         &self,
         requester: &Requester,
@@ -76,6 +76,7 @@ impl Context {
             self.check_certified(&upstream, &user, access, request).await?;
             return Ok(Some(permit));
         }
+        // Only the etcd can validate its tokens, so it gets a harmless call that needs the same permission.
         let probe = &Probe::of(access, request)?;
         let ask = |upstream: Arc<Upstream>| async move {
             let asked = async { probe.ask(&upstream.client.on_behalf_of(origin.token())?).await };
@@ -93,6 +94,7 @@ impl Context {
         if matches!(origin, Origin::Member) {
             return Ok((upstream.client.clone(), false));
         }
+        // A certificate cannot be relayed. Its user is checked here, and the request goes out as the migration's user.
         let user = self.certified_user(origin);
         if let Some(user) = &user {
             let auth_state = match upstream.auth_state() {
@@ -189,6 +191,7 @@ impl Probe {
             Probe::Nothing => return Ok(()),
             Probe::Root => return caller.role_list().await.map(drop),
             Probe::AnyUser => {
+                // A denial for this key still proves that the etcd has accepted the token.
                 (caller.range(revision_request(true)).await, EtcdError::PermissionDenied)
             }
             Probe::Read { key, range_end } => {

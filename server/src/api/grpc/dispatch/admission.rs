@@ -31,7 +31,7 @@ pub(super) async fn admit(
     encoded: &Bytes,
 ) -> Result<Permit, CallError> {
     let requester = Requester::new(method.path, method.access, headers, caller);
-    // While the cluster replays an etcd, the users of that one count.
+    // During a live migration the etcd's users apply, so no password is checked here.
     if method.takes_password
         && !context.phase().is_replaying
         && let Some(password) = Password::of(headers)
@@ -53,6 +53,7 @@ pub(super) async fn admit(
         Ok(permit) => return Ok(permit),
         Err(denied) => denied,
     };
+    // etcd validates a request before it checks permissions, so a validation error replaces the denial.
     check_request(context, method, headers, encoded)?;
     // Locks and elections are clients of the other services, and pass their errors on.
     let is_relayed = ["/v3lockpb.", "/v3electionpb."].iter().any(|it| method.path.starts_with(it));

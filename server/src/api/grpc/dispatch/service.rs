@@ -113,7 +113,7 @@ impl GrpcService {
         &self.shared.context
     }
 
-    /// Lets the connection leave the share of clients that have not signed in, if a request names a user.
+    /// Moves the connection out of the memory share of anonymous clients, if a request has valid credentials.
     pub(crate) fn note_user(&self, headers: &HeaderMap) {
         let GrpcService { shared, caller, .. } = self;
         let context = &shared.context;
@@ -246,6 +246,7 @@ impl<'a> IncomingCall<'a> {
         context.resources.clients.count_call(caller.account.client(), open.since());
         let client = || (Credentials::of(headers, caller), caller.address);
         let audited = Audited::begin(telemetry.audit.as_ref(), method.path, client);
+        // Biased, so that a finished call is answered even if its deadline has passed too.
         let answered = tokio::select! {
             biased;
             answered = self.dispatch(body, &open, &audited) => answered,
@@ -376,7 +377,7 @@ impl<'a> IncomingCall<'a> {
         let relayed =
             context.relay(method.path, method.access, method.relayed, from, encoded).await;
         let Some(response) = relayed.transpose() else { return Ok(None) };
-        // The etcd decides. The line of a request that it refuses tells the denial by its error.
+        // The etcd checks the permission. A denial shows in the audit log as the request's error.
         audited.permitted(|| None);
         let response = response?;
         if method.access != Access::Open && credentials.token().is_some() {

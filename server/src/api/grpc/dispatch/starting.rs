@@ -1,9 +1,9 @@
 //! Lets calls wait on a member that would refuse them only because it is starting, or in the moment of an election.
 //!
 //! etcd takes no call before it is ready, so its clients wait. `no leader` ends a watch for good, and the refusal of a
-//! learner makes a client give the endpoint up.
+//! learner makes a client drop the endpoint.
 //!
-//! A member with autopilot stays among its clients' endpoints while it joins, which may take minutes. It sends them on.
+//! A member with autopilot may take minutes to join. Meanwhile it refuses calls, so that clients try another endpoint.
 
 use std::time::Duration;
 
@@ -84,6 +84,7 @@ pub(super) async fn wait(context: &Context) -> Result<(), CallError> {
         }
     };
     let mut is_closing = context.is_closing.clone();
+    // A join can take minutes, so its clients fail fast and try another member.
     let (wait_max, error) = match is_newcomer(context) {
         true => (JOIN_WAIT, CallError::Joining),
         false => (WAIT_MAX, EtcdError::Timeout.into()),

@@ -21,8 +21,8 @@ pub(crate) async fn passed(timeout: Option<Duration>) {
     }
 }
 
-/// The time left until the client's deadline, from `grpc-timeout`. A call without any is refused before it does
-/// something that nobody waits for.
+/// The time left until the client's deadline, from `grpc-timeout`. A call whose timeout is zero is refused before it
+/// does any work.
 pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, CallError> {
     let Some(value) = headers.get(GRPC_TIMEOUT) else { return Ok(None) };
     match parse(value.as_bytes()).map_err(MessageError::MalformedTimeout)? {
@@ -41,6 +41,7 @@ fn parse(value: &[u8]) -> Result<Duration, String> {
         }
         [digits @ .., unit] => (String::from_utf8_lossy(digits), unit),
     };
+    // Rust's parser accepts a leading plus sign, and Go's does not.
     let count = digits.parse::<u64>().ok().filter(|_| !digits.starts_with('+'));
     let invalid = || format!("strconv.ParseUint: parsing {digits:?}: invalid syntax");
     match unit {

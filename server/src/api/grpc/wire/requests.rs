@@ -89,6 +89,7 @@ impl<B: Body<Data = Bytes> + Unpin> Requests<B> {
         loop {
             let end = self.prefix().announced_end(self.unread())?;
             if let Some(end) = end {
+                // Charged before the rest is read, so that a memory shortage becomes backpressure on the client.
                 ready!(self.poll_charge(self.needed_bytes(end), cx))?;
                 if self.unread().len() >= end {
                     return Poll::Ready(self.take_message(end).map(Some));
@@ -133,7 +134,7 @@ impl<B: Body<Data = Bytes> + Unpin> Requests<B> {
         self.received.advance(data.len());
     }
 
-    /// The length of the message that ends at `end`. That of a compressed one grows when it is complete.
+    /// The length of the message that ends at `end`. For a compressed one it is the inflated length, once all has arrived.
     fn needed_bytes(&self, end: usize) -> usize {
         let inflated = match self.unread().get(..end) {
             Some(framed @ [COMPRESSED, ..]) => gzip::inflated_bytes(framed).min(self.bytes_max),

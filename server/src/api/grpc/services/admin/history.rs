@@ -72,6 +72,7 @@ fn page(view: &View, request: &ChangesRequest) -> Result<ChangesResponse, RangeE
             at = record.mod_revision();
             changes.push(KeyChange { version, value, lease, ..change_at(at) });
         } else if let Some(deleted) = view.last_change(key, at) {
+            // The key does not exist at this revision, so its last change was a deletion.
             at = deleted;
             changes.push(change_at(at));
         } else {

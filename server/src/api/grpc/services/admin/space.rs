@@ -41,7 +41,7 @@ pub(crate) async fn measure(call: Call<'_>) -> Result<Bytes, CallError> {
     context.admit_read(request.serializable).await?;
     let view = context.view(&call.permit)?;
     let user = call.permit.admitted();
-    // The auth state is then not older than the view.
+    // Read after the view, so that the auth state is not older than the keys.
     let auth_state = context.reader().auth().state();
     let size = walk_size(&view, &request.prefix);
     let usage_log = context.maintenance(&call.permit).usage_log.clone();
@@ -132,6 +132,7 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
         Ok((usage, item_count))
     };
     let (usage, item_count) = context.read(context.view(&call.permit)?, true, measure).await?;
+    // Each `Prepare` counts a bounded part of the prefix, so that no single command stalls the applier.
     for _ in 0..item_count / STEP_ITEMS {
         propose(&call, Change::Prepare(quota.clone())).await?;
     }
@@ -142,7 +143,7 @@ pub(crate) async fn set_quota(call: Call<'_>) -> Result<Bytes, CallError> {
 pub(crate) async fn delete_quota(call: Call<'_>) -> Result<Bytes, CallError> {
     let DeleteQuotaRequest { prefix } = call.accept()?;
     call.context.admit_read(false).await?;
-    // A mistake must not raise the cluster version.
+    // Proposing a quota command raises the cluster version, which a delete of a nonexistent quota must not do.
     if call.context.member.quotas(&call.permit).is_empty() {
         return Err(CallError::QuotaNotFound);
     }

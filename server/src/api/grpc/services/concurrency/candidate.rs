@@ -146,6 +146,7 @@ impl Candidate {
             }
             let before = self.queue.find_last_before(client, view, self.created).await?;
             let Some(before) = before else { return Ok(revision) };
+            // Watching only the predecessor avoids a thundering herd. The own key is watched to notice a lost lease.
             let key_watch = KeyWatch::open(client)?;
             let before = Bytes::copy_from_slice(before.key());
             for key in [before, self.key.clone()] {
@@ -167,7 +168,7 @@ impl Candidate {
         if put.succeeded { Ok(()) } else { Err(WaitError::Lost) }
     }
 
-    /// Leaves the queue after a failed wait, and returns the client's error. `lost` is that for a key that is gone.
+    /// Leaves the queue after a failed wait, and returns the client's error: `lost` if the key is gone.
     pub(super) async fn abort(
         &self,
         client: &Permitted,
@@ -184,6 +185,7 @@ impl Candidate {
 
     /// Leaves the queue. Retries until the key is deleted, or gone with its lease.
     async fn leave(&self, client: &Permitted) {
+        // As the member, so that the key is deleted even if the user has lost its permission meanwhile.
         let client = &client.as_member();
         if self.session.end(client).await || !self.entry.should_delete() {
             return;

@@ -87,6 +87,7 @@ impl Observing {
                 }
                 step = replies => step?,
             };
+            // Confirmed after the read, so that nothing written after a revocation is sent.
             client.confirm().map_err(CallError::relayed)?;
             match step {
                 Step::Found(found, phase) => {
@@ -116,6 +117,7 @@ impl Observing {
                     return Ok(());
                 };
                 if matches!(self.phase, Phase::Vacant(_)) {
+                    // The first put wins the election. The remaining events are dropped: the new watch replays the leader's.
                     let revision = kv.mod_revision();
                     self.found.push_back(leader_response(&self.client, &kv, revision)?);
                     let key = Bytes::copy_from_slice(kv.key());

@@ -27,6 +27,7 @@ pub(crate) async fn range_stream(call: Call<'_>) -> Result<Messages, CallError> 
         leader_lost.spawn(end::leader_lost(&context, true));
     }
     context.admit_read(request.serializable).await?;
+    // All chunks come from this one view, so the stream is consistent however slowly it is read.
     let view = context.view(&call.permit)?;
     let is_large = is_one_chunk(&request) && reads::is_large_range(&view, &request);
     let chunk_bytes = context.config.clients.limits.max_request_bytes;

@@ -119,7 +119,7 @@ impl<B: CallBody> Call<B> {
         cx: &mut task::Context<'_>,
         answers: &mut BytesMut,
     ) -> Result<(), CallError> {
-        // Leases must not expire because other responses are unread. So these only get shorter.
+        // A client with unread responses gets smaller batches but is never blocked, or its leases would expire.
         let is_slowed = self.charge.account().is_slowed();
         for _ in 0..if is_slowed { COVERED_BYTES / ANSWER_BYTES } else { REQUESTS_PER_TURN_MAX } {
             let Some(requests) = &mut self.requests else { return Ok(()) };
@@ -137,6 +137,7 @@ impl<B: CallBody> Call<B> {
                     let log = self.context.telemetry.audit.as_ref();
                     let audited = self.requester.audit(log, || encoded.clone());
                     let checked = self.requester.permit_now(&self.context, &encoded);
+                    // The fast path needs an empty queue, or this response would overtake earlier ones.
                     let next = checked.as_ref().filter(|_| self.pending.is_empty());
                     match next.and_then(|permit| renew_now(&self.context, permit, LeaseId(id))) {
                         Some(ttl) => {
@@ -155,6 +156,7 @@ impl<B: CallBody> Call<B> {
                 Poll::Pending => return Ok(()),
             }
         }
+        // The turn ended without a `Pending` from the requests, so nothing else would wake this task.
         cx.waker().wake_by_ref();
         Ok(())
     }

@@ -151,6 +151,7 @@ impl Streaming {
     /// The next message, and the rest of the stream.
     async fn next(mut self) -> Result<Option<(Bytes, Streaming)>, CallError> {
         self.context.resources.traffic.note();
+        // A download can be long, so the permission is confirmed for every message.
         self.permit.confirm(&self.context)?;
         let state_bytes = self.backup.bytes() - DIGEST_BYTES;
         let left = self.backup.bytes() - self.sent_bytes;

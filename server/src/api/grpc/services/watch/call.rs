@@ -88,6 +88,7 @@ impl Call {
         }
         ready!(self.throttle.poll(&self.account, cx));
         let mut replies = self.shared.stream.drain(CHUNK_BYTES_MAX);
+        // Filtered after the drain, so that the auth state is at least as new as these events.
         self.shared.guard.filter(&self.context, &mut replies, &self.shared.stream)?;
         if !replies.is_empty() {
             let header = self.context.header(0).unwrap_or_default();

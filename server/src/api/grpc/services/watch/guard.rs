@@ -35,8 +35,8 @@ pub(super) struct WatchGuard {
 
 #[derive(Default)]
 struct State {
-    /// One for each create request that the hub has not answered yet, with the auth state that allows it. `None` if it was refused,
-    /// or needed no permission.
+    /// One for each create request that the hub has not answered yet, with the auth state that allows it. `None` if it
+    /// was refused, or needed no permission.
     requested: VecDeque<Option<(Checked, Arc<AuthState>)>>,
     /// The watchers that were checked, by watch id.
     checked: BTreeMap<i64, Checked>,
@@ -46,7 +46,7 @@ struct State {
     ended: BTreeSet<i64>,
     /// The auth state that all watchers were checked against. `None` if they must be checked again.
     auth_state: Option<Arc<AuthState>>,
-    /// The version of this member's auth state when the call was last seen to run under that of an etcd.
+    /// The version of this member's auth state when the call was last seen to run under an etcd's permissions.
     followed: Option<AuthVersion>,
 }
 
@@ -91,6 +91,7 @@ impl WatchGuard {
         let checked =
             admitted.map(|(user, range, auth_state)| (Checked { user, range }, auth_state));
         let mut state = self.state.lock();
+        // Refusals are queued too: the hub answers every create request in order, and `passes` pops one for each.
         state.requested.push_back(checked);
         match permitted {
             Ok(permit) => {
@@ -131,6 +132,7 @@ impl WatchGuard {
         if state.auth_state.as_ref().is_some_and(|checked| Arc::ptr_eq(checked, &auth_state)) {
             return Ok(());
         }
+        // Unchecked watchers have no known user to recheck, so a change of the auth state ends the whole call.
         match state.followed {
             _ if state.unchecked.is_empty() => {}
             Some(followed) if followed == version(&auth_state) => {}
@@ -143,14 +145,16 @@ impl WatchGuard {
         };
         let denied = state.checked.iter().filter_map(|(id, watcher)| Some((*id, check(watcher)?)));
         let denied: BTreeMap<i64, CallError> = denied.collect();
+        // The `created` reply stays, so that the client knows the id that the cancellation names.
         replies.retain(|reply| reply.created || !denied.contains_key(&reply.watch_id));
         for (watch_id, error) in denied {
             if let Some(Checked { user, range }) = state.checked.remove(&watch_id) {
                 let audited = self.requester.audit(context.telemetry.audit.as_ref(), || range);
-                // The user with the roles that it had: with them the watcher was allowed.
+                // The audit log gets the user's former roles, under which the watcher was allowed.
                 audited.permitted(|| Some((user.name().clone(), before.clone())));
                 audited.end(Some(&error));
             }
+            // The hub may still have replies for this watcher. `ended` drops them until it confirms the cancellation.
             state.ended.insert(watch_id);
             stream.cancel(watch_id);
             replies.push(Reply {
@@ -184,7 +188,7 @@ impl State {
         !self.ended.contains(&id)
     }
 
-    /// Notes a new watcher. The auth state may have changed since its check, and all others may have been checked again without it.
+    /// Records a new watcher. If it was checked under another auth state than the rest, all are checked again.
     fn add(&mut self, id: i64, requested: Option<(Checked, Arc<AuthState>)>) {
         let Some((checked, allowing)) = requested else {
             self.unchecked.insert(id);

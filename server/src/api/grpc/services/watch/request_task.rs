@@ -58,9 +58,11 @@ impl<B: CallBody> RequestTask<B> {
         };
         let ended = AssertUnwindSafe(ended).catch_unwind().await;
         let error = ended.unwrap_or_else(|_| context.note_panic());
+        // Set before the close, so that the response side finds the reason when it wakes.
         shared.end.get_or_init(|| error);
         shared.stream.close();
         shared.wakers.responses.wake();
+        // A client that reads the error drops the call, which aborts this task before the reset.
         sleep(reset_delay).await;
         reset.reset();
     }

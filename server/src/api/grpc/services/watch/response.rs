@@ -48,6 +48,7 @@ pub(super) fn encode(
             compact_revision: reply.compact_revision,
             cancel_reason: reply.cancel_reason.into_owned(),
             fragment: reply.fragment,
+            // The hub has encoded the events once for all watchers. `put` appends those bytes.
             events: Vec::new(),
             state_complete: reply.state_complete,
         };

@@ -100,6 +100,7 @@ impl Written for TxnResponse {
         while let Some(responses) = open.last_mut() {
             let Some(response) = responses.find_map(|it| it.response.as_ref()) else {
                 open.pop();
+                // A nested transaction closes itself and its `ResponseOp`. The outermost one has opened neither.
                 tokens.extend(
                     (!open.is_empty())
                         .then_some([Token::Close, Token::Close])
@@ -175,6 +176,7 @@ impl Layout {
         let mut lengths = Vec::new();
         let mut ends = Vec::new();
         let mut behind_bytes = 0;
+        // Backwards, because the size of a length prefix depends on the content that follows it.
         for token in self.0.iter().rev() {
             match token {
                 Token::Close => ends.push(behind_bytes),

@@ -113,6 +113,7 @@ impl Filling {
                 kv = KeyValue::from_trusted(record.into_bytes());
             }
             message::encode(self.field.number(), &kv, &mut self.chunk);
+            // Advanced only after the read has succeeded, so that a retry after a repair skips no key.
             self.remaining.keys.next();
         }
         Ok(true)
