@@ -2,13 +2,18 @@
 
 #![allow(deprecated, reason = "these items refer to each other")]
 
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use kvorum_disk::Disk;
 use kvorum_machine::Defragmenter;
+use kvorum_pool::BufferPool;
 use kvorum_types::MemberId;
 
-use crate::environment::Environment;
 use crate::member::Member;
 use crate::storage::{ApplyStats, BackupOptions, MinRate};
 use crate::writes::{ForwardCheck, RefusedCommands};
+use crate::{Clock, Environment, MemberSetup, Notifier, Settings, StartError, Worker, Workers};
 
 /// The former name of [`ForwardCheck`].
 #[deprecated(note = "use `ForwardCheck`")]
@@ -34,7 +39,67 @@ pub type ApplyFigures = ApplyStats;
 #[deprecated(note = "use `BackupOptions`")]
 pub type BackupRules = BackupOptions;
 
+/// The former name of [`Notifier`].
+#[deprecated(note = "use `Notifier`")]
+pub type Bell = Notifier;
+
+/// A [`MemberSetup`] with the released options of the store.
+#[deprecated(note = "use `MemberSetup`")]
+#[allow(missing_docs, reason = "`MemberSetup` describes the fields")]
+pub struct Start<T> {
+    pub settings: Settings,
+    pub disk: Arc<dyn Disk>,
+    pub data_dir: PathBuf,
+    pub wal_dir: PathBuf,
+    pub mvcc: kvorum_mvcc::Options,
+    pub wal: kvorum_wal::Options,
+    pub transport: Arc<T>,
+    pub pool: BufferPool,
+    pub clock: Option<Clock>,
+}
+
+impl Notifier {
+    /// The former name of [`Notifier::notify`].
+    #[deprecated(note = "use `notify`")]
+    pub fn ring(&self) {
+        self.notify();
+    }
+
+    /// The former name of [`Notifier::on_notify`].
+    #[deprecated(note = "use `on_notify`")]
+    pub fn on_ring(&self, callback: impl Fn() + Send + Sync + 'static) {
+        self.on_notify(callback);
+    }
+}
+
+impl Worker {
+    /// The former name of [`Worker::notifier`].
+    #[deprecated(note = "use `notifier`")]
+    pub fn bell(&self) -> Notifier {
+        self.notifier()
+    }
+}
+
 impl<E: Environment> Member<E> {
+    /// [`Member::open`] with the released options of the store.
+    #[deprecated(note = "use `open`")]
+    pub async fn start(start: Start<E::Transport>) -> Result<(Member<E>, Workers), StartError> {
+        let Start { settings, disk, data_dir, wal_dir, mvcc, wal, transport, pool, clock } = start;
+        let mvcc = mvcc.into();
+        Member::open(MemberSetup {
+            settings,
+            disk,
+            data_dir,
+            wal_dir,
+            mvcc,
+            wal,
+            transport,
+            pool,
+            clock,
+        })
+        .await
+    }
+
     /// The former name of [`Member::abort_backups`].
     #[deprecated(note = "use `abort_backups`")]
     pub fn give_up_backups(&self) -> bool {

@@ -21,7 +21,7 @@
 //! gives it a log ([`kvorum_wal`]), a state machine ([`kvorum_machine`]) and a network ([`Transport`]). It adds
 //! batching, forwarding, reads, lease expiry, and checks for lost disks. The server uses all of it through [`Member`].
 //!
-//! openraft and all tasks run on the runtime that [`Member::start`] is called on. After the start they never touch a
+//! openraft and all tasks run on the runtime that [`Member::open`] is called on. After the start they never touch a
 //! file. Each blocking job is a [`Worker`], a step function that the server runs on a thread of its own. Runtime,
 //! transport, disk and clock are given from outside, so a simulation can run a whole cluster in one thread.
 //!
@@ -169,12 +169,14 @@ mod storage;
 pub use self::member::fuzz;
 
 #[allow(deprecated, reason = "programs written for earlier versions use them")]
-pub use self::compat::{Admission, ApplyFigures, BackupRules, Judging, Lane, LeastRate};
+pub use self::compat::{
+    Admission, ApplyFigures, BackupRules, Bell, Judging, Lane, LeastRate, Start,
+};
 pub use self::environment::{
     Autopilot, Channel, Clock, DEFAULT_LEADER_PRIORITY, Decision, Direction, Environment,
-    EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, Notifier,
-    Observation, OtherRun, PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed, RepeatLimit,
-    Runtime, Settings, SnapshotSaved, Start, StartError, Step, TokioRuntime, TransferError,
+    EraseError, FatalError, InitialMember, LeaseError, Limits, MESSAGE_BYTES_MAX, MemberSetup,
+    Notifier, Observation, OtherRun, PipeRx, PipeTx, ProposeError, ReadBarrierError, Removed,
+    RepeatLimit, Runtime, Settings, SnapshotSaved, StartError, Step, TokioRuntime, TransferError,
     Transport, WallClock, Worker, Workers,
 };
 pub use self::leases::TimeToLive;

@@ -5,7 +5,7 @@
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kvorum_consensus::{Channel, Member, Start, StartError, TokioRuntime, Workers};
+use kvorum_consensus::{Channel, Member, MemberSetup, StartError, TokioRuntime, Workers};
 use kvorum_types::MemberId;
 
 use crate::pipe::{PeerRx, PeerTx};
@@ -14,12 +14,12 @@ use crate::transport::PeerTransport;
 /// A consensus member on tokio, and TCP or Unix sockets.
 pub type CoreMember = Member<(TokioRuntime, PeerTransport)>;
 
-/// Starts a member, as [`Member::start`] does.
+/// Starts a member, as [`Member::open`] does.
 #[inline(never)]
 pub fn start(
-    given: Start<PeerTransport>,
+    given: MemberSetup<PeerTransport>,
 ) -> BoxFuture<'static, Result<(CoreMember, Workers), StartError>> {
-    Member::start(given).boxed()
+    Member::open(given).boxed()
 }
 
 /// Serves one connection that a peer opened, as [`Member::serve`] does.

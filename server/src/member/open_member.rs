@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_consensus::{Autopilot, Identity, Limits, Settings, Start, Workers, can_rejoin};
+use kvorum_consensus::{Autopilot, Identity, Limits, MemberSetup, Settings, Workers, can_rejoin};
 use kvorum_peer::{self as peer, CoreMember, PeerTls, PeerTransport};
 
 use super::autopilot::Pilot;
@@ -60,7 +60,7 @@ impl Opening<'_> {
                 .with_join_credentials(self.credentials.clone());
         let transport = Arc::new(transport.with_cuts(spec.cuts.clone()));
         let is_joining = !identity.initialise;
-        let start = Start {
+        let start = MemberSetup {
             settings: self.settings(identity, autopilot.cloned()),
             disk: self.disk.clone(),
             data_dir: dirs.member.clone(),

@@ -178,8 +178,8 @@ impl Default for Limits {
     }
 }
 
-/// The settings and resources for [`Member::start`](crate::Member::start).
-pub struct Start<T> {
+/// The settings and resources for [`Member::open`](crate::Member::open).
+pub struct MemberSetup<T> {
     /// The operator's settings.
     pub settings: Settings,
     /// The disk for all durable files.
@@ -200,7 +200,7 @@ pub struct Start<T> {
     pub clock: Option<Clock>,
 }
 
-impl<T> Start<T> {
+impl<T> MemberSetup<T> {
     /// The file of this name in the member's directory.
     pub(crate) fn file(&self, name: &str) -> SmallFile {
         SmallFile { disk: self.disk.clone(), path: self.data_dir.join(name) }

@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use super::components::Components;
 use super::start::start;
 use crate::environment::{
-    Channel, Environment, EraseError, FatalError, LeaseError, Observation, ProposeError,
-    ReadBarrierError, SnapshotSaved, Start, StartError, TransferError, Transport, WallClock,
+    Channel, Environment, EraseError, FatalError, LeaseError, MemberSetup, Observation,
+    ProposeError, ReadBarrierError, SnapshotSaved, StartError, TransferError, Transport, WallClock,
     Workers,
 };
 use crate::leases::TimeToLive;
@@ -42,8 +42,10 @@ impl<E: Environment> Clone for Member<E> {
 impl<E: Environment> Member<E> {
     /// Opens the log and the state, applies entries that are known to be committed, and starts Raft on
     /// the runtime this is called on. The member answers nothing before all of the returned workers run.
-    pub async fn start(given: Start<E::Transport>) -> Result<(Member<E>, Workers), StartError> {
-        let (inner, workers) = start::<E>(given).await?;
+    pub async fn open(
+        setup: MemberSetup<E::Transport>,
+    ) -> Result<(Member<E>, Workers), StartError> {
+        let (inner, workers) = start::<E>(setup).await?;
         Ok((Member { inner, defragmenter: OnceLock::new() }, workers))
     }
 

@@ -53,7 +53,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kvorum_consensus::{Member, Start, StartError, Workers};
+use kvorum_consensus::{Member, MemberSetup, StartError, Workers};
 use kvorum_judges::cluster::{Observation, Sighting};
 use kvorum_judges::history::ClockJump;
 use kvorum_judges::{
@@ -86,9 +86,9 @@ pub type SimMember = Member<(SimRuntime, Endpoint)>;
 /// Starts a member. The future is boxed, so the engine is compiled with this crate, and not again with each of its users.
 #[inline(never)]
 fn start_member(
-    start: Start<Endpoint>,
+    start: MemberSetup<Endpoint>,
 ) -> BoxFuture<'static, Result<(SimMember, Workers), StartError>> {
-    SimMember::start(start).boxed()
+    SimMember::open(start).boxed()
 }
 
 /// The id of the cluster without autopilot.

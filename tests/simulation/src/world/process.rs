@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::{
-    Autopilot, Clock, FatalError, Identity, IdentityError, MisplacedLog, ProposeError, Settings,
-    Start, StartError, Workers, can_rejoin, is_cured_by_restart, prepare_rejoin,
+    Autopilot, Clock, FatalError, Identity, IdentityError, MemberSetup, MisplacedLog, ProposeError,
+    Settings, StartError, Workers, can_rejoin, is_cured_by_restart, prepare_rejoin,
 };
 use kvorum_judges::cluster::Observation;
 use kvorum_machine::CommandError;
@@ -83,7 +83,7 @@ impl Node {
         identity: Identity,
         autopilot: Option<Autopilot>,
         world: &World,
-    ) -> Start<Endpoint> {
+    ) -> MemberSetup<Endpoint> {
         let profile = world.profile();
         let endpoint = Endpoint {
             machine: self.id,
@@ -91,7 +91,7 @@ impl Node {
             cluster: identity.cluster,
             world: world.clone(),
         };
-        Start {
+        MemberSetup {
             settings: Settings { autopilot, ..self.settings(identity, profile) },
             disk: Arc::new(self.disk.clone()),
             data_dir: PathBuf::from(DATA_DIR),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kvorum_consensus::{Identity, Start, StartError, Worker};
+use kvorum_consensus::{Identity, MemberSetup, StartError, Worker};
 use kvorum_disk::FaultyDisk;
 use tokio::sync::oneshot;
 
@@ -37,7 +37,7 @@ impl World {
         id: MachineId,
         identity: Identity,
         disk: FaultyDisk,
-        adjust: impl FnOnce(&mut Start<Endpoint>),
+        adjust: impl FnOnce(&mut MemberSetup<Endpoint>),
     ) -> Result<(SimMember, Vec<WorkerTask>), StartError> {
         let mut node = Node { disk, is_up: true, ..Node::new(id, self.profile()) };
         node.member_id = Some(identity.member);

@@ -252,3 +252,13 @@ fn variants_are_imported_by_the_former_names_of_their_types() {
     assert_eq!(Append.to_wire(), kvorum_proto::peer::Lane::Append);
     assert!(QuietPurge(7).to_string().contains('7'));
 }
+
+/// A program that starts a consensus member itself, and drives its workers.
+#[expect(dead_code, reason = "it only has to compile")]
+async fn start_a_member(mut start: kvorum_consensus::Start<kvorum_server::PeerTransport>) {
+    start.mvcc = kvorum_server::StoreOptions::default();
+    let (_, workers) = kvorum_server::CoreMember::start(start).await.unwrap();
+    let bell: kvorum_consensus::Bell = workers.all[0].bell();
+    bell.on_ring(|| {});
+    bell.ring();
+}

@@ -13,7 +13,7 @@ use super::member_files::{JOINED, RESTORING};
 use super::set_aside::OldData;
 use super::{conversion, newcomer, peer_list, wal_location};
 use crate::environment::{
-    Environment, Settings, Start, StartError, disk_error, random, small_file,
+    Environment, MemberSetup, Settings, StartError, disk_error, random, small_file,
 };
 use crate::health::{StartRecords, start_records};
 use crate::membership::removal;
@@ -29,8 +29,10 @@ pub(crate) struct Directory {
 }
 
 /// Opens the log, or creates it. A log that lacks what the state has applied is refused, and nothing is changed.
-pub(crate) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Directory, StartError> {
-    let Start { disk, data_dir, wal_dir, settings: Settings { cluster, id, .. }, .. } = start;
+pub(crate) fn open<E: Environment>(
+    setup: &MemberSetup<E::Transport>,
+) -> Result<Directory, StartError> {
+    let MemberSetup { disk, data_dir, wal_dir, settings: Settings { cluster, id, .. }, .. } = setup;
     // Everything that refuses the directory comes before the log is opened, which would create one.
     wal_location::check(&**disk, data_dir, wal_dir)?;
     let old_data = OldData { disk: &**disk, member_dir: data_dir, wal_dir };
@@ -58,10 +60,10 @@ pub(crate) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
     if disk.exists(&marker).map_err(disk_error)? {
         return Err(StartError::Removed);
     }
-    if start.settings.force_new_cluster {
+    if setup.settings.force_new_cluster {
         newcomer::clear_unusable(&**disk, data_dir).map_err(disk_error)?;
     }
-    let peer_list = peer_list::load(start);
+    let peer_list = peer_list::load(setup);
     let random = random::<E::Runtime>();
     let load_starts = |is_new| {
         StartRecords::load(disk.clone(), data_dir, is_new, is_blank, random).map_err(disk_error)
@@ -71,7 +73,7 @@ pub(crate) fn open<E: Environment>(start: &Start<E::Transport>) -> Result<Direct
     if owner.is_none() && disk.exists(&start_records::path(data_dir)).map_err(disk_error)? {
         load_starts(true)?;
     }
-    let options = start.wal.clone();
+    let options = setup.wal.clone();
     let synced_index = evidence.synced_index();
     let wal = kvorum_wal::open_synced(disk.clone(), wal_dir, *cluster, *id, options, synced_index)?;
     let starts = load_starts(false)?;

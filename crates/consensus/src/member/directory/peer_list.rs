@@ -10,19 +10,19 @@ use kvorum_disk::Disk;
 use kvorum_wal::OpenError;
 
 use super::member_files::JOINED;
-use crate::environment::Start;
+use crate::environment::MemberSetup;
 use crate::peers::list_file::{PeerList, read, write};
 
 /// The peer list from the operator's settings, or else the saved one from when the member joined.
-pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
-    let settings = &start.settings;
+pub(crate) fn load<T>(setup: &MemberSetup<T>) -> PeerList {
+    let settings = &setup.settings;
     let members = settings.initial_members.iter();
     let peer_list: PeerList = members.map(|member| (member.id, member.peer_urls.clone())).collect();
     // With autopilot, the settings of a later start have no ids.
     if settings.initialise && settings.autopilot.is_none() {
         return peer_list;
     }
-    let path = start.data_dir.join(JOINED);
+    let path = setup.data_dir.join(JOINED);
     let warn = |error: &io::Error| {
         tracing::warn!(
             member = %settings.id,
@@ -33,9 +33,9 @@ pub(crate) fn load<T>(start: &Start<T>) -> PeerList {
         );
     };
     if peer_list.is_empty() {
-        return read(&*start.disk, &path).inspect_err(warn).unwrap_or_default();
+        return read(&*setup.disk, &path).inspect_err(warn).unwrap_or_default();
     }
-    let _ = write(&*start.disk, &path, &peer_list).inspect_err(warn);
+    let _ = write(&*setup.disk, &path, &peer_list).inspect_err(warn);
     peer_list
 }
 

@@ -7,7 +7,7 @@ use kvorum_wal::Log;
 use tokio::sync::watch;
 
 use crate::elections::Elections;
-use crate::environment::{Environment, SmallFile, Start, Stop, Watchdog};
+use crate::environment::{Environment, MemberSetup, SmallFile, Stop, Watchdog};
 use crate::health::{Health, StartRecords};
 use crate::leases::{LeaseDeadlines, LeaseRequests, Leases};
 use crate::member::components::{Components, Notifiers};
@@ -38,14 +38,14 @@ pub(super) struct Parts {
 }
 
 pub(super) fn assemble<E: Environment>(
-    start: &Start<E::Transport>,
+    setup: &MemberSetup<E::Transport>,
     parts: Parts,
     raft: Arc<RaftMember<E>>,
 ) -> Components<E> {
     let Parts { proposals, transfers, .. } = &parts;
     let clock = &transfers.clock;
     let store = raft.reader.store();
-    let budget = Budget::new(&raft.settings, start.wal.left_bytes, store.clone(), clock.clone());
+    let budget = Budget::new(&raft.settings, setup.wal.left_bytes, store.clone(), clock.clone());
     let health = health(&raft, Arc::new(budget), &parts);
     let budget = &health.budget;
     let reads = Arc::new(Reads::new(clock.clone(), raft.reader.applied().map(|at| at.index)));
@@ -87,7 +87,7 @@ pub(super) fn assemble<E: Environment>(
             caught_up: watch::Sender::new(false),
         }),
         leases: leases(&raft, budget, &reads, &parts),
-        snapshots: snapshots(&raft, budget, start.file(replace::LAST_MEMBERS), &parts),
+        snapshots: snapshots(&raft, budget, setup.file(replace::LAST_MEMBERS), &parts),
         backups: Backups::new(parts.applier, parts.transfers, repairs.clone()),
         budget: budget.clone(),
         proposals: parts.proposals,

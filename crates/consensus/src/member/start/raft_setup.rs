@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::assembly::Parts;
 use super::replay;
 use super::startup_workers::StartupWorkers;
-use crate::environment::{Environment, Settings, Start, StartError, disk_error};
+use crate::environment::{Environment, MemberSetup, Settings, StartError, disk_error};
 use crate::peers::list_file::PeerList;
 use crate::peers::messages::{Entry, Payload, vote_from_log};
 use crate::peers::{Addresses, Greeter, OwnHistory, Peers};
@@ -23,13 +23,13 @@ use crate::storage::Transfers;
 
 /// Builds Raft, which does nothing before it is told to run.
 pub(super) async fn build_raft<E: Environment>(
-    start: &Start<E::Transport>,
+    setup: &MemberSetup<E::Transport>,
     parts: &Parts,
     peer_list: PeerList,
     machine: &Machine,
     startup: &mut StartupWorkers,
 ) -> Result<RaftMember<E>, StartError> {
-    let settings = &start.settings;
+    let settings = &setup.settings;
     let Parts { log, stop, applier, transfers, .. } = parts;
     // openraft passes on only the text of an error of the log.
     let raft_error = |error: &dyn std::fmt::Display| {
@@ -42,7 +42,7 @@ pub(super) async fn build_raft<E: Environment>(
     let timeout = settings.election_timeout;
     let Transfers { warnings, clock, checkpoints, .. } = transfers.clone();
     let greeter = Greeter::new(parts.run_id, Some(history.clone()), warnings, clock, timeout);
-    let peers = Arc::new(Peers::new(start.transport.clone(), addresses.into(), greeter, timeout));
+    let peers = Arc::new(Peers::new(setup.transport.clone(), addresses.into(), greeter, timeout));
     let proposals = parts.proposals.clone();
     let network = NetworkFactory {
         peers: peers.clone(),

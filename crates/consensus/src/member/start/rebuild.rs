@@ -16,7 +16,7 @@ use kvorum_wal::Log;
 use super::replay;
 use super::startup_workers::StartupWorkers;
 use crate::environment::{
-    Channel, Clock, Environment, FatalError, Notifier, Start, StartError, Stop, Transport,
+    Channel, Clock, Environment, FatalError, MemberSetup, Notifier, StartError, Stop, Transport,
 };
 use crate::member::directory::peer_list;
 use crate::peers::messages::{Entry, Membership, Payload, membership};
@@ -29,20 +29,20 @@ const ROUNDS_MAX: u32 = 10;
 
 /// Fetches a snapshot from another member and makes it one of this member's checkpoints.
 pub(crate) async fn fetch<E: Environment>(
-    start: &Start<E::Transport>,
+    setup: &MemberSetup<E::Transport>,
     purged: u64,
     log: &Log,
     stop: &Arc<Stop>,
     startup: &mut StartupWorkers,
 ) -> Result<(), StartError> {
-    let found = Checkpoints::find(start.disk.clone(), &start.data_dir, start.mvcc.clone());
+    let found = Checkpoints::find(setup.disk.clone(), &setup.data_dir, setup.mvcc.clone());
     let found = found.map_err(kvorum_machine::OpenError::from)?;
-    let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
+    let clock = Arc::new(setup.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let (checkpointer, _, transfers) =
         checkpoints::new(found, None, clock, Notifier::default(), stop.clone());
     startup.checkpointer = Some(checkpointer);
-    let addresses = Addresses::new(None, peer_list::load(start));
-    let last_members = list_file::read(&*start.disk, &start.data_dir.join(replace::LAST_MEMBERS));
+    let addresses = Addresses::new(None, peer_list::load(setup));
+    let last_members = list_file::read(&*setup.disk, &setup.data_dir.join(replace::LAST_MEMBERS));
     for (id, urls) in last_members.map_err(no_snapshot)? {
         addresses.set_fallback(id, &urls);
     }
@@ -57,7 +57,7 @@ pub(crate) async fn fetch<E: Environment>(
         }
     };
     replay::scan(log, log.first_index().unwrap_or(u64::MAX), startup, visit).await?;
-    let fetching = fetch_from_any::<E>(start, purged, &addresses, &transfers);
+    let fetching = fetch_from_any::<E>(setup, purged, &addresses, &transfers);
     let at = startup.drive(fetching).await.flatten().map_err(no_snapshot)?;
     truncate_conflicting_end(log, at, startup).await.map_err(no_snapshot)?;
     startup.checkpointer = None;
@@ -107,13 +107,13 @@ fn last_agreed(log: &Log, snapshot: Position) -> Option<Option<u64>> {
 }
 
 async fn fetch_from_any<E: Environment>(
-    start: &Start<E::Transport>,
+    setup: &MemberSetup<E::Transport>,
     purged: u64,
     addresses: &Addresses,
     transfers: &Transfers,
 ) -> io::Result<Position> {
     let mut others = addresses.known();
-    others.retain(|id| *id != start.settings.id);
+    others.retain(|id| *id != setup.settings.id);
     let mut last_error = io::Error::other(
         "there is no other member. Restore a backup; `kvorum snapshot salvage DATA_DIR FILE` makes one of what is left",
     );
@@ -126,7 +126,7 @@ async fn fetch_from_any<E: Environment>(
     );
     for _ in 0..ROUNDS_MAX {
         for id in others.iter().copied() {
-            match fetch_from::<E>(start, id, addresses, purged, transfers).await {
+            match fetch_from::<E>(setup, id, addresses, purged, transfers).await {
                 Ok(position) => return Ok(position),
                 Err(error) => {
                     if let Some(suppressed) = transfers.warnings.pass(&format!("{id}: {error}")) {
@@ -141,7 +141,7 @@ async fn fetch_from_any<E: Environment>(
                 }
             }
         }
-        E::sleep(start.settings.election_timeout).await;
+        E::sleep(setup.settings.election_timeout).await;
     }
     Err(last_error)
 }
@@ -153,15 +153,15 @@ fn add_addresses(membership: &Membership, addresses: &Addresses) {
 }
 
 async fn fetch_from<E: Environment>(
-    start: &Start<E::Transport>,
+    setup: &MemberSetup<E::Transport>,
     from: MemberId,
     addresses: &Addresses,
     purged: u64,
     transfers: &Transfers,
 ) -> io::Result<Position> {
     let urls = addresses.of(from);
-    let connecting = start.transport.connect(from, &urls, Channel::Snapshot);
-    let connected = E::timeout(start.settings.election_timeout, connecting).await;
+    let connecting = setup.transport.connect(from, &urls, Channel::Snapshot);
+    let connected = E::timeout(setup.settings.election_timeout, connecting).await;
     let (mut tx, mut rx) = connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     let header = snapshot_receive::request::<E::Runtime>(&mut tx, &mut rx, purged).await?;
     // An older snapshot would leave a gap between the state and the first entry of the log.

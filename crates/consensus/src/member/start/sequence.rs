@@ -24,7 +24,7 @@ use super::replay::{self, Replayed};
 use super::startup_workers::StartupWorkers;
 use super::workers::build_workers;
 use crate::environment::{
-    Clock, Environment, FatalError, Settings, SmallFile, Start, StartError, Stop, Transport,
+    Clock, Environment, FatalError, MemberSetup, Settings, SmallFile, StartError, Stop, Transport,
     Workers, disk_error, random,
 };
 use crate::member::background::{store_step, tasks};
@@ -41,19 +41,19 @@ use crate::storage::{ApplierHandle, checkpoints};
 use crate::writes::Proposals;
 
 pub(crate) async fn start<E: Environment>(
-    start: Start<E::Transport>,
+    setup: MemberSetup<E::Transport>,
 ) -> Result<(Arc<Components<E>>, Workers), StartError> {
-    check(&start.settings)?;
-    let Directory { wal: opened, starts, peer_list, is_unused } = open::open::<E>(&start)?;
-    let stop = Arc::new(stop_of(&start.settings));
+    check(&setup.settings)?;
+    let Directory { wal: opened, starts, peer_list, is_unused } = open::open::<E>(&setup)?;
+    let stop = Arc::new(stop_of(&setup.settings));
     let notifiers = Notifiers::default();
-    let Start { settings, transport, .. } = &start;
+    let MemberSetup { settings, transport, .. } = &setup;
     let Wal { log, writer, reader, recovered } = opened;
     let incarnation = recovered.identity.incarnation;
     transport.opened(incarnation);
 
     let mut startup = StartupWorkers::new::<E::Runtime>(writer, reader);
-    let opened = open_and_replay::<E>(&start, &log, &stop, &mut startup).await?;
+    let opened = open_and_replay::<E>(&setup, &log, &stop, &mut startup).await?;
     let machine::Opened { machine, maintainer, checkpoints, .. } = opened;
     removal::check_state(&machine, settings.id)?;
     let run_id = random::<E::Runtime>().max(1);
@@ -62,18 +62,18 @@ pub(crate) async fn start<E: Environment>(
         true => make_only_member(settings, run_id, &machine, &log, &mut startup).await?,
         false => pending_force_entry(settings.id, &machine, &log, &mut startup).await?,
     };
-    let outdated = OutdatedFile::load(start.file(old_copy::FILE), forced.is_some());
+    let outdated = OutdatedFile::load(setup.file(old_copy::FILE), forced.is_some());
     let outdated = outdated.map_err(disk_error)?;
     let is_forced = forced.is_some() || settings.force_new_cluster;
-    let known_urls = KnownUrls::load(start.disk.clone(), &start.data_dir, is_forced);
+    let known_urls = KnownUrls::load(setup.disk.clone(), &setup.data_dir, is_forced);
 
-    let clock = Arc::new(start.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
+    let clock = Arc::new(setup.clock.clone().unwrap_or_else(Clock::start::<E::Runtime>));
     let notifier = notifiers.checkpointer.clone();
     let (checkpointer, schedule, transfers) =
         checkpoints::new(checkpoints, Some(log.clone()), clock.clone(), notifier, stop.clone());
     startup.checkpointer = Some(checkpointer);
 
-    let proposals = Proposals::new::<E>(&start, incarnation, log.clone(), clock);
+    let proposals = Proposals::new::<E>(&setup, incarnation, log.clone(), clock);
     let parts = Parts {
         known_urls: Arc::new(known_urls.map_err(disk_error)?),
         proposals: Arc::new(proposals),
@@ -88,10 +88,10 @@ pub(crate) async fn start<E: Environment>(
         schedule,
         transfers,
     };
-    let raft = build_raft::<E>(&start, &parts, peer_list, &machine, &mut startup).await?;
-    let components = Arc::new(assemble(&start, parts, Arc::new(raft)));
+    let raft = build_raft::<E>(&setup, &parts, peer_list, &machine, &mut startup).await?;
+    let components = Arc::new(assemble(&setup, parts, Arc::new(raft)));
     let workers = build_workers(&components, startup, machine, maintainer);
-    run(&components, is_unused, forced, outdated, start.file(removal::MARKER));
+    run(&components, is_unused, forced, outdated, setup.file(removal::MARKER));
     Ok((components, workers))
 }
 
@@ -174,16 +174,16 @@ fn check(settings: &Settings) -> Result<(), StartError> {
 /// An entry that needs a damaged record is left to the running member, which can ask its peers. The state is then opened
 /// again, since the commands of that entry that are applied already cannot be undone.
 async fn open_and_replay<E: Environment>(
-    start: &Start<E::Transport>,
+    setup: &MemberSetup<E::Transport>,
     log: &Log,
     stop: &Arc<Stop>,
     startup: &mut StartupWorkers,
 ) -> Result<machine::Opened, StartError> {
     let mut damaged_index = None;
     loop {
-        let mut opened = open_machine::<E>(start, log, stop, startup).await?;
-        store_step::keep_space(&mut opened.maintainer, &start.wal);
-        conversion::finish(&*start.disk, &start.data_dir, &start.wal_dir)?;
+        let mut opened = open_machine::<E>(setup, log, stop, startup).await?;
+        store_step::keep_space(&mut opened.maintainer, &setup.wal);
+        conversion::finish(&*setup.disk, &setup.data_dir, &setup.wal_dir)?;
         let end = damaged_index.unwrap_or_else(|| replay::committed_end(log));
         match replay::up_to(end, &mut opened.machine, &mut opened.maintainer, log, startup).await? {
             Replayed::All => return Ok(opened),
@@ -199,20 +199,20 @@ async fn open_and_replay<E: Environment>(
 }
 
 async fn open_machine<E: Environment>(
-    start: &Start<E::Transport>,
+    setup: &MemberSetup<E::Transport>,
     log: &Log,
     stop: &Arc<Stop>,
     startup: &mut StartupWorkers,
 ) -> Result<machine::Opened, StartError> {
     let open = || {
         let purged = log.purged().map(|position| position.index);
-        machine::open(start.disk.clone(), &start.data_dir, start.mvcc.clone(), LogExtent { purged })
+        machine::open(setup.disk.clone(), &setup.data_dir, setup.mvcc.clone(), LogExtent { purged })
     };
     let opened = match open() {
         Err(OpenError::NeedsSnapshot { purged, refused }) => {
             log_rejected(&refused);
             // No usable checkpoint reaches the start of the log, so only a peer can supply the state.
-            rebuild::fetch::<E>(start, purged, log, stop, startup).await?;
+            rebuild::fetch::<E>(setup, purged, log, stop, startup).await?;
             open()?
         }
         opened => opened?,

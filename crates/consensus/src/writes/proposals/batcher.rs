@@ -22,7 +22,7 @@ use super::pending::{
 };
 use super::queue::{Queue, Taken};
 use super::sender::Sender;
-use crate::environment::{Clock, Environment, ProposeError, Start, random};
+use crate::environment::{Clock, Environment, MemberSetup, ProposeError, random};
 use crate::writes::milestones::MilestoneRecorder;
 use crate::writes::senders::{Forwarded, Parts};
 
@@ -67,18 +67,18 @@ impl Drop for Slot {
 
 impl Proposals {
     pub(crate) fn new<E: Environment>(
-        start: &Start<E::Transport>,
+        setup: &MemberSetup<E::Transport>,
         incarnation: Incarnation,
         log: Log,
         clock: Arc<Clock>,
     ) -> Proposals {
         Proposals {
-            me: start.settings.id,
+            me: setup.settings.id,
             incarnation,
-            pool: start.pool.clone(),
+            pool: setup.pool.clone(),
             log,
             clock,
-            queue: Mutex::new(Queue::new(start.settings.limits, random::<E::Runtime>())),
+            queue: Mutex::new(Queue::new(setup.settings.limits, random::<E::Runtime>())),
             wake: Notify::new(),
             forward_check: OnceLock::new(),
             version: AtomicU32::new(0),

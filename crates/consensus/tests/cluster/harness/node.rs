@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kvorum_consensus::{DiskWatch, Disks, FatalError, Identity, ProposeError, Start, StartError};
+use kvorum_consensus::{
+    DiskWatch, Disks, FatalError, Identity, MemberSetup, ProposeError, StartError,
+};
 use kvorum_disk::{Disk, FaultyDisk};
 use kvorum_simulation::world::{Endpoint, SimMember, WorkerTask};
 use kvorum_types::MemberId;
@@ -47,7 +49,7 @@ impl Node {
         let wal = plan.wal(&kvorum_wal::Options::default());
         let disks = Disks::new(mounted.clone(), MEMBER.as_ref(), WAL.as_ref(), &wal);
         let disks = Some(disks).filter(|_| plan.reserve_bytes > 0);
-        let adjust = |start: &mut Start<Endpoint>| {
+        let adjust = |start: &mut MemberSetup<Endpoint>| {
             start.settings = plan.settings(id);
             start.disk = disks.as_ref().map_or(mounted, Disks::disk);
             start.mvcc = plan.mvcc.clone();
