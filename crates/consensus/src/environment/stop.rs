@@ -46,9 +46,13 @@ impl Stop {
         }
     }
 
-    /// Calls `on_stop` when the member stops. It must not block.
+    /// Calls `on_stop` when the member stops, or at once if it has stopped. It must not block.
     pub(crate) fn on_stop(&self, on_stop: impl Fn() + Send + Sync + 'static) {
-        self.on_stop.lock().push(Box::new(on_stop));
+        let mut callbacks = self.on_stop.lock();
+        if self.is_stopped() {
+            on_stop();
+        }
+        callbacks.push(Box::new(on_stop));
     }
 
     /// Stops the member because of a fatal error, or reports the error if the member is already stopping.
@@ -140,5 +144,19 @@ impl Stop {
 
     pub(crate) fn are_workers_stopped(&self) -> bool {
         self.workers_stopped.load(Ordering::Acquire)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_callback_that_comes_after_the_stop_is_called() {
+        static IS_CALLED: AtomicBool = AtomicBool::new(false);
+        let stop = Stop::new(MemberId(1));
+        stop.stop();
+        stop.on_stop(|| IS_CALLED.store(true, Ordering::Relaxed));
+        assert!(IS_CALLED.load(Ordering::Relaxed));
     }
 }
