@@ -4,7 +4,7 @@
 //! the request can have reached the peer. Only a request that certainly did not may be repeated by a caller that must
 //! not send it twice.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,7 +53,7 @@ struct Request {
 /// Requests on one connection that wait for a reply.
 #[derive(Default)]
 struct PendingReplies {
-    by_id: HashMap<u64, oneshot::Sender<Result<Body, CallError>>>,
+    by_id: BTreeMap<u64, oneshot::Sender<Result<Body, CallError>>>,
     /// The connection is closed: no more replies come.
     closed: bool,
 }
