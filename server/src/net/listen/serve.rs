@@ -158,14 +158,15 @@ impl<S: Answer> ClientPort<S> {
         let (descriptor, displaced) = self.limits.descriptors.for_handshake();
         let from = socket.remote_address();
         let mut closing = self.closing.clone();
-        let shaking = async move {
-            if accepts_plain && !socket.begins_with_tls().await? {
-                return Ok(socket);
-            }
-            socket.accept_tls(&tls).await
-        };
 
         async move {
+            // Made inside the task: a captured future would take its space for as long as the connection lives.
+            let shaking = async move {
+                if accepts_plain && !socket.begins_with_tls().await? {
+                    return Ok(socket);
+                }
+                socket.accept_tls(&tls).await
+            };
             let shaking =
                 Abortable::new(handshake.run(timeout(HANDSHAKE_TIME_MAX, shaking)), displaced);
             let shaken = tokio::select! {
