@@ -210,7 +210,9 @@ async fn no_alarm_is_on_at_first() {
 #[tokio::test]
 async fn the_status_is_complete() {
     let (server, channel) = member().await;
-    server.ready().await.unwrap();
+    // A read waits until the member has caught up, which the status would report until then.
+    let read = RangeRequest { key: "any".into(), serializable: true, ..RangeRequest::default() };
+    KvClient::new(channel.clone()).range(read).await.unwrap();
     let mut maintenance = MaintenanceClient::new(channel);
     let status = maintenance.status(StatusRequest {}).await.unwrap().into_inner();
     let id = server.status().id.0;
