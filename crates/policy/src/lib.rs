@@ -25,8 +25,8 @@
 //! # Not decided here
 //!
 //! Three decisions stay with the data structures that they walk: which backups expire (`backup/src/retention.rs`), which are
-//! restored (`backup/src/plan.rs`), and when a lease ends (`lease/src/lib.rs`). The schedules of scrubs and erasures change nothing
-//! that a client can read, and are in `server/src/tasks`.
+//! restored (`backup/src/plan.rs`), and when a lease ends (`lease/src/lib.rs`). The schedules of scrubs and erasures (`server/src/tasks`)
+//! and the alarm of the quota (`server/src/limits/space.rs`) change no key and no history, and are the server's.
 
 pub mod compaction;
 pub mod doctor;

@@ -129,7 +129,7 @@ impl Context {
             }
             false => Ok(()),
         };
-        let auth_state = upstream.auth_state().expect("the caller has read them");
+        let auth_state = upstream.auth_state().expect("the caller has read it");
         let Err(denied) = check(&auth_state) else { return Ok(()) };
         if self.phase().is_paused {
             return Err(denied);

@@ -196,7 +196,7 @@ impl Crowd {
         while let Some(left) = self.members.try_join_next() {
             left.expect("no node or pod panics");
         }
-        self.space.clone().acquire_owned().await.expect("the room is never closed")
+        self.space.clone().acquire_owned().await.expect("the semaphore is never closed")
     }
 
     /// Waits until all have left.
