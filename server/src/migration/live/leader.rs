@@ -39,6 +39,8 @@ struct Polled {
 impl Leader<'_> {
     pub(super) async fn facts(&self, source: &Source) -> Result<LeaderFacts> {
         let (guard, etcd) = source.sign_in().await?;
+        // The guard and the revision of another cluster at this address prove nothing.
+        source.check_id(&etcd).await?;
         Ok(LeaderFacts {
             etcd_alarms: etcd.corrupt_alarms().await?,
             etcd_revision: etcd.revision(true).await?,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kvorum_peer::CoreMember;
 use kvorum_policy::migration::{Phase, is_fence_for};
+use kvorum_proto::api::etcdserverpb::ResponseHeader;
 use kvorum_proto::api::mvccpb::KeyValue;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -25,7 +26,7 @@ const POLLS_PER_REPORT: u64 = 10;
 /// An etcd that the cluster replays, or is about to.
 pub(super) struct Source {
     pub(super) remote: Remote,
-    /// The id of the etcd cluster. None on a member that has joined.
+    /// The id of the etcd cluster. None on a member that has joined, until it connects.
     cluster: Option<u64>,
     /// True if it was named by `kvorum migrate back`, and so may be guarded.
     pub(super) is_way_back: bool,
@@ -50,13 +51,27 @@ impl Source {
         }
     }
 
-    /// Checks that `etcd`, which is this source as some user, is the cluster whose data the member has. Returns its id.
-    pub(super) async fn check(&self, etcd: &Remote, member: &CoreMember) -> Result<u64> {
-        let endpoints = etcd.endpoints();
+    /// True if a poll has found another cluster, or one that has gone back in time. It must then be checked again.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.poller.as_ref().is_some_and(JoinHandle::is_finished)
+    }
+
+    /// Checks the cluster id of `etcd`, which is this source as some user, and returns it.
+    pub(super) async fn check_id(&self, etcd: &Remote) -> Result<u64> {
         let found = etcd.cluster().await?;
-        if let Some(followed) = self.cluster.filter(|followed| *followed != found) {
-            return Err(MigrateError::OtherCluster { endpoints, found, followed });
+        match self.cluster.filter(|followed| *followed != found) {
+            Some(followed) => {
+                Err(MigrateError::OtherCluster { endpoints: etcd.endpoints(), found, followed })
+            }
+            None => Ok(found),
         }
+    }
+
+    /// Checks that the etcd is the cluster whose data the member has. Returns its id.
+    pub(super) async fn check(&self, member: &CoreMember) -> Result<u64> {
+        let (guard, etcd) = self.sign_in().await?;
+        let endpoints = etcd.endpoints();
+        let found = self.check_id(&etcd).await?;
         let own = member.status().cluster;
         if etcd.corrupt_alarms().await?.into_iter().any(|alarm| !is_fence_for(own.0, alarm)) {
             return Err(MigrateError::ForeignAlarm(endpoints));
@@ -66,7 +81,7 @@ impl Source {
         let revision = own_revision.min(etcd.revision(true).await?);
         let phase = phase_of(member.reader());
         // The leader undoes an unfinished hand-over to an etcd that is behind.
-        let is_unfinished = self.is_way_back && phase.is_paused;
+        let is_unfinished = self.is_way_back && (phase.is_paused || guard == Guard::Closed);
         let is_behind = revision < own_revision && phase.is_replaying && !is_unfinished;
         let ours = read_page(member, revision, EVERY_KEY).await?;
         let differs = etcd.sample(revision).await?.zip(ours).is_some_and(|((_, theirs), ours)| {
@@ -91,6 +106,7 @@ impl Source {
         progress: &Arc<ProgressTracker>,
     ) -> UpstreamSlot {
         let upstream = Arc::new(Upstream::new(&self.remote.client, cluster));
+        self.cluster = Some(cluster);
         self.poller = Some(tokio::spawn(poll(upstream.clone(), member.clone(), progress.clone())));
         UpstreamSlot::Ready(upstream)
     }
@@ -102,7 +118,7 @@ impl Drop for Source {
     }
 }
 
-/// Reads the etcd's revision and its users, while the cluster replays it.
+/// Reads the etcd's revision and its users, while the cluster replays it. Ends if the etcd has been replaced.
 async fn poll(upstream: Arc<Upstream>, member: CoreMember, progress: Arc<ProgressTracker>) {
     let first = member.reader().store().revision();
     for count in 0_u64.. {
@@ -110,7 +126,18 @@ async fn poll(upstream: Arc<Upstream>, member: CoreMember, progress: Arc<Progres
             drop(upstream.refresh_auth_state().await);
             let found = upstream.client.range(revision_request(true)).await;
             let revision = member.reader().store().revision();
-            match found.map(|found| found.header.unwrap_or_default().revision) {
+            let header = found.map(|found| found.header.unwrap_or_default());
+            // That read may be stale, so a linearizable one has to confirm a doubt.
+            let is_other =
+                |it: &ResponseHeader| it.cluster_id != upstream.cluster || it.revision < revision;
+            if header.as_ref().is_ok_and(is_other)
+                && let Ok(confirmed) = upstream.client.range(revision_request(false)).await
+                && confirmed.header.as_ref().is_some_and(is_other)
+                && phase_of(member.reader()) == Phase::REPLAYING
+            {
+                return;
+            }
+            match header.map(|header| header.revision) {
                 // Until a change has arrived, the etcd may have compacted those that are missing.
                 Ok(newest) if newest > revision && revision == first => {}
                 Ok(newest) => progress.record(newest, revision),

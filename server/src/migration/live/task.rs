@@ -168,9 +168,10 @@ impl Task<'_> {
 
     /// Checks the etcd and lets requests go there, unless that has been done.
     async fn connect(&mut self) -> Result<()> {
-        if let Some(source) = self.source.as_mut().filter(|source| !source.is_connected()) {
-            let (_, etcd) = source.sign_in().await?;
-            let cluster = source.check(&etcd, self.member).await?;
+        if let Some(source) =
+            self.source.as_mut().filter(|source| !source.is_connected() || source.is_in_doubt())
+        {
+            let cluster = source.check(self.member).await?;
             self.relay.set_upstream(source.connect(cluster, self.member, &self.progress));
         }
         Ok(())
@@ -189,11 +190,24 @@ impl Task<'_> {
         let actions = policy::recover(&facts);
         leader.carry_out(&actions).await?;
         if actions.contains(&Action::Enter(Phase::SERVING)) {
+            warn!(
+                revision = facts.revision,
+                etcd_revision = facts.etcd_revision,
+                "the etcd lacks writes, so the hand-over is undone and this cluster takes writes: run `kvorum migrate back` again"
+            );
             return Ok(());
         }
         info!(from = facts.revision + 1, etcd = leader.etcd.endpoints(), "following the etcd");
         let data_dir = &self.options.storage.data_dir;
-        take_over::serve(&leader, &mut self.take_overs, &self.progress, data_dir).await
+        let doubted = async {
+            while !source.is_in_doubt() {
+                sleep(RETRY_DELAY).await;
+            }
+        };
+        tokio::select! {
+            served = take_over::serve(&leader, &mut self.take_overs, &self.progress, data_dir) => served,
+            () = doubted => Err(MigrateError::Interrupted),
+        }
     }
 
     /// Gets the leadership for a take-over, which the member then finds as its next request.
@@ -268,8 +282,8 @@ impl Task<'_> {
 
     async fn set_upstream(&mut self, request: &SetUpstreamRequest) -> Result<()> {
         let mut source = self.source_of(request)?;
+        let cluster = source.check(self.member).await?;
         let (_, etcd) = source.sign_in().await?;
-        let cluster = source.check(&etcd, self.member).await?;
         // Only root may read these.
         etcd.accounts().await?;
         origin::record_upstream(&self.options.storage.data_dir, request)?;

@@ -144,3 +144,19 @@ async fn without_its_source_a_member_refuses_what_could_be_wrong_and_serves_its_
     eventually("it follows again", async || new.endpoint.get("a").await).await;
     new.endpoint.put("a", "3").await.unwrap();
 }
+
+/// Regression: the member went on relaying, and its reads lacked the writes that it had acknowledged.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_stops_when_its_source_goes_back_in_time() {
+    let mut cluster = Cluster::of(1).start().await;
+    cluster.endpoint(0).put("a", "1").await.unwrap();
+    let new = Follower::started(&cluster.endpoint(0)).await;
+    cluster.stop(0).await;
+    std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
+    cluster.restart(0).await;
+    eventually("the member names the cause", async || {
+        let log = std::fs::read_to_string(new.dir.path().join("log")).unwrap();
+        if log.contains("holds other data than this cluster") { Ok(()) } else { Err(log) }
+    })
+    .await;
+}
