@@ -27,8 +27,9 @@ impl Facts {
     /// The reason not to begin: an earlier attempt has `Switched`, or somebody else has written to the etcd.
     pub fn outcome(self) -> Option<Outcome> {
         match self.lag {
-            ..0 if self.is_fenced => Some(Outcome::Switched),
-            0 if self.is_fenced && !self.is_guarded => Some(Outcome::Switched),
+            ..=0 if self.is_fenced && !self.is_guarded => Some(Outcome::Switched),
+            // A lease has expired behind the guard, so neither side takes writes.
+            ..0 if self.is_fenced => Some(Outcome::StillStopped),
             ..0 => Some(Outcome::Aborted),
             _ => None,
         }

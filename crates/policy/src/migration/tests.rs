@@ -95,7 +95,8 @@ fn a_hand_over_resumes_the_cluster_only_if_the_etcd_stays_guarded() {
     for (facts, outcome) in [
         (drained, None),
         (hand_over::Facts { is_guarded: false, ..drained }, Some(Switched)),
-        (hand_over::Facts { lag: -1, ..fenced }, Some(Switched)),
+        (hand_over::Facts { lag: -1, is_guarded: false, ..fenced }, Some(Switched)),
+        (hand_over::Facts { lag: -1, ..fenced }, Some(StillStopped)),
         (hand_over::Facts { lag: -1, ..fresh }, Some(Aborted)),
     ] {
         assert_eq!(facts.outcome(), outcome, "{facts:?}");

@@ -176,7 +176,9 @@ pub(crate) enum BackError {
     Undecided,
     #[error("{0}; the kvorum takes writes again")]
     RolledBack(Box<MigrateError>),
-    #[error("{0}; the kvorum may still refuse writes: run this again, or `kvorumctl alarm disarm`")]
+    #[error(
+        "{0}; the kvorum may still refuse writes: run this again, or `kvorumctl alarm disarm` after you have stopped the etcd"
+    )]
     StillPaused(Box<MigrateError>),
     #[error(
         "{0}; nobody takes writes, because the etcd still has authentication enabled: run this again"

@@ -65,9 +65,13 @@ async fn hand_over(source: &Remote, etcd: &Remote, settings: &BackSettings) -> R
     let found = signed_in.revision(true).await?;
     check_data(source, &signed_in, expected, found).await?;
     let facts = Facts { is_guarded: guard == Guard::Closed, is_fenced, lag: expected - found };
+    let changed = BackError::ChangedByOthers { found, expected };
     match facts.outcome() {
         Some(Outcome::Switched) => return report_done(found),
-        Some(_) => return Err(BackError::ChangedByOthers { found, expected }.into()),
+        Some(Outcome::StillStopped) => {
+            return Err(BackError::StillPaused(Box::new(changed.into())).into());
+        }
+        Some(_) => return Err(changed.into()),
         None => check_users(source, &signed_in, guard).await?,
     }
     print_omissions(source).await;
