@@ -160,3 +160,27 @@ async fn a_member_stops_when_its_source_goes_back_in_time() {
     })
     .await;
 }
+
+/// Regression: the call waited for the users of the source, until its deadline.
+#[tokio::test(flavor = "multi_thread")]
+async fn alarms_are_served_when_the_source_is_lost_in_the_pause() {
+    let mut cluster = Cluster::of(1).start().await;
+    let mut new = Follower::started(&cluster.endpoint(0)).await;
+    cluster.kill(0);
+    let pause = pb::AlarmMember {
+        member_id: u64::from_be_bytes(*b"\0\0kvwait"),
+        alarm: pb::AlarmType::Corrupt.into(),
+    };
+    new.client().alarm_raise(pause).await.unwrap();
+    new.kill();
+    new.start();
+    // Only a member that knows its leader asks the source.
+    eventually("the member leads", async || {
+        let status = new.endpoint.status().await;
+        if status.as_ref().is_ok_and(|it| it.leader != 0) { Ok(()) } else { Err(status) }
+    })
+    .await;
+    let client = new.client().with_timeout(std::time::Duration::from_secs(5));
+    let listed = eventually("the alarms are listed", async || client.alarm_list().await).await;
+    assert_eq!(listed.alarms.len(), 2);
+}

@@ -6,6 +6,7 @@
 //! | with a certificate | this member, against the etcd's users and roles | the migration's user |
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_auth::AuthState;
@@ -17,6 +18,7 @@ use kvorum_proto::api::etcdserverpb::{AlarmRequest, RangeRequest};
 use kvorum_proto::api::v3electionpb::{CampaignRequest, LeaderRequest};
 use kvorum_proto::api::v3lockpb::LockRequest;
 use kvorum_proto::errors::EtcdError;
+use tokio::time::timeout;
 
 use super::needs::{Access, Keys};
 use super::permit::{Origin, Permit, Requester};
@@ -26,6 +28,9 @@ use crate::api::auth::Identity;
 use crate::api::errors::CallError;
 use crate::api::grpc::wire::decode::decode;
 use crate::api::relay::{Upstream, UpstreamSlot, revision_request};
+
+/// The time for which a call waits in a pause for the etcd's users. After it, those of this cluster apply.
+const PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A call that changes nothing, and that the etcd refuses if the caller lacks a permission.
 enum Probe {
@@ -54,7 +59,10 @@ impl Context {
             let auth_state = refresh(&upstream).await?;
             Ok((upstream, auth_state))
         };
-        self.at_upstream(Class::Repeatable, read).await.ok().flatten()
+        // A pause lasts for good if the etcd is lost in it, and an operator must be able to end it. Both sides have the same
+        // users then.
+        let wait_max = if self.phase().is_paused { PAUSE_WAIT_MAX } else { Duration::MAX };
+        timeout(wait_max, self.at_upstream(Class::Repeatable, read)).await.ok()?.ok().flatten()
     }
 
     /// Checks a locally answered request against the etcd's users and roles. None: this cluster's auth state applies.
