@@ -79,9 +79,16 @@ impl Round {
     }
 
     /// The members that have another hash than this one.
-    pub fn differing_from(&self, hash: u32) -> BTreeSet<MemberId> {
+    fn differing_from(&self, hash: u32) -> BTreeSet<MemberId> {
         let differs = |answer: &&Answer| self.comparable_hash(answer).is_some_and(|it| it != hash);
         self.answers.iter().filter(differs).map(|answer| answer.id).collect()
+    }
+
+    /// The members whose other data keeps this one from starting. None if peers confirm that it has the right hash.
+    pub fn objections_to_start(&self) -> BTreeSet<MemberId> {
+        let voters = self.voters();
+        let is_confirmed = voters.len() > 1 && majority(&voters) == Some(self.own.hash);
+        if is_confirmed { BTreeSet::new() } else { self.differing_from(self.own.hash) }
     }
 
     /// True if all are to be asked again, after so many rounds. One slow voter must not cause an alarm that names nobody.
@@ -220,6 +227,13 @@ mod tests {
             assert_eq!(round(members).needs_another(1), asks_again, "{members}");
             assert!(!round(members).needs_another(ROUNDS_MAX));
         }
+    }
+
+    #[test]
+    fn a_member_that_differs_starts_only_if_the_voters_confirm_it() {
+        let starts = |members| round(members).objections_to_start().is_empty();
+        assert_eq!(["a--", "aab", "aaBB"].map(starts), [true; 3]);
+        assert_eq!(["baa", "ab-", "aB", "Baa"].map(starts), [false; 4]);
     }
 
     #[test]

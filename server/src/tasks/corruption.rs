@@ -192,7 +192,7 @@ pub(crate) async fn check_at_start(
     transport: &PeerTransport,
 ) -> Result<(), BTreeSet<MemberId>> {
     let Some(round) = ask_all(member, transport, NEWEST).await else { return Ok(()) };
-    let differing = round.differing_from(round.own.hash);
+    let differing = round.objections_to_start();
     if !differing.is_empty() {
         return Err(differing);
     }
