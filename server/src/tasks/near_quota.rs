@@ -41,15 +41,14 @@ pub(crate) async fn run(
         };
         let step = policy.poll(facts, clock.now());
         _hurry = (step == Step::HurrySweep).then(|| store.unpause());
-        let Step::Measure { target_bytes, revision_max } = step else { continue };
+        let Step::Measure(question) = step else { continue };
         let view = store.view();
-        let measuring = spawn_blocking(move || {
-            let allowed = view.compaction_freeing(target_bytes, revision_max);
-            let possible_bytes = view.compaction_freeing(target_bytes, view.revision()).bytes;
-            Gain { revision: allowed.revision, bytes: allowed.bytes, possible_bytes }
-        });
-        let Ok(gain) = measuring.await else { return };
-        let action = policy.decide(facts, gain, clock.now());
+        let measure = move |bytes, revision_max: i64| {
+            let gain = view.compaction_freeing(bytes, revision_max.min(view.revision()));
+            Gain { revision: gain.revision, bytes: gain.bytes }
+        };
+        let Ok(action) = spawn_blocking(move || question.decide(measure)).await else { return };
+        policy.finish(action, clock.now());
         // The warning names the history that the compaction drops.
         let before = store.view();
         if let Action::Compact(revision) = action

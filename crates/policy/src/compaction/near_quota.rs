@@ -2,7 +2,7 @@
 //!
 //! At the quota even the write is refused with which Kubernetes begins its own compaction, so a full store would stay full.
 //! Measuring what a compaction frees walks over all history. So there are two steps: [`NearQuota::poll`] says when to measure,
-//! and [`NearQuota::decide`] judges the result.
+//! and [`Question::decide`] runs where it may take long.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -41,24 +41,26 @@ pub enum Step {
     Idle,
     /// Sweep the last compaction without a throttle, until the next poll.
     HurrySweep,
-    /// Measure the [`Gain`].
-    Measure {
-        /// The space to free.
-        target_bytes: u64,
-        /// The newest revision that is old enough to be compacted.
-        revision_max: i64,
-    },
+    /// Decide this question, and report the action to [`NearQuota::finish`].
+    Measure(Question),
 }
 
-/// The oldest compaction that frees the target, or else the newest that is allowed.
+/// The question whether a compaction helps a store that is near its quota.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Question {
+    quota_bytes: u64,
+    in_use_bytes: u64,
+    /// The newest revision that is old enough to be compacted.
+    revision_max: i64,
+}
+
+/// The effect of a compaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Gain {
     /// Its revision.
     pub revision: i64,
     /// The space that it frees.
     pub bytes: u64,
-    /// The space that it would free if all history were old enough.
-    pub possible_bytes: u64,
 }
 
 /// The decision for a store near its quota.
@@ -95,7 +97,7 @@ impl NearQuota {
         while let Some((_, revision)) = self.recent.pop_front_if(|(at, _)| *at + RETENTION <= now) {
             self.old_revision = revision;
         }
-        if facts.in_use_bytes < self.percent(DUE_PERCENT) {
+        if facts.in_use_bytes < percent(self.quota_bytes, DUE_PERCENT) {
             return Step::Idle;
         }
         // The last compaction may be enough, but its space counts as free only after the sweep.
@@ -105,25 +107,39 @@ impl NearQuota {
         if now < self.retry_at || !facts.may_compact {
             return Step::Idle;
         }
-        let target_bytes = facts.in_use_bytes - self.percent(TARGET_PERCENT);
-        Step::Measure { target_bytes, revision_max: self.old_revision }
+        Step::Measure(Question {
+            quota_bytes: self.quota_bytes,
+            in_use_bytes: facts.in_use_bytes,
+            revision_max: self.old_revision,
+        })
     }
 
-    /// Judges the measurement that the poll with these facts has asked for.
-    pub fn decide(&mut self, facts: Facts, gain: Gain, now: Duration) -> Action {
-        // History is given up only if that can take the store away from the quota.
-        let least_bytes = facts.in_use_bytes.saturating_sub(gain.possible_bytes);
-        let can_help = least_bytes < self.percent(DUE_PERCENT - GAIN_PERCENT_MIN);
-        if can_help && gain.bytes >= self.percent(GAIN_PERCENT_MIN).max(1) {
-            return Action::Compact(gain.revision);
+    /// Takes the answer to a question. The next one waits, unless this one leads to a compaction.
+    pub fn finish(&mut self, action: Action, now: Duration) {
+        if !matches!(action, Action::Compact(_)) {
+            self.retry_at = now + RETRY_INTERVAL;
         }
-        self.retry_at = now + RETRY_INTERVAL;
-        if can_help { Action::Wait } else { Action::WarnOfLiveData }
     }
+}
 
-    fn percent(&self, percent: u64) -> u64 {
-        self.quota_bytes / 100 * percent
+impl Question {
+    /// Decides. `measure(bytes, revision_max)` is the oldest compaction that frees so much, or else the newest up to there.
+    pub fn decide(self, measure: impl Fn(u64, i64) -> Gain) -> Action {
+        let of_quota = |part| percent(self.quota_bytes, part);
+        let target_bytes = self.in_use_bytes - of_quota(TARGET_PERCENT);
+        // History is given up only if that can take the store away from the quota.
+        let least_bytes = self.in_use_bytes.saturating_sub(measure(target_bytes, i64::MAX).bytes);
+        if least_bytes >= of_quota(DUE_PERCENT - GAIN_PERCENT_MIN) {
+            return Action::WarnOfLiveData;
+        }
+        let allowed = measure(target_bytes, self.revision_max);
+        let is_worthwhile = allowed.bytes >= of_quota(GAIN_PERCENT_MIN).max(1);
+        if is_worthwhile { Action::Compact(allowed.revision) } else { Action::Wait }
     }
+}
+
+fn percent(bytes: u64, percent: u64) -> u64 {
+    bytes / 100 * percent
 }
 
 #[cfg(test)]
@@ -131,10 +147,11 @@ mod tests {
     use super::*;
 
     const NEAR: Facts = Facts { revision: 9, in_use_bytes: 90, is_swept: true, may_compact: true };
+    const QUESTION: Question = Question { quota_bytes: 100, in_use_bytes: 90, revision_max: 5 };
 
     #[test]
     fn only_a_swept_leader_near_the_quota_measures_its_old_history() {
-        let measure = |revision_max| Step::Measure { target_bytes: 15, revision_max };
+        let measure = |revision_max| Step::Measure(Question { revision_max, ..QUESTION });
         let mut policy = NearQuota::new(100);
         for (second, facts, expected) in [
             (0, Facts { revision: 5, in_use_bytes: 89, ..NEAR }, Step::Idle),
@@ -155,8 +172,12 @@ mod tests {
             (2, 2, Action::WarnOfLiveData, true),
         ] {
             let mut policy = NearQuota::new(100);
-            let gain = Gain { revision: 5, bytes, possible_bytes };
-            assert_eq!(policy.decide(NEAR, gain, Duration::ZERO), expected);
+            let measure = |_, revision| Gain {
+                revision,
+                bytes: if revision == 5 { bytes } else { possible_bytes },
+            };
+            assert_eq!(QUESTION.decide(measure), expected);
+            policy.finish(expected, Duration::ZERO);
             assert_eq!(policy.poll(NEAR, POLL_INTERVAL) == Step::Idle, pauses);
         }
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kvorum_consensus::Clock;
+use kvorum_mvcc::Read;
 use kvorum_policy::compaction::near_quota::{self, Action, Gain, NearQuota, Step};
 use kvorum_policy::compaction::periodic::{self, Retention, Schedule, Timeline};
 use parking_lot::Mutex;
@@ -128,13 +129,15 @@ impl Compactor {
             };
             let step = policy.poll(facts, self.clock.now());
             let _hurry = (step == Step::HurrySweep).then(|| store.unpause());
-            if let Step::Measure { target_bytes, revision_max } = step {
-                let allowed = store.view().compaction_freeing(target_bytes, revision_max);
-                let possible_bytes =
-                    store.view().compaction_freeing(target_bytes, facts.revision).bytes;
-                let gain =
-                    Gain { revision: allowed.revision, bytes: allowed.bytes, possible_bytes };
-                if let Action::Compact(revision) = policy.decide(facts, gain, self.clock.now()) {
+            if let Step::Measure(question) = step {
+                let view = store.view();
+                let measure = move |bytes, revision_max: i64| {
+                    let gain = view.compaction_freeing(bytes, revision_max.min(view.revision()));
+                    Gain { revision: gain.revision, bytes: gain.bytes }
+                };
+                let action = question.decide(measure);
+                policy.finish(action, self.clock.now());
+                if let Action::Compact(revision) = action {
                     self.compact(revision, NEAR_QUOTA_RETENTION, "compaction: near the quota")
                         .await;
                 }
