@@ -63,6 +63,11 @@ pub use protocol::{Protocol, ProtocolError, Version, is_fips};
 pub use refusal::{Refusal, is_tls};
 pub use settings::{Allowed, KeyPair, Settings};
 
+/// The former name of [`Ca`].
+#[cfg(feature = "server")]
+#[deprecated(since = "0.4.0", note = "use `Ca`")]
+pub type Authority = Ca;
+
 /// A certificate in DER.
 pub use rustls::pki_types::CertificateDer;
 /// An accepted or opened TLS connection.

@@ -92,3 +92,7 @@ pub use state::Wake;
 pub use stats::WalStats;
 pub use unused::{discard_unused, has_records, is_unused};
 pub use writer::{Writer, Written};
+
+/// The former name of [`ReserveOutcome`].
+#[deprecated(since = "0.4.0", note = "use `ReserveOutcome`")]
+pub use reservation::ReserveOutcome as Room;
