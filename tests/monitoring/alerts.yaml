@@ -79,3 +79,23 @@ tests:
                 The disk of 1 has returned wrong data. Check it, and run `kvorumctl check disk` on that member.
       - eval_time: 26h
         alertname: KvorumRecordsDamaged
+  - name: the alarm that marks a live migration is no fault, and hides no other
+    interval: 10m
+    input_series:
+      - series: 'kvorum_alarms{job="a", instance="1"}'
+        values: '1 1 2 2 1 1'
+      - series: 'etcd_debugging_server_alarms{job="a", instance="1", server_id="6b766f72756d", alarm_type="CORRUPT"}'
+        values: '1 1 1 1 0 _'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: KvorumAlarm
+      - eval_time: 30m
+        alertname: KvorumAlarm
+        exp_alerts: &alarm
+          - exp_labels: {job: a, severity: critical}
+            exp_annotations:
+              summary: An alarm is raised, and writes may be refused.
+              description: '`kvorumctl alarm list` names the alarms of a.'
+      - eval_time: 50m
+        alertname: KvorumAlarm
+        exp_alerts: *alarm

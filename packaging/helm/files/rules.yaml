@@ -27,8 +27,12 @@ groups:
             The newest saved revision of {{ $labels.job }} is {{ $value | humanizeDuration }} old. The leader's log has the cause.
 
       - alert: KvorumAlarm
+        # The alarm of this made-up member only records that a live migration runs.
         expr: |
-          max by (job) (kvorum_alarms) > 0
+          max by (job) (
+            kvorum_alarms - ignoring (server_id, alarm_type) etcd_debugging_server_alarms{server_id="6b766f72756d", alarm_type="CORRUPT"}
+              or kvorum_alarms
+          ) > 0
         for: 1m
         labels:
           severity: critical
